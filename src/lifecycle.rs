@@ -1,11 +1,15 @@
 //! The life of the process: signals in, readiness out, and the exit code at the end.
 //!
-//! Owns: the handlers of SIGINT, SIGTERM and SIGHUP, the notes to systemd. Invariants: the first signal to stop asks
-//! for a graceful stop, the second ends the process at once; after a graceful stop the signal is raised again, so that
-//! the parent sees 130 or 143 (as process 1, where that has no effect, 0); SIGHUP never stops anything.
-//! Called by: `cli::store` (install, finish) and `server` (stop_requested, reload_requests, ready, stopping).
-//! Source: etcd pkg/osutil/interrupt_unix.go. A hangup ends etcd; here it asks for the files to be read again, as it
-//! does of most daemons.
+//! Owns the handlers of SIGINT, SIGTERM and SIGHUP, the notes to systemd.
+//!
+//! # Invariants
+//! - The first signal to stop asks for a graceful stop, the second ends the process at once.
+//! - After a graceful stop the signal is raised again, so that the parent sees 130 or 143 (as process 1, where that has no
+//!   effect, 0).
+//! - SIGHUP never stops anything.
+//!
+//! Source: etcd pkg/osutil/interrupt_unix.go. A hangup ends etcd; here it asks for the files to be read again, as it does of most
+//! daemons.
 
 use std::io;
 use std::process::ExitCode;

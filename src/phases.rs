@@ -1,7 +1,10 @@
 //! How long the parts of a start take.
 //!
-//! Owns: the moment the program began, and what was done when. Called by: `cli` first, then wherever a part ends. Invariant:
-//! measures and decides nothing; the line it makes is one of the level debug.
+//! Owns the moment the program began, and what was done when.
+//!
+//! # Invariants
+//! - Measures and decides nothing.
+//! - The line it makes is one of the level debug.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};

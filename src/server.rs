@@ -1,10 +1,12 @@
 //! Runs a store with a given configuration until it is asked to stop.
 //!
-//! Owns: the wiring of disk, log, engine, consensus, watches and services, and the order of start and stop. Called by:
-//! `cli::store`, once. Threads: `raft` (openraft, apply, proposals, reads, peer port), `wal-writer` and `wal-prep` (log), one per
-//! runtime of the client port, and this one (signals, background work of the services).
-//! Invariants: nothing listens for clients before everything known to be committed is applied again; at the end the
-//! leadership is handed over first, then clients are let go, then log and engine are closed.
+//! Owns the wiring of disk, log, engine, consensus, watches and services, and the order of start and stop. Threads: `raft`
+//! (openraft, apply, proposals, reads, peer port), `wal-writer` and `wal-prep` (log), one per runtime of the client port, and
+//! this one (signals, background work of the services).
+//!
+//! # Invariants
+//! - Nothing listens for clients before everything known to be committed is applied again.
+//! - At the end the leadership is handed over first, then clients are let go, then log and engine are closed.
 
 mod auto_compaction;
 mod corruption;

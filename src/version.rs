@@ -1,6 +1,6 @@
 //! Which Keelson this is, and which etcd it speaks like.
 //!
-//! Called by: `cli`. The first line of etcd's form is parsed by test tools and must not change.
+//! The first line of etcd's form is parsed by test tools and must not change.
 
 use std::sync::OnceLock;
 

@@ -1,14 +1,16 @@
 //! What this member does about its own alarms, beside what every member does about all of them at apply.
 //!
-//! Owns: raising NOSPACE for this member and taking it back; standing aside while CORRUPT names this member. Called by:
-//! the quota check, the watch over the disk, `AppState::run_background`. Invariants: an alarm is raised and cleared
-//! through the log, so all members see it at the same position; an alarm that a client raised is cleared by clients
-//! alone; nothing here looks at a size at apply (rule 6).
+//! Owns raising NOSPACE for this member and taking it back; standing aside while CORRUPT names this member.
 //!
 //! Who raised an alarm is kept in a row of its own, `alarm/nospace/<member>`, which is set before the alarm and removed
 //! after it: after a restart, too, this member knows which alarm it may take back.
 //! Source: etcd `server/etcdserver/api/v3rpc/quota.go` for the raising. The rest has no counterpart there: an operator has
 //! to disarm by hand, and a damaged member goes on answering reads.
+//!
+//! # Invariants
+//! - An alarm is raised and cleared through the log, so all members see it at the same position.
+//! - An alarm that a client raised is cleared by clients alone.
+//! - Nothing here looks at a size at apply (rule 6).
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -1,10 +1,14 @@
 //! Who a request comes from, and whether it may be answered.
 //!
-//! Owns: [`Credentials`] (what a request shows), tokens, passwords, and the questions the services ask about a caller.
-//! What users and roles there are, and which writes they may do, is replicated state ([`keelson_mvcc::auth`]).
-//! Called by: every service. Invariants: a read is judged by the users and roles of the very view it reads; a write is
-//! judged where it is applied; a request without credentials costs two look-ups in its headers while authentication is
-//! off, and nothing else; secrets are in no log and no entry of the replicated log.
+//! Owns [`Credentials`] (what a request shows), tokens, passwords, and the questions the services ask about a caller. What users
+//! and roles there are, and which writes they may do, is replicated state ([`keelson_mvcc::auth`]).
+//!
+//! # Invariants
+//! - A read is judged by the users and roles of the very view it reads.
+//! - A write is judged where it is applied.
+//! - A request without credentials costs two look-ups in its headers while authentication is off, and nothing else.
+//! - Secrets are in no log and no entry of the replicated log.
+//!
 //! Source: etcd 3.7 `server/auth`, `server/etcdserver/api/v3rpc/auth.go`.
 
 mod gate;

@@ -1,7 +1,10 @@
 //! What is decided about a request before its handler looks at the message.
 //!
-//! Owns: refusal on learners, the client's version header, `hasleader`, the deadline. Called by: every handler first.
-//! Invariants: same order as etcd's interceptors: learner, version, leader.
+//! Owns refusal on learners, the client's version header, `hasleader`, the deadline.
+//!
+//! # Invariants
+//! - Same order as etcd's interceptors: learner, version, leader.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/interceptor.go`; gRPC over HTTP/2 (`grpc-timeout`).
 
 use std::time::Duration;

@@ -1,7 +1,10 @@
 //! The port for time: the only module of this crate that reads a clock or sleeps.
 //!
-//! Owns: [`Clock`] and the real one. Called by: the lease manager, the quota, timeouts. Invariants: `now` is monotonic
-//! and never derived from wall time; leases are timed by it alone.
+//! Owns [`Clock`] and the real one.
+//!
+//! # Invariants
+//! - `now` is monotonic and never derived from wall time.
+//! - Leases are timed by it alone.
 
 use std::{future::Future, pin::Pin, time::Duration};
 

@@ -1,11 +1,14 @@
 //! Finds members whose data differ from the others'.
 //!
-//! Owns: the question one member asks the others ([`AppState::compare_history`]), its answer, and the verdict ([`judge`],
-//! pure). Called by: the binary at its start and by its periodic checks; peers. Invariants: only histories at one
-//! revision and one compaction mark are compared; a member that gave no answer is neither right nor wrong; with a
-//! majority the others are named, without one nobody is.
-//! Source: etcd `server/etcdserver/corrupt.go` (what is compared, the majority). There a leader takes itself for right in
-//! the periodic check; here the majority is asked in every check, so a damaged leader is found, too.
+//! Owns the question one member asks the others ([`AppState::compare_history`]), its answer, and the verdict ([`judge`], pure).
+//!
+//! # Invariants
+//! - Only histories at one revision and one compaction mark are compared.
+//! - A member that gave no answer is neither right nor wrong.
+//! - With a majority the others are named, without one nobody is.
+//!
+//! Source: etcd `server/etcdserver/corrupt.go` (what is compared, the majority). There a leader takes itself for right in the
+//! periodic check; here the majority is asked in every check, so a damaged leader is found, too.
 
 use std::time::Duration;
 

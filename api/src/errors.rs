@@ -1,8 +1,11 @@
 //! Every error a client can see: its gRPC code and its exact text.
 //!
-//! Owns: the table, and the mapping of the lower crates' errors onto it. Called by: every service. Invariants: the
-//! official clients recognise an error by its text alone, so a text is never changed, and no other module of this
-//! crate writes a status text that begins with `etcdserver:`.
+//! Owns the table, and the mapping of the lower crates' errors onto it.
+//!
+//! # Invariants
+//! - The official clients recognise an error by its text alone, so a text is never changed, and no other module of this crate
+//!   writes a status text that begins with `etcdserver:`.
+//!
 //! Source: etcd `api/v3rpc/rpctypes/error.go` (codes and texts), `server/etcdserver/api/v3rpc/util.go` (mapping).
 
 use keelson_mvcc::types::{ApplyError, AuthError, ReadError};

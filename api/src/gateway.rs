@@ -1,9 +1,11 @@
 //! The JSON gateway: every method of the services as a POST under `/v3/`.
 //!
-//! Owns: the way from an HTTP request to a call of the gRPC services in this process, and back. Called by: the wiring,
-//! which merges [`router`] into the HTTP endpoints; `/v3beta/` is renamed before it comes here (`edge::http`).
-//! Invariants: a request goes through the same services as any client's, so rules and rights are theirs; a client
-//! certificate names nobody here, a token in `Authorization` does.
+//! Owns the way from an HTTP request to a call of the gRPC services in this process, and back.
+//!
+//! # Invariants
+//! - A request goes through the same services as any client's, so rules and rights are theirs.
+//! - A client certificate names nobody here, a token in `Authorization` does.
+//!
 //! Source: etcd 3.7 `server/embed/serve.go` (`registerGateway`); grpc-gateway's runtime for paths, statuses and streams.
 
 mod json;

@@ -1,15 +1,18 @@
 //! Leases as clients use them: who times them, who renews them, who ends them.
 //!
-//! Owns: [`LeaseManager`]: the lessor's clock while this member leads, keep-alives (forwarded to the leader from
-//! elsewhere), expiry through the log. Called by: the lease service, peers, `AppState::run_background`.
-//! Invariants: whether a lease exists is decided by the replicated state alone; nothing expires on a member that does
-//! not lead; a revoke by expiry carries the term that decided it (rule 17); a keep-alive is answered only while a
-//! quorum stands behind this leader and no revocation of the lease is under way.
+//! Owns [`LeaseManager`]: the lessor's clock while this member leads, keep-alives (forwarded to the leader from elsewhere),
+//! expiry through the log.
 //!
 //! Why answering with a recent quorum acknowledgement is enough: a deposed leader stops answering one election
 //! timeout after its last acknowledgement, and its successor gives every lease its whole time plus one election
 //! timeout, so no renewal a client was told of can run out early.
 //! Source: etcd `server/lease/lessor.go`, `server/etcdserver/v3_server.go` (`LeaseRenew`, `leaseTimeToLive`).
+//!
+//! # Invariants
+//! - Whether a lease exists is decided by the replicated state alone.
+//! - Nothing expires on a member that does not lead.
+//! - A revoke by expiry carries the term that decided it (rule 17).
+//! - A keep-alive is answered only while a quorum stands behind this leader and no revocation of the lease is under way.
 
 mod ids;
 mod peer;
@@ -73,7 +76,6 @@ pub struct TimeToLive {
     pub keys: Vec<Bytes>,
 }
 
-/// See the module.
 pub struct LeaseManager {
     consensus: Arc<dyn Consensus>,
     reader: Arc<dyn ReadAccess>,

@@ -1,7 +1,11 @@
 //! What the services measure as they work: durations and counts that nobody else sees.
 //!
-//! Owns: the way from a service to etcd's instruments. Called by: the services; filled once by the wiring. Invariants: a
-//! member without metrics works the same; on the hot paths no lock is taken and no label is written.
+//! Owns the way from a service to etcd's instruments.
+//!
+//! # Invariants
+//! - A member without metrics works the same.
+//! - On the hot paths no lock is taken and no label is written.
+//!
 //! Source: etcd `server/etcdserver/v3_server.go` for what a request's time covers, and the names of its types.
 
 use std::sync::{Arc, OnceLock};

@@ -1,8 +1,11 @@
 //! Members as clients see them: the replicated membership joined with what each member publishes about itself.
 //!
-//! Owns: the rows `member/<id>` (name and client URLs), new member ids. Called by: the cluster service; the binary
-//! publishes this member once it serves. Invariants: a row never decides who votes; an id is never reused, because
-//! the moment of its addition is part of it.
+//! Owns the rows `member/<id>` (name and client URLs), new member ids.
+//!
+//! # Invariants
+//! - A row never decides who votes.
+//! - An id is never reused, because the moment of its addition is part of it.
+//!
 //! Source: etcd `server/etcdserver/api/membership/member.go` (ids), `server.go` (`publishV3`).
 
 use std::time::Duration;

@@ -1,8 +1,11 @@
 //! The space quota: refuses growth and raises the alarm before the disk is full.
 //!
-//! Owns: the estimate of a request's cost and the sampled size. Called by: Put, Txn, LeaseGrant, before validation as
-//! in etcd. Invariants: apply never looks at a size (rule 6): what stops writes is the alarm, which goes through the
-//! log; this check only decides when to raise it.
+//! Owns the estimate of a request's cost and the sampled size.
+//!
+//! # Invariants
+//! - Apply never looks at a size (rule 6): what stops writes is the alarm, which goes through the log.
+//! - This check only decides when to raise it.
+//!
 //! Source: etcd `server/storage/quota.go`, `server/etcdserver/api/v3rpc/quota.go`.
 
 use std::{

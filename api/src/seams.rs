@@ -1,7 +1,9 @@
 //! Doors to parts that only this crate uses, for the fuzz targets (`tests/fuzz`).
 //!
-//! Owns: nothing; each function hands its arguments on. Called by: the fuzz targets alone. Invariant: no product code goes
-//! through here, so what is fuzzed is what runs.
+//! Owns nothing; each function hands its arguments on.
+//!
+//! # Invariants
+//! - No product code goes through here, so what is fuzzed is what runs.
 
 use bytes::Bytes;
 

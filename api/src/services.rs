@@ -1,8 +1,11 @@
 //! The gRPC services of the etcd API.
 //!
-//! Owns: one handler per method, and the service they are reached through. Called by: the edge, which adds its HTTP
-//! endpoints and listens. Invariants: a handler admits, checks, converts, asks, and answers; everything that decides
-//! lives in the modules it calls.
+//! Owns one handler per method, and the service they are reached through.
+//!
+//! # Invariants
+//! - A handler admits, checks, converts, asks, and answers.
+//! - Everything that decides lives in the modules it calls.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc`.
 
 mod router;

@@ -1,9 +1,12 @@
 //! What every service shares.
 //!
-//! Owns: [`AppState`]: handles to consensus, views, watches, leases, and the few steps all requests take (header,
-//! proposal, linearizable read, large reads off the async threads). Called by: the services, the binary's wiring.
-//! Invariants: a header's revision is never older than what the response shows; no step here holds a lock across an
-//! await.
+//! Owns [`AppState`]: handles to consensus, views, watches, leases, and the few steps all requests take (header, proposal,
+//! linearizable read, large reads off the async threads).
+//!
+//! # Invariants
+//! - A header's revision is never older than what the response shows.
+//! - No step here holds a lock across an await.
+//!
 //! Source: etcd `server/etcdserver/v3_server.go`, `api/v3rpc/header.go`.
 
 use std::{

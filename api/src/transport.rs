@@ -1,10 +1,12 @@
 //! Errors of the transport in the words of grpc-go.
 //!
-//! Owns: those words. Called by: the router, for requests that never reach a handler, and by streams for messages
-//! they cannot take. Invariants: only responses that carry their whole status in the headers are rewritten; bodies
-//! pass untouched.
-//! A message that is too large, or no protobuf, is refused by tonic before any handler sees it; clients and their
-//! users know the texts of grpc-go.
+//! Owns those words.
+//!
+//! # Invariants
+//! - Only responses that carry their whole status in the headers are rewritten.
+//! - Bodies pass untouched. A message that is too large, or no protobuf, is refused by tonic before any handler sees it; clients
+//!   and their users know the texts of grpc-go.
+//!
 //! Source: grpc-go `rpc_util.go` (size limit, encodings), `server.go` (unmarshalling, unknown services).
 
 use http::{HeaderMap, Request, Response};

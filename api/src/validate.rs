@@ -1,7 +1,12 @@
 //! Checks of requests before anything is read or proposed, in etcd's order.
 //!
-//! Owns: the checks of key-value requests, of URLs and of versions. Called by: the services. Invariants: pure
-//! functions; the first violated rule decides the error; conversion relies on what is checked here.
+//! Owns the checks of key-value requests, of URLs and of versions.
+//!
+//! # Invariants
+//! - Pure functions.
+//! - The first violated rule decides the error.
+//! - Conversion relies on what is checked here.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/key.go`.
 
 mod intervals;

@@ -1,4 +1,4 @@
-//! The rules of `validate`, one table per kind of request. Called by: nobody; compiled for tests only.
+//! The rules of `validate`, one table per kind of request.
 
 use keelson_proto::etcdserverpb::{Compare, RequestOp, TxnRequest, request_op::Request};
 

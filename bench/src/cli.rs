@@ -1,6 +1,6 @@
 //! The command line of the load generator.
 //!
-//! Owns: commands, exit code. Called by: `main` here and `keelson bench`.
+//! Owns commands, exit code.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -69,7 +69,6 @@ struct RunOptions {
 
 /// Why the command failed.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum BenchError {
     #[error(transparent)]
     Call(#[from] CallError),

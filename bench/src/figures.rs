@@ -1,8 +1,10 @@
 //! What a run found out: named numbers with a unit and a better side.
 //!
-//! Owns: the list of metrics, their names in JSON and CSV, how they are shown to people. Called by: everything that
-//! measures, and by the tables.
-//! Invariants: a metric means the same in every workload; a figure that could not be read is absent, not zero.
+//! Owns the list of metrics, their names in JSON and CSV, how they are shown to people.
+//!
+//! # Invariants
+//! - A metric means the same in every workload.
+//! - A figure that could not be read is absent, not zero.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
 //! Writes a data set.
-//!
-//! Called by: workloads that read, and those that measure what storing costs.
 
 use std::cell::Cell;
 use std::ops::Range;

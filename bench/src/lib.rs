@@ -1,8 +1,11 @@
 //! Load generation for any server that speaks the etcd v3 API or that of Kubernetes, and a fair comparison of several.
 //!
-//! Owns: the workloads, the load loops, the figures. Called by: `keelson bench`, `keelson-bench`, `bench/compare.sh`.
-//! Invariants: requests are prepared before the clock starts; a latency is counted from the moment the request was
-//! due (open loop) or issued (closed loop); a failed request ends the run with its error, it is never dropped.
+//! Owns the workloads, the load loops, the figures.
+//!
+//! # Invariants
+//! - Requests are prepared before the clock starts.
+//! - A latency is counted from the moment the request was due (open loop) or issued (closed loop).
+//! - A failed request ends the run with its error, it is never dropped.
 
 pub mod cli;
 pub mod options;

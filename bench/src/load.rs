@@ -1,8 +1,10 @@
 //! The load loops.
 //!
-//! Owns: running clients in a closed or an open loop, and measuring what that cost. Called by: `workload`.
-//! Invariants: all clients run on one thread, so that the load generator needs one core and leaves the others to the
-//! server; the first request that fails ends the run.
+//! Owns running clients in a closed or an open loop, and measuring what that cost.
+//!
+//! # Invariants
+//! - All clients run on one thread, so that the load generator needs one core and leaves the others to the server.
+//! - The first request that fails ends the run.
 
 use std::cell::RefCell;
 use std::rc::Rc;

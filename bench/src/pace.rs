@@ -1,9 +1,12 @@
 //! When requests are due.
 //!
-//! Owns: the schedule of an open loop, and the queue of requests that are due and not yet sent. Called by: `load`.
-//! Invariants: request `n` is due at `n / rate`, whatever the server does; what a stalled server has not been sent yet
-//! waits here, and its latency counts from the moment it was due (no coordinated omission).
-//! Source of the idea: Gil Tene, "How NOT to measure latency"; wrk2.
+//! Owns the schedule of an open loop, and the queue of requests that are due and not yet sent. Source of the idea: Gil Tene, "How
+//! NOT to measure latency"; wrk2.
+//!
+//! # Invariants
+//! - Request `n` is due at `n / rate`, whatever the server does.
+//! - What a stalled server has not been sent yet waits here, and its latency counts from the moment it was due (no coordinated
+//!   omission).
 
 use std::collections::VecDeque;
 use std::time::Duration;

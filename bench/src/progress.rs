@@ -1,6 +1,6 @@
 //! A progress line on a terminal, nothing in a pipe.
 //!
-//! Owns: what the line shows. Called by: `load`, `fill`, `cli`, `compare`.
+//! Owns what the line shows.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;

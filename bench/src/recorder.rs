@@ -1,8 +1,10 @@
 //! Latencies of the measured part of a run.
 //!
-//! Owns: the window of time that counts, the histogram. Called by: `load`, `watch`.
-//! Invariants: a request counts as done in the window by the time of its answer, and its latency counts by the time it
-//! was due: a slow answer to a request of the window is never lost because it came late.
+//! Owns the window of time that counts, the histogram.
+//!
+//! # Invariants
+//! - A request counts as done in the window by the time of its answer, and its latency counts by the time it was due: a slow
+//!   answer to a request of the window is never lost because it came late.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

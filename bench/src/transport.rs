@@ -1,7 +1,10 @@
 //! Byte streams to a server: plain TCP, or TLS with the usual three files.
 //!
-//! Owns: the spelling of endpoints, certificates. Called by: `client`, `counters`.
-//! Invariants: a server is verified against the given CA and nothing else; the only protocol offered is HTTP/2.
+//! Owns the spelling of endpoints, certificates.
+//!
+//! # Invariants
+//! - A server is verified against the given CA and nothing else.
+//! - The only protocol offered is HTTP/2.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

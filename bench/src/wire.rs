@@ -1,8 +1,11 @@
 //! Looks into encoded messages without decoding them: counting the events of a hundred thousand answers a second must
 //! not cost more than sending them.
 //!
-//! Owns: the walk over protobuf fields. Called by: `watch`, `workload::list`.
-//! Invariants: bytes that are not a message end the walk; nothing is read past the end.
+//! Owns the walk over protobuf fields.
+//!
+//! # Invariants
+//! - Bytes that are not a message end the walk.
+//! - Nothing is read past the end.
 
 /// The values of all length-delimited fields with this number, in order.
 pub(crate) fn fields(mut message: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {

@@ -1,6 +1,7 @@
 //! Time and randomness of the real world, for the API server and its clients.
 //!
-//! Owns: [`World`]. Called by: `serve`. Invariant: all of it comes from the edge's clock and the system's generator.
+//! # Invariants
+//! - All of it comes from the edge's clock and the system's generator.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -9,7 +10,6 @@ use keelson_api::edge::{clock, timestamp};
 use keelson_apiserver::server::{Ambient, Sleep};
 use keelson_client::{Clock, Timestamp};
 
-/// See the module.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct World;
 

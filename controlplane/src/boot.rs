@@ -1,9 +1,14 @@
 //! The objects that every cluster begins with.
 //!
-//! Owns: [`Boot`] and `controlplane/boot/objects.txt`, taken from a real server by `controlplane/boot/take.py`; roles and
-//! bindings are those of `access::boot`. Called by: the program, before clients are served. Invariants: objects go through the request pipeline like everybody's, under
-//! the API server's own name; what is there is left as it is, so a restart writes nothing; writes are under way at once,
-//! and so share their commits. Source: k8s.io/kubernetes `pkg/controlplane`, `plugin/pkg/auth/authorizer/rbac/bootstrappolicy`.
+//! Owns [`Boot`] and `controlplane/boot/objects.txt`, taken from a real server by `controlplane/boot/take.py`; roles and bindings
+//! are those of `access::boot`.
+//!
+//! # Invariants
+//! - Objects go through the request pipeline like everybody's, under the API server's own name.
+//! - What is there is left as it is, so a restart writes nothing.
+//! - Writes are under way at once, and so share their commits.
+//!
+//! Source: k8s.io/kubernetes `pkg/controlplane`, `plugin/pkg/auth/authorizer/rbac/bootstrappolicy`.
 
 use std::collections::{HashMap, HashSet};
 

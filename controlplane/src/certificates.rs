@@ -1,10 +1,14 @@
 //! The certificates of a control plane: its authority, the server's and the first administrator's; and by which extension servers
 //! know the server, from an authority that signs nothing else.
 //!
-//! Owns: a folder with `ca`, `apiserver`, `admin`, `front-proxy-ca` and `front-proxy-client`, each as `.crt` and `.key`. Called by: the program, before the port of
-//! the API is bound, and once a day. Invariants: files are readable by their owner alone and replaced as a whole, keys
-//! before certificates; what is good is kept; what nears its end, or does not name this machine as it is now, is made
-//! anew. A new authority stands before the old one in `ca.crt`, so that who was signed by the old one stays known.
+//! Owns a folder with `ca`, `apiserver`, `admin`, `front-proxy-ca` and `front-proxy-client`, each as `.crt` and `.key`.
+//!
+//! # Invariants
+//! - Files are readable by their owner alone and replaced as a whole, keys before certificates.
+//! - What is good is kept.
+//! - What nears its end, or does not name this machine as it is now, is made anew. A new authority stands before the old one in
+//!   `ca.crt`, so that who was signed by the old one stays known.
+//!
 //! Source: the names and lifetimes of kubeadm (`cmd/kubeadm/app/phases/certs`).
 
 use std::fs::{self, File, OpenOptions};

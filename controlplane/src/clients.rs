@@ -1,7 +1,8 @@
 //! The clients of the API that the control plane consists of: controllers, scheduler, simulated nodes.
 //!
-//! Owns: [`Clients`]. Called by: the program. Invariants: what several of them watch is cached once; beside the server each asks as its
-//! own user, with the rights it would have elsewhere.
+//! # Invariants
+//! - What several of them watch is cached once.
+//! - Beside the server each asks as its own user, with the rights it would have elsewhere.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +22,6 @@ use crate::serve::ControlPlane;
 /// The Lease of the one who plays the simulated nodes.
 const NODES_LEASE: &str = "keelson-simulated-nodes";
 
-/// See the module.
 pub struct Clients {
     api: Arc<dyn Api>,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,11 @@
 //! What a connection shows of who sends its requests.
 //!
-//! Owns: [`Identify`], a layer between the port and the API server. Called by: `serve`. Invariants: the common name of a
-//! certificate is the user, its organizations are the groups, its fingerprint tells which one was shown; a certificate of
-//! strangers is told as such, so that its owner is not taken for somebody who shows nothing.
+//! Owns [`Identify`], a layer between the port and the API server.
+//!
+//! # Invariants
+//! - The common name of a certificate is the user, its organizations are the groups, its fingerprint tells which one was shown.
+//! - A certificate of strangers is told as such, so that its owner is not taken for somebody who shows nothing.
+//!
 //! Source: k8s.io/apiserver `authentication/request/x509`.
 
 use std::sync::Arc;
@@ -16,7 +19,6 @@ use keelson_apiserver::edge::Payer;
 use keelson_apiserver::streams::Origin;
 use tower::Service;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Identify<S> {
     /// Who gets the requests.

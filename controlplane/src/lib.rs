@@ -1,11 +1,14 @@
 //! What puts the control plane together.
 //!
-//! Owns: the certificates ([`certificates`], with the names of [`machine`]), the objects that every cluster begins with
+//! Owns the certificates ([`certificates`], with the names of [`machine`]), the objects that every cluster begins with
 //! ([`boot`]), the keys of its Secrets ([`keys`]), what a server tells the cluster of itself ([`presence`]), what it sees to
 //! meanwhile (`upkeep`), who sends a request ([`identify`]), the way to nodes and pods ([`reach`]), the API server on its port
-//! ([`serve`]), its clients in the same process ([`clients`]), what signs for the cluster ([`signer`]), and the way to a store elsewhere ([`remote`], [`prefixed`]). Called
-//! by: the `keelson` binary. Invariants: nothing here knows a kind or a key but by the data
-//! in `controlplane/boot`; sockets, TLS and their reload are the edge's (`api/src/edge`).
+//! ([`serve`]), its clients in the same process ([`clients`]), what signs for the cluster ([`signer`]), and the way to a store
+//! elsewhere ([`remote`], [`prefixed`]).
+//!
+//! # Invariants
+//! - Nothing here knows a kind or a key but by the data in `controlplane/boot`.
+//! - Sockets, TLS and their reload are the edge's (`api/src/edge`).
 
 pub mod ambient;
 pub mod boot;

@@ -1,8 +1,8 @@
 //! Under which names and addresses clients may reach this machine.
 //!
-//! Owns: [`host`], [`names`] and [`main_address`]. Called by: the program, for the server's certificate and for what the server says
-//! of itself. Invariants: no name is looked up, so that a broken resolver cannot delay a start; what the system does not
-//! tell is left out.
+//! # Invariants
+//! - No name is looked up, so that a broken resolver cannot delay a start.
+//! - What the system does not tell is left out.
 
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};

@@ -1,7 +1,10 @@
 //! The way to others: webhooks, and those who issue tokens.
 //!
-//! Owns: [`Internet`], and `dial` for all connections of the API server. Called by: `serve`, `reach`. Invariants: a name is
-//! looked up anew for each connection; the authorities are those of the machine, read once.
+//! Owns [`Internet`], and `dial` for all connections of the API server.
+//!
+//! # Invariants
+//! - A name is looked up anew for each connection.
+//! - The authorities are those of the machine, read once.
 
 use std::error::Error;
 use std::io;
@@ -38,7 +41,6 @@ pub(crate) async fn dial(host: &str, port: u16) -> Result<TcpStream, Undialled> 
     Err(last)
 }
 
-/// See the module.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Internet;
 

@@ -1,7 +1,8 @@
 //! Requests that the server sends to itself: through its pipeline, like everybody's, under its own name.
 //!
-//! Owns: [`send`] and [`keep`]. Called by: `boot`, `presence`. Invariants: a refusal tells what was asked and what the answer
-//! was; what is as it should be is not written.
+//! # Invariants
+//! - A refusal tells what was asked and what the answer was.
+//! - What is as it should be is not written.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,8 @@
 //! A store whose objects lie under another beginning than `/registry`.
 //!
-//! Owns: [`Prefixed`]. Called by: the program with `--etcd-prefix`. Invariant: nobody above it sees the other beginning, so
-//! that several clusters can share a store as with a real kube-apiserver.
+//! # Invariants
+//! - Nobody above it sees the other beginning, so that several clusters can share a store as with a real kube-apiserver.
+//!
 //! Source: k8s.io/apiserver `server/options/etcd.go`.
 
 use std::sync::Arc;
@@ -17,7 +18,6 @@ use keelson_apiserver::store::{
 /// What all keys of the API server begin with.
 const USUAL: &str = "/registry";
 
-/// See the module.
 pub struct Prefixed {
     inner: Arc<dyn Store>,
     names: Names,

@@ -1,9 +1,13 @@
 //! What this server tells the cluster of itself, as long as it serves.
 //!
-//! Owns: [`Presence`]: at which addresses the service `kubernetes` is reached (Endpoints and their slice), which servers there
-//! are (a Lease each), whose certificates they take (a ConfigMap, for extensions), and since when the use of old tokens is
-//! noted. Called by: `serve`. Invariants: the addresses are those whose keys under `/registry/masterleases/` live, so that
-//! this server and a kube-apiserver on one store agree; a server that dies is gone after 15 seconds, one that leaves at once.
+//! Owns [`Presence`]: at which addresses the service `kubernetes` is reached (Endpoints and their slice), which servers there are
+//! (a Lease each), whose certificates they take (a ConfigMap, for extensions), and since when the use of old tokens is noted.
+//!
+//! # Invariants
+//! - The addresses are those whose keys under `/registry/masterleases/` live, so that this server and a kube-apiserver on one
+//!   store agree.
+//! - A server that dies is gone after 15 seconds, one that leaves at once.
+//!
 //! Source: k8s.io/kubernetes `pkg/controlplane` (`reconcilers/lease.go`, `apiserver/server.go`,
 //! `controller/{kubernetesservice,clusterauthenticationtrust,legacytokentracking}`).
 
@@ -33,7 +37,6 @@ const ADDRESS_SECONDS: u64 = 15;
 const IDENTITY_SECONDS: u64 = 3600;
 const ADDRESSES: &str = "/registry/masterleases/";
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Presence {
     /// Where members of the cluster reach the server.

@@ -1,7 +1,9 @@
 //! The ranges of addresses that services get.
 //!
-//! Owns: [`ServiceRange`]. Called by: the configuration, certificates, `boot`. Invariant: it has room for services, that of
-//! the API server first. Source: k8s.io/kubernetes `pkg/controlplane/apiserver/options` (`ServiceIPRange`).
+//! # Invariants
+//! - It has room for services, that of the API server first.
+//!
+//! Source: k8s.io/kubernetes `pkg/controlplane/apiserver/options` (`ServiceIPRange`).
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -1,8 +1,10 @@
 //! Connections to nodes, pods and services.
 //!
-//! Owns: [`Reach`]. Called by: the API server, which passes requests on to them. Invariants: a name is looked up anew for each
-//! connection, unless it was to judge whether it may be reached; what is wrong is said in Go's words, since people and programs know them. Source: k8s.io/kubernetes
-//! `pkg/kubelet/client/kubelet_client.go` (`MakeTransport`); Go, `net` (`OpError`), `crypto/x509`.
+//! # Invariants
+//! - A name is looked up anew for each connection, unless it was to judge whether it may be reached.
+//! - What is wrong is said in Go's words, since people and programs know them.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`MakeTransport`); Go, `net` (`OpError`), `crypto/x509`.
 
 use std::io;
 use std::net::IpAddr;
@@ -23,7 +25,6 @@ use crate::network::{Undialled, dial};
 const CONNECT_TIME: Duration = Duration::from_secs(30);
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Reach {
     anybody: Arc<ClientTls>,

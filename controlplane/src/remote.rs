@@ -1,8 +1,8 @@
 //! The way to an etcd v3 store elsewhere: `--etcd-servers` and what belongs to it.
 //!
-//! Owns: [`connect`]. Called by: the program, where the API server has no store of its own. Invariants: one connection at a
-//! time, to the first server that answers; when it breaks, the next one is tried first. Certificates are read again when
-//! their files change.
+//! # Invariants
+//! - One connection at a time, to the first server that answers.
+//! - When it breaks, the next one is tried first. Certificates are read again when their files change.
 
 use std::io;
 use std::sync::Arc;

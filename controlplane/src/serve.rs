@@ -1,7 +1,8 @@
 //! The API server on its port, with the objects that every cluster begins with.
 //!
-//! Owns: [`ControlPlane`]. Called by: the program, once its store can be read. Invariants: clients are answered only when
-//! the first objects are there; connections that came earlier have waited in the port's queue, none was refused.
+//! # Invariants
+//! - Clients are answered only when the first objects are there.
+//! - Connections that came earlier have waited in the port's queue, none was refused.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -63,7 +64,6 @@ pub struct Settings {
     pub reach: Reach,
 }
 
-/// See the module.
 pub struct ControlPlane {
     server: Arc<Server>,
     store: Arc<dyn Store>,

@@ -1,8 +1,12 @@
 //! Certificates and tokens that the cluster gives to others.
 //!
-//! Owns: [`Signer`], the authority's key at work: what controllers ask to have signed. Called by: `serve`, for the controllers.
-//! Invariants: the files are read for each certificate, so a new authority counts at once; a certificate has the names, the key
-//! and the usages that were asked for and nothing else of the request; it ends no later than the authority.
+//! Owns [`Signer`], the authority's key at work: what controllers ask to have signed.
+//!
+//! # Invariants
+//! - The files are read for each certificate, so a new authority counts at once.
+//! - A certificate has the names, the key and the usages that were asked for and nothing else of the request.
+//! - It ends no later than the authority.
+//!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates/authority`; Go `crypto/x509` (`CreateCertificate`).
 
 use std::fs;
@@ -78,7 +82,6 @@ const PURPOSES: [(&str, &[u64]); 13] = [
     ("netscape sgc", &[2, 16, 840, 1, 113730, 4, 1]),
 ];
 
-/// See the module.
 pub struct Signer {
     server: Arc<Server>,
     known_by: String,

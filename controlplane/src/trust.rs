@@ -1,13 +1,15 @@
 //! What extension servers are told of whom this cluster's servers recognise.
 //!
-//! Owns: [`Trust`], and the way it joins what other servers told. Called by: `presence`, for the ConfigMap
-//! `kube-system/extension-apiserver-authentication`. Invariants: nothing that another server told is taken away. Source:
-//! k8s.io/kubernetes `pkg/controlplane/controller/clusterauthenticationtrust`.
+//! Owns [`Trust`], and the way it joins what other servers told.
+//!
+//! # Invariants
+//! - Nothing that another server told is taken away.
+//!
+//! Source: k8s.io/kubernetes `pkg/controlplane/controller/clusterauthenticationtrust`.
 
 use keelson_apiserver::access::authenticate::ProxyHeaders;
 use serde_json::Value;
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Trust {
     /// Authorities of clients' certificates (PEM).

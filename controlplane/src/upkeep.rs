@@ -1,11 +1,15 @@
 //! What every server sees to as long as it serves, whoever else does.
 //!
-//! Owns: [`run`]: objects without which others cannot be made come back when they are deleted, addresses and ports of services
-//! are put right where somebody else left them wrong, definitions of custom resources are established, extension servers are
-//! looked after, Leases of servers that died go. Called by: `serve`. Invariants: several
-//! servers may do it at once; what is as it should be is not written. Source: k8s.io/kubernetes `pkg/controlplane/controller`
-//! (`systemnamespaces`, `defaultservicecidr`, `kubernetesservice`, `apiserverleasegc`), `pkg/registry/core/rest`
-//! (`start-service-ip-repair-controllers`).
+//! Owns [`run`]: objects without which others cannot be made come back when they are deleted, addresses and ports of services are
+//! put right where somebody else left them wrong, definitions of custom resources are established, extension servers are looked
+//! after, Leases of servers that died go.
+//!
+//! # Invariants
+//! - Several servers may do it at once.
+//! - What is as it should be is not written.
+//!
+//! Source: k8s.io/kubernetes `pkg/controlplane/controller` (`systemnamespaces`, `defaultservicecidr`, `kubernetesservice`,
+//! `apiserverleasegc`), `pkg/registry/core/rest` (`start-service-ip-repair-controllers`).
 
 use std::time::Duration;
 

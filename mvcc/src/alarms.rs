@@ -1,7 +1,8 @@
 //! What raised alarms forbid.
 //!
-//! Owns: the rules. Called by: apply. Source: etcd 3.7 `server/etcdserver/apply/capped.go` and `corrupt.go` for
-//! behaviour.
+//! Owns the rules.
+//!
+//! Source: etcd 3.7 `server/etcdserver/apply/capped.go` and `corrupt.go` for behaviour.
 
 use crate::types::{Alarm, AlarmKind, ApplyError, Command, Txn, TxnOp};
 

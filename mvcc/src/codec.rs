@@ -1,11 +1,15 @@
 //! Commands as bytes: the form in which they travel through the log.
 //!
-//! Owns: the encoding, which is one contiguous buffer per command. Called by: the proposer (encode) and apply (decode).
-//! Invariants: the first byte is the format version; decoding any bytes either gives a command or an error, never a
-//! panic; `decode(encode(c)) == c`; a decoded command shares the input buffer.
+//! Owns the encoding, which is one contiguous buffer per command.
 //!
 //! Layout: `version u8 | tag u8 | body`. Numbers are LEB128 varints (signed ones zig-zag), byte strings are a varint
 //! length followed by the bytes, lists a varint count followed by the items, flags one byte of bits.
+//!
+//! # Invariants
+//! - The first byte is the format version.
+//! - Decoding any bytes either gives a command or an error, never a panic.
+//! - `decode(encode(c)) == c`.
+//! - A decoded command shares the input buffer.
 
 mod auth;
 
@@ -26,7 +30,6 @@ const DEPTH_MAX: u32 = 130;
 
 /// Why bytes are not a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum DecodeError {
     #[error(
         "command format version {0} is unknown to this build (it knows {FORMAT_VERSION}): upgrade this member"

@@ -1,9 +1,12 @@
 //! Takes dead rows out of the engine, a slice at a time.
 //!
-//! Owns: the walk over `hist` that RocksDB would not do by itself: its filter runs only where it compacts anyway, so
-//! an idle store would never shrink. Called by: a background task that paces the slices, and by tests.
-//! Invariants: works by marks that a flush made durable and that nobody holds; a slice is bounded; a walk that is
-//! interrupted, by a restart for instance, starts again and does no harm.
+//! Owns the walk over `hist` that RocksDB would not do by itself: its filter runs only where it compacts anyway, so an idle store
+//! would never shrink.
+//!
+//! # Invariants
+//! - Works by marks that a flush made durable and that nobody holds.
+//! - A slice is bounded.
+//! - A walk that is interrupted, by a restart for instance, starts again and does no harm.
 
 use std::sync::Arc;
 
@@ -25,7 +28,7 @@ pub enum CompactionProgress {
     },
 }
 
-/// See the module. Owns what it needs, so it may live on a thread of its own; after a snapshot install take a new
+/// Owns what it needs, so it may live on a thread of its own; after a snapshot install take a new
 /// one from the store.
 pub struct CompactionJob<E: KvEngine> {
     common: Arc<Common<E>>,

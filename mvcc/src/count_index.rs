@@ -1,12 +1,14 @@
 //! How many keys lie between two keys, without walking them.
 //!
-//! Owns: boundaries, one per about a hundred keys, each with the number of keys from it up to the next one. Keys
-//! created and deleted move the numbers; overwrites do not touch it. Copies are cheap, so every read view owns the
-//! index of exactly its revision. Called by: apply (changes), views (counts).
-//! Invariants: the first boundary is the empty key; the sum of the counts is the number of keys in `latest`; after
-//! [`CountIndex::split`] no count exceeds [`CHUNK_KEYS_MAX`].
-//! Why not a full tree of keys: it costs a copy of every key in memory; this costs one boundary per hundred, and a
-//! count reads at most the two chunks at its edges.
+//! Owns boundaries, one per about a hundred keys, each with the number of keys from it up to the next one. Keys created and
+//! deleted move the numbers; overwrites do not touch it. Copies are cheap, so every read view owns the index of exactly its
+//! revision.
+//!
+//! # Invariants
+//! - The first boundary is the empty key.
+//! - The sum of the counts is the number of keys in `latest`.
+//! - After [`CountIndex::split`] no count exceeds [`CHUNK_KEYS_MAX`]. Why not a full tree of keys: it costs a copy of every key
+//!   in memory; this costs one boundary per hundred, and a count reads at most the two chunks at its edges.
 
 use bytes::Bytes;
 
@@ -31,7 +33,6 @@ impl Weigh for Chunk {
     }
 }
 
-/// See the module.
 #[derive(Clone)]
 pub(crate) struct CountIndex {
     chunks: CowMap<Chunk>,

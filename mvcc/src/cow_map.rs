@@ -1,12 +1,15 @@
 //! A sorted map with cheap copies: the rows of the memory engine, the boundaries of the counted index, the leaves of
 //! the index of terms.
 //!
-//! Owns: two levels, a vector of leaves of bounded size, both copied on write when shared. A clone is two pointers;
-//! the first change after it copies the vector of leaves and the leaf it touches. Each entry has a weight, and the
-//! sum of weights between two positions costs a walk over leaves, not entries.
-//! Invariants: keys strictly ascend; no leaf is empty; sums match the entries.
-//! A three-level tree would make the first change after a clone cheaper at millions of entries; the memory engine
-//! serves tests and simulation, and the counted index has one entry per hundred keys.
+//! Owns two levels, a vector of leaves of bounded size, both copied on write when shared. A clone is two pointers; the first
+//! change after it copies the vector of leaves and the leaf it touches. Each entry has a weight, and the sum of weights between
+//! two positions costs a walk over leaves, not entries.
+//!
+//! # Invariants
+//! - Keys strictly ascend.
+//! - No leaf is empty.
+//! - Sums match the entries. A three-level tree would make the first change after a clone cheaper at millions of entries; the
+//!   memory engine serves tests and simulation, and the counted index has one entry per hundred keys.
 
 use std::sync::Arc;
 
@@ -28,7 +31,6 @@ struct Leaf<V> {
     weight: u64,
 }
 
-/// See the module.
 #[derive(Clone)]
 pub(crate) struct CowMap<V> {
     leaves: Arc<Vec<Leaf<V>>>,

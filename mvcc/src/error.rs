@@ -5,7 +5,6 @@ use crate::types::{LogPosition, ReadError};
 
 /// Final: the caller stops using the store, and the process restarts from what is durable.
 #[derive(Clone, Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum StoreError {
     #[error("storage engine failed")]
     Engine(#[from] EngineError),

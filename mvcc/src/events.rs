@@ -1,9 +1,13 @@
 //! Events of the past, rebuilt from rows: what a watch that lags behind catches up with.
 //!
-//! Owns: reading `log` with the values from `latest` and `hist`. Called by: the watch hub's catch-up.
-//! Invariants: whole revisions only; events *at* the compaction mark are there, deletions too; a previous value is
-//! that before the event's revision, there exactly if that revision can still be read, whatever rows are left.
-//! Bugs that taught this: etcd #18089 and #19179, deletions lost when the mark is the deletion's own revision.
+//! Owns reading `log` with the values from `latest` and `hist`. Bugs that taught this: etcd #18089 and #19179, deletions lost
+//! when the mark is the deletion's own revision.
+//!
+//! # Invariants
+//! - Whole revisions only.
+//! - Events *at* the compaction mark are there, deletions too.
+//! - A previous value is that before the event's revision, there exactly if that revision can still be read, whatever rows are
+//!   left.
 
 use std::sync::Arc;
 

@@ -1,13 +1,16 @@
 //! The whole replicated state as a stream of chunks, and back.
 //!
-//! Owns: the snapshot that a member sends to one that lags too far behind. Independent of the engine: rows, not
-//! files. Called by: `raftstore`. Invariants: all rows come from one engine snapshot; dead rows and facts of one
-//! member alone are left out; every chunk carries its number and a checksum, the last one the totals, so a missing,
-//! repeated, swapped or damaged chunk is found before anything is replaced.
+//! Owns the snapshot that a member sends to one that lags too far behind. Independent of the engine: rows, not files.
 //!
 //! Chunk: `number u32 | kind u8 | body | crc32c u32 of everything before`, big endian.
 //! Head (kind 1): `format u8 | layout format u8`. Rows (kind 2): `(family u8 | key | value)*`, byte strings behind a
 //! varint length. End (kind 3): `rows u64 | state row`.
+//!
+//! # Invariants
+//! - All rows come from one engine snapshot.
+//! - Dead rows and facts of one member alone are left out.
+//! - Every chunk carries its number and a checksum, the last one the totals, so a missing, repeated, swapped or damaged chunk is
+//!   found before anything is replaced.
 
 use std::sync::Arc;
 

@@ -1,10 +1,13 @@
 //! The rows etcd's own file would hold: what a snapshot in its format is made of.
 //!
-//! Owns: the choice of rows and their bytes. Called by: `Maintenance.Snapshot`, which sorts them.
-//! Invariants: depends only on the replicated history and the mark, never on which dead rows are physically left;
-//! nothing but the row at hand is in memory.
-//! Source: etcd 3.7 `server/storage/mvcc/revision.go` (keys), `kvstore_compaction.go` and `key_index.go` (what a
-//! compaction leaves): every change above the mark, the versions alive at the mark, and deletions at the mark itself.
+//! Owns the choice of rows and their bytes.
+//!
+//! # Invariants
+//! - Depends only on the replicated history and the mark, never on which dead rows are physically left.
+//! - Nothing but the row at hand is in memory.
+//!
+//! Source: etcd 3.7 `server/storage/mvcc/revision.go` (keys), `kvstore_compaction.go` and `key_index.go` (what a compaction
+//! leaves): every change above the mark, the versions alive at the mark, and deletions at the mark itself.
 
 use std::ops::ControlFlow;
 

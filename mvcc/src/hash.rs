@@ -1,15 +1,18 @@
 //! The hash of the history, exactly as etcd computes it.
 //!
-//! Owns: the order and the choice of rows. Called by: `Maintenance.HashKV` and `Maintenance.Hash`.
-//! Invariants: depends only on the replicated history, the mark and the asked revision, never on which dead rows are
-//! physically left; memory is bounded whatever the size of the store.
-//! Source: etcd 3.7 `server/storage/mvcc/hash.go` and `key_index.go` for behaviour: CRC-32C over the bucket name and
-//! then key and value of every row up to the revision, in order of revision. Of rows at or below the mark only the
-//! versions current at the asked revision count; where nothing is alive then, those current at the mark do (there
-//! etcd skips nothing, and its own compaction has left just these). A deletion at the mark itself never counts.
+//! Owns the order and the choice of rows.
 //!
 //! The rows lie sorted by key; the hash wants them by revision. One pass over the store finds out how many bytes
 //! each stretch of revisions has, then each further pass collects one window of revisions that fits the budget.
+//!
+//! # Invariants
+//! - Depends only on the replicated history, the mark and the asked revision, never on which dead rows are physically left.
+//! - Memory is bounded whatever the size of the store.
+//!
+//! Source: etcd 3.7 `server/storage/mvcc/hash.go` and `key_index.go` for behaviour: CRC-32C over the bucket name and then key and
+//! value of every row up to the revision, in order of revision. Of rows at or below the mark only the versions current at the
+//! asked revision count; where nothing is alive then, those current at the mark do (there etcd skips nothing, and its own
+//! compaction has left just these). A deletion at the mark itself never counts.
 
 use std::ops::{ControlFlow, RangeInclusive};
 

@@ -1,13 +1,17 @@
 //! Builds a store from the rows of another one's history, in the order in which they happened.
 //!
-//! Owns: what a row of such a history means here: which version it supersedes, and what is dead already. Called by: the import
-//! of etcd's databases. Invariants: what comes out is what applying the same changes would have left, so hashes and
-//! reads at every revision above the mark agree; memory is one batch; the store does not open as one before
-//! [`Import::finish`] has written its state row.
-//! Source: etcd 3.7 `server/storage/mvcc/kvstore.go` (`restore`).
+//! Owns what a row of such a history means here: which version it supersedes, and what is dead already.
 //!
 //! Of a key that existed before the mark the history may begin in the middle: then the change at the mark itself has no
 //! previous version, which nobody can see, because a previous value is shown only above the mark.
+//!
+//! # Invariants
+//! - What comes out is what applying the same changes would have left, so hashes and reads at every revision above the mark
+//!   agree.
+//! - Memory is one batch.
+//! - The store does not open as one before [`Import::finish`] has written its state row.
+//!
+//! Source: etcd 3.7 `server/storage/mvcc/kvstore.go` (`restore`).
 
 use std::collections::{HashMap, HashSet};
 

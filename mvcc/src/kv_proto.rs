@@ -1,8 +1,9 @@
 //! The protobuf bytes of a key-value, as etcd writes them.
 //!
-//! Owns: one message, `mvccpb.KeyValue`, and only its encoding; everything else of protobuf lives in `api`. Needed
-//! here because etcd's HashKV is defined over these bytes. Source: `api/mvccpb/kv.proto` (field numbers) and the
-//! proto3 rule that zero values are left out.
+//! Owns one message, `mvccpb.KeyValue`, and only its encoding; everything else of protobuf lives in `api`. Needed here because
+//! etcd's HashKV is defined over these bytes.
+//!
+//! Source: `api/mvccpb/kv.proto` (field numbers) and the proto3 rule that zero values are left out.
 
 use crate::layout::put_varint;
 use crate::types::{KeyValue, LeaseId, Revision};
@@ -16,7 +17,6 @@ const LEASE: u8 = 6 << 3;
 
 /// A key-value that is borrowed from where it is stored.
 #[derive(Clone, Copy, Debug)]
-#[allow(missing_docs, reason = "as in `KeyValue`")]
 pub struct KeyValueRef<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],

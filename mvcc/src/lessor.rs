@@ -1,11 +1,15 @@
 //! The timing of leases, kept in the leader's memory.
 //!
-//! Owns: when each lease would expire. Whether a lease exists is decided by the replicated state; this is only the
-//! clock beside it. Called by: the lease manager in `api`.
-//! Invariants: a lease is never reported expired before its time to live has passed since the last grant, renewal
-//! or promotion; while demoted nothing expires; time is monotonic and handed in as the duration since some start; a
-//! lease whose remaining time is written down is not renewed before that has been taken back, or the next leader
-//! would end it early.
+//! Owns when each lease would expire. Whether a lease exists is decided by the replicated state; this is only the clock beside
+//! it.
+//!
+//! # Invariants
+//! - A lease is never reported expired before its time to live has passed since the last grant, renewal or promotion.
+//! - While demoted nothing expires.
+//! - Time is monotonic and handed in as the duration since some start.
+//! - A lease whose remaining time is written down is not renewed before that has been taken back, or the next leader would end it
+//!   early.
+//!
 //! Source: etcd `server/lease/lessor.go` for behaviour (promotion extends every lease, expiry is a proposal).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,11 @@
 //! Rows changed by the group being applied, laid over the state before the group.
 //!
-//! Owns: for each changed key all versions since the start of the group. Called by: apply, for every read a command
-//! makes. Invariants: versions of a key ascend; a command that fails takes its versions back, newest first.
-//! Why all versions: a transaction may read at a revision that an earlier command of the same group wrote.
+//! Owns for each changed key all versions since the start of the group. Why all versions: a transaction may read at a revision
+//! that an earlier command of the same group wrote.
+//!
+//! # Invariants
+//! - Versions of a key ascend.
+//! - A command that fails takes its versions back, newest first.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -36,7 +39,6 @@ pub(crate) enum Found<'a> {
     Base,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overlay {
     keys: BTreeMap<Bytes, Entry>,

@@ -1,10 +1,13 @@
 //! Evaluates a range request: which rows, in which order, how many, and the count.
 //!
-//! Owns: the rules of filters, sorting, limits and counts. Called by: views, and transactions while applying.
-//! Invariants: the count is that of the whole range at the revision, whatever limit and filters.
-//! Source: etcd 3.7 `server/etcdserver/txn/range.go` for behaviour, its quirks included: a sort target without an
-//! order sorts ascending, but only what the limit had already cut off; keys_only leaves the lease out too, except
-//! where values had to be read for sorting.
+//! Owns the rules of filters, sorting, limits and counts.
+//!
+//! # Invariants
+//! - The count is that of the whole range at the revision, whatever limit and filters.
+//!
+//! Source: etcd 3.7 `server/etcdserver/txn/range.go` for behaviour, its quirks included: a sort target without an order sorts
+//! ascending, but only what the limit had already cut off; keys_only leaves the lease out too, except where values had to be read
+//! for sorting.
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;

@@ -1,12 +1,13 @@
 //! Newest versions of recently written keys, bounded by bytes.
 //!
-//! Owns: copies of rows, so that a cached row never keeps a request or log buffer alive. Called by: apply (reads and
-//! changes), readers (reads only).
-//! Invariants: a cached row *is* the newest version of its key as of the last applied group, and a key deleted by it
-//! is not cached: apply updates the cache after the engine and before it publishes the view. Only apply inserts: a
-//! reader on an old view could put back what was just overwritten. A reader may use a cached row exactly if its
-//! revision is not newer than what the reader reads at; then nothing has replaced it since.
-//! Eviction is the clock algorithm per shard: a hit costs one store, never a move.
+//! Owns copies of rows, so that a cached row never keeps a request or log buffer alive. Only apply inserts: a reader on an old
+//! view could put back what was just overwritten. A reader may use a cached row exactly if its revision is not newer than what
+//! the reader reads at; then nothing has replaced it since. Eviction is the clock algorithm per shard: a hit costs one store,
+//! never a move.
+//!
+//! # Invariants
+//! - A cached row *is* the newest version of its key as of the last applied group, and a key deleted by it is not cached: apply
+//!   updates the cache after the engine and before it publishes the view.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -25,7 +26,6 @@ const ROW_OVERHEAD: usize = 240;
 /// Keys are hashed without a random seed, so that a run can be repeated; a collision costs time, never truth.
 type Hasher = BuildHasherDefault<DefaultHasher>;
 
-/// See the module.
 pub(crate) struct RowCache {
     shards: Vec<Mutex<Shard>>,
     shard_bytes_max: usize,

@@ -1,10 +1,13 @@
 //! The few numbers that describe the whole store, written with every group.
 //!
-//! Owns: the state row of `meta`, and its parsed form. Called by: apply, open, snapshots.
-//! Invariants: it is in the same engine batch as the rows it describes; `mark <= revision`; the revision never
-//! decreases.
+//! Owns the state row of `meta`, and its parsed form.
 //!
 //! Value: `format u8 | flags u8 | term | leader | index | revision | mark signed | digest u64`, numbers as varints.
+//!
+//! # Invariants
+//! - It is in the same engine batch as the rows it describes.
+//! - `mark <= revision`.
+//! - The revision never decreases.
 
 use std::sync::Arc;
 
@@ -30,7 +33,6 @@ pub const DIGEST_STRIDE: u64 = 256;
 /// Digests kept. At 100,000 entries a second members may be this many strides, a tenth of a second, apart.
 const DIGESTS_MAX: usize = 64;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct State {
     pub(crate) applied: Option<LogPosition>,

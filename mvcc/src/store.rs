@@ -1,9 +1,10 @@
 //! The store: one owner that applies, many readers.
 //!
-//! Owns: the engine, the state as of the last group, publication of views, flushes and replacement by a snapshot.
-//! Called by: the state machine of `raftstore`, from one task. Invariants: the engine write of a group comes first,
-//! then the row cache and the index of terms, then the view, then the replies; after an error nothing more is done
-//! (latched).
+//! Owns the engine, the state as of the last group, publication of views, flushes and replacement by a snapshot.
+//!
+//! # Invariants
+//! - The engine write of a group comes first, then the row cache and the index of terms, then the view, then the replies.
+//! - After an error nothing more is done (latched).
 
 use std::sync::{Arc, OnceLock};
 
@@ -88,7 +89,6 @@ impl<E: KvEngine> FlushTicket<E> {
     }
 }
 
-/// See the module.
 pub struct Store<E: KvEngine> {
     engine: E,
     options: StoreOptions,

@@ -1,8 +1,11 @@
 //! The reading half of transactions: guards, the path they choose, and what must hold before anything is written.
 //!
-//! Owns: evaluation order. Called by: apply, and views for transactions that only read.
-//! Invariants: every guard, nested ones too, is evaluated on the state before the transaction; a failed check leaves
-//! nothing behind.
+//! Owns evaluation order.
+//!
+//! # Invariants
+//! - Every guard, nested ones too, is evaluated on the state before the transaction.
+//! - A failed check leaves nothing behind.
+//!
 //! Source: etcd 3.7 `server/etcdserver/txn/txn.go` for behaviour.
 
 use std::cmp::Ordering;

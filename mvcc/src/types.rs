@@ -1,7 +1,11 @@
 //! The words of the store: key-values, events, requests and replies.
 //!
-//! Owns: plain data, no behaviour beyond small helpers. Called by: every crate above `mvcc`.
-//! Invariants: a key is never empty; revisions are positive and strictly increase per key.
+//! Owns plain data, no behaviour beyond small helpers.
+//!
+//! # Invariants
+//! - A key is never empty.
+//! - Revisions are positive and strictly increase per key.
+//!
 //! Source: the etcd v3 API, `api/mvccpb/kv.proto` and `api/etcdserverpb/rpc.proto` (meaning of each field).
 
 use bytes::Bytes;
@@ -106,7 +110,6 @@ impl KeyRange {
 /// Which field a range is sorted by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
-#[allow(missing_docs)]
 pub enum SortTarget {
     #[default]
     Key = 0,
@@ -119,7 +122,6 @@ pub enum SortTarget {
 /// In which direction a range is sorted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
-#[allow(missing_docs)]
 pub enum SortOrder {
     #[default]
     None = 0,
@@ -129,7 +131,6 @@ pub enum SortOrder {
 
 /// A read of a range at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct RangeOptions {
     pub range: KeyRange,
     /// 0 or less: no limit.
@@ -161,7 +162,6 @@ pub struct RangeReply {
 
 /// A write of one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Put {
     pub key: Bytes,
     pub value: Bytes,
@@ -173,7 +173,6 @@ pub struct Put {
 
 /// A deletion of every key of a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct DeleteRange {
     pub range: KeyRange,
     pub prev_kv: bool,
@@ -182,7 +181,6 @@ pub struct DeleteRange {
 /// How a compare relates the stored value to the given one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-#[allow(missing_docs)]
 pub enum CompareResult {
     Equal = 0,
     Greater = 1,
@@ -192,7 +190,6 @@ pub enum CompareResult {
 
 /// The stored field a compare looks at, with the value it is held against.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum CompareTarget {
     Version(i64),
     Create(Revision),
@@ -203,7 +200,6 @@ pub enum CompareTarget {
 
 /// One guard of a transaction; with a range it must hold for every key in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Compare {
     pub range: KeyRange,
     pub result: CompareResult,
@@ -212,7 +208,6 @@ pub struct Compare {
 
 /// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum TxnOp {
     Range(RangeOptions),
     Put(Put),
@@ -222,7 +217,6 @@ pub enum TxnOp {
 
 /// Guards and two branches. All guards, nested ones too, are evaluated on the state before the transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Txn {
     pub compare: Vec<Compare>,
     pub success: Vec<TxnOp>,
@@ -232,7 +226,6 @@ pub struct Txn {
 /// Which alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-#[allow(missing_docs)]
 pub enum AlarmKind {
     NoSpace = 1,
     Corrupt = 2,
@@ -240,7 +233,6 @@ pub enum AlarmKind {
 
 /// A raised alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)]
 pub struct Alarm {
     pub member: u64,
     pub kind: AlarmKind,
@@ -248,7 +240,6 @@ pub struct Alarm {
 
 /// A change of the replicated state, as it travels through the log. Encoded by [`crate::codec`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Command {
     Put(Put),
     DeleteRange(DeleteRange),
@@ -292,7 +283,6 @@ pub enum Command {
 
 /// The reply to one operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum OpReply {
     Range(RangeReply),
     Put { prev: Option<KeyValue> },
@@ -302,7 +292,6 @@ pub enum OpReply {
 
 /// The reply to a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct TxnReply {
     pub succeeded: bool,
     pub ops: Vec<OpReply>,
@@ -310,7 +299,6 @@ pub struct TxnReply {
 
 /// What applying a command gave. `revision` of every reply is the store's revision right after the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Outcome {
     Put {
         prev: Option<KeyValue>,
@@ -342,7 +330,6 @@ pub enum Outcome {
 
 /// Why a command changed nothing. Deterministic: the same on every member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum ApplyError {
     #[error("key not found")]
     KeyNotFound,
@@ -395,7 +382,6 @@ pub struct LogPosition {
 
 /// Why a read failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum ReadError {
     #[error("revision {requested} is compacted (compaction mark {mark})")]
     Compacted { requested: Revision, mark: Revision },

@@ -1,8 +1,7 @@
 //! The payload of an entry: the proposals of one member, put together as they arrived.
 //!
-//! Owns: the byte format, the building (in place: a command is encoded once, straight into the buffer that becomes the
-//! WAL payload, the replication payload and the input of apply) and the total decoding.
-//! Called by: `proposer` (build), `state_machine` (decode).
+//! Owns the byte format, the building (in place: a command is encoded once, straight into the buffer that becomes the WAL
+//! payload, the replication payload and the input of apply) and the total decoding.
 //!
 //! ```text
 //! offset  width  field
@@ -30,7 +29,6 @@ const SEQUENCE_OFFSET: usize = 17;
 
 /// Which batch: unique over the life of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)]
 pub struct BatchId {
     pub proposer: MemberId,
     pub incarnation: u64,

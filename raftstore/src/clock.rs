@@ -1,7 +1,10 @@
 //! Milliseconds since a member started, from the runtime's monotonic clock.
 //!
-//! Owns: the only place of this crate that asks for the time. Called by: deadlines, contact and stall tracking.
-//! Invariant: never goes back; simulated under simulation. Nothing replicated depends on it.
+//! Owns the only place of this crate that asks for the time.
+//!
+//! # Invariants
+//! - Never goes back.
+//! - Simulated under simulation. Nothing replicated depends on it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,10 +1,13 @@
 //! Bytes of everything Raft itself stores: votes, log ids, memberships, and which kind an entry's payload is.
 //!
-//! Owns: the formats below. Called by: `log_store` (WAL payloads), `net::message` (the same payloads on the wire),
-//! `state_machine` (membership row). Invariant: decoding is total; an unknown format is an error, never a guess.
+//! Owns the formats below.
 //!
 //! An entry's payload starts with its format: 0 = blank (nothing follows), 1 = batch (see [`crate::batch`]),
 //! 2 = membership. The membership row kept with the data carries the ids that were ever removed as well.
+//!
+//! # Invariants
+//! - Decoding is total.
+//! - An unknown format is an error, never a guess.
 
 use std::collections::{BTreeMap, BTreeSet};
 

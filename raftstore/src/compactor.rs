@@ -1,7 +1,10 @@
 //! Gives back the space of compacted history, slice by slice.
 //!
-//! Owns: when the walk runs and how it is paced. Called by: the keeper after each flush, because only what a flush made
-//! durable may be dropped. Invariants: one walk at a time; between two slices the disk is left to others.
+//! Owns when the walk runs and how it is paced.
+//!
+//! # Invariants
+//! - One walk at a time.
+//! - Between two slices the disk is left to others.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

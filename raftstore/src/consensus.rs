@@ -1,7 +1,7 @@
 //! What the services above need of Raft, behind one object-safe trait.
 //!
-//! Owns: the trait, its words and its errors. Called by: `api` through [`crate::Handle`]. Tests of services may
-//! implement it without Raft. Nothing here depends on the runtime or the engine.
+//! Owns the trait, its words and its errors. Tests of services may implement it without Raft. Nothing here depends on the runtime
+//! or the engine.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -210,7 +210,6 @@ pub enum TimeoutCause {
 
 /// Why a linearizable read cannot be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum ReadIndexError {
     #[error("timed out ({0:?})")]
     Timeout(TimeoutCause),
@@ -225,7 +224,6 @@ pub struct Stopped;
 
 /// A member to add.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct NewMember {
     pub id: MemberId,
     pub peer_urls: Vec<String>,
@@ -289,7 +287,6 @@ pub enum TransferError {
 
 /// Why another member gave no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum CallError {
     #[error("no such member")]
     UnknownMember,

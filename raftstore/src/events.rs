@@ -1,6 +1,6 @@
 //! The watch hub's way to events of the past.
 //!
-//! Owns: the adapter. Called by: whoever makes the hub (the binary, the simulation).
+//! Owns the adapter.
 
 use std::sync::Arc;
 

@@ -1,7 +1,11 @@
 //! What all parts of a member know of it: membership, contact with the leader, flags, and who wants to hear of changes.
 //!
-//! Owns: those facts. Written by: `state_machine` (membership), `net::server` (contact), `keeper` (flags).
-//! Read by: `status`, `net`, `membership`. Invariant: the term only grows; `removed` and `stopped` are never unset.
+//! Owns those facts. Written by: `state_machine` (membership), `net::server` (contact), `keeper` (flags). Read by: `status`,
+//! `net`, `membership`.
+//!
+//! # Invariants
+//! - The term only grows.
+//! - `removed` and `stopped` are never unset.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +18,6 @@ use crate::codec::MembershipRow;
 use crate::consensus::{Member, Members};
 use crate::types::MemberId;
 
-/// See the module.
 pub(crate) struct Facts {
     pub(crate) clock: Clock,
     membership: RwLock<Arc<MembershipRow>>,

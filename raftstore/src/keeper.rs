@@ -1,8 +1,10 @@
 //! Looks after a member: readiness, stalls, flushes, the length of the log, joining members.
 //!
-//! Owns: three small tasks. Called by: `node`. Invariants: the log is purged only below what a completed flush made
-//! durable, and only as far as [`Keeping`] allows; leadership is given up when the disk stalls, and the process is told
-//! to end when it stays stalled.
+//! Owns three small tasks.
+//!
+//! # Invariants
+//! - The log is purged only below what a completed flush made durable, and only as far as [`Keeping`] allows.
+//! - Leadership is given up when the disk stalls, and the process is told to end when it stays stalled.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,11 +1,14 @@
 //! Notices that the leader's process has ended, before its lease does.
 //!
-//! Owns: the question and what follows from it. Called by: `keeper`, at each of its looks. A follower that misses heartbeats
-//! dials the leader; where the connection is refused at once nobody is there, and this member believes in the lease no
-//! longer. It may then be a candidate after the random part of the timeout alone, and grants others their votes.
-//! Invariants: a leader that can be dialled, or from which nothing comes back (a pause, a cut), keeps its whole lease; an
-//! early vote is an ordinary one: pre-vote, log and promise decide as always, and where only this member cannot reach the
-//! leader the others' leases refuse it. No read is answered by a lease (see `read_index`), so none can be stale by this.
+//! Owns the question and what follows from it. A follower that misses heartbeats dials the leader; where the connection is
+//! refused at once nobody is there, and this member believes in the lease no longer. It may then be a candidate after the random
+//! part of the timeout alone, and grants others their votes.
+//!
+//! # Invariants
+//! - A leader that can be dialled, or from which nothing comes back (a pause, a cut), keeps its whole lease.
+//! - An early vote is an ordinary one: pre-vote, log and promise decide as always, and where only this member cannot reach the
+//!   leader the others' leases refuse it. No read is answered by a lease (see `read_index`), so none can be stale by this.
+//!
 //! Source: Raft section 9.6 for why voters keep to a lease; the shortcut is ours. Killed leaders are the common failure.
 
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Whether a change of the membership may be made, and what it makes of the membership. Pure.
 //!
-//! Owns: the checks and their order. Called by: `node` on the leader, which supplies what it sees of the others.
+//! Owns the checks and their order.
 //!
 //! A member added as a voter enters as a learner marked `joining`: it is listed as a voter, and the leader promotes it
 //! once it has caught up. So adding a member that never starts does not cost the quorum, and the call returns before

@@ -1,7 +1,6 @@
 //! One member: everything put together, started and stopped.
 //!
-//! Owns: the core that the tasks share, start and shutdown. Called by: the binary and the simulation ([`start`]); the
-//! services use it through [`crate::Handle`].
+//! Owns the core that the tasks share, start and shutdown.
 //!
 //! Tasks of a member, all on the runtime it was started on: openraft's own, the proposer ([`crate::proposer`]), the
 //! read batcher ([`crate::read_index`]), the keeper ([`crate::keeper`]). Give it a runtime of its own with one or two

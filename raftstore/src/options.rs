@@ -1,8 +1,10 @@
 //! Everything about a member that can be set.
 //!
-//! Owns: the options, their defaults with reasons, and the translation into openraft's configuration. Called by: `node`.
-//! Invariant: a restarted leader never resumes its old term (`enable_leader_restore` is off, rule 1): it may have
-//! replicated entries that its own disk never got, and would then propose others at the same log ids.
+//! Owns the options, their defaults with reasons, and the translation into openraft's configuration.
+//!
+//! # Invariants
+//! - A restarted leader never resumes its old term (`enable_leader_restore` is off, rule 1): it may have replicated entries that
+//!   its own disk never got, and would then propose others at the same log ids.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +15,6 @@ use crate::proposer::ProposerOptions;
 use crate::state_machine::{Blocking, GroupOptions};
 use crate::types::MemberId;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
     /// Which cluster; peers of another one are refused.

@@ -1,10 +1,11 @@
 //! An index that only grows (durable, applied) and tasks that wait for it to reach a value.
 //!
-//! Owns: the value and the waiters. Called by: `log_store::durable` (set by the WAL's thread), `state_machine`
-//! (applied), reads that wait for their index.
-//! Invariants: a waiter is woken once, by the advance that reaches its target, in order of target; waiting for what is
-//! already reached costs one atomic load. A watch channel would wake every waiter at every advance, and tokio's in an
-//! order that differs from run to run.
+//! Owns the value and the waiters.
+//!
+//! # Invariants
+//! - A waiter is woken once, by the advance that reaches its target, in order of target.
+//! - Waiting for what is already reached costs one atomic load. A watch channel would wake every waiter at every advance, and
+//!   tokio's in an order that differs from run to run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

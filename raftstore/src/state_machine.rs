@@ -1,7 +1,6 @@
 //! openraft's state machine on the store: applies groups, flushes, gives and takes snapshots.
 //!
-//! Owns: the store, and the order of one group: own WAL durable, engine write and view (`mvcc`), hub, applied index,
-//! replies. Called by: openraft's state machine task, one call at a time.
+//! Owns the store, and the order of one group: own WAL durable, engine write and view (`mvcc`), hub, applied index, replies.
 //!
 //! # Invariants
 //! - A group is applied only when this member's own WAL is durable through its last index (openraft applies what is
@@ -116,7 +115,6 @@ pub(crate) struct Surroundings {
     pub(crate) machine_gone: crate::progress::Progress,
 }
 
-/// See the module.
 pub struct StateMachine<RT, E: KvEngine> {
     store: Store<E>,
     row: MembershipRow,

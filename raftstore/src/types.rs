@@ -1,8 +1,9 @@
 //! Names for openraft's generic types as this crate uses them.
 //!
-//! Owns: the type configuration, generic over the runtime alone, so that the same code runs on tokio and under the
-//! simulation. Called by: every file here.
-//! Invariants: one leader per term (`leader_id_std`), so a term alone names a leader and a log id is (term, index).
+//! Owns the type configuration, generic over the runtime alone, so that the same code runs on tokio and under the simulation.
+//!
+//! # Invariants
+//! - One leader per term (`leader_id_std`), so a term alone names a leader and a log id is (term, index).
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -1,8 +1,10 @@
 //! Reading and writing the fixed-width little-endian fields of our own formats.
 //!
-//! Owns: the primitive fields. Called by: `batch`, `codec`, `net::message`.
-//! Invariants: reading never panics, whatever the bytes: each read is bounds-checked, counts are checked against the
-//! bytes that are left before anything is allocated. Fixed width because the heads are small beside what follows.
+//! Owns the primitive fields.
+//!
+//! # Invariants
+//! - Reading never panics, whatever the bytes: each read is bounds-checked, counts are checked against the bytes that are left
+//!   before anything is allocated. Fixed width because the heads are small beside what follows.
 
 use bytes::{Buf, BufMut, Bytes};
 

@@ -1,8 +1,12 @@
 //! From the settings of users and rights to who is recognised and who judges.
 //!
-//! Owns: [`Access`], the files that the settings name, and looking at those again that may change. Called by: `apiserver`.
-//! Invariants: what is wrong with a file keeps the program from starting; what becomes wrong later is logged, and what was in
-//! use before stays. Source: k8s.io/kubernetes `pkg/kubeapiserver/options` (`authentication.go`, `authorization.go`).
+//! Owns [`Access`], the files that the settings name, and looking at those again that may change.
+//!
+//! # Invariants
+//! - What is wrong with a file keeps the program from starting.
+//! - What becomes wrong later is logged, and what was in use before stays.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubeapiserver/options` (`authentication.go`, `authorization.go`).
 
 use std::fs;
 use std::path::Path;
@@ -32,7 +36,6 @@ const JUDGE_TIME: Duration = Duration::from_secs(30);
 /// How often files are looked at that may change.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(60);
 
-/// See the module.
 pub(super) struct Access {
     pub(super) authentication: Settings,
     pub(super) authorizers: Vec<Authorizer>,

@@ -1,8 +1,10 @@
 //! Who is told of requests: a file, somebody else, or both.
 //!
-//! Owns: [`open`]. Called by: the API server, before it answers anybody. Invariants: only the user of the program can read the
-//! file, and those set aside; a line that cannot be written is told once, until lines can be written again, and no request
-//! fails for it. Source: k8s.io/apiserver `server/options/audit.go`.
+//! # Invariants
+//! - Only the user of the program can read the file, and those set aside.
+//! - A line that cannot be written is told once, until lines can be written again, and no request fails for it.
+//!
+//! Source: k8s.io/apiserver `server/options/audit.go`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

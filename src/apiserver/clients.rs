@@ -1,6 +1,7 @@
 //! What works beside an API server: controllers, scheduler, simulated nodes.
 //!
-//! Owns: [`Running`]. Called by: `apiserver`. Invariant: at a stop they end first, and another server can go on at once.
+//! # Invariants
+//! - At a stop they end first, and another server can go on at once.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -24,7 +25,6 @@ const GIVE_WAY_WITHIN: Duration = Duration::from_secs(1);
 /// From it nodes have the addresses of their pods: room for 256 of them, beside the usual range of services.
 const CLUSTER_CIDR: &str = "10.244.0.0/16";
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Running {
     parts: Vec<Arc<dyn Part>>,

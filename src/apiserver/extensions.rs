@@ -1,7 +1,11 @@
 //! By what extension servers know this server, which asks them for others.
 //!
-//! Owns: the certificate that they are shown, and what they are told of it. Called by: `apiserver`. Invariants: nobody but this program
-//! has a certificate that it made for that, since whoever has one speaks for everybody there; files are followed while the program runs.
+//! Owns the certificate that they are shown, and what they are told of it.
+//!
+//! # Invariants
+//! - Nobody but this program has a certificate that it made for that, since whoever has one speaks for everybody there.
+//! - Files are followed while the program runs.
+//!
 //! Source: k8s.io/kube-aggregator `pkg/apiserver/apiserver.go` (`proxyCurrentCertKeyContent`); the names are those of kubeadm.
 
 use std::fs;

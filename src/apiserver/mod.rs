@@ -1,8 +1,10 @@
 //! The API server beside the store, or on a store elsewhere: from the configuration to a port that answers.
 //!
-//! Owns: [`Port`] (bound, with its certificates) and [`Api`] (serving). Called by: `server`, which has the store; `cli` where
-//! the store is elsewhere. Invariants: the port is bound before any data is touched, and answers only when the store can be
-//! read and the first objects are there; certificates are renewed while the program runs.
+//! Owns [`Port`] (bound, with its certificates) and [`Api`] (serving).
+//!
+//! # Invariants
+//! - The port is bound before any data is touched, and answers only when the store can be read and the first objects are there.
+//! - Certificates are renewed while the program runs.
 
 mod access;
 mod audit;

@@ -1,8 +1,9 @@
 //! Which objects lie sealed in the store, and who has the keys.
 //!
-//! Owns: [`seal`] and [`rotate`]. Called by: the API server before it reads the first object; `keelson secrets rotate`.
-//! Invariants: without a word of the user Secrets are sealed in the store beside the server; over a store elsewhere nothing
-//! is, since other servers there may not have the keys. A file that is followed counts only if it is whole and right.
+//! # Invariants
+//! - Without a word of the user Secrets are sealed in the store beside the server.
+//! - Over a store elsewhere nothing is, since other servers there may not have the keys. A file that is followed counts only if
+//!   it is whole and right.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 //! The way in for people: the kubeconfig, and what to try first.
 //!
-//! Owns: [`Kubeconfig`]. Called by: `apiserver`, once the API answers, and when certificates were renewed. Invariants: nothing
-//! but `keelson up` touches the user's kubeconfig, and only if it may; a file that cannot be written stops nothing; stdout
-//! gets text only where somebody reads it.
+//! # Invariants
+//! - Nothing but `keelson up` touches the user's kubeconfig, and only if it may.
+//! - A file that cannot be written stops nothing.
+//! - Stdout gets text only where somebody reads it.
 
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;

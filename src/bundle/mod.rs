@@ -1,7 +1,11 @@
 //! `keelson debug bundle`: one archive with what somebody needs to see who was not there.
 //!
-//! Owns: what is in it. Invariants: no secret leaves the machine: everything passes [`redact`]; keys and values of the store
-//! are never read; what cannot be had is named in the archive instead of stopping it. Called by: `cli::bundle`.
+//! Owns what is in it.
+//!
+//! # Invariants
+//! - No secret leaves the machine: everything passes [`redact`].
+//! - Keys and values of the store are never read.
+//! - What cannot be had is named in the archive instead of stopping it.
 
 mod archive;
 pub mod redact;

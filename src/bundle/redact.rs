@@ -1,7 +1,10 @@
 //! Takes secrets out of texts: passwords, tokens, private keys.
 //!
-//! Owns: what a secret looks like. Invariants: rather too much is taken out than too little; names and the shape of a line
-//! stay, so that one sees that something was set. Called by: `bundle`, for every text.
+//! Owns what a secret looks like.
+//!
+//! # Invariants
+//! - Rather too much is taken out than too little.
+//! - Names and the shape of a line stay, so that one sees that something was set.
 
 /// What stands in the place of a secret.
 pub const GONE: &str = "[redacted]";

@@ -1,6 +1,4 @@
 //! `keelson debug bundle`: from flags to an archive.
-//!
-//! Called by: `cli`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,6 +1,8 @@
 //! `keelson controllers`, `scheduler` and `simulated-nodes`: parts of the control plane alone, on any Kubernetes API.
 //!
-//! Called by: `cli`. Invariants: a part here is the one that runs beside our own API server; it acts as the user of the kubeconfig.
+//! # Invariants
+//! - A part here is the one that runs beside our own API server.
+//! - It acts as the user of the kubeconfig.
 
 use std::io::IsTerminal;
 use std::path::Path;

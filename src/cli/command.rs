@@ -1,6 +1,7 @@
 //! The tree of commands, for parsing (all but the store's flags), help, completions and man pages.
 //!
-//! Invariants: the store's flags are those of the table, none is written here. Called by: `cli` and its commands.
+//! # Invariants
+//! - The store's flags are those of the table, none is written here.
 
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Command, ValueHint};

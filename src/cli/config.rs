@@ -1,6 +1,4 @@
 //! `keelson config print`: shows the configuration that the same flags would start a command with.
-//!
-//! Called by: `cli`.
 
 use std::process::ExitCode;
 

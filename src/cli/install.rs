@@ -1,8 +1,10 @@
 //! `keelson install service`: the unit for systemd, shown or written.
 //!
-//! Owns: what of the unit depends on the machine. Invariants: the unit is the one of the packages
-//! (`packaging/keelson.service`), with other paths and names put in; without `--write` nothing is changed.
-//! Called by: `cli`.
+//! Owns what of the unit depends on the machine.
+//!
+//! # Invariants
+//! - The unit is the one of the packages (`packaging/keelson.service`), with other paths and names put in.
+//! - Without `--write` nothing is changed.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

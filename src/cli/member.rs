@@ -1,6 +1,7 @@
 //! `keelson member replace`: a new member in the place of an old one, while the cluster serves.
 //!
-//! Called by: `cli`. Invariant: without `--yes` nothing is changed.
+//! # Invariants
+//! - Without `--yes` nothing is changed.
 
 use std::process::ExitCode;
 

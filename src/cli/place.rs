@@ -1,7 +1,8 @@
 //! Settings of the store as options of commands that work on its folders.
 //!
-//! Called by: `snapshot`, `recover`. Invariant: they keep their names, their defaults and their checks, so that the same flags make
-//! a folder, mend it and start the store on it.
+//! # Invariants
+//! - They keep their names, their defaults and their checks, so that the same flags make a folder, mend it and start the store on
+//!   it.
 
 use std::process::ExitCode;
 

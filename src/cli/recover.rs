@@ -1,6 +1,7 @@
 //! `keelson recover`: shows what the folder of a member holds, and on request makes it the only member of a new cluster.
 //!
-//! Called by: `cli`. Invariant: without `--yes` nothing is changed.
+//! # Invariants
+//! - Without `--yes` nothing is changed.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;

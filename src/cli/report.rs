@@ -1,6 +1,4 @@
 //! How the command line speaks: results to stdout, faults to stderr with what to do about them.
-//!
-//! Called by: every command.
 
 use std::error::Error;
 use std::fmt::Write as _;

@@ -1,6 +1,7 @@
 //! `keelson secrets rotate`: a new key for all Secrets, while the cluster serves.
 //!
-//! Called by: `cli`. Invariant: no key is ever printed.
+//! # Invariants
+//! - No key is ever printed.
 
 use std::process::ExitCode;
 

@@ -1,6 +1,4 @@
 //! `keelson completion` and `keelson man`, both drawn from the tree of commands.
-//!
-//! Called by: `cli`, and by the packaging script.
 
 use std::path::Path;
 use std::process::ExitCode;

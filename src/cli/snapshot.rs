@@ -1,7 +1,10 @@
 //! `keelson snapshot`: looks at a snapshot file, takes an etcd's data over, restores a member.
 //!
-//! Owns: the options that are not settings of the store, and what is told. Called by: `cli`. Invariant: settings of the store
-//! keep their names and their checks, so that the same flags make the folder and start the store on it.
+//! Owns the options that are not settings of the store, and what is told.
+//!
+//! # Invariants
+//! - Settings of the store keep their names and their checks, so that the same flags make the folder and start the store on it.
+//!
 //! Source: etcdutl's `snapshot status` and `snapshot restore`.
 
 mod make;

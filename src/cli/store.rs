@@ -1,6 +1,6 @@
 //! `keelson store`, `server` and `up`, and the program under the names `etcd` and `kube-apiserver`: from flags to a running store to an exit code.
 //!
-//! Called by: `cli`. The order matters: logs before anything that warns, signals before anything that has threads.
+//! The order matters: logs before anything that warns, signals before anything that has threads.
 
 use std::error::Error;
 use std::process::ExitCode;

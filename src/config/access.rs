@@ -1,8 +1,12 @@
 //! Who is recognised by the API server, and who judges what they may, as the settings say.
 //!
-//! Owns: [`Access`] and the contradictions among its settings. Called by: `apiserver`. Invariants: no file is opened here; what
-//! is wrong is told in kube-apiserver's words. Source: k8s.io/kubernetes `pkg/kubeapiserver/options` (`authentication.go`,
-//! `authorization.go`).
+//! Owns [`Access`] and the contradictions among its settings.
+//!
+//! # Invariants
+//! - No file is opened here.
+//! - What is wrong is told in kube-apiserver's words.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubeapiserver/options` (`authentication.go`, `authorization.go`).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +20,6 @@ use super::given::Given;
 /// The modes there are.
 const MODES: [&str; 6] = ["ABAC", "AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"];
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access {
     /// Whether who shows nothing is answered; none where that is the default, so a file may say it.

@@ -1,7 +1,10 @@
 //! What the cluster wants of objects: which plugins of admission are on, and how they are set.
 //!
-//! Owns: [`read`]. Called by: the settings of the API server. Invariants: a file that cannot be followed stops the start; files
-//! that it names are looked for beside it. Source: kube-apiserver 1.37, `options/admission.go`.
+//! # Invariants
+//! - A file that cannot be followed stops the start.
+//! - Files that it names are looked for beside it.
+//!
+//! Source: kube-apiserver 1.37, `options/admission.go`.
 
 use std::path::Path;
 

@@ -1,8 +1,12 @@
 //! The API server's part of the configuration, and what its presence means for the store beside it.
 //!
-//! Owns: [`ApiServer`], the reader of its settings, and the defaults and rules of a store that holds a cluster's objects:
-//! who can read it can read every Secret. Invariants: such a store answers processes of its own user, or those who show a
-//! certificate, and nobody else. Called by: `resolve`. Source: kube-apiserver's validation of the same settings.
+//! Owns [`ApiServer`], the reader of its settings, and the defaults and rules of a store that holds a cluster's objects: who can
+//! read it can read every Secret.
+//!
+//! # Invariants
+//! - Such a store answers processes of its own user, or those who show a certificate, and nobody else.
+//!
+//! Source: kube-apiserver's validation of the same settings.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

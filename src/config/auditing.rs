@@ -1,8 +1,10 @@
 //! Who is told of requests: a file, somebody else, or both.
 //!
-//! Owns: [`Auditing`]. Called by: the settings of what protects a cluster. Invariants: as upstream checks them; who gives a place
-//! and no policy is told, where a real kube-apiserver says nothing and writes nothing. Source: kube-apiserver 1.37,
-//! `options/audit.go`.
+//! # Invariants
+//! - As upstream checks them.
+//! - Who gives a place and no policy is told, where a real kube-apiserver says nothing and writes nothing.
+//!
+//! Source: kube-apiserver 1.37, `options/audit.go`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +16,6 @@ use super::error::ConfigError;
 use super::given::Given;
 use super::log_rotation::LogRotation;
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Auditing {
     /// A Policy: which requests, and how much of them.

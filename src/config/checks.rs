@@ -1,7 +1,10 @@
 //! Checks what single values cannot show: bounds, contradictions, doors left open by mistake.
 //!
-//! Invariants: a configuration that passes can be handed to the server; each refusal names the settings and a remedy.
-//! Called by: `resolve`, last. Source: etcd server/embed/config.go (`Validate`), client/pkg/transport (TLS rules).
+//! # Invariants
+//! - A configuration that passes can be handed to the server.
+//! - Each refusal names the settings and a remedy.
+//!
+//! Source: etcd server/embed/config.go (`Validate`), client/pkg/transport (TLS rules).
 
 use std::time::Duration;
 

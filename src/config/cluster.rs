@@ -1,8 +1,9 @@
 //! The first members of a cluster: reads `--initial-cluster` and checks that this member stands in it.
 //!
-//! Invariants: after `check_bootstrap` this member's name maps to the addresses it advertises, and no address is
-//! given twice. Called by: `resolve` for the parse; `server` for the check, at a first start only: etcd ignores the
-//! setting once a member has data. Source: etcd server/config/config.go.
+//! # Invariants
+//! - After `check_bootstrap` this member's name maps to the addresses it advertises, and no address is given twice.
+//!
+//! Source: etcd server/config/config.go.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};

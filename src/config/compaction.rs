@@ -1,6 +1,6 @@
 //! Reads the pair `--auto-compaction-mode`, `--auto-compaction-retention`.
 //!
-//! Called by: `resolve`. Source: etcd server/embed/etcd.go, the parse of the retention.
+//! Source: etcd server/embed/etcd.go, the parse of the retention.
 
 use std::time::Duration;
 

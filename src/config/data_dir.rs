@@ -1,6 +1,4 @@
 //! Looks at a data folder before anything opens it: never touch the files of another program.
-//!
-//! Called by: `cli::store`, before anything is written.
 
 use std::path::Path;
 

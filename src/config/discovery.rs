@@ -1,7 +1,8 @@
 //! How the first members of a cluster find each other where nobody lists them: by a discovery service or by DNS.
 //!
-//! Owns: the settings `--discovery-*`, which exclude each other and `--initial-cluster`. Called by: `derive` and, for the
-//! file's own spelling, `file`. Read by: the module `discovery` of the program, at a first start.
+//! Owns the settings `--discovery-*`, which exclude each other and `--initial-cluster`. Read by: the module `discovery` of the
+//! program, at a first start.
+//!
 //! Source: etcd server/embed/config.go (`Validate`, `PeerURLsMapAndToken`).
 
 use std::fmt;

@@ -1,6 +1,7 @@
 //! Reads and writes durations as Go does: `1h30m`, `100ms`, `1.5s`, `0`.
 //!
-//! Called by: `value`. Negative durations are refused: no setting has a meaning for one.
+//! Negative durations are refused: no setting has a meaning for one.
+//!
 //! Source: the documentation of Go's time.ParseDuration.
 
 use std::time::Duration;

@@ -1,7 +1,9 @@
 //! The configuration that the server runs with: plain typed fields, complete and checked.
 //!
-//! Owns: the translation from settings by name to fields. Invariants: a value of this type has passed `checks`.
-//! Called by: `resolve` builds it, `server` reads it.
+//! Owns the translation from settings by name to fields.
+//!
+//! # Invariants
+//! - A value of this type has passed `checks`.
 
 use std::path::PathBuf;
 use std::time::Duration;

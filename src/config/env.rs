@@ -1,7 +1,10 @@
 //! Reads the `ETCD_` variables, and those of `KEELSON_` that are settings.
 //!
-//! Invariants: a flag wins over its variable; an empty variable counts as not set. Called by: `resolve`.
 //! Differs from etcd in one point: where a flag and its variable are both set etcd refuses to start, we warn.
+//!
+//! # Invariants
+//! - A flag wins over its variable.
+//! - An empty variable counts as not set.
 
 use super::error::ConfigError;
 use super::given::{Given, Source};

@@ -1,7 +1,8 @@
 //! Why a configuration is refused: what is wrong, which setting, what to do, and the exit code that follows.
 //!
-//! Invariants: each message names the setting as the user wrote it and ends with a remedy; a fault of the command
-//! line exits with 2, everything else with 1, as etcd does. Called by: `config` and, for printing, `cli`.
+//! # Invariants
+//! - Each message names the setting as the user wrote it and ends with a remedy.
+//! - A fault of the command line exits with 2, everything else with 1, as etcd does.
 
 use std::path::PathBuf;
 

@@ -1,6 +1,9 @@
 //! Reads `--feature-gates Name=true,Other=false`.
 //!
-//! Invariants: only known names; the sets AllAlpha and AllBeta give way to a name given by itself. Called by: `resolve`.
+//! # Invariants
+//! - Only known names.
+//! - The sets AllAlpha and AllBeta give way to a name given by itself.
+//!
 //! Source: etcd server/features/etcd_features.go.
 
 use std::collections::BTreeMap;

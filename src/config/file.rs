@@ -1,8 +1,11 @@
 //! Reads the configuration file: YAML (or JSON, which is YAML), keys as the flags, TLS settings in two maps.
 //!
-//! Invariants: every key is a setting, a key etcd 3.7 itself skips, or an error with a suggestion. Called by: `resolve`.
-//! Differs from etcd: an unknown key is refused (etcd skips it, and so a misspelt `client-cert-auth` opens the store);
-//! durations may be written `10m` as well as in integer nanoseconds; lists may be YAML lists everywhere.
+//! Differs from etcd: an unknown key is refused (etcd skips it, and so a misspelt `client-cert-auth` opens the store); durations
+//! may be written `10m` as well as in integer nanoseconds; lists may be YAML lists everywhere.
+//!
+//! # Invariants
+//! - Every key is a setting, a key etcd 3.7 itself skips, or an error with a suggestion.
+//!
 //! Source: etcd server/embed/config.go.
 
 use std::path::Path;

@@ -1,7 +1,11 @@
 //! Reads a command line the way etcd does: `-name value`, `--name value`, `--name=value`, `--switch`, `--switch=false`.
 //!
-//! Invariants: the last of several equal flags wins, but for lists of the API server, which add up; reading stops at the first fault. Called by: `resolve`.
 //! Why our own: Go's rules (one dash or two, a switch never takes the next word) are not those of clap.
+//!
+//! # Invariants
+//! - The last of several equal flags wins, but for lists of the API server, which add up.
+//! - Reading stops at the first fault.
+//!
 //! Source: the documentation of Go's flag package; checked against etcd 3.7.3.
 
 use super::error::ConfigError;

@@ -1,7 +1,8 @@
 //! What the operator set explicitly, each with the place it came from.
 //!
-//! Invariants: an entry's value has the kind of its setting; a name has at most one entry, the one that wins.
-//! Called by: the three readers, which fill it, and `effective` and `print`, which read it.
+//! # Invariants
+//! - An entry's value has the kind of its setting.
+//! - A name has at most one entry, the one that wins.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,7 +1,10 @@
 //! The help text of the store: every flag on a line of its own, by groups.
 //!
-//! Invariants: a flag's line starts with two blanks and `--name`; test tools look for that form before they use a flag.
-//! Called by: `cli`. Source of the form: etcd's help; envtest greps it for `--unsafe-no-fsync`.
+//! Source of the form: etcd's help; envtest greps it for `--unsafe-no-fsync`.
+//!
+//! # Invariants
+//! - A flag's line starts with two blanks and `--name`.
+//! - Test tools look for that form before they use a flag.
 
 use std::fmt::Write;
 

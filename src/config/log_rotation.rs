@@ -1,7 +1,6 @@
 //! Reads `--log-rotation-config-json`.
 //!
-//! Called by: `config::resolve`, when rotation is on. Source: etcd server/embed/config_logging.go; the keys are those
-//! of the Go package lumberjack.
+//! Source: etcd server/embed/config_logging.go; the keys are those of the Go package lumberjack.
 
 use std::time::Duration;
 

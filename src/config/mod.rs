@@ -1,9 +1,13 @@
 //! The configuration: one table of settings, three ways to give them, one typed result.
 //!
-//! Owns: names, kinds, defaults and help of all settings (`table`), the readers of flags, environment and file, the
-//! checks, and what is derived from the table: help text, printed configuration, completions, man pages.
-//! Invariants: a file excludes flags and environment; otherwise flag > environment > default, as in etcd.
-//! Called by: `cli`. Source: etcd 3.7, server/etcdmain and server/embed.
+//! Owns names, kinds, defaults and help of all settings (`table`), the readers of flags, environment and file, the checks, and
+//! what is derived from the table: help text, printed configuration, completions, man pages.
+//!
+//! # Invariants
+//! - A file excludes flags and environment.
+//! - Otherwise flag > environment > default, as in etcd.
+//!
+//! Source: etcd 3.7, server/etcdmain and server/embed.
 
 pub mod access;
 mod admission;

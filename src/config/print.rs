@@ -1,8 +1,9 @@
 //! Prints a configuration: as a file that can be read back, or as JSON with the source of each value.
 //!
-//! Invariants: what is printed as YAML and read with `--config-file` by the same command gives the same `EffectiveConfig`
-//! (tested), except that `keelson up` then takes no other port than the one in the file; a password is never printed.
-//! Called by: `cli::config`.
+//! # Invariants
+//! - What is printed as YAML and read with `--config-file` by the same command gives the same `EffectiveConfig` (tested), except
+//!   that `keelson up` then takes no other port than the one in the file.
+//! - A password is never printed.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -1,6 +1,6 @@
 //! What protects a cluster: its Secrets at rest, the record of who asked for what, and how much is asked at once.
 //!
-//! Called by: the settings of the API server. Source: kube-apiserver 1.37, `options/encryptionconfig`.
+//! Source: kube-apiserver 1.37, `options/encryptionconfig`.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,6 @@ use super::effective::Reader;
 use super::error::ConfigError;
 use super::given::Given;
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protection {
     /// What is sealed in the store, if that was said.

@@ -1,8 +1,12 @@
 //! What one setting is: its name, the kind of its value, its default, and what this store does with it.
 //!
-//! Owns: the types of the table in `table/`. Invariants: a name is written once, in the table; flags,
-//! environment, file keys, help, completions and `config print` are all read from it.
-//! Called by: every module of `config` and `cli`. Source: the flags of etcd 3.7.
+//! Owns the types of the table in `table/`.
+//!
+//! # Invariants
+//! - A name is written once, in the table.
+//! - Flags, environment, file keys, help, completions and `config print` are all read from it.
+//!
+//! Source: the flags of etcd 3.7.
 
 /// One row of the table of settings.
 #[derive(Debug, Clone, Copy)]

@@ -1,6 +1,6 @@
 //! Finds the known name that somebody probably meant.
 //!
-//! Called by: the flag parser, the file reader and the check of environment names. Pure.
+//! Pure.
 
 /// The candidate nearest to `written`, if near enough to be worth saying.
 pub(super) fn nearest<'a>(written: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {

@@ -1,7 +1,10 @@
 //! An address as settings give it: `http://10.0.0.1:2379`, `https://…`, `unix:///run/keelson.sock`.
 //!
-//! Invariants: a parsed `Url` has one of four schemes; http and https ones have host and port and no path.
-//! Called by: `value`, `cluster`, `checks`. Source: etcd client/pkg/types, urls.go.
+//! # Invariants
+//! - A parsed `Url` has one of four schemes.
+//! - Http and https ones have host and port and no path.
+//!
+//! Source: etcd client/pkg/types, urls.go.
 
 use std::fmt;
 use std::net::IpAddr;

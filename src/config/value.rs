@@ -1,7 +1,9 @@
 //! The value of a setting, parsed once by its kind.
 //!
-//! Invariants: a `Value` of a setting always has the variant of the setting's kind (`parse` is the only way in).
-//! Called by: `flags`, `env`, `file`, `layers`. Source: Go's flag and strconv packages for what a number or bool is.
+//! # Invariants
+//! - A `Value` of a setting always has the variant of the setting's kind (`parse` is the only way in).
+//!
+//! Source: Go's flag and strconv packages for what a number or bool is.
 
 use std::time::Duration;
 

@@ -1,9 +1,13 @@
 //! The first members as DNS names them: SRV records of the services `etcd-server-ssl` and `etcd-server`.
 //!
-//! Owns: from records to names and URLs. Invariants: the record that leads to an address this member advertises is this member;
-//! each other record is a member with a number for a name, and both services count. Called by: `discovery`.
-//! Source: etcd client/pkg/srv/srv.go. Differs in one thing: numbers are not given again for the second service, where etcd
-//! makes one member of two.
+//! Owns from records to names and URLs.
+//!
+//! # Invariants
+//! - The record that leads to an address this member advertises is this member.
+//! - Each other record is a member with a number for a name, and both services count.
+//!
+//! Source: etcd client/pkg/srv/srv.go. Differs in one thing: numbers are not given again for the second service, where etcd makes
+//! one member of two.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};

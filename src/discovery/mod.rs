@@ -1,7 +1,11 @@
 //! How a member without data finds the other first members, where `--initial-cluster` does not list them.
 //!
-//! Owns: the step from `config.cluster.discovery` to `config.cluster.initial_members`. Called by: `cli::store`, once, before
-//! the check of the first members. Invariants: only a member without data asks; what it finds has this member in it.
+//! Owns the step from `config.cluster.discovery` to `config.cluster.initial_members`.
+//!
+//! # Invariants
+//! - Only a member without data asks.
+//! - What it finds has this member in it.
+//!
 //! Source: etcd server/embed/config.go and server/etcdserver/bootstrap.go for when it is asked.
 
 mod dns;

@@ -1,9 +1,13 @@
 //! The protocol at a discovery service: the size of the cluster is read, this member entered, the others waited for.
 //!
-//! Owns: the keys below `/_etcd/registry/TOKEN`, the order of the members, the pauses after failures. Invariants: the members
-//! are the first ones to enter, as many as the size says; a member that comes later is refused, one that comes again is
-//! not; a failure of the network or the service is tried again for ever, as in etcd, and said each time.
-//! Called by: `discovery`. Source: etcd server/etcdserver/api/v3discovery, whose keys and values these are.
+//! Owns the keys below `/_etcd/registry/TOKEN`, the order of the members, the pauses after failures.
+//!
+//! # Invariants
+//! - The members are the first ones to enter, as many as the size says.
+//! - A member that comes later is refused, one that comes again is not.
+//! - A failure of the network or the service is tried again for ever, as in etcd, and said each time.
+//!
+//! Source: etcd server/etcdserver/api/v3discovery, whose keys and values these are.
 
 use std::time::Duration;
 

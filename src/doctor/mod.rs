@@ -1,7 +1,11 @@
 //! `keelson doctor`: looks at what a member stands on, before or while it runs.
 //!
-//! Owns: [`Finding`] and the order of the checks. Invariants: nothing is changed but a file that is removed again; a check
-//! that cannot be made says so; what fails has a remedy. Called by: `cli::doctor`, `bundle`.
+//! Owns [`Finding`] and the order of the checks.
+//!
+//! # Invariants
+//! - Nothing is changed but a file that is removed again.
+//! - A check that cannot be made says so.
+//! - What fails has a remedy.
 
 mod apiserver;
 mod certificates;

@@ -1,6 +1,4 @@
 //! One event as one line for people: time, level, message, then `key=value`.
-//!
-//! Called by: `logging`, when a terminal reads the log.
 
 use serde_json::Value;
 use tracing::{Level, Metadata};

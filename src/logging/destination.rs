@@ -1,7 +1,9 @@
 //! Where log lines go: a standard stream or a file.
 //!
-//! Invariants: a line is one write, so that lines of several processes in one file do not mix. Called by: `logging`.
 //! A line that cannot be written is lost: a full disk under the log must not stop the store.
+//!
+//! # Invariants
+//! - A line is one write, so that lines of several processes in one file do not mix.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

@@ -1,6 +1,4 @@
 //! Collects the fields of one event, the message apart from the others.
-//!
-//! Called by: `logging`, once per event.
 
 use std::fmt::Debug;
 

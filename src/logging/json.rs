@@ -1,6 +1,6 @@
 //! One event as one line of JSON with etcd's keys: `level`, `ts`, `caller`, `msg`, then the event's own.
 //!
-//! Called by: `logging`. A field of the event that bears the name of one of the four gets an underscore behind it.
+//! A field of the event that bears the name of one of the four gets an underscore behind it.
 
 use serde_json::Value;
 use tracing::{Level, Metadata};

@@ -1,7 +1,11 @@
 //! Log lines: etcd's JSON keys for machines, aligned text for people.
 //!
-//! Owns: the subscriber of `tracing`, the destinations, the panic hook. Invariants: one event is one line and one
-//! write; our own crates log at the level asked for, libraries only warnings. Called by: `cli::store`, once.
+//! Owns the subscriber of `tracing`, the destinations, the panic hook.
+//!
+//! # Invariants
+//! - One event is one line and one write.
+//! - Our own crates log at the level asked for, libraries only warnings.
+//!
 //! Source: the keys `level`, `ts`, `caller`, `msg` of etcd's logs, which log shippers already know.
 
 mod console;

@@ -1,7 +1,9 @@
 //! A log file that is set aside when it is full.
 //!
-//! Invariants: no file grows beyond the limit, except by one line; lines are never split between files; a rotation
-//! that fails goes on in the old file, because a log that stops is worse than one that grows. Called by: `destination`.
+//! # Invariants
+//! - No file grows beyond the limit, except by one line.
+//! - Lines are never split between files.
+//! - A rotation that fails goes on in the old file, because a log that stops is worse than one that grows.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

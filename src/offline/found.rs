@@ -1,8 +1,10 @@
 //! Fills an empty data folder from an etcd database: the store, the log behind it, the identity.
 //!
-//! Invariants: every member made from the same file with the same `--initial-cluster` and token has the same content, the same
-//! cluster id and a member id of its own; the ids are others than those of the cluster the file is from, because the
-//! file's digest is part of them: a member of the old one that comes back is a stranger.
+//! # Invariants
+//! - Every member made from the same file with the same `--initial-cluster` and token has the same content, the same cluster id
+//!   and a member id of its own.
+//! - The ids are others than those of the cluster the file is from, because the file's digest is part of them: a member of the
+//!   old one that comes back is a stranger.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,14 +1,17 @@
 //! Brings the data of a member back when the quorum it belonged to is lost: it becomes the only member of a new cluster.
 //!
-//! Owns: what there is to lose, and the order of files. Called by: the command `recover`, and the store with
-//! `--force-new-cluster`. Invariants: nothing changes before the new log is complete and synced; whatever moment the power
-//! fails at, the folder either starts as it was, or is refused and can be recovered again; the cluster's id is a new one and the
-//! others' ids are removed ones, so a member of the old cluster that comes back is a stranger everywhere.
+//! Owns what there is to lose, and the order of files.
 //!
 //! ```text
 //! new log in wal.recovering, synced | wal -> wal.of-OLD | wal.recovering -> wal | identity.json | wal.of-OLD removed
 //!         starts as it was          |          refused: begin again here        |          recovered
 //! ```
+//!
+//! # Invariants
+//! - Nothing changes before the new log is complete and synced.
+//! - Whatever moment the power fails at, the folder either starts as it was, or is refused and can be recovered again.
+//! - The cluster's id is a new one and the others' ids are removed ones, so a member of the old cluster that comes back is a
+//!   stranger everywhere.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,12 @@
 //! Replaces a member of a running cluster by a new one, in the order that never costs the quorum: learner, voter, then away with
 //! the old one; a dead one goes first.
 //!
-//! Owns: the steps and the waiting between them. Called by: the command `member replace`. Invariants: nothing is changed before
-//! [`plan`](plan::plan) has agreed; each step is looked up anew before the next, so the command may be run again at any point
-//! and goes on where it was.
+//! Owns the steps and the waiting between them.
+//!
+//! # Invariants
+//! - Nothing is changed before [`plan`](plan::plan) has agreed.
+//! - Each step is looked up anew before the next, so the command may be run again at any point and goes on where it was.
+//!
 //! Source: etcd's learners (`docs/learning/design-learner`): a member that has not caught up has no vote.
 
 pub mod plan;

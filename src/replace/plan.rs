@@ -1,7 +1,8 @@
 //! What is to be done to replace a member, and when it is refused. Pure.
 //!
-//! Invariants: at every point of the plan the voters that answer are a majority, also if the old member fails meanwhile; a plan
-//! made anew after any of its steps is the rest of it.
+//! # Invariants
+//! - At every point of the plan the voters that answer are a majority, also if the old member fails meanwhile.
+//! - A plan made anew after any of its steps is the rest of it.
 
 /// A member as the cluster lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]

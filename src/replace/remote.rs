@@ -1,6 +1,6 @@
 //! The cluster as a client reaches it: the few calls that replacing a member takes.
 //!
-//! Owns: connections, the token of a user. Called by: `replace`.
+//! Owns connections, the token of a user.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,7 +1,12 @@
 //! Compacts history by itself: `--auto-compaction-mode` and `--auto-compaction-retention`.
 //!
-//! Owns: the decision at which revision ([`Plan`], pure) and the loop around it. Called by: `server`, one task.
-//! Invariants: only the leader proposes; a mark is proposed once; nothing younger than the retention is compacted.
+//! Owns the decision at which revision ([`Plan`], pure) and the loop around it.
+//!
+//! # Invariants
+//! - Only the leader proposes.
+//! - A mark is proposed once.
+//! - Nothing younger than the retention is compacted.
+//!
 //! Source: etcd server/etcdserver/api/v3compactor (intervals, when the first compaction comes).
 
 use std::collections::VecDeque;

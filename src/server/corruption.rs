@@ -1,9 +1,13 @@
 //! Compares this member's data with the others': before it serves, from time to time, and after compactions.
 //!
-//! Owns: when to compare, and what follows. Called by: `server`. Invariants: a check that cannot compare is neither passed
-//! nor failed: it says so and comes again; only the leader checks and raises alarms while the cluster runs; a member
-//! that a majority contradicts does not begin to serve; the checks take a small part of one core, however large the
-//! data are.
+//! Owns when to compare, and what follows.
+//!
+//! # Invariants
+//! - A check that cannot compare is neither passed nor failed: it says so and comes again.
+//! - Only the leader checks and raises alarms while the cluster runs.
+//! - A member that a majority contradicts does not begin to serve.
+//! - The checks take a small part of one core, however large the data are.
+//!
 //! Source: etcd `server/etcdserver/corrupt.go` (`InitialCheck`, `PeriodicCheck`, `CompactHashCheck`).
 
 use std::time::Duration;

@@ -1,9 +1,11 @@
 //! Raises the NOSPACE alarm before the disk is full, whatever the quota says.
 //!
-//! Owns: the watch over the free space of the data and log folders. Called by: `server`, one task. Invariants: deciding is
-//! local and nothing but the alarm follows from it, which goes through the log (apply looks at no sizes); between raising
-//! the alarm and allowing it to be taken back lies a quarter of the reserve. A full disk would end the process in the middle of a write;
-//! the alarm leaves room for what makes room: deletions, compactions, the flushes of both.
+//! Owns the watch over the free space of the data and log folders.
+//!
+//! # Invariants
+//! - Deciding is local and nothing but the alarm follows from it, which goes through the log (apply looks at no sizes).
+//! - Between raising the alarm and allowing it to be taken back lies a quarter of the reserve. A full disk would end the process
+//!   in the middle of a write; the alarm leaves room for what makes room: deletions, compactions, the flushes of both.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,11 +1,12 @@
 //! Gives back the memory of the program's own pages that only the start needed.
 //!
-//! Owns: the one call that does it. Called by: `server`, once, after the member is ready. A start runs through parsing of
-//! flags, relocations, recovery and set-up of every service; the kernel maps 64 KiB around each function it touches, so an
-//! idle member holds some 20 MB of its own file. Dropped pages stay in the page cache, and what is used again is mapped
-//! again at the price of a minor fault.
-//! Invariant: only pages that are equal to the file are dropped: not writable, and no page of the mapping was ever written
-//! (relocated data are read-only too, but differ from the file).
+//! Owns the one call that does it. A start runs through parsing of flags, relocations, recovery and set-up of every service; the
+//! kernel maps 64 KiB around each function it touches, so an idle member holds some 20 MB of its own file. Dropped pages stay in
+//! the page cache, and what is used again is mapped again at the price of a minor fault.
+//!
+//! # Invariants
+//! - Only pages that are equal to the file are dropped: not writable, and no page of the mapping was ever written (relocated data
+//!   are read-only too, but differ from the file).
 
 use std::fs;
 use std::io;

@@ -1,6 +1,9 @@
 //! The state of the member as probes see it.
 //!
-//! Called by: the HTTP endpoints of the edge. Owns no state. Invariants: the reads go the way of clients' reads.
+//! Owns no state.
+//!
+//! # Invariants
+//! - The reads go the way of clients' reads.
 
 use keelson_api::AppState;
 use keelson_api::edge::http::source::ReadResult;

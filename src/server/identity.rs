@@ -1,8 +1,11 @@
 //! Who this member is: decided once, written down, and never decided again.
 //!
-//! Owns: the file `identity.json` in the data folder. Called by: `server` before anything else is opened.
-//! Invariants: the file is written and synced before the log or the engine exist, so a folder with data always has
-//! it; a folder with data and without it is refused, never adopted.
+//! Owns the file `identity.json` in the data folder.
+//!
+//! # Invariants
+//! - The file is written and synced before the log or the engine exist, so a folder with data always has it.
+//! - A folder with data and without it is refused, never adopted.
+//!
 //! Source: etcd `server/etcdserver/api/membership` (how ids are derived from URLs and token).
 
 use std::collections::BTreeMap;

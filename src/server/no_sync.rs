@@ -1,7 +1,8 @@
 //! The real disk, with syncs that can be left out.
 //!
-//! Owns: [`OptionalSync`]. Called by: `node`, which leaves them out only with `--unsafe-no-fsync`. Invariant: nothing else
-//! differs from the real disk, except that nothing then waits for it, so that a benchmark without syncs measures the rest.
+//! # Invariants
+//! - Nothing else differs from the real disk, except that nothing then waits for it, so that a benchmark without syncs measures
+//!   the rest.
 
 use std::io;
 use std::path::Path;
@@ -9,7 +10,6 @@ use std::path::Path;
 use keelson_wal::disk::RealFile;
 use keelson_wal::{Disk, DiskFile, RealDisk};
 
-/// See the module.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OptionalSync {
     pub(super) sync: bool,

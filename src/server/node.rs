@@ -1,10 +1,13 @@
 //! The replicated part of the member: identity, log, engine and Raft, on a thread of their own.
 //!
-//! Owns: the folders below the data folder and the thread `raft`. Called by: `server`.
-//! Invariants: the identity is durable before log or engine exist; a failure of log, engine or Raft ends the process,
-//! because what was promised to clients can only be kept by starting again from what is durable.
+//! Owns the folders below the data folder and the thread `raft`.
 //!
 //! Folders: `identity.json`, `wal/` (or `--wal-dir`), `db/`.
+//!
+//! # Invariants
+//! - The identity is durable before log or engine exist.
+//! - A failure of log, engine or Raft ends the process, because what was promised to clients can only be kept by starting again
+//!   from what is durable.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

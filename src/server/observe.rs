@@ -1,6 +1,10 @@
 //! Ties numbers that the parts of the member count anyway to the metrics under which operators know them.
 //!
-//! Owns: the observers of log and apply. Called by: `server`. Invariants: reading a metric never blocks a request; nothing is counted twice.
+//! Owns the observers of log and apply.
+//!
+//! # Invariants
+//! - Reading a metric never blocks a request.
+//! - Nothing is counted twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

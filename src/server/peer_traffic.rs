@@ -1,10 +1,14 @@
 //! Counts what goes to other members and what comes from them, under etcd's names.
 //!
-//! Owns: [`PeerTraffic`] (the counts per member), its wrappers around the transport and the peer service, and the task that
-//! measures round trips. Called by: `node` and `ports`, which wrap; `server`, which spawns the task. Invariants: a message
-//! costs a read lock and an addition; nothing here changes what is sent.
-//! Source: etcd `server/etcdserver/api/rafthttp/metrics.go` (names and labels), `probing_status.go` (a probe of its own,
-//! because the time of a Raft message holds a disk write).
+//! Owns [`PeerTraffic`] (the counts per member), its wrappers around the transport and the peer service, and the task that
+//! measures round trips.
+//!
+//! # Invariants
+//! - A message costs a read lock and an addition.
+//! - Nothing here changes what is sent.
+//!
+//! Source: etcd `server/etcdserver/api/rafthttp/metrics.go` (names and labels), `probing_status.go` (a probe of its own, because
+//! the time of a Raft message holds a disk write).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -41,7 +45,6 @@ struct Series {
     snapshots_received: Arc<Counter>,
 }
 
-/// See the module.
 pub(super) struct PeerTraffic {
     metrics: Arc<EtcdMetrics>,
     /// This member as label; set once it is known who this is.

@@ -1,7 +1,7 @@
 //! What members ask each other over plain HTTP on the peer port before they share a log: who is in the cluster.
 //!
-//! Owns: `GET /members` and the client of it. Called by: `server`, which serves the route beside the Raft streams, and
-//! asks it when it joins a cluster or forms one.
+//! Owns `GET /members` and the client of it.
+//!
 //! Source: etcd `server/etcdserver/api/etcdhttp/peer.go` (path, header and JSON names).
 
 use std::time::Duration;

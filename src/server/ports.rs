@@ -1,8 +1,10 @@
 //! Everything the member listens on.
 //!
-//! Owns: sockets of the client, peer and metrics ports. Called by: `server`.
-//! Invariants: sockets are bound first, so that a port in use is reported before any data is touched; clients are
-//! served only when the member is ready.
+//! Owns sockets of the client, peer and metrics ports.
+//!
+//! # Invariants
+//! - Sockets are bound first, so that a port in use is reported before any data is touched.
+//! - Clients are served only when the member is ready.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,12 @@
 //! A CPU profile in the form `go tool pprof` reads: profile.proto, compressed.
 //!
-//! Owns: the messages and their assembly. Called by: `profiles`. Invariants: the first string is empty; a function, a location
-//! and a string are there once; ids begin at 1.
+//! Owns the messages and their assembly.
+//!
+//! # Invariants
+//! - The first string is empty.
+//! - A function, a location and a string are there once.
+//! - Ids begin at 1.
+//!
 //! Source: profile.proto of github.com/google/pprof.
 
 use std::collections::HashMap;

@@ -1,13 +1,18 @@
 //! Profiles under `/debug/pprof/`, behind `--enable-pprof`.
 //!
-//! Owns: the paths and the sampling of CPU time. Called by: `ports`, for the addresses of clients. Invariants: off unless asked
-//! for; one profile at a time; whoever reaches the port may ask, as with etcd, so it belongs on closed networks only.
-//! Source: Go `net/http/pprof` for paths, parameters and headers. What profiles the Go runtime alone is answered with 501
-//! and what to use instead.
+//! Owns the paths and the sampling of CPU time.
 //!
 //! Samples are taken by SIGPROF, a hundred for each second of CPU time as in Go. The handler walks the stack with the
 //! unwinder of the C runtime; a sample whose program counter is inside that runtime is dropped, since it may hold the
 //! very locks that the walk needs.
+//!
+//! # Invariants
+//! - Off unless asked for.
+//! - One profile at a time.
+//! - Whoever reaches the port may ask, as with etcd, so it belongs on closed networks only.
+//!
+//! Source: Go `net/http/pprof` for paths, parameters and headers. What profiles the Go runtime alone is answered with 501 and
+//! what to use instead.
 
 use std::sync::Arc;
 use std::time::Duration;

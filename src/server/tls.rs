@@ -1,7 +1,8 @@
 //! The certificates, keys and CAs of all ports, and the way to them from the configuration's words.
 //!
-//! Owns: [`Material`]. Called by: `server` and `ports`. Invariants: a start with files that cannot be used fails; a
-//! reload with such files changes nothing and is logged.
+//! # Invariants
+//! - A start with files that cannot be used fails.
+//! - A reload with such files changes nothing and is logged.
 
 use std::path::Path;
 use std::sync::Arc;

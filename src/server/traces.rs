@@ -1,9 +1,13 @@
 //! Exports a span per call to an OpenTelemetry collector: `--enable-distributed-tracing` and its companions.
 //!
-//! Owns: the exporter and the tracer. Called by: `server`, once clients are served and at the end. Invariants: a collector
-//! that is slow or away costs spans, never requests; a caller's decision to trace is followed, whatever the rate.
-//! Source: etcd `server/embed/config_tracing.go` (resource, sampling, propagation, a connection without TLS), otelgrpc
-//! (names and attributes of spans).
+//! Owns the exporter and the tracer.
+//!
+//! # Invariants
+//! - A collector that is slow or away costs spans, never requests.
+//! - A caller's decision to trace is followed, whatever the rate.
+//!
+//! Source: etcd `server/embed/config_tracing.go` (resource, sampling, propagation, a connection without TLS), otelgrpc (names and
+//! attributes of spans).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,10 @@
 //! What a group of applied entries did, in the numbers etcd keeps: puts, deletes, ranges, transactions, bytes put.
 //!
-//! Owns: [`Work`], a pure count. Called by: `observe`, once per group. Invariant: counts what was carried out, so a command
-//! that was refused and the branch of a transaction that was not taken count nothing.
+//! Owns [`Work`], a pure count.
+//!
+//! # Invariants
+//! - Counts what was carried out, so a command that was refused and the branch of a transaction that was not taken count nothing.
+//!
 //! Source: etcd server/storage/mvcc/metrics_txn.go.
 
 use keelson_mvcc::ApplyEntry;

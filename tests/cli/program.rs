@@ -1,6 +1,7 @@
 //! Starts the program under test, under its own name or through a link.
 //!
-//! Invariant: no variable of etcd or its client is inherited.
+//! # Invariants
+//! - No variable of etcd or its client is inherited.
 
 use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};

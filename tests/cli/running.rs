@@ -1,7 +1,9 @@
 //! The program while it runs, and a client of its Kubernetes API.
 //!
-//! Owns: [`Running`] (ended when dropped) and [`Api`]. Called by: the tests of `keelson up` and `keelson server`. Invariant: no
-//! variable that names a kubeconfig is inherited, so that no test touches its user's.
+//! Owns [`Running`] (ended when dropped) and [`Api`].
+//!
+//! # Invariants
+//! - No variable that names a kubeconfig is inherited, so that no test touches its user's.
 
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::ExitStatusExt;

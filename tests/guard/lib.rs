@@ -1,7 +1,7 @@
 //! What the guards of the hot paths share: the bound, and how a miss is told.
 //!
-//! Owns: [`Bound`]. Called by: `tests/`. Allocations are counted, not seconds: the same code gives the same numbers on any
-//! machine, loaded or not, and a copy or a box that creeps into a path taken a hundred thousand times a second shows.
+//! Allocations are counted, not seconds: the same code gives the same numbers on any machine, loaded or not, and a copy or a box
+//! that creeps into a path taken a hundred thousand times a second shows.
 
 /// What one operation may allocate at most.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,9 @@
 //! Certificate authorities of one test, and the files that servers and clients take.
 //!
-//! Owns: keys and files. Invariant: a file is replaced in one step, as an operator's tool does it. Called by: the suites
-//! about TLS.
+//! Owns keys and files.
+//!
+//! # Invariants
+//! - A file is replaced in one step, as an operator's tool does it.
 
 use std::fs;
 use std::path::{Path, PathBuf};

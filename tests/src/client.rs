@@ -1,6 +1,6 @@
 //! A connection to one member with all stubs, and nothing clever: no retries, no balancing.
 //!
-//! Owns: the channel. Called by: all suites that speak the API directly.
+//! Owns the channel.
 
 use std::time::Duration;
 

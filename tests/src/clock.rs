@@ -1,7 +1,9 @@
 //! Real time for tests of real processes: the one module of this crate that may read the clock and sleep.
 //!
-//! Owns: deadlines and polling. Invariant: sleeping is only the pause between two looks at a state, never a wait by itself.
-//! Called by: everything here.
+//! Owns deadlines and polling.
+//!
+//! # Invariants
+//! - Sleeping is only the pause between two looks at a state, never a wait by itself.
 
 use std::future::Future;
 use std::time::{Duration, Instant};

@@ -1,8 +1,10 @@
 //! Keelson's Kubernetes API with the store beside it, as a process that suites may kill, and what any client needs to reach it.
 //!
-//! Owns: the process, its folder, several that form a cluster ([`Quorum`]), and [`Access`], which is the same for a real
-//! kube-apiserver ([`crate::kubernetes`]). Called by: the suites of the stage `kubernetes`. Invariant: ready when `start` and
-//! `restart` return, on the same port.
+//! Owns the process, its folder, several that form a cluster ([`Quorum`]), and [`Access`], which is the same for a real
+//! kube-apiserver ([`crate::kubernetes`]).
+//!
+//! # Invariants
+//! - Ready when `start` and `restart` return, on the same port.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,11 @@
 //! A DNS server for tests: SRV records of a few names on a port of this machine.
 //!
-//! Owns: a socket and a thread, which end with the value. Invariant: a name it does not know does not exist.
-//! Called by: the suite `discovery`. Source: RFC 1035 section 4, RFC 2782.
+//! Owns a socket and a thread, which end with the value.
+//!
+//! # Invariants
+//! - A name it does not know does not exist.
+//!
+//! Source: RFC 1035 section 4, RFC 2782.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};

@@ -1,6 +1,6 @@
 //! Calls of methods that are known by their descriptors alone, with messages written as JSON.
 //!
-//! Owns: the schema of the tests, [`call`]. Called by: suites that walk over every method there is.
+//! Owns the schema of the tests, [`call`].
 
 use futures::stream;
 use keelson_proto::dynamic::Dynamic;

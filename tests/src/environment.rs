@@ -1,6 +1,6 @@
 //! The knobs of the suites, all environment variables.
 //!
-//! Owns: names and defaults. Called by: the suites and [`crate::peers`].
+//! Owns names and defaults.
 //!
 //! | variable | meaning |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! The smallest HTTP/1.1 client that the tests need: one request, one connection, the whole answer as text.
 //!
-//! Owns: nothing but the exchange, and the sums of metrics. Called by: health, version, metrics and bad-input tests.
+//! Owns nothing but the exchange, and the sums of metrics.
 
 use std::io;
 

@@ -1,7 +1,9 @@
 //! kubectl, for suites that look at what becomes of objects rather than at every word.
 //!
-//! Owns: [`Kubectl`] and its folder. Called by: suites of the stage `kubernetes`; `golden` holds the words. Invariant: it finds no settings
-//! but those of its server.
+//! Owns [`Kubectl`] and its folder.
+//!
+//! # Invariants
+//! - It finds no settings but those of its server.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -15,7 +17,6 @@ use crate::control_plane::Access;
 
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
-/// See the module.
 pub struct Kubectl {
     program: PathBuf,
     folder: tempfile::TempDir,

@@ -1,7 +1,9 @@
 //! A real kube-apiserver on a real etcd, for suites that hold Keelson's API server beside it.
 //!
-//! Owns: the process that starts both with certificates of their own; they end with it, and it ends with this one.
-//! Called by: suites of the control plane. Invariant: ready when `start` returns.
+//! Owns the process that starts both with certificates of their own; they end with it, and it ends with this one.
+//!
+//! # Invariants
+//! - Ready when `start` returns.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};

@@ -1,10 +1,12 @@
 //! Tests of Keelson as real processes, beside real etcd of a pinned release.
 //!
-//! Owns: starting and disturbing servers ([`cluster`]), comparing two servers operation by operation ([`differential`]),
-//! recording histories under kills and pauses ([`crash`]), and running foreign clients ([`tools`]).
-//! Called by: the suites in `tests/tests`, one file per suite.
-//! Invariant: nothing here knows Keelson's inside; a server is a command line, ports and a data directory, and every suite
-//! runs against etcd as well (`KEELSON_TEST_SUBJECT=etcd`), which is how the suites themselves are tested.
+//! Owns starting and disturbing servers ([`cluster`]), comparing two servers operation by operation ([`differential`]), recording
+//! histories under kills and pauses ([`crash`]), and running foreign clients ([`tools`]).
+//!
+//! # Invariants
+//! - Nothing here knows Keelson's inside.
+//! - A server is a command line, ports and a data directory, and every suite runs against etcd as well
+//!   (`KEELSON_TEST_SUBJECT=etcd`), which is how the suites themselves are tested.
 
 pub mod certificates;
 pub mod client;

@@ -1,7 +1,9 @@
 //! What Keelson does not have yet: tests of it run against etcd only, until the entry is removed.
 //!
-//! Owns: the list. Invariant: an entry is checked at every use, so that one that has become untrue fails the test.
-//! Called by: the suites, before a test that needs the feature.
+//! Owns the list.
+//!
+//! # Invariants
+//! - An entry is checked at every use, so that one that has become untrue fails the test.
 
 use keelson_proto::etcdserverpb as pb;
 use keelson_proto::v3lockpb::{UnlockRequest, lock_client::LockClient};

@@ -1,9 +1,10 @@
 //! A network without a way out, for servers whose pods have invented addresses: behind those somebody may be.
 //!
-//! Owns: [`isolate`]. Called by: [`crate::control_plane`]. Invariants: what a test starts afterwards, clients and threads included, is
-//! in one network with nothing but its loopback device; other tests of the same program are in networks of their own.
-//!
 //! Root may make a network. For everybody else the test runs once more as the root of a user namespace.
+//!
+//! # Invariants
+//! - What a test starts afterwards, clients and threads included, is in one network with nothing but its loopback device.
+//! - Other tests of the same program are in networks of their own.
 
 use std::fs;
 use std::net::UdpSocket;

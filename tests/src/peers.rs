@@ -1,8 +1,9 @@
 //! Finds the programs the suites run: Keelson, the real etcd, and the foreign clients.
 //!
-//! Owns: where they are, and the rule what happens when one is missing.
-//! Invariant: a suite is skipped only with a message, and never when `KEELSON_REQUIRE_PEERS=1`.
-//! Called by: [`crate::cluster`] and the suites.
+//! Owns where they are, and the rule what happens when one is missing.
+//!
+//! # Invariants
+//! - A suite is skipped only with a message, and never when `KEELSON_REQUIRE_PEERS=1`.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,9 @@
 //! A history with everything in it, and all that clients can see of a store that has it.
 //!
-//! Owns: what is written, and [`Seen`], which is compared. Called by: the suites that move data between servers.
-//! Invariant: two servers on which [`look`] sees the same hold the same, as far as any client can tell.
+//! Owns what is written, and [`Seen`], which is compared.
+//!
+//! # Invariants
+//! - Two servers on which [`look`] sees the same hold the same, as far as any client can tell.
 
 use std::time::Duration;
 

@@ -2,7 +2,10 @@
 //!
 //! `cargo test -p keelson-tests --test diagnoses`. Every failure is a real one: a server with that certificate, a port with
 //! nobody behind it, a quota that is full. The texts are compared whole, after masking ports, ids, paths, dates and sizes;
-//! `KEELSON_TEST_RECORD=1` prints them instead. Invariant: none is a bare "context deadline exceeded".
+//! `KEELSON_TEST_RECORD=1` prints them instead.
+//!
+//! # Invariants
+//! - None is a bare "context deadline exceeded".
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -1,12 +1,14 @@
 //! One group commit: records laid out over stamped sectors.
 //!
-//! Owns: the reused buffer a group is built in, the block header, and the check of a complete block.
-//! Invariants: a block fills whole sectors, all with its number; `bind` ties the sectors to each other, to this
-//! use of the file and to the block before, so that sectors of different writes never pass as one block.
-//! Called by: `wal` (building), `scan` (checking).
+//! Owns the reused buffer a group is built in, the block header, and the check of a complete block.
 //!
 //! Block header, at the start of the first sector's payload, little endian:
 //! `body_bytes u32 | records u32 | flags u32 | previous u32 | bind u32`, then `body_bytes` of records.
+//!
+//! # Invariants
+//! - A block fills whole sectors, all with its number.
+//! - `bind` ties the sectors to each other, to this use of the file and to the block before, so that sectors of different writes
+//!   never pass as one block.
 
 use crate::disk::PAGE_BYTES;
 use crate::disk::aligned::Aligned;

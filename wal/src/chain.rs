@@ -1,7 +1,10 @@
 //! The chain of blocks: reading it, judging its end, repairing what a crash left there.
 //!
-//! Owns: the decision between end, tear and damage over all segments. Invariant: `read_chain` changes nothing;
-//! the repairs touch only what it has judged to be torn, and the last block. Called by: `recovery`.
+//! Owns the decision between end, tear and damage over all segments.
+//!
+//! # Invariants
+//! - `read_chain` changes nothing.
+//! - The repairs touch only what it has judged to be torn, and the last block.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

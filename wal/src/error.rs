@@ -1,8 +1,10 @@
 //! The errors of the log, one variant per cause, each with what an operator needs to act on it.
 //!
-//! Owns: `WalError` (writing), `OpenError` (recovery), `ReadError` (reading back).
-//! Invariant: Display says what this layer knows; the system's own error is the `source`.
-//! Called by: every module of this crate; the writer's default fatal handler prints the whole chain.
+//! Owns `WalError` (writing), `OpenError` (recovery), `ReadError` (reading back).
+//!
+//! # Invariants
+//! - Display says what this layer knows.
+//! - The system's own error is the `source`.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,9 +1,11 @@
 //! Where each entry is: twelve bytes per entry, and the open segments.
 //!
-//! Owns: `LogIndex`, shared by the writer (appends, truncates, purges) and by readers (look-ups) under one
-//! lock that is held for memory operations only.
-//! Invariants: locations are contiguous in the index and never decrease in segment; every location's segment is
-//! open and has its name on disk while the location is here.
+//! Owns `LogIndex`, shared by the writer (appends, truncates, purges) and by readers (look-ups) under one lock that is held for
+//! memory operations only.
+//!
+//! # Invariants
+//! - Locations are contiguous in the index and never decrease in segment.
+//! - Every location's segment is open and has its name on disk while the location is here.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

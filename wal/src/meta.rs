@@ -1,9 +1,10 @@
 //! What the log is about, apart from the entries' content: vote, commit mark, purge mark, extent.
 //!
-//! Owns: `Meta`, the rules by which operations change it, and its bytes (the STATE record that opens each
-//! segment). Invariants: `first <= next`; with a purge mark `first == through + 1`.
-//! Called by: the writer (twice: what was accepted, what is durable) and by recovery (replay), so both follow
-//! the same rules.
+//! Owns `Meta`, the rules by which operations change it, and its bytes (the STATE record that opens each segment).
+//!
+//! # Invariants
+//! - `first <= next`.
+//! - With a purge mark `first == through + 1`.
 
 use bytes::Bytes;
 

@@ -1,6 +1,6 @@
 //! Whose log it is, and the sizes of its files.
 //!
-//! Owns: `Identity`, `Options` and their validation. Called by: `Wal::open`, the preparing of segments.
+//! Owns `Identity`, `Options` and their validation.
 
 use crate::error::OpenError;
 use crate::header::BODY_OFFSET;

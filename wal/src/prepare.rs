@@ -1,9 +1,10 @@
 //! Work on segment files that no group commit should wait for.
 //!
-//! Owns: `PrepareJob`: retire purged segments, make the next one ready, keep the reserve filled.
-//! Invariants: a file is renamed out of the chain durably before its header is overwritten; removal goes oldest
-//! first. A full disk is reported, not fatal; any other error is.
-//! Called by: the writer's helper thread, or inline through `Wal::prepare`.
+//! Owns `PrepareJob`: retire purged segments, make the next one ready, keep the reserve filled.
+//!
+//! # Invariants
+//! - A file is renamed out of the chain durably before its header is overwritten.
+//! - Removal goes oldest first. A full disk is reported, not fatal; any other error is.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,8 +1,6 @@
 //! What callers hand to the log, and the bytes of one record.
 //!
-//! Owns: `Op`, `EntryRecord`, the record kinds and their encoding. Invariants: kinds are never reused for
-//! something else; decoding is total, so that bytes that verify but make no sense are reported, not trusted.
-//! Called by: `block` (writing), `recovery` and `reader` (reading).
+//! Owns `Op`, `EntryRecord`, the record kinds and their encoding.
 //!
 //! All integers little endian:
 //! ```text
@@ -13,6 +11,10 @@
 //! 5 COMMITTED  len u32, committed[len]
 //! 6 STATE      len u32, state[len]        see `meta`
 //! ```
+//!
+//! # Invariants
+//! - Kinds are never reused for something else.
+//! - Decoding is total, so that bytes that verify but make no sense are reported, not trusted.
 
 use bytes::Bytes;
 

@@ -1,8 +1,9 @@
 //! Opens a log: finds the chain, replays it, cuts a torn tail, refuses damage.
 //!
-//! Owns: `Wal::open` and `Recovered`. Invariants: the chain is read to its end before anything is changed;
-//! whatever is returned is durable when `open` returns, also if the process that wrote it was killed between
-//! its write and its sync, or had a sync fail. Called by: raftstore at start.
+//! # Invariants
+//! - The chain is read to its end before anything is changed.
+//! - Whatever is returned is durable when `open` returns, also if the process that wrote it was killed between its write and its
+//!   sync, or had a sync fail.
 
 use std::io;
 use std::path::Path;

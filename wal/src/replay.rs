@@ -1,8 +1,9 @@
 //! Turns the blocks of the chain back into state.
 //!
-//! Owns: `Replay`. Invariants: it follows operations by the rules the writer used (`Meta`); the state that
-//! opens a segment equals what the segments before it gave; entries that lie in segments no longer there must
-//! be purged or truncated by what follows. Called by: `recovery`.
+//! # Invariants
+//! - It follows operations by the rules the writer used (`Meta`).
+//! - The state that opens a segment equals what the segments before it gave.
+//! - Entries that lie in segments no longer there must be purged or truncated by what follows.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -1,13 +1,15 @@
 //! Reads a segment block by block, and judges what is found where a block should be and is not.
 //!
-//! Owns: `Scan` (one segment, read through a window) and `Verdict` (clean end, tear or damage).
-//! Invariant: nothing here writes. Called by: `recovery`.
+//! Owns `Scan` (one segment, read through a window) and `Verdict` (clean end, tear or damage).
 //!
 //! The judgement rests on three facts. A sector is written wholly or not at all. Only the last block was ever
 //! not synced. What lies where the next block goes is zeros or content with lower block numbers. So a sector
 //! *from before* inside a block proves that its write never finished and was never acknowledged: a tear. A
 //! sector of a *later* block proves that this one was synced: damage. And a block all of whose sectors belong
 //! to its write, but which does not check, was finished and changed since: damage, not a tear.
+//!
+//! # Invariants
+//! - Nothing here writes.
 
 use std::io;
 use std::sync::Arc;

@@ -1,11 +1,12 @@
 //! The smallest unit the disk writes wholly or not at all, and the stamp each one carries.
 //!
-//! Owns: the layout of a sector, its checksum, and the question "what is in this sector now?".
-//! Invariants: a sector verifies only in the file and at the position it was written for; the block number in
-//! it only grows with time at one position, so whatever is below the expected number is from before.
-//! Called by: `block` (building and checking), `scan` (telling a tear from damage), `reader`.
+//! Owns the layout of a sector, its checksum, and the question "what is in this sector now?".
 //!
 //! Layout, little endian: `crc u32 | block number u64 | payload 500 bytes`.
+//!
+//! # Invariants
+//! - A sector verifies only in the file and at the position it was written for.
+//! - The block number in it only grows with time at one position, so whatever is below the expected number is from before.
 
 /// Unit of atomic writes; also the granularity of stamps.
 pub const SECTOR_BYTES: usize = 512;

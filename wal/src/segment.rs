@@ -1,9 +1,6 @@
 //! Segment files: their names, and how one comes into being.
 //!
-//! Owns: the naming scheme, `Segment`, creation and recycling. Invariant: a file bears a segment's name only
-//! when its header is durable and its body holds nothing but zeros or content of earlier uses; so whoever finds
-//! such a name may rely on the header.
-//! Called by: `Wal` (first segment, rolling without a prepared one), `prepare`, `recovery`.
+//! Owns the naming scheme, `Segment`, creation and recycling.
 //!
 //! ```text
 //! 0000000000000007.wal     segment 7 of the chain
@@ -11,6 +8,11 @@
 //! 0000000000000008.new     being created; removed at the next start
 //! reserve                  zeros, kept for votes on a full disk
 //! ```
+//!
+//! # Invariants
+//! - A file bears a segment's name only when its header is durable and its body holds nothing but zeros or content of earlier
+//!   uses.
+//! - So whoever finds such a name may rely on the header.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,8 +1,10 @@
 //! Turns a group of operations into a written block.
 //!
-//! Owns: what is pending between blocks, the choice of the segment, the order of records in a block.
-//! Invariants: nothing is written before the whole group is known to be legal; a group never spans segments.
-//! Called by: `Wal::stage` and `Wal::seal`.
+//! Owns what is pending between blocks, the choice of the segment, the order of records in a block.
+//!
+//! # Invariants
+//! - Nothing is written before the whole group is known to be legal.
+//! - A group never spans segments.
 
 use std::sync::Arc;
 

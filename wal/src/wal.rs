@@ -1,11 +1,13 @@
 //! The log itself: a plain value, driven by calls, without threads or clock.
 //!
-//! Owns: the active segment, the state accepted and the state durable, the latch. Invariants:
+//! Owns the active segment, the state accepted and the state durable, the latch.
+//!
+//! # Invariants
 //! - only one block is ever not synced, and it is the last one of the chain;
 //! - nothing is in the index that is not durable;
 //! - after a failed write or sync every later call fails: what is on disk is unknown until it is read again.
 //!
-//! Called by: the writer (thread or task). Source: group commit and the latch as in etcd's WAL and redb.
+//! Source: group commit and the latch as in etcd's WAL and redb.
 
 use std::path::PathBuf;
 use std::sync::Arc;

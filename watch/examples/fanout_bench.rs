@@ -1,8 +1,9 @@
 //! Prints the cost of a delivered event for several shapes of fan-out, on one thread.
 //!
-//! Owns: nothing. Run: `cargo run --release -p keelson-watch --example fanout_bench`. A delivered event is one event
-//! handed to one watcher with its bytes copied into an output buffer, as a server would do for small events; sockets
-//! are not part of it. "publish" is the share of `Hub::publish` alone, which is what the apply task waits for.
+//! Run: `cargo run --release -p keelson-watch --example fanout_bench`. A delivered event is one event handed to one watcher with
+//! its bytes copied into an output buffer, as a server would do for small events; sockets are not part of it. "publish" is the
+//! share of `Hub::publish` alone, which is what the apply task waits for.
+//!
 //! Source: own; the shapes follow `spec/performance.md`, section 7.
 
 use std::fmt::Write as _;

@@ -1,9 +1,12 @@
 //! Watchers of one stream that read the past, in cohorts by position.
 //!
-//! Owns: the cursors of behind watchers, and the piece of the past they read together. Called by:
-//! `WatchStream::poll_next`. Invariants: each step reads one bounded piece, at most once from the source, and never
-//! under the hub's lock; a cursor moves only over revisions whose events were put into frames; a cohort that falls
-//! below the compaction mark is cancelled before it reads.
+//! Owns the cursors of behind watchers, and the piece of the past they read together.
+//!
+//! # Invariants
+//! - Each step reads one bounded piece, at most once from the source, and never under the hub's lock.
+//! - A cursor moves only over revisions whose events were put into frames.
+//! - A cohort that falls below the compaction mark is cancelled before it reads.
+//!
 //! Source: etcd `syncWatchers` for the meaning (512 watchers a round, whole revisions), own design otherwise.
 
 use std::collections::BTreeMap;
@@ -52,7 +55,6 @@ pub(crate) struct Behind {
     pub(crate) flags: Flags,
 }
 
-/// See the module.
 pub(crate) struct CatchUp {
     /// Watchers by the next revision they need.
     cohorts: BTreeMap<Revision, Vec<Behind>>,

@@ -1,7 +1,10 @@
 //! One revision with its events and, once somebody needs them, their encodings.
 //!
-//! Owns: the encoded blocks, filled lazily and shared by every stream. Called by: the recent log, catch-up, frames.
-//! Invariants: an event is encoded at most twice while its entry lives, without and with its previous key-value.
+//! Owns the encoded blocks, filled lazily and shared by every stream.
+//!
+//! # Invariants
+//! - An event is encoded at most twice while its entry lives, without and with its previous key-value.
+//!
 //! Source: own design; protobuf repeated fields concatenate, so a slice of a block is a valid part of a message.
 
 use std::ops::Range;
@@ -21,7 +24,6 @@ const ENTRY_OVERHEAD_BYTES: usize = 384;
 /// What an event costs beside its keys and values: the event, which holds up to four shared byte strings.
 const EVENT_OVERHEAD_BYTES: usize = std::mem::size_of::<Event>();
 
-/// See the module.
 pub(crate) struct Entry {
     events: Arc<RevisionEvents>,
     codec: Arc<dyn FrameCodec>,

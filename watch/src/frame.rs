@@ -1,7 +1,10 @@
 //! What a stream yields: replies and event batches, in the order in which they go to the client.
 //!
-//! Owns: requests, frames, the splitting of a batch. Called by: `api`, in-process readers.
-//! Invariants: a batch is never empty and holds whole revisions until `split` cuts it.
+//! Owns requests, frames, the splitting of a batch.
+//!
+//! # Invariants
+//! - A batch is never empty and holds whole revisions until `split` cuts it.
+//!
 //! Source: etcd v3 `WatchResponse` and `WatchCreateRequest`, `server/etcdserver/api/v3rpc/watch.go`.
 
 use std::borrow::Cow;

@@ -1,8 +1,12 @@
 //! What a stream's reader takes when it runs: replies, events from the recent log, progress.
 //!
-//! Owns: the order of frames within one batch. Called by: `WatchStream::poll_next`, under the lock.
-//! Invariants: replies come before events (so "created" precedes them); a progress frame comes only when nothing at or
-//! below its revision is left to deliver (etcd #15220); whole revisions only.
+//! Owns the order of frames within one batch.
+//!
+//! # Invariants
+//! - Replies come before events (so "created" precedes them).
+//! - A progress frame comes only when nothing at or below its revision is left to deliver (etcd #15220).
+//! - Whole revisions only.
+//!
 //! Source: etcd `progressIfSync` and `sendLoop` for the meaning, own design otherwise.
 
 use keelson_mvcc::types::Revision;

@@ -1,7 +1,8 @@
 //! The handle of the apply task and of the services: publish events, open streams.
 //!
-//! Owns: the lock around the state, and the rule that wakers run after it is released. Called by: `raftstore`
-//! (publish, compacted, reset, tick), `api` (open, stats). Source: own design.
+//! Owns the lock around the state, and the rule that wakers run after it is released.
+//!
+//! Source: own design.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -1,7 +1,11 @@
 //! A watched range in the form the hub keeps it: one shared allocation, its shape known.
 //!
-//! Owns: validation of a range and the question "which structure finds it". Called by: subscriptions, indexes,
-//! catch-up. Invariants: the lower bound is never empty; a bounded range is never empty.
+//! Owns validation of a range and the question "which structure finds it".
+//!
+//! # Invariants
+//! - The lower bound is never empty.
+//! - A bounded range is never empty.
+//!
 //! Source: etcd v3 API, the meaning of `key` and `range_end`.
 
 use std::cmp::Ordering;

@@ -1,8 +1,12 @@
 //! The recent past, shared by all watchers: entries in order of revision, bounded by bytes.
 //!
-//! Owns: the entries and, per entry, which subscriptions it matched. Called by: the hub's state.
-//! Invariants: revisions strictly increase; sequence numbers are consecutive and never used again; the newest entry is
-//! kept whatever its size, so memory is bounded by the limit plus one revision.
+//! Owns the entries and, per entry, which subscriptions it matched.
+//!
+//! # Invariants
+//! - Revisions strictly increase.
+//! - Sequence numbers are consecutive and never used again.
+//! - The newest entry is kept whatever its size, so memory is bounded by the limit plus one revision.
+//!
 //! Source: own design (log and cursors, as Kafka does it, instead of a queue per subscriber).
 
 use std::collections::VecDeque;
@@ -23,7 +27,6 @@ struct Slot {
     bytes: usize,
 }
 
-/// See the module.
 pub(crate) struct RecentLog {
     slots: VecDeque<Slot>,
     /// Sequence number of the oldest slot.

@@ -1,6 +1,10 @@
 //! A source and a codec in memory, for tests, examples and simulations.
 //!
-//! Owns: a history with a compaction mark. Called by: tests. Invariants: the promises of [`EventSource`].
+//! Owns a history with a compaction mark.
+//!
+//! # Invariants
+//! - The promises of [`EventSource`].
+//!
 //! Source: own.
 
 use std::collections::BTreeMap;

@@ -1,8 +1,11 @@
 //! What the store tells the hub: new events, a compaction, an installed snapshot, the passing of time.
 //!
-//! Owns: matching and the marking of streams. Called by: `Hub`, from the apply task and its owner's timer.
-//! Invariants: the cost of a publication depends on the subscriptions that match and on the watchers that had nothing
-//! to deliver before; a watcher that is dirty or behind costs nothing more, so a slow client never slows it.
+//! Owns matching and the marking of streams.
+//!
+//! # Invariants
+//! - The cost of a publication depends on the subscriptions that match and on the watchers that had nothing to deliver before.
+//! - A watcher that is dirty or behind costs nothing more, so a slow client never slows it.
+//!
 //! Source: etcd `server/storage/mvcc/watchable_store.go` for the meaning (`notify`, `Restore`), own design otherwise.
 
 use std::sync::Arc;

@@ -1,10 +1,13 @@
 //! Values in one vector, named by a small number that is used again after removal.
 //!
-//! Owns: the free list. Called by: the hub's state for streams, watchers and subscriptions, and by the indexes.
-//! Invariants: `len` is the number of live values; iteration order is slot order, hence the same in every run.
+//! Owns the free list.
+//!
+//! # Invariants
+//! - `len` is the number of live values.
+//! - Iteration order is slot order, hence the same in every run.
+//!
 //! Source: own; a vector keeps a watcher at some tens of bytes where a box each would double it.
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
     slots: Vec<Option<T>>,

@@ -1,9 +1,12 @@
 //! The hub's whole state behind one lock: streams, watchers, subscriptions, and their life from creation to removal.
 //!
-//! Owns: the tables and their links; the rows are in `watcher`. Called by: `Hub`, `WatchStream`, `WatchControl`, each
-//! under the lock.
-//! Invariants: a watcher is in exactly one phase (see [`Phase`]); a subscription exists while it has watchers; all
-//! events of an armed watcher up to `revision` have been handed to its stream's reader.
+//! Owns the tables and their links; the rows are in `watcher`.
+//!
+//! # Invariants
+//! - A watcher is in exactly one phase (see [`Phase`]).
+//! - A subscription exists while it has watchers.
+//! - All events of an armed watcher up to `revision` have been handed to its stream's reader.
+//!
 //! Source: own design.
 
 use std::borrow::Cow;
@@ -36,7 +39,6 @@ pub(crate) struct StreamKey {
     serial: u64,
 }
 
-/// See the module.
 pub(crate) struct State {
     pub(crate) options: HubOptions,
     pub(crate) codec: Arc<dyn FrameCodec>,

@@ -1,6 +1,7 @@
 //! Numbers for metrics.
 //!
-//! Owns: counters and their snapshot. Called by: the hub's state, `api` when it is scraped.
+//! Owns counters and their snapshot.
+//!
 //! Source: etcd's `etcd_debugging_mvcc_{watcher,watch_stream,slow_watcher,pending_events,events}_total`.
 
 use crate::state::State;

@@ -1,8 +1,13 @@
 //! One client's stream: the reader that takes frames, and handles that make requests.
 //!
-//! Owns: waking and waiting. Called by: `api`, one stream per gRPC call; in-process readers.
-//! Invariants: one reader; after a frame `Canceled` nothing comes for that watcher; dropping the reader removes its
-//! watchers. Source: own design; the seam is poll-based so that an HTTP body can be the reader without a task.
+//! Owns waking and waiting.
+//!
+//! # Invariants
+//! - One reader.
+//! - After a frame `Canceled` nothing comes for that watcher.
+//! - Dropping the reader removes its watchers.
+//!
+//! Source: own design; the seam is poll-based so that an HTTP body can be the reader without a task.
 
 use std::borrow::Cow;
 use std::future::poll_fn;

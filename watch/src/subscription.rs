@@ -1,8 +1,11 @@
 //! One watched range with everything that is common to its watchers.
 //!
-//! Owns: the hits, that is where in the recent log events of this range are, and the list of its armed watchers.
-//! Called by: publication, gathering. Invariants: hits are in order of (sequence, position) and complete for every
-//! sequence number in the log that was appended while the subscription existed.
+//! Owns the hits, that is where in the recent log events of this range are, and the list of its armed watchers.
+//!
+//! # Invariants
+//! - Hits are in order of (sequence, position) and complete for every sequence number in the log that was appended while the
+//!   subscription existed.
+//!
 //! Source: own design: events are matched once per distinct range, not once per watcher.
 
 use std::collections::VecDeque;
@@ -35,7 +38,6 @@ pub(crate) struct Hit {
     pub(crate) before: u32,
 }
 
-/// See the module.
 pub(crate) struct Subscription {
     pub(crate) range: WatchedRange,
     /// Allocated while there are hits: most of a million point watchers are quiet, and the box saves them 24 bytes.

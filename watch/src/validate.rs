@@ -1,6 +1,5 @@
 //! All invariants of the hub's state that can be seen at rest.
 //!
-//! Owns: nothing. Called by: tests and simulations, through `Hub::validate`; too dear for anything else.
 //! Source: the invariants named in the headers of `state`, `watcher`, `subscription` and `log`.
 
 use std::collections::HashSet;

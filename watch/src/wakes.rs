@@ -3,8 +3,10 @@
 //! To wake a task of another thread takes a lock and a system call. Where many readers wait on one thread, all of them are
 //! handed to a task there ([`attend`]), which wakes them as cheaply as a thread wakes its own.
 //!
-//! Owns: [`Bell`], [`Sleeper`] and [`Wakes`]. Called by: the hub, after its lock is released; `api`, which attends on each thread
-//! that serves connections. Invariants: whoever is to be woken is, whether or not anybody attends. Source: own design.
+//! # Invariants
+//! - Whoever is to be woken is, whether or not anybody attends.
+//!
+//! Source: own design.
 
 use std::cell::RefCell;
 use std::future::poll_fn;

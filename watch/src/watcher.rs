@@ -1,7 +1,11 @@
 //! One watcher, and the stream it belongs to, as rows of the hub's tables.
 //!
-//! Owns: the phases, the flags, the layout. Called by: the functions of `State`, which make all transitions.
-//! Invariants: a watcher takes 40 bytes here. Source: own design.
+//! Owns the phases, the flags, the layout.
+//!
+//! # Invariants
+//! - A watcher takes 40 bytes here.
+//!
+//! Source: own design.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;

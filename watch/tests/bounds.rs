@@ -1,6 +1,8 @@
 //! What the hub promises about its costs: wakes, batches, memory, shared reads, fairness.
 //!
-//! Owns: tests that count instead of measuring time. Source: `CONTRACT.md`, "Cost and bounds".
+//! Owns tests that count instead of measuring time.
+//!
+//! Source: `CONTRACT.md`, "Cost and bounds".
 
 mod support;
 

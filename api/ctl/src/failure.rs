@@ -1,6 +1,10 @@
 //! Why a command failed: etcdctl's exit code and line, then what was tried, seen, and can be done.
 //!
-//! Owns: exit codes. Invariant: a failure of the network or the server carries a remedy. Called by: everything here.
+//! Owns exit codes.
+//!
+//! # Invariants
+//! - A failure of the network or the server carries a remedy.
+//!
 //! Source: etcd pkg/cobrautl/error.go for the codes.
 
 /// Something failed that has no code of its own.

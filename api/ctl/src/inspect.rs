@@ -1,6 +1,4 @@
 //! Looking at servers for others than the client's own commands: plain HTTP pages, and answers as JSON.
-//!
-//! Called by: `check datascale`, `keelson doctor`, `keelson debug bundle`.
 
 use std::sync::Arc;
 

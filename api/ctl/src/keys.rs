@@ -1,6 +1,7 @@
 //! The few calls on keys that the program makes for itself: reading, writing and following some.
 //!
-//! Called by: `keelson`, at a discovery service. Invariant: the same retries, limits and explanations as those of the commands.
+//! # Invariants
+//! - The same retries, limits and explanations as those of the commands.
 
 use keelson_proto::etcdserverpb as pb;
 

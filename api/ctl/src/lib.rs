@@ -1,11 +1,15 @@
 //! `keelson ctl`: etcd's command line client, for any server that speaks the etcd v3 API.
 //!
-//! Owns: commands, flags, output forms, and what a failure says. Entry point: [`run`], called by `keelson ctl`, by a link
-//! named `etcdctl`, and by the program of this crate.
+//! Owns commands, flags, output forms, and what a failure says. Entry point: [`run`], called by `keelson ctl`, by a link named
+//! `etcdctl`, and by the program of this crate.
 //!
-//! Invariants: what goes to standard output, and the exit code, are those of etcdctl 3.7; what goes to standard error
-//! begins with etcdctl's line where the server has said something, and always says what to do. Nothing here knows the
-//! store: only the API. Source: etcdctl 3.7.3, compared byte by byte in `tests/tests/ctl.rs`.
+//! Nothing here knows the store: only the API.
+//!
+//! # Invariants
+//! - What goes to standard output, and the exit code, are those of etcdctl 3.7.
+//! - What goes to standard error begins with etcdctl's line where the server has said something, and always says what to do.
+//!
+//! Source: etcdctl 3.7.3, compared byte by byte in `tests/tests/ctl.rs`.
 
 pub mod inspect;
 pub mod line;

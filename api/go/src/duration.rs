@@ -1,7 +1,10 @@
 //! Durations: `1h30m`, `1.5s`.
 //!
-//! Invariants: the canonical text of a duration parses to the same number of nanoseconds, of which there are as many as 64
-//! bits with a sign hold. Source: Go, package time, `ParseDuration` and `Duration.String`.
+//! # Invariants
+//! - The canonical text of a duration parses to the same number of nanoseconds, of which there are as many as 64 bits with a sign
+//!   hold.
+//!
+//! Source: Go, package time, `ParseDuration` and `Duration.String`.
 
 use std::time::Duration;
 

@@ -1,7 +1,11 @@
 //! Addresses as Go's package net/netip reads them.
 //!
-//! Owns: the reading and the texts of its errors. Called by: expressions of policies, URLs. Invariants: what is refused is
-//! refused in Go's words, at Go's place. Source: Go, net/netip.
+//! Owns the reading and the texts of its errors.
+//!
+//! # Invariants
+//! - What is refused is refused in Go's words, at Go's place.
+//!
+//! Source: Go, net/netip.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

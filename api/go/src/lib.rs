@@ -1,7 +1,12 @@
 //! Texts, durations, numbers and addresses as programs in Go print and read them.
 //!
-//! Owns: these spellings. Called by: whatever has to say what etcd, etcdctl or Kubernetes say. Invariants: pure functions;
-//! what is printed is Go's to the byte. Source: Go's packages strconv, time, fmt, net/netip and net/url.
+//! Owns these spellings.
+//!
+//! # Invariants
+//! - Pure functions.
+//! - What is printed is Go's to the byte.
+//!
+//! Source: Go's packages strconv, time, fmt, net/netip and net/url.
 
 pub mod duration;
 pub mod ip;

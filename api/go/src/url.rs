@@ -1,7 +1,11 @@
 //! Addresses on the web as Go's package net/url reads them.
 //!
-//! Owns: [`Url`] and the texts of its errors. Called by: expressions of policies, the rules of webhooks. Invariants: what is refused is
-//! refused in Go's words. Source: Go, net/url.
+//! Owns [`Url`] and the texts of its errors.
+//!
+//! # Invariants
+//! - What is refused is refused in Go's words.
+//!
+//! Source: Go, net/url.
 
 use crate::{ip, quoted};
 

@@ -1,8 +1,11 @@
 //! Counters, gauges, histograms and labelled sets of them.
 //!
-//! Owns: the instruments; all are shared by `Arc`. Invariants: recording never blocks, allocates or fails; a counter
-//! never falls; a labelled set is bounded, so no client can grow it without end.
-//! Called by: every component that measures; read by [`super::registry`].
+//! Owns the instruments; all are shared by `Arc`.
+//!
+//! # Invariants
+//! - Recording never blocks, allocates or fails.
+//! - A counter never falls.
+//! - A labelled set is bounded, so no client can grow it without end.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

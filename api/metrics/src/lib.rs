@@ -1,12 +1,17 @@
 //! Numbers for operators.
 //!
-//! Owns: a registry with Prometheus' text format, the instruments (counter, gauge, histogram, labelled sets) and what the
-//! operating system says about the process. Invariants: hot paths touch plain atomics only (no label lookup, no lock, no
-//! allocation); the text has the form Go's client library writes, so that scrapers, dashboards and scripts made for etcd
-//! and Kubernetes work unchanged; a family without samples is not written. Called by: the edges of the store and of the
-//! API server, each with names of its own. Source: Prometheus' exposition formats; scrapes of etcd 3.7.3.
-//! The `prometheus-client` crate writes OpenMetrics (`_total` appended to every counter, `# EOF`) and therefore cannot
-//! produce names such as `etcd_server_health_success`; hence the writer of our own in [`text`].
+//! Owns a registry with Prometheus' text format, the instruments (counter, gauge, histogram, labelled sets) and what the
+//! operating system says about the process.
+//!
+//! # Invariants
+//! - Hot paths touch plain atomics only (no label lookup, no lock, no allocation).
+//! - The text has the form Go's client library writes, so that scrapers, dashboards and scripts made for etcd and Kubernetes work
+//!   unchanged.
+//! - A family without samples is not written.
+//!
+//! Source: Prometheus' exposition formats; scrapes of etcd 3.7.3. The `prometheus-client` crate writes OpenMetrics (`_total`
+//! appended to every counter, `# EOF`) and therefore cannot produce names such as `etcd_server_health_success`; hence the writer
+//! of our own in [`text`].
 
 pub mod instruments;
 pub mod process;

@@ -1,8 +1,11 @@
 //! What the operating system says about this process.
 //!
-//! Owns: the `process_*` and `os_fd_*` families and the readers of `/proc/self`. Invariants: a value that cannot be
-//! read is left out, never guessed. Called by: [`super::registry`] at scrape time; the listeners for the
-//! descriptor limit. Source: Go's process collector, whose names these are.
+//! Owns the `process_*` and `os_fd_*` families and the readers of `/proc/self`.
+//!
+//! # Invariants
+//! - A value that cannot be read is left out, never guessed.
+//!
+//! Source: Go's process collector, whose names these are.
 
 use std::fs;
 

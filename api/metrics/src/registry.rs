@@ -1,7 +1,8 @@
 //! The set of metric families and their text.
 //!
-//! Owns: [`Registry`]. Invariants: names are unique (a second registration panics at start, not at scrape time);
-//! families are written in the order of their names, as Go does. Called by: the catalogues; whoever answers `/metrics`.
+//! # Invariants
+//! - Names are unique (a second registration panics at start, not at scrape time).
+//! - Families are written in the order of their names, as Go does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

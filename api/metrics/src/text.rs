@@ -1,7 +1,11 @@
 //! Prometheus' text exposition format 0.0.4, written as Go's client library writes it.
 //!
-//! Owns: number, label and help escaping; the lines of a family. Invariants: label names come sorted and `le` last;
-//! floats look as Go's shortest form does. Called by: [`super::registry`] and the families.
+//! Owns number, label and help escaping; the lines of a family.
+//!
+//! # Invariants
+//! - Label names come sorted and `le` last.
+//! - Floats look as Go's shortest form does.
+//!
 //! Source: Prometheus documentation, exposition formats; a scrape of etcd 3.7.3.
 
 use std::fmt::Write;

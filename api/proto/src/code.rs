@@ -1,6 +1,5 @@
 //! Names of gRPC's codes.
 //!
-//! Owns: [`code_name`]. Called by: the server's errors and the client's messages, which both print what grpc-go prints.
 //! Source: grpc-go `codes/code_string.go`.
 
 use tonic::Code;

@@ -1,6 +1,4 @@
 //! Messages that are known by their descriptors alone, as tonic sends and receives them.
-//!
-//! Owns: [`Dynamic`]. Called by: the JSON gateway, and tests that walk over every method there is.
 
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor};

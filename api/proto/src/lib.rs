@@ -1,12 +1,16 @@
 //! The messages and service stubs of the etcd v3 API (3.7), generated from the `.proto` files of this folder.
 //!
-//! Owns: the wire types, `bytes` fields as [`bytes::Bytes`]. Called by: `api` (server stubs), tests and bench
-//! (client stubs). Invariants: field numbers and names are those of etcd 3.7, so that any client and the JSON
-//! names agree; nothing else of the store depends on these types. Source: the tables in the etcd 3.7 API.
+//! Owns the wire types, `bytes` fields as [`bytes::Bytes`].
 //!
 //! Field names are prost's snake case of the wire names: `peerURLs` is `peer_ur_ls`, `clientURLs` `client_ur_ls`.
 //! A `bytes` field of a decoded message is a slice of the request buffer and keeps that whole buffer alive: copy
 //! what outlives the request.
+//!
+//! # Invariants
+//! - Field numbers and names are those of etcd 3.7, so that any client and the JSON names agree.
+//! - Nothing else of the store depends on these types.
+//!
+//! Source: the tables in the etcd 3.7 API.
 
 // Generated code: documented by the `.proto` files, and not ours to lint.
 #![allow(missing_docs, unreachable_pub, clippy::all)]

@@ -1,7 +1,9 @@
 //! The questions services ask about the sender of a request.
 //!
-//! Owns: the steps from credentials to a caller, and the proposal of a write in the name of one. Invariant: a proposal
-//! is repeated only when it was refused because users or roles had changed, so it has done nothing.
+//! Owns the steps from credentials to a caller, and the proposal of a write in the name of one.
+//!
+//! # Invariants
+//! - A proposal is repeated only when it was refused because users or roles had changed, so it has done nothing.
 
 use std::sync::Arc;
 

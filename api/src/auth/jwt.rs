@@ -1,8 +1,11 @@
 //! Signed tokens: nobody keeps them, any member with the key checks them.
 //!
-//! Owns: [`Jwt`]: reading `--auth-token=jwt,…`, writing tokens and checking them. Called by: the gate and the auth
-//! service. Invariants: only the configured method is taken, whatever a token says of itself; a token says at which
-//! revision of users and roles it was made, and needs renewing once they have changed.
+//! Owns [`Jwt`]: reading `--auth-token=jwt,…`, writing tokens and checking them.
+//!
+//! # Invariants
+//! - Only the configured method is taken, whatever a token says of itself.
+//! - A token says at which revision of users and roles it was made, and needs renewing once they have changed.
+//!
 //! Source: etcd 3.7 `server/auth/jwt.go`; RFC 7515 and 7519.
 
 use std::collections::BTreeMap;
@@ -17,7 +20,6 @@ use super::keys::{Keys, TokenKeyError};
 /// Life of a token when the setting names none.
 const LIFETIME: Duration = Duration::from_secs(300);
 
-/// See the module.
 pub struct Jwt {
     method: String,
     keys: Keys,

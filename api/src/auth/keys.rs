@@ -1,7 +1,10 @@
 //! The keys of signed tokens, from files to something that signs and verifies.
 //!
-//! Owns: [`Keys`], the signature methods and their names. Called by: [`super::jwt`]. Invariant: what signs also
-//! verifies, and a pair of files that do not belong together is refused at start.
+//! Owns [`Keys`], the signature methods and their names.
+//!
+//! # Invariants
+//! - What signs also verifies, and a pair of files that do not belong together is refused at start.
+//!
 //! Source: etcd 3.7 `server/auth/options.go`; RFC 7518 for the methods.
 
 use std::path::PathBuf;
@@ -17,7 +20,6 @@ use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
 /// Why tokens cannot be signed or verified with what `--auth-token` names.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum TokenKeyError {
     #[error("--auth-token: {0:?} is not of the form name=value, or there twice")]
     Option(String),

@@ -1,7 +1,8 @@
 //! Passwords: hashed and checked with bcrypt, away from the serving threads.
 //!
-//! Owns: [`Passwords`]. Called by: the auth service. Invariants: at most half of the cores hash at a time, so that
-//! logins, which need no right, cannot keep the others from being served; what is hashed has the form etcd writes.
+//! # Invariants
+//! - At most half of the cores hash at a time, so that logins, which need no right, cannot keep the others from being served.
+//! - What is hashed has the form etcd writes.
 
 use std::sync::Arc;
 
@@ -14,7 +15,6 @@ use crate::errors;
 /// Bytes of a password bcrypt looks at.
 const PASSWORD_BYTES_MAX: usize = 72;
 
-/// See the module.
 pub(crate) struct Passwords {
     cost: u32,
     places: Arc<Semaphore>,

@@ -1,8 +1,10 @@
 //! Simple tokens: random, in the memory of every member, forgotten some time after their last use.
 //!
-//! Owns: [`Tokens`]. Called by: the gate, and apply through `AppState::logged_in`. Invariants: a token counts only while
-//! its login does ([`Auth::login_counts`]), so nobody has to take tokens away when a password changes; a token is
-//! looked up by its hash in a map, so the time an answer takes says nothing about other tokens' bytes.
+//! # Invariants
+//! - A token counts only while its login does ([`Auth::login_counts`]), so nobody has to take tokens away when a password
+//!   changes.
+//! - A token is looked up by its hash in a map, so the time an answer takes says nothing about other tokens' bytes.
+//!
 //! Source: etcd 3.7 `server/auth/simple_token.go`.
 
 use std::collections::HashMap;
@@ -19,7 +21,6 @@ const LENGTH: usize = 16;
 /// Forgotten tokens are cleared away at most this often.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// See the module.
 pub(crate) struct Tokens {
     lifetime: Duration,
     table: Mutex<Table>,

@@ -1,8 +1,10 @@
 //! The one place of the edge that reads a clock or waits for time to pass.
 //!
-//! Owns: nothing; it is a thin door to the operating system's monotonic clock, its wall clock and tokio's timers.
-//! Invariants: wall time is used for certificate validity and log fields only, never to expire anything stored.
-//! Called by: every other module of the edge. The edge runs on real sockets only, so it takes no simulated clock.
+//! Owns nothing; it is a thin door to the operating system's monotonic clock, its wall clock and tokio's timers. The edge runs on
+//! real sockets only, so it takes no simulated clock.
+//!
+//! # Invariants
+//! - Wall time is used for certificate validity and log fields only, never to expire anything stored.
 
 use std::future::Future;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

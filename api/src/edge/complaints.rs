@@ -1,13 +1,12 @@
 //! Bounds the log lines about what clients do: an attack, or a slow disk, must not fill the disk.
 //!
-//! Owns: [`Complaints`]. Invariant: at most ten lines in a second, and the next one tells how many were left out.
-//! Called by: the listener about refused connections, the metrics about slow requests.
+//! # Invariants
+//! - At most ten lines in a second, and the next one tells how many were left out.
 
 use std::time::Duration;
 
 use crate::edge::clock;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Complaints(parking_lot::Mutex<Window>);
 

@@ -1,8 +1,12 @@
 //! gRPC and plain HTTP on one port.
 //!
-//! Owns: [`Dispatch`], which sends a request to one of two services by its content type. Invariants: a gRPC call never
-//! meets HTTP middleware (cross-origin headers, host checks), an HTTP request never meets gRPC's "unimplemented"
-//! fallback; the decision costs one header lookup. Called by: the wiring, inside each runtime's service factory.
+//! Owns [`Dispatch`], which sends a request to one of two services by its content type.
+//!
+//! # Invariants
+//! - A gRPC call never meets HTTP middleware (cross-origin headers, host checks), an HTTP request never meets gRPC's
+//!   "unimplemented" fallback.
+//! - The decision costs one header lookup.
+//!
 //! Source: etcd server/embed/serve.go (cmux on plain ports, `grpcHandlerFunc` on TLS ports).
 
 use std::pin::Pin;
@@ -71,7 +75,6 @@ pin_project! {
     /// Future of either service.
     #[project = EitherFutureProj]
     #[derive(Debug)]
-    #[allow(missing_docs)]
     pub enum EitherFuture<A, B> {
         Grpc { #[pin] future: A },
         Http { #[pin] future: B },
@@ -103,7 +106,6 @@ pin_project! {
     /// Body of either service.
     #[project = EitherBodyProj]
     #[derive(Debug)]
-    #[allow(missing_docs)]
     pub enum EitherBody<A> {
         Grpc { #[pin] body: A },
         Http { #[pin] body: AxumBody },

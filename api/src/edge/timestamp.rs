@@ -1,6 +1,6 @@
 //! The time of a log line in UTC, to the microsecond: `2026-11-21T12:00:40.331295Z`.
 //!
-//! Owns: [`Timestamp`]. Called by: the binary's log, lines about requests. Only log lines carry wall-clock time; nothing decides by it.
+//! Only log lines carry wall-clock time; nothing decides by it.
 
 use std::fmt;
 use std::time::Duration;

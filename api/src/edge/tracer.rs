@@ -1,7 +1,10 @@
 //! The port for distributed tracing: who is told when a call begins and ends.
 //!
-//! Owns: the two traits. Called by: [`crate::edge::metrics::grpc`], which knows when each call ends and how; implemented by
-//! the binary. Invariants: a span is ended exactly once, on any thread; neither side blocks.
+//! Owns the two traits.
+//!
+//! # Invariants
+//! - A span is ended exactly once, on any thread.
+//! - Neither side blocks.
 
 use std::fmt::Debug;
 

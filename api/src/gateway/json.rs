@@ -1,9 +1,14 @@
 //! JSON as Go's reader takes it: which texts are values, and what is said about the others.
 //!
-//! Owns: the grammar and [`Json`]. Called by: `schema`, for the first or next value of a body.
-//! Invariants: what follows a value is not looked at; a field stays as often as it was written; numbers stay text, since only
-//! the field they are for knows what fits. A string that is no text (bytes that are not UTF-8, half a surrogate pair) is
-//! well-formed to the scanner and refused where the message is made, so it is kept as [`Json::Broken`].
+//! Owns the grammar and [`Json`].
+//!
+//! # Invariants
+//! - What follows a value is not looked at.
+//! - A field stays as often as it was written.
+//! - Numbers stay text, since only the field they are for knows what fits. A string that is no text (bytes that are not UTF-8,
+//!   half a surrogate pair) is well-formed to the scanner and refused where the message is made, so it is kept as
+//!   [`Json::Broken`].
+//!
 //! Source: the messages of Go's `encoding/json` scanner, which etcd's gateway hands to clients.
 
 /// Lists and objects in each other. Go goes to 10,000, on stacks that grow; no message of the API is a tenth as deep as

@@ -1,7 +1,12 @@
 //! A message from JSON, with the tolerance and the refusals of Go's protobuf library.
 //!
-//! Owns: what fits which kind of field. Called by: `schema`. Invariants: unknown fields are skipped, and so are unknown names
-//! of enums; a field may be there once, in either spelling, and one field of a group; null is as good as absent.
+//! Owns what fits which kind of field.
+//!
+//! # Invariants
+//! - Unknown fields are skipped, and so are unknown names of enums.
+//! - A field may be there once, in either spelling, and one field of a group.
+//! - Null is as good as absent.
+//!
 //! Source: protobuf-go `encoding/protojson` with `DiscardUnknown`, which etcd's gateway uses; its words after `proto:` are not
 //! kept, since they differ between its own builds.
 

@@ -1,9 +1,12 @@
 //! Messages by their descriptors, as JSON.
 //!
-//! Owns: the schema of this binary. Invariant: no message is known by name here, so a new field or method
-//! needs no change.
-//! Source: the JSON mapping of protobuf; the options etcd gives its gateway (names as in the schema, no default values,
-//! unknown fields ignored).
+//! Owns the schema of this binary.
+//!
+//! # Invariants
+//! - No message is known by name here, so a new field or method needs no change.
+//!
+//! Source: the JSON mapping of protobuf; the options etcd gives its gateway (names as in the schema, no default values, unknown
+//! fields ignored).
 
 use std::sync::LazyLock;
 

@@ -1,11 +1,14 @@
 //! The gateway over WebSockets: a message from the client is a piece of the request's body, a line of the answer is a
 //! message to the client.
 //!
-//! Owns: the upgrade and the two loops between socket and bodies. Called by: the gateway, for requests that ask to upgrade.
-//! Invariants: the request that is answered is an ordinary POST of the gateway, so nothing is known here of methods or
-//! rights; what waits in either direction is bounded, by one message and the bytes of a line.
-//! Source: the module grpc-websocket-proxy, which etcd puts around its gateway: method POST whatever the client says, the
-//! token from the protocols offered (`Bearer, TOKEN`) or from a cookie, the end without a closing handshake.
+//! Owns the upgrade and the two loops between socket and bodies.
+//!
+//! # Invariants
+//! - The request that is answered is an ordinary POST of the gateway, so nothing is known here of methods or rights.
+//! - What waits in either direction is bounded, by one message and the bytes of a line.
+//!
+//! Source: the module grpc-websocket-proxy, which etcd puts around its gateway: method POST whatever the client says, the token
+//! from the protocols offered (`Bearer, TOKEN`) or from a cookie, the end without a closing handshake.
 
 use std::convert::Infallible;
 

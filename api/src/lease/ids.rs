@@ -1,7 +1,9 @@
 //! Lease ids chosen by the server.
 //!
-//! Owns: [`IdGenerator`]. Invariants: positive; two members differ in the upper bits, two starts of one member in the
-//! time, two ids of one start in the counter.
+//! # Invariants
+//! - Positive.
+//! - Two members differ in the upper bits, two starts of one member in the time, two ids of one start in the counter.
+//!
 //! Source: etcd `pkg/idutil/id.go`.
 
 use std::sync::atomic::{AtomicU64, Ordering};

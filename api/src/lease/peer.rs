@@ -1,7 +1,11 @@
 //! What members ask the leader about leases: two small messages and their answers.
 //!
-//! Owns: their bytes. Called by: [`super::LeaseManager`] on both sides. Invariants: the first byte of an answer is its
-//! kind; an unknown kind or a malformed body counts as no answer, so a newer member cannot mislead an older one.
+//! Owns their bytes.
+//!
+//! # Invariants
+//! - The first byte of an answer is its kind.
+//! - An unknown kind or a malformed body counts as no answer, so a newer member cannot mislead an older one.
+//!
 //! Source: etcd `server/lease/leasehttp` (the same two questions over HTTP).
 
 use bytes::{BufMut, Bytes, BytesMut};

@@ -1,8 +1,8 @@
 //! The lessor's clock, kept in line with this member's role and with the replicated state.
 //!
-//! Owns: [`Timing`]. Called by: [`super::LeaseManager`], under its lock. Invariants: the clock runs exactly while
-//! this member leads, and starts anew with each term it leads; a lease that is in the clock but not in the state is
-//! never renewed.
+//! # Invariants
+//! - The clock runs exactly while this member leads, and starts anew with each term it leads.
+//! - A lease that is in the clock but not in the state is never renewed.
 
 use std::time::Duration;
 

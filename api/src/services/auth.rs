@@ -1,8 +1,12 @@
 //! The Auth service: users, roles, permissions, logins.
 //!
-//! Owns: the order of steps of each method. Called by: tonic. Invariants: a change is checked and made where it is
-//! applied, with etcd's errors in etcd's order; a password is hashed before it is proposed, so that none is ever in the
-//! log; a login counts only if users and roles were the same when the password was checked and when it is applied.
+//! Owns the order of steps of each method.
+//!
+//! # Invariants
+//! - A change is checked and made where it is applied, with etcd's errors in etcd's order.
+//! - A password is hashed before it is proposed, so that none is ever in the log.
+//! - A login counts only if users and roles were the same when the password was checked and when it is applied.
+//!
 //! Source: etcd `server/etcdserver/v3_server.go`, `server/auth/store.go` (the checks in their order).
 
 use base64::{Engine, engine::general_purpose::STANDARD};

@@ -1,7 +1,11 @@
 //! MemberAdd, MemberRemove, MemberUpdate, MemberList and MemberPromote.
 //!
-//! Owns: the order of steps of each. Called by: tonic. Invariants: headers of this service have revision 0, as in etcd;
-//! whether a change is safe is judged by the consensus, not here.
+//! Owns the order of steps of each.
+//!
+//! # Invariants
+//! - Headers of this service have revision 0, as in etcd.
+//! - Whether a change is safe is judged by the consensus, not here.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/member.go`.
 
 use bytes::Bytes;

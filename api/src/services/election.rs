@@ -1,7 +1,11 @@
 //! The Election service: one leader per name, and a value it proclaims.
 //!
-//! Owns: the five methods. Called by: tonic. Invariant: the leader is the session whose key below the name was created
-//! first; only that session changes its value or resigns, because both compare the revision the key was created at.
+//! Owns the five methods.
+//!
+//! # Invariants
+//! - The leader is the session whose key below the name was created first.
+//! - Only that session changes its value or resigns, because both compare the revision the key was created at.
+//!
 //! Source: etcd `server/etcdserver/api/v3election/election.go`, `client/v3/concurrency/election.go`.
 
 use std::pin::Pin;

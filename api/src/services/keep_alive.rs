@@ -1,8 +1,12 @@
 //! LeaseKeepAlive, written by hand: thousands of streams, each with a small message every few seconds.
 //!
-//! Owns: the method from request to answers. Called by: the router; hyper asks the body for the next piece. Invariants: a
-//! stream holds no task, no channel and no copy of its state per message; an unknown lease is no error (time to live 0);
-//! answers come in the order of the requests.
+//! Owns the method from request to answers.
+//!
+//! # Invariants
+//! - A stream holds no task, no channel and no copy of its state per message.
+//! - An unknown lease is no error (time to live 0).
+//! - Answers come in the order of the requests.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/lease.go` (`leaseKeepAlive`); gRPC over HTTP/2.
 
 use std::convert::Infallible;

@@ -1,8 +1,12 @@
 //! Put, DeleteRange, Txn and Compact; Range and RangeStream have files of their own.
 //!
-//! Owns: the order of steps of each. Called by: tonic. Invariants: a write is answered with the revision of its own
-//! apply on this member; a linearizable read looks at a view taken after its read-index round.
-//! A Put spawns nothing and copies no value beyond what the proposer encodes.
+//! Owns the order of steps of each.
+//!
+//! # Invariants
+//! - A write is answered with the revision of its own apply on this member.
+//! - A linearizable read looks at a view taken after its read-index round. A Put spawns nothing and copies no value beyond what
+//!   the proposer encodes.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/key.go`, `v3_server.go`.
 
 use keelson_mvcc::auth::check_txn;

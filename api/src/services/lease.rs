@@ -1,6 +1,10 @@
 //! LeaseGrant, LeaseRevoke, LeaseTimeToLive and LeaseLeases; LeaseKeepAlive has a file of its own.
 //!
-//! Owns: the order of steps of each. Called by: tonic. Invariants: an unknown lease is no error for a question (-1).
+//! Owns the order of steps of each.
+//!
+//! # Invariants
+//! - An unknown lease is no error for a question (-1).
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/lease.go`.
 
 use bytes::Bytes;

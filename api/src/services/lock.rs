@@ -1,7 +1,11 @@
 //! The Lock service: named locks, held by whoever came first and lives.
 //!
-//! Owns: the two methods. Called by: tonic. Invariant: the lock belongs to the session whose key below the name was
-//! created first; it ends with its key, so with the session's lease at the latest.
+//! Owns the two methods.
+//!
+//! # Invariants
+//! - The lock belongs to the session whose key below the name was created first.
+//! - It ends with its key, so with the session's lease at the latest.
+//!
 //! Source: etcd `server/etcdserver/api/v3lock/lock.go`, `client/v3/concurrency/mutex.go`.
 
 use bytes::Bytes;

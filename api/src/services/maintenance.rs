@@ -1,7 +1,11 @@
 //! Alarm, Status, Defragment, Hash, HashKV, Snapshot, MoveLeader and Downgrade.
 //!
-//! Owns: the order of steps of each, and the row the running downgrade is kept in. Called by: tonic. Invariants:
-//! Defragment and MoveLeader answer without a header, as in etcd; Snapshot sends a bbolt file or nothing (rule 16).
+//! Owns the order of steps of each, and the row the running downgrade is kept in.
+//!
+//! # Invariants
+//! - Defragment and MoveLeader answer without a header, as in etcd.
+//! - Snapshot sends a bbolt file or nothing (rule 16).
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go`, `server/etcdserver/version`.
 
 use bytes::Bytes;

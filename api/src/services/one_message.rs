@@ -1,6 +1,6 @@
 //! The body of a unary answer: one message that is encoded already, then the status.
 //!
-//! Owns: [`OneMessage`]. Called by: the methods that encode by themselves. Source: gRPC over HTTP/2.
+//! Source: gRPC over HTTP/2.
 
 use std::{
     convert::Infallible,
@@ -16,7 +16,6 @@ use tonic::{Status, body::Body};
 /// Bytes of gRPC's message prefix: a compression flag and the length.
 pub(super) const PREFIX_BYTES: usize = 5;
 
-/// See the module.
 pub(super) struct OneMessage {
     state: State,
 }

@@ -1,7 +1,9 @@
 //! The body of an answer that is encoded piece by piece, as the connection takes it.
 //!
-//! Owns: [`Pieces`]. Called by: long lists and streams of ranges. Invariants: one piece is encoded at a time, on the
-//! blocking pool, and not before the one in front of it was taken; a piece that fails ends the answer with its status.
+//! # Invariants
+//! - One piece is encoded at a time, on the blocking pool, and not before the one in front of it was taken.
+//! - A piece that fails ends the answer with its status.
+//!
 //! Source: gRPC over HTTP/2.
 
 use std::{
@@ -31,7 +33,6 @@ pub(super) trait Rest: Sized + Send + 'static {
     fn piece(self, state: &AppState) -> Result<(Bytes, Option<Self>), Status>;
 }
 
-/// See the module.
 pub(super) struct Pieces<R> {
     state: AppState,
     step: Step<R>,

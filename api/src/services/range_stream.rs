@@ -1,9 +1,13 @@
 //! RangeStream: one range in several messages, all read at one revision.
 //!
-//! Owns: the method from request to response, the size of the next message and the assembly of the last. Called by:
-//! the router. Invariants: all messages show one revision, by a view that is held or by reading the past; a compaction
-//! in between is noticed and ends the stream (rule 11); only the last message has a header, a count and `more`; rows
-//! are encoded where they are read, once, and the next ones when the connection asks for them.
+//! Owns the method from request to response, the size of the next message and the assembly of the last.
+//!
+//! # Invariants
+//! - All messages show one revision, by a view that is held or by reading the past.
+//! - A compaction in between is noticed and ends the stream (rule 11).
+//! - Only the last message has a header, a count and `more`.
+//! - Rows are encoded where they are read, once, and the next ones when the connection asks for them.
+//!
 //! Source: etcd 3.7 `server/etcdserver/v3_server.go` (`rangeStream`, `adjustChunkLimit`).
 
 use std::convert::Infallible;

@@ -1,8 +1,11 @@
 //! What locks and elections are made of: keys held by leases, and waiting until those in front are gone.
 //!
-//! Owns: [`Recipe`]: the requests of one caller to this member's own services, and the wait. Called by: the lock and
-//! election services. Invariants: every step goes through the services, so that rights, quota and rules hold as for
-//! any client; who gives up while it waits leaves no key behind.
+//! Owns [`Recipe`]: the requests of one caller to this member's own services, and the wait.
+//!
+//! # Invariants
+//! - Every step goes through the services, so that rights, quota and rules hold as for any client.
+//! - Who gives up while it waits leaves no key behind.
+//!
 //! Source: etcd `client/v3/concurrency` (`key.go`, `session.go`), which its server runs in the same way.
 
 use bytes::Bytes;

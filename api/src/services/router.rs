@@ -1,8 +1,11 @@
 //! One service for all methods of the client port.
 //!
-//! Owns: [`GrpcService`]: which service a path belongs to, and the words of transport errors. Called by: the edge, one
-//! per serving runtime. Invariants: a request of a known service is dispatched by one comparison of its path, without
-//! boxing its body; the small services behind the common ones go through a general router.
+//! Owns [`GrpcService`]: which service a path belongs to, and the words of transport errors.
+//!
+//! # Invariants
+//! - A request of a known service is dispatched by one comparison of its path, without boxing its body.
+//! - The small services behind the common ones go through a general router.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/grpc.go` (which services there are).
 
 use std::{
@@ -37,7 +40,6 @@ use crate::{
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type BoxFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
-/// See the module.
 #[derive(Clone)]
 pub struct GrpcService {
     state: AppState,

@@ -1,10 +1,12 @@
 //! One watch stream, as the body of its HTTP response.
 //!
-//! Owns: the client's requests on the way to the hub, the hub's frames on the way to the socket. Called by: hyper,
-//! which asks for the next piece when the connection has room: so a slow client holds nothing here but its cursor in
-//! the hub, and no task is spawned per stream.
-//! Invariants: frames go out in the order in which the hub gave them; a large event is not copied, its shared bytes
-//! go to the socket as they are; at most one batch of frames is encoded ahead.
+//! Owns the client's requests on the way to the hub, the hub's frames on the way to the socket.
+//!
+//! # Invariants
+//! - Frames go out in the order in which the hub gave them.
+//! - A large event is not copied, its shared bytes go to the socket as they are.
+//! - At most one batch of frames is encoded ahead.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/watch.go` (`recvLoop`, `sendLoop`).
 
 use std::time::Duration;
@@ -47,7 +49,6 @@ const SHARED_BYTES_MIN: usize = 4096;
 /// Requests taken between two looks at the events, so that a client which only creates watches still gets events.
 const REQUESTS_PER_TURN: usize = 256;
 
-/// See the module.
 pub(super) struct WatchBody {
     state: AppState,
     requests: Option<Streaming<WatchRequest>>,

@@ -1,9 +1,12 @@
 //! The protobuf bytes of watch responses.
 //!
-//! Owns: the encoding of events (field 11 of `WatchResponse`), made once per event and shared by all its receivers,
-//! and of the small head that differs per receiver. Called by: the hub (events), the watch body (heads).
-//! Invariants: a head followed by any number of encoded events is one `WatchResponse`, because protobuf messages may
-//! be concatenated; the encoding of a list is the concatenation of its elements' encodings.
+//! Owns the encoding of events (field 11 of `WatchResponse`), made once per event and shared by all its receivers, and of the
+//! small head that differs per receiver.
+//!
+//! # Invariants
+//! - A head followed by any number of encoded events is one `WatchResponse`, because protobuf messages may be concatenated.
+//! - The encoding of a list is the concatenation of its elements' encodings.
+//!
 //! Source: `api/etcdserverpb/rpc.proto`, `api/mvccpb/kv.proto` (field numbers).
 
 use bytes::{BufMut, BytesMut};

@@ -1,12 +1,15 @@
 //! Writes a bbolt database file in one pass, from rows that come in order.
 //!
-//! Owns: pages, the two meta pages, the B+ trees of buckets. Called by: `snapshot::contents`; `snapshot::database` reads the same pages.
-//! Invariants: rows of a bucket arrive in strictly rising key order; the file is complete only after
-//! [`Writer::finish`], because the meta pages at its head name the root that is written last; there is no free
-//! list (readers rebuild it), because nothing in the file is free.
-//! Source: bbolt's file format (little-endian pages, meta version 2).
+//! Owns pages, the two meta pages, the B+ trees of buckets.
 //!
 //! Memory: the page being filled per level of the tree, so a few pages plus the largest row.
+//!
+//! # Invariants
+//! - Rows of a bucket arrive in strictly rising key order.
+//! - The file is complete only after [`Writer::finish`], because the meta pages at its head name the root that is written last.
+//! - There is no free list (readers rebuild it), because nothing in the file is free.
+//!
+//! Source: bbolt's file format (little-endian pages, meta version 2).
 
 use std::io::{self, Seek, SeekFrom, Write};
 

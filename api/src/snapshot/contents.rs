@@ -1,7 +1,10 @@
 //! What is in etcd's database file: the buckets, and the rows of each.
 //!
-//! Owns: names and encodings of everything but the history, which `mvcc` encodes. Called by: `snapshot::stream`.
-//! Invariant: what an etcd started on the file finds is what this member's view shows.
+//! Owns names and encodings of everything but the history, which `mvcc` encodes.
+//!
+//! # Invariants
+//! - What an etcd started on the file finds is what this member's view shows.
+//!
 //! Source: etcd `server/storage/schema`.
 
 use std::collections::BTreeMap;

@@ -1,9 +1,12 @@
 //! Reads a bbolt database file: the pages of its B+ trees, with every number checked before it is used.
 //!
-//! Owns: meta pages, page headers, elements, nested trees. Called by: everything here that reads a snapshot.
-//! Invariants: whatever the bytes say, reading ends with rows or with an error that names file, page and fault; no more than
-//! a page per level of the tree is in memory, none larger than [`PAGE_BYTES_MAX`]; a walk ends, because keys must rise and
-//! only the root of a tree may be empty.
+//! Owns meta pages, page headers, elements, nested trees.
+//!
+//! # Invariants
+//! - Whatever the bytes say, reading ends with rows or with an error that names file, page and fault.
+//! - No more than a page per level of the tree is in memory, none larger than [`PAGE_BYTES_MAX`].
+//! - A walk ends, because keys must rise and only the root of a tree may be empty.
+//!
 //! Source: bbolt's file format (little-endian pages, meta version 2).
 
 mod meta;

@@ -1,9 +1,12 @@
 //! The data folder of an etcd that does not run: its database, and what its log holds beyond it.
 //!
-//! Owns: where the files are, and that nobody has them open. Called by: the command line (`snapshot import DIR`).
-//! Invariants: nothing in the folder is changed; entries behind the database count whether or not the log knows that they are
-//! committed: a server acknowledges what its log may only note as committed with the next write, and what was never
-//! acknowledged may have happened or not.
+//! Owns where the files are, and that nobody has them open.
+//!
+//! # Invariants
+//! - Nothing in the folder is changed.
+//! - Entries behind the database count whether or not the log knows that they are committed: a server acknowledges what its log
+//!   may only note as committed with the next write, and what was never acknowledged may have happened or not.
+//!
 //! Source: etcd `server/storage/datadir`, `server/etcdserver/bootstrap.go`.
 
 use std::fs::{File, TryLockError};

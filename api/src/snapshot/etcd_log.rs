@@ -1,12 +1,17 @@
 //! Reads etcd's own write-ahead log: what its database does not hold yet.
 //!
-//! Owns: segments, frames, the chain of checksums, and which entries count. Called by: `snapshot::directory`.
-//! Invariants: a record counts only if the chain of checksums holds up to it; only the end of the last segment may be torn; an
-//! entry that a later one of the same index replaces is gone; memory is bounded by [`PENDING_BYTES_MAX`], whatever a file says.
-//! Source: etcd `server/storage/wal` (decoder, `ReadAll`), `raftpb`.
+//! Owns segments, frames, the chain of checksums, and which entries count.
 //!
 //! Frame: `length u64, little endian` (the low 56 bits; where the highest bit is set, three more say how many bytes of padding
 //! follow) and a record of protobuf: type, checksum, data. Each segment begins with the checksum of the one before.
+//!
+//! # Invariants
+//! - A record counts only if the chain of checksums holds up to it.
+//! - Only the end of the last segment may be torn.
+//! - An entry that a later one of the same index replaces is gone.
+//! - Memory is bounded by [`PENDING_BYTES_MAX`], whatever a file says.
+//!
+//! Source: etcd `server/storage/wal` (decoder, `ReadAll`), `raftpb`.
 
 use std::collections::VecDeque;
 use std::fs::File;

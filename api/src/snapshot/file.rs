@@ -1,7 +1,10 @@
 //! A snapshot as it stands on disk: a database file, mostly with the SHA-256 of all that precedes at its end.
 //!
-//! Owns: the end of the file. Called by: status, import and restore. Invariant: nothing of a file is believed before
-//! its digest was compared, unless the caller asked to go without.
+//! Owns the end of the file.
+//!
+//! # Invariants
+//! - Nothing of a file is believed before its digest was compared, unless the caller asked to go without.
+//!
 //! Source: etcd `etcdutl/snapshot/v3_snapshot.go` (a file with a digest is 32 bytes longer than a multiple of 512).
 
 use std::fs::File;

@@ -1,8 +1,11 @@
 //! Takes an etcd database over: every revision it holds, leases, users, roles, alarms.
 //!
-//! Owns: the order of steps, and what was found on the way. Called by: the command line (`snapshot import`, `snapshot
-//! restore`). Invariants: rows are read once, in order, in bounded memory; what cannot be taken over is counted and told, or
-//! refused, never dropped in silence.
+//! Owns the order of steps, and what was found on the way.
+//!
+//! # Invariants
+//! - Rows are read once, in order, in bounded memory.
+//! - What cannot be taken over is counted and told, or refused, never dropped in silence.
+//!
 //! Source: etcd `server/storage/mvcc/kvstore.go` (`restore`), `etcdutl/snapshot/v3_snapshot.go` (bumping the revision).
 
 use keelson_mvcc::types::{LogPosition, Revision};

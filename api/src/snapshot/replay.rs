@@ -1,7 +1,11 @@
 //! Entries of etcd's log as commands of this store.
 //!
-//! Owns: which request is which command. Called by: `snapshot::directory`. Invariant: a request that changes what clients see is
-//! applied by the same code as a client's own, or refused; none is passed over.
+//! Owns which request is which command.
+//!
+//! # Invariants
+//! - A request that changes what clients see is applied by the same code as a client's own, or refused.
+//! - None is passed over.
+//!
 //! Source: etcd `api/etcdserverpb/raft_internal.proto`, `server/etcdserver/apply`.
 
 use base64::{Engine, engine::general_purpose::STANDARD};

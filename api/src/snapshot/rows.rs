@@ -1,8 +1,11 @@
 //! The rows of etcd's database as this store understands them: keys of changes, and the small buckets.
 //!
-//! Owns: decoding, with what may be missing in files of older versions. Called by: `snapshot::import` and
-//! `snapshot::status`. Invariants: decoding is total: a row no etcd writes is an error that shows it; unknown buckets are left
-//! alone, as etcd itself does.
+//! Owns decoding, with what may be missing in files of older versions.
+//!
+//! # Invariants
+//! - Decoding is total: a row no etcd writes is an error that shows it.
+//! - Unknown buckets are left alone, as etcd itself does.
+//!
 //! Source: etcd 3.4 to 3.7 `server/storage/schema`, `server/storage/mvcc/revision.go`.
 
 use std::path::PathBuf;

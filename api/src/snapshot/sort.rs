@@ -1,7 +1,10 @@
 //! Sorts rows by key in bounded memory: full buffers are sorted and go to a file as runs, which are merged at the end.
 //!
-//! Owns: the buffer, the file of runs. Called by: `snapshot::contents`. Invariants: memory is the buffer while rows
-//! come and one read buffer a run while they are merged; the file has no name, so nothing is left behind.
+//! Owns the buffer, the file of runs.
+//!
+//! # Invariants
+//! - Memory is the buffer while rows come and one read buffer a run while they are merged.
+//! - The file has no name, so nothing is left behind.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -16,7 +19,6 @@ const READ_AHEAD_BYTES: usize = 64 << 10;
 /// Length of key and length of value in front of each row of a run.
 const ROW_HEAD_BYTES: usize = 8;
 
-/// See the module.
 pub(super) struct Sorter {
     dir: PathBuf,
     buffer_bytes_max: usize,

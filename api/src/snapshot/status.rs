@@ -1,6 +1,8 @@
 //! What a snapshot file holds, in the figures `etcdutl snapshot status` gives.
 //!
-//! Owns: [`Status`]. Called by: the command line. Invariant: every row is read, so a damaged file gives an error.
+//! # Invariants
+//! - Every row is read, so a damaged file gives an error.
+//!
 //! Source: etcd `etcdutl/snapshot/v3_snapshot.go` (`Status`).
 
 use std::collections::HashSet;

@@ -1,8 +1,11 @@
 //! Sends a snapshot: the file in pieces, then its SHA-256.
 //!
-//! Owns: the order of messages. Called by: the maintenance service. Invariants: the file is put together when the
-//! client first waits for something, and given up when it goes away; a piece is read when the connection asks for
-//! it, so a slow client costs a file and no memory.
+//! Owns the order of messages.
+//!
+//! # Invariants
+//! - The file is put together when the client first waits for something, and given up when it goes away.
+//! - A piece is read when the connection asks for it, so a slow client costs a file and no memory.
+//!
 //! Source: etcd `server/etcdserver/api/v3rpc/maintenance.go` (`Snapshot`).
 
 use std::fs::File;

@@ -1,6 +1,7 @@
 //! Peer URLs of a new member.
 //!
-//! Owns: the rules for one URL and the normal order of several. Called by: the cluster service, the binary.
+//! Owns the rules for one URL and the normal order of several.
+//!
 //! Source: etcd `client/pkg/types/urls.go`.
 
 use crate::errors::{self, WireError};

@@ -1,6 +1,5 @@
 //! Versions of a downgrade request.
 //!
-//! Owns: [`ClusterVersion`]. Called by: the maintenance service.
 //! Source: etcd `server/etcdserver/cluster_util.go` (`convertToClusterVersion`), `server/etcdserver/version`.
 
 use std::fmt;

@@ -1,9 +1,11 @@
 //! Several servers, the same work, in turn, on the same machine and disk.
 //!
-//! Owns: the order of the runs, the raw figures, the page made of them. Called by: `cli`.
-//! Invariants: every server gets the same flags, the same cores and an empty directory on the same file system for every
-//! run; runs alternate (A, B, A, B ...), so that a drift of the machine hits all; a figure is written down as soon as it
-//! is known, so that an interrupted comparison keeps what it has.
+//! Owns the order of the runs, the raw figures, the page made of them.
+//!
+//! # Invariants
+//! - Every server gets the same flags, the same cores and an empty directory on the same file system for every run.
+//! - Runs alternate (A, B, A, B ...), so that a drift of the machine hits all.
+//! - A figure is written down as soon as it is known, so that an interrupted comparison keeps what it has.
 
 pub mod page;
 pub mod plot;
@@ -83,7 +85,6 @@ pub struct ReportOptions {
 
 /// Why a comparison failed.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum CompareError {
     #[error("row {row}, {server}: {source}")]
     Run { row: &'static str, server: String, source: RunError },

@@ -1,8 +1,11 @@
 //! The page of a comparison, in Markdown.
 //!
-//! Owns: the tables and what each cell says. Called by: `compare::report`.
-//! Invariants: a cell is the median and, where there were several runs, their span; a ratio is that of the medians, ours
-//! by those of the first other server; whether a target is reached is computed, never written by hand.
+//! Owns the tables and what each cell says.
+//!
+//! # Invariants
+//! - A cell is the median and, where there were several runs, their span.
+//! - A ratio is that of the medians, ours by those of the first other server.
+//! - Whether a target is reached is computed, never written by hand.
 
 use std::fmt::Write as _;
 

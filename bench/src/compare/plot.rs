@@ -1,8 +1,11 @@
 //! Plots as SVG, written by hand: a crate for it would bring more code than it saves and knows no dark mode.
 //!
-//! Owns: layout and colours. Called by: `compare::report`.
-//! Invariants: readable on light and on dark ground (the viewer's preference is asked for in the style sheet); every bar
-//! carries its value as text; nothing is loaded from elsewhere.
+//! Owns layout and colours.
+//!
+//! # Invariants
+//! - Readable on light and on dark ground (the viewer's preference is asked for in the style sheet).
+//! - Every bar carries its value as text.
+//! - Nothing is loaded from elsewhere.
 
 use std::fmt::Write as _;
 

@@ -1,8 +1,10 @@
 //! The raw figures of a comparison: one line per figure of each run.
 //!
-//! Owns: the CSV file, medians and spreads. Called by: `compare`, `compare::page`, `compare::plot`.
-//! Invariants: what is shown is computed from the file alone, so that a page can be made again; a line that is added
-//! later for the same row, server and run counts instead of the earlier one.
+//! Owns the CSV file, medians and spreads.
+//!
+//! # Invariants
+//! - What is shown is computed from the file alone, so that a page can be made again.
+//! - A line that is added later for the same row, server and run counts instead of the earlier one.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -14,7 +16,6 @@ const HEADER: &str = "row,server,run,metric,value";
 
 /// What is wrong with a file of figures.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum ResultsError {
     #[error("{path}: {source}")]
     File { path: PathBuf, source: std::io::Error },

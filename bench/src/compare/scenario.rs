@@ -1,8 +1,9 @@
 //! One run of one row against one server.
 //!
-//! Owns: what needs the processes themselves (starts, restarts, the loss of a leader); everything else is a workload.
-//! Called by: `compare`.
-//! Invariants: every run begins with an empty server, and ends with none.
+//! Owns what needs the processes themselves (starts, restarts, the loss of a leader); everything else is a workload.
+//!
+//! # Invariants
+//! - Every run begins with an empty server, and ends with none.
 
 use std::path::Path;
 use std::time::Duration;
@@ -45,7 +46,6 @@ pub enum Scenario {
 
 /// Why a run failed.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum RunError {
     #[error(transparent)]
     Call(#[from] CallError),

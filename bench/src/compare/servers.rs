@@ -1,8 +1,12 @@
 //! Servers under comparison, as real processes with the same etcd flags.
 //!
-//! Owns: starting, killing and restarting them, one node or three. Called by: `compare::scenario`.
-//! Invariants: each start has an empty data directory on the same disk; the processes are killed when dropped; all
-//! members run on the cores they are told to; the leader stands first.
+//! Owns starting, killing and restarting them, one node or three.
+//!
+//! # Invariants
+//! - Each start has an empty data directory on the same disk.
+//! - The processes are killed when dropped.
+//! - All members run on the cores they are told to.
+//! - The leader stands first.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -44,7 +48,6 @@ impl Program {
 
 /// Why a server did not come up.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum StartError {
     #[error("{action}: {source}")]
     Io { action: String, source: std::io::Error },

@@ -1,8 +1,11 @@
 //! What is stored: keys and values made from numbers.
 //!
-//! Owns: the data sets. Called by: every workload.
-//! Invariants: the same shape gives the same bytes on every run and for every server; values of different keys or
-//! versions differ, so that a compressor gets no gift; keys of a data set begin with its prefix.
+//! Owns the data sets.
+//!
+//! # Invariants
+//! - The same shape gives the same bytes on every run and for every server.
+//! - Values of different keys or versions differ, so that a compressor gets no gift.
+//! - Keys of a data set begin with its prefix.
 
 mod kubernetes;
 mod protobuf;

@@ -1,7 +1,10 @@
 //! Requests to a Kubernetes API, reduced to what a load generator needs.
 //!
-//! Owns: prepared requests, reading answers. Called by: `kubernetes`.
-//! Invariants: an answer that refuses is an error, with what it says; nothing is decoded that a workload does not need.
+//! Owns prepared requests, reading answers.
+//!
+//! # Invariants
+//! - An answer that refuses is an error, with what it says.
+//! - Nothing is decoded that a workload does not need.
 
 use bytes::{Bytes, BytesMut};
 use h2::client::ResponseFuture;

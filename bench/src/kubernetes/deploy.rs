@@ -1,7 +1,8 @@
 //! A Deployment from the request that makes it until all its pods are ready.
 //!
-//! Called by: `kubernetes`. Invariants: the same simulated nodes stand beside every server, in a process of their own that does not
-//! count; the server's CPU time includes what it does after the last pod is ready.
+//! # Invariants
+//! - The same simulated nodes stand beside every server, in a process of their own that does not count.
+//! - The server's CPU time includes what it does after the last pod is ready.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

@@ -1,9 +1,11 @@
 //! Clients that mean no good, beside the one that is measured.
 //!
-//! Owns: what they do, and the process that does it. Called by: `kubernetes`, and by `cli` in that process.
-//! Invariants: they have only the processor time that the measured client leaves, as if they had machines of their own; what
-//! they are answered is not looked at.
-//! Source of the attacks: CVE-2019-11253 (deep documents, aliases), CVE-2023-44487 (requests that are taken back).
+//! Owns what they do, and the process that does it. Source of the attacks: CVE-2019-11253 (deep documents, aliases),
+//! CVE-2023-44487 (requests that are taken back).
+//!
+//! # Invariants
+//! - They have only the processor time that the measured client leaves, as if they had machines of their own.
+//! - What they are answered is not looked at.
 
 use std::io::Read as _;
 use std::path::PathBuf;

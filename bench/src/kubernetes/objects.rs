@@ -1,6 +1,7 @@
 //! Objects as users and agents send them.
 //!
-//! Called by: `kubernetes`. Invariant: an object is a function of its number.
+//! # Invariants
+//! - An object is a function of its number.
 
 use bytes::Bytes;
 use serde_json::{Value, json};

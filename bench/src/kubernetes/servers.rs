@@ -1,8 +1,11 @@
 //! An API server with its store, as real processes.
 //!
-//! Owns: starting them, finding what they consist of. Called by: `kubernetes`.
-//! Invariants: each start has an empty folder on the same disk; both sides serve TLS and know their administrator by a
-//! certificate; the processes end when this is dropped.
+//! Owns starting them, finding what they consist of.
+//!
+//! # Invariants
+//! - Each start has an empty folder on the same disk.
+//! - Both sides serve TLS and know their administrator by a certificate.
+//! - The processes end when this is dropped.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;

@@ -1,8 +1,8 @@
 //! What stored data takes: memory per key, and disk after much change.
 //!
-//! Called by: `workload::run`.
-//! Invariants: the server is left alone before a reading; sizes are the server's own report and, beside it, what the
-//! file system says.
+//! # Invariants
+//! - The server is left alone before a reading.
+//! - Sizes are the server's own report and, beside it, what the file system says.
 
 use std::path::Path;
 use std::time::Duration;

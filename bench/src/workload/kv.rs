@@ -1,7 +1,10 @@
 //! Puts and reads of single keys.
 //!
-//! Owns: encoding their requests ahead. Called by: `workload::run`.
-//! Invariants: clients share the key space without overlap; requests are taken in turn from what was encoded.
+//! Owns encoding their requests ahead.
+//!
+//! # Invariants
+//! - Clients share the key space without overlap.
+//! - Requests are taken in turn from what was encoded.
 
 use bytes::Bytes;
 use keelson_proto::etcdserverpb as pb;

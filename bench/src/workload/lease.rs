@@ -1,7 +1,9 @@
 //! Keep-alives.
 //!
-//! Owns: one lease and one stream per client. Called by: `workload::run`.
-//! Invariants: a client's keep-alives go one by one over a stream that stays open, as clients of the API do it.
+//! Owns one lease and one stream per client.
+//!
+//! # Invariants
+//! - A client's keep-alives go one by one over a stream that stays open, as clients of the API do it.
 
 use bytes::Bytes;
 use keelson_proto::etcdserverpb as pb;

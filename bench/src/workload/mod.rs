@@ -1,8 +1,11 @@
 //! The kinds of work, and one way to run any of them.
 //!
-//! Owns: the list of kinds, their options, who runs which. Called by: `cli`, `compare`.
-//! Invariants: a kind works against any server that speaks the etcd v3 API; the same options give the same requests for
-//! every server; what can be encoded before the clock starts is.
+//! Owns the list of kinds, their options, who runs which.
+//!
+//! # Invariants
+//! - A kind works against any server that speaks the etcd v3 API.
+//! - The same options give the same requests for every server.
+//! - What can be encoded before the clock starts is.
 
 mod footprint;
 mod kv;
@@ -27,7 +30,6 @@ use crate::target::Target;
 
 /// The gRPC paths in use.
 pub mod path {
-    #![allow(missing_docs)]
     pub const PUT: &str = "/etcdserverpb.KV/Put";
     pub const RANGE: &str = "/etcdserverpb.KV/Range";
     pub const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";

@@ -1,8 +1,12 @@
 //! The two transactions with which kube-apiserver writes.
 //!
-//! Owns: their shape. Called by: `workload::run`.
-//! Invariants: both compare the modification revision of one key, put on success and read on failure; values are made
-//! before the clock starts, the rest of a request depends on what the server answered and is encoded as it goes.
+//! Owns their shape.
+//!
+//! # Invariants
+//! - Both compare the modification revision of one key, put on success and read on failure.
+//! - Values are made before the clock starts, the rest of a request depends on what the server answered and is encoded as it
+//!   goes.
+//!
 //! Source: etcd's `kubernetes` client, `OptimisticPut`.
 
 use bytes::Bytes;

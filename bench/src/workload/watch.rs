@@ -1,8 +1,11 @@
 //! Watch fan-out: one key, many watchers.
 //!
-//! Owns: opening watchers, counting events, matching an event to its put. Called by: `workload::run`.
-//! Invariants: every watcher is acknowledged before the first put; fan-out is throttled by delivery, not by puts, so the
-//! rate is what the server sustains; a latency counts from the moment the put was due.
+//! Owns opening watchers, counting events, matching an event to its put.
+//!
+//! # Invariants
+//! - Every watcher is acknowledged before the first put.
+//! - Fan-out is throttled by delivery, not by puts, so the rate is what the server sustains.
+//! - A latency counts from the moment the put was due.
 
 use std::cell::Cell;
 use std::rc::Rc;

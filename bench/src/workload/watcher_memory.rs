@@ -1,8 +1,8 @@
 //! What a watcher, a stream and a connection keep in the server's memory.
 //!
-//! Called by: `workload::run`.
-//! Invariants: three steps, each adding many of one thing, and the server is left alone before each reading; what a step
-//! adds besides is taken off by what the steps before it found. Pages that merely mirror files do not count.
+//! # Invariants
+//! - Three steps, each adding many of one thing, and the server is left alone before each reading.
+//! - What a step adds besides is taken off by what the steps before it found. Pages that merely mirror files do not count.
 
 use keelson_proto::etcdserverpb as pb;
 

@@ -1,8 +1,12 @@
 //! Answers as bytes: objects and refusals in the form the client accepts.
 //!
-//! Owns: [`Answer`], [`Wanted`] and the ways to write one. Called by: every handler. Invariants: an error is written as
-//! JSON with lines where the form that was asked for cannot be written; nothing may be cached unless a handler says
-//! otherwise. Source: k8s.io/apiserver `endpoints/handlers/responsewriters`.
+//! Owns [`Answer`], [`Wanted`] and the ways to write one.
+//!
+//! # Invariants
+//! - An error is written as JSON with lines where the form that was asked for cannot be written.
+//! - Nothing may be cached unless a handler says otherwise.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/responsewriters`.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,8 +1,10 @@
 //! What a request asks for, as far as its head says.
 //!
-//! Owns: [`Asked`]. Called by: the server and the edge, which decides by it how long a request may take and how many of
-//! its kind there may be. Invariants: read once per request, before anything is decided; knows no body. Source:
-//! k8s.io/apiserver `endpoints/filters/requestinfo.go`, `request_deadline.go`, `server/filters/longrunning.go`.
+//! # Invariants
+//! - Read once per request, before anything is decided.
+//! - Knows no body.
+//!
+//! Source: k8s.io/apiserver `endpoints/filters/requestinfo.go`, `request_deadline.go`, `server/filters/longrunning.go`.
 
 use std::time::Duration;
 
@@ -14,7 +16,6 @@ use crate::Refusal;
 use crate::request::{Query, RequestInfo, duration};
 use crate::streams;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     /// As it was sent; a copy shares the text.

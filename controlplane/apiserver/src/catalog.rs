@@ -1,8 +1,10 @@
 //! What this server serves: groups, versions, resources, and where the objects of each are kept.
 //!
-//! Owns: [`Catalog`]. Called by: discovery and every request for a resource. Invariants: built once from the schema's
-//! data, immutable; removed versions come last and are never preferred. Source: `controlplane/schema/data`; the order is
-//! kube-aggregator's (`apis/apiregistration/v1/helper`).
+//! # Invariants
+//! - Built once from the schema's data, immutable.
+//! - Removed versions come last and are never preferred.
+//!
+//! Source: `controlplane/schema/data`; the order is kube-aggregator's (`apis/apiregistration/v1/helper`).
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -135,7 +137,6 @@ pub struct Group {
     pub versions: Vec<Version>,
 }
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     schema: Schema,

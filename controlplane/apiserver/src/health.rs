@@ -1,9 +1,12 @@
 //! Whether the server is well: `/healthz`, `/livez`, `/readyz`.
 //!
-//! Owns: [`Check`], the checks every server has, and the pages. Called by: the routes; who composes the program adds
-//! checks of its own. Invariants: a check asks what it is about and assumes nothing; why one failed is told to the log and
-//! to who may ask for that very check, not on the page that everybody reads. Source: k8s.io/apiserver
-//! `server/healthz/healthz.go`, `server/healthz.go`, `server/options/etcd.go`.
+//! Owns [`Check`], the checks every server has, and the pages.
+//!
+//! # Invariants
+//! - A check asks what it is about and assumes nothing.
+//! - Why one failed is told to the log and to who may ask for that very check, not on the page that everybody reads.
+//!
+//! Source: k8s.io/apiserver `server/healthz/healthz.go`, `server/healthz.go`, `server/options/etcd.go`.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,9 +1,14 @@
 //! Objects as they are kept.
 //!
-//! Owns: the way from a stored value to an object and back, and [`Readings`]. Called by: the handlers of resources, admission. Invariants: an object
-//! is kept in its storage version, as protobuf in upstream's envelope or, if users have defined its kind, as JSON, without its resource version, which is the
-//! revision of its key; both protobuf and JSON are read, in any version the schema knows, and what is read has its
-//! defaults and is of the version asked for. Source: k8s.io/apiserver `storage/etcd3`; design D16.
+//! Owns the way from a stored value to an object and back, and [`Readings`].
+//!
+//! # Invariants
+//! - An object is kept in its storage version, as protobuf in upstream's envelope or, if users have defined its kind, as JSON,
+//!   without its resource version, which is the revision of its key.
+//! - Both protobuf and JSON are read, in any version the schema knows, and what is read has its defaults and is of the version
+//!   asked for.
+//!
+//! Source: k8s.io/apiserver `storage/etcd3`; design D16.
 
 use std::collections::HashMap;
 

@@ -1,9 +1,14 @@
 //! The API server of Kubernetes, straight on the store.
 //!
-//! Owns: the request pipeline ([`server`]): the meaning of a request ([`request`], [`selector`]), what is served
-//! ([`catalog`], [`discovery`]), what a cluster wants of objects ([`admission`]), the store behind it ([`store`]), answers and refusals ([`answer`], [`refusal`]), and HTTP
-//! around it all ([`edge`]). Called by: the `keelson` binary, once the pipeline is whole. Invariants: what a client sees is
-//! upstream's to the letter; `tests/recorded` holds what upstream says. Source: k8s.io/apiserver.
+//! Owns the request pipeline ([`server`]): the meaning of a request ([`request`], [`selector`]), what is served ([`catalog`],
+//! [`discovery`]), what a cluster wants of objects ([`admission`]), the store behind it ([`store`]), answers and refusals
+//! ([`answer`], [`refusal`]), and HTTP around it all ([`edge`]).
+//!
+//! # Invariants
+//! - What a client sees is upstream's to the letter.
+//! - `tests/recorded` holds what upstream says.
+//!
+//! Source: k8s.io/apiserver.
 
 pub mod access;
 pub mod addresses;

@@ -1,6 +1,5 @@
 //! What a client is told of a version that goes.
 //!
-//! Owns: [`warning`] and [`is_deprecated`]. Called by: the server, for every request of such a resource; the numbers.
 //! Source: k8s.io/apiserver `endpoints/deprecation`.
 
 use keelson_schema::Schema;

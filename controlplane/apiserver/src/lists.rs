@@ -3,9 +3,10 @@
 //! When a server or a network comes back, every client lists all that it watches, and many list the same. What has not
 //! changed since need not be read and written for each of them.
 //!
-//! Owns: [`Lists`]. Called by: lists. Invariants: a list is kept only if it was asked for again within a minute, and goes a
-//! minute after nobody does; all together hold at most [`BYTES_MAX`]; one request makes a list, and who comes meanwhile
-//! takes what it has made.
+//! # Invariants
+//! - A list is kept only if it was asked for again within a minute, and goes a minute after nobody does.
+//! - All together hold at most [`BYTES_MAX`].
+//! - One request makes a list, and who comes meanwhile takes what it has made.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,7 +24,7 @@ const LISTS_MAX: usize = 16;
 /// What nobody asked for between two looks goes.
 const LOOK: Duration = Duration::from_secs(30);
 
-/// See the module. `F` says which list it is, and in which form.
+/// `F` says which list it is, and in which form.
 pub(crate) struct Lists<F> {
     asked: Mutex<Asked<F>>,
 }

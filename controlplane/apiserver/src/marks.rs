@@ -1,10 +1,14 @@
 //! Which stored values can be served as they are.
 //!
-//! Owns: [`Marks`]. Called by: reads, and writes, which know what they write. A stored object may lack what is a default
-//! today, or be of another version. One that, decoded, completed and encoded again, gave the very bytes that are stored needs
-//! none of that the next time.
-//! Invariants: of this server alone, never stored; a mark that is overwritten by another costs one more decoding; two
-//! values have the same mark once in 2^64 pairs. Source: design D16.
+//! A stored object may lack what is a default today, or be of another version. One that, decoded, completed and encoded again,
+//! gave the very bytes that are stored needs none of that the next time.
+//!
+//! # Invariants
+//! - Of this server alone, never stored.
+//! - A mark that is overwritten by another costs one more decoding.
+//! - Two values have the same mark once in 2^64 pairs.
+//!
+//! Source: design D16.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
@@ -23,7 +27,6 @@ const BUCKET: usize = 8;
 #[derive(Default)]
 struct Bucket([AtomicU64; BUCKET]);
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Marks {
     buckets: OnceLock<Box<[Bucket]>>,

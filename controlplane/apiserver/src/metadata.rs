@@ -1,8 +1,11 @@
 //! The metadata that every object has: what is made for it, what is taken from it.
 //!
-//! Owns: the rules that hold for all kinds. Called by: create and update. Invariants: what only the system may say is
-//! never taken from a client. Source: k8s.io/apimachinery `api/validation/objectmeta.go`; k8s.io/apiserver
-//! `registry/rest/meta.go`.
+//! Owns the rules that hold for all kinds.
+//!
+//! # Invariants
+//! - What only the system may say is never taken from a client.
+//!
+//! Source: k8s.io/apimachinery `api/validation/objectmeta.go`; k8s.io/apiserver `registry/rest/meta.go`.
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,9 +1,12 @@
 //! Numbers for operators, under upstream's names.
 //!
-//! Owns: the families `apiserver_*` and `aggregator_*`, and which request counts in which series. Called by: the edge, which measures; the route
-//! of `/metrics`. Invariants: labels come from the catalog and from fixed words, never from a client, so their number is
-//! bounded; a request for what is not served is in no series, as upstream. Source: k8s.io/apiserver
-//! `endpoints/metrics/metrics.go`, `storage/etcd3/metrics`.
+//! Owns the families `apiserver_*` and `aggregator_*`, and which request counts in which series.
+//!
+//! # Invariants
+//! - Labels come from the catalog and from fixed words, never from a client, so their number is bounded.
+//! - A request for what is not served is in no series, as upstream.
+//!
+//! Source: k8s.io/apiserver `endpoints/metrics/metrics.go`, `storage/etcd3/metrics`.
 
 use std::fmt;
 use std::sync::Arc;

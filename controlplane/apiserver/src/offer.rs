@@ -1,8 +1,13 @@
 //! Which of the known versions and resources are served.
 //!
-//! Owns: [`Offer`], read from the words of kube-apiserver's `--runtime-config`. Called by: `catalog`, the configuration.
-//! Invariants: what nothing is said of is as upstream has it by default; of several words the most particular counts; what
-//! upstream no longer has is served only if it is named. Source: k8s.io/apiserver `server/resourceconfig/helpers.go`.
+//! Owns [`Offer`], read from the words of kube-apiserver's `--runtime-config`.
+//!
+//! # Invariants
+//! - What nothing is said of is as upstream has it by default.
+//! - Of several words the most particular counts.
+//! - What upstream no longer has is served only if it is named.
+//!
+//! Source: k8s.io/apiserver `server/resourceconfig/helpers.go`.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;

@@ -1,8 +1,10 @@
 //! Long computations, on threads that answer nobody.
 //!
-//! Owns: [`Offload`]. Called by: `rest`, to read the bodies of requests. Invariants: whoever sends much waits for others that
-//! do, and nobody else waits for them, not even for the processor; a request that is given up leaves its place only when its
-//! computation has ended. Source: CVE-2019-11253; upstream has Go's scheduler, which interrupts what takes long.
+//! # Invariants
+//! - Whoever sends much waits for others that do, and nobody else waits for them, not even for the processor.
+//! - A request that is given up leaves its place only when its computation has ended.
+//!
+//! Source: CVE-2019-11253; upstream has Go's scheduler, which interrupts what takes long.
 
 use std::future;
 use std::panic::{self, AssertUnwindSafe};
@@ -32,7 +34,6 @@ pub(crate) fn length(format: Format, body: &[u8]) -> usize {
 /// Half of what the kernel knows: such a thread gets a tenth of what one that answers gets.
 const BEHIND_OTHERS: i32 = 10;
 
-/// See the module.
 pub(crate) struct Offload {
     turns: Arc<Semaphore>,
 }

@@ -1,8 +1,10 @@
 //! The paths of the OpenAPI documents: which form a client gets, and what it has already.
 //!
-//! Owns: [`answer`]. Called by: the routes. Invariants: an address with a hash stands for one text for ever; without one, a
-//! client asks again and is told if nothing changed. Source: kube-openapi `pkg/handler`, `pkg/handler3`; kube-aggregator
-//! `pkg/controllers/openapiv3`.
+//! # Invariants
+//! - An address with a hash stands for one text for ever.
+//! - Without one, a client asks again and is told if nothing changed.
+//!
+//! Source: kube-openapi `pkg/handler`, `pkg/handler3`; kube-aggregator `pkg/controllers/openapiv3`.
 
 use std::sync::Arc;
 

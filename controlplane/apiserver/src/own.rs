@@ -1,6 +1,7 @@
 //! Requests that the server makes of itself: through its pipeline, like everybody's, under its own name.
 //!
-//! Owns: [`write()`]. Called by: what sees to definitions and to extension servers. Invariants: a refusal tells what the answer was.
+//! # Invariants
+//! - A refusal tells what the answer was.
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};

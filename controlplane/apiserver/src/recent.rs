@@ -1,8 +1,9 @@
 //! Changes with everything that was made of them, for all who watch them.
 //!
-//! Owns: [`Recent`], [`Shared`]. Called by: watches. Invariants: an object is encoded once for each form in which it is
-//! read, and decoded once if at all, however many watch it; what is kept is bounded by [`BYTES_MAX`], the oldest changes go
-//! first, and what nobody shares any more goes at once. A watch that comes later than that encodes for itself.
+//! # Invariants
+//! - An object is encoded once for each form in which it is read, and decoded once if at all, however many watch it.
+//! - What is kept is bounded by [`BYTES_MAX`], the oldest changes go first, and what nobody shares any more goes at once. A watch
+//!   that comes later than that encodes for itself.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};

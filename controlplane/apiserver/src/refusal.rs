@@ -1,7 +1,10 @@
 //! Answers that refuse: the Status object of every error.
 //!
-//! Owns: [`Refusal`] and one constructor per reason. Called by: every step of the pipeline. Invariants: code, reason,
-//! message, details and causes are upstream's, since clients decide by the reason and print the message.
+//! Owns [`Refusal`] and one constructor per reason.
+//!
+//! # Invariants
+//! - Code, reason, message, details and causes are upstream's, since clients decide by the reason and print the message.
+//!
 //! Source: k8s.io/apimachinery `api/errors`.
 
 use std::fmt;

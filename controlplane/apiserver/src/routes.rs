@@ -1,8 +1,9 @@
 //! Paths that lead to no object: discovery, version, health, numbers.
 //!
-//! Owns: [`answer`]. Called by: the server, for every request that is about no resource. Invariants: which methods a path
-//! takes is upstream's, accidents included: `/apis` takes all, `/api` only GET. Source: k8s.io/apiserver
-//! `server/routes`, kube-aggregator `pkg/apiserver`.
+//! # Invariants
+//! - Which methods a path takes is upstream's, accidents included: `/apis` takes all, `/api` only GET.
+//!
+//! Source: k8s.io/apiserver `server/routes`, kube-aggregator `pkg/apiserver`.
 
 use http::{HeaderMap, Method, StatusCode, header};
 use keelson_metrics::text;

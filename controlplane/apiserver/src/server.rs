@@ -1,8 +1,13 @@
 //! The server: a request in, an answer out.
 //!
-//! Owns: [`Server`] and the order of the steps. Called by: the edge, tests. Invariants: no IO of its own; the steps are
-//! those of upstream's handler chain in its order: what is asked, who asks, may they, do it; no body is looked at before
-//! it is known that its sender may send one. Source: k8s.io/apiserver `server/config.go` (`DefaultBuildHandlerChain`).
+//! Owns [`Server`] and the order of the steps.
+//!
+//! # Invariants
+//! - No IO of its own.
+//! - The steps are those of upstream's handler chain in its order: what is asked, who asks, may they, do it.
+//! - No body is looked at before it is known that its sender may send one.
+//!
+//! Source: k8s.io/apiserver `server/config.go` (`DefaultBuildHandlerChain`).
 
 use std::borrow::Cow;
 use std::fmt;
@@ -79,7 +84,6 @@ pub trait Ambient: Send + Sync {
     fn random(&self, bytes: &mut [u8]);
 }
 
-/// See the module.
 pub struct Server {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) ambient: Arc<dyn Ambient>,

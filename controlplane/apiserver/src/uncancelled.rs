@@ -9,7 +9,7 @@ use std::thread;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 
-/// See the module. Outside of a runtime it ends where it is dropped.
+/// Outside of a runtime it ends where it is dropped.
 pub(crate) struct Uncancelled<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> Uncancelled<T> {

@@ -1,8 +1,12 @@
 //! What expressions of access can name: the request that is judged, what a token claims, and the user who is made of that.
 //!
-//! Owns: these environments. Called by: configurations that name webhooks and issuers of tokens. Invariants: an expression has one
-//! variable; the fields are upstream's choice. Source: k8s.io/apiserver, pkg/authorization/cel/compile.go,
-//! pkg/authentication/cel/compile.go.
+//! Owns these environments.
+//!
+//! # Invariants
+//! - An expression has one variable.
+//! - The fields are upstream's choice.
+//!
+//! Source: k8s.io/apiserver, pkg/authorization/cel/compile.go, pkg/authentication/cel/compile.go.
 
 use crate::admission::fields;
 use crate::declare::{Age, Environment};

@@ -1,7 +1,9 @@
 //! What expressions of admission can name: the object, the request, and what belongs to them.
 //!
-//! Owns: [`environment`]. Called by: validation of policies and webhooks, admission. Invariants: the fields are upstream's
-//! choice, not all that the kinds have. Source: k8s.io/apiserver, pkg/admission/plugin/cel/compile.go, composition.go.
+//! # Invariants
+//! - The fields are upstream's choice, not all that the kinds have.
+//!
+//! Source: k8s.io/apiserver, pkg/admission/plugin/cel/compile.go, composition.go.
 
 use crate::declare::{Age, Environment, Fields};
 use crate::types::Type;

@@ -1,7 +1,11 @@
 //! Which overload a call means when it runs, and what it does.
 //!
-//! Owns: the choice by the types of values, where the checker could not make it. Called by: the evaluation. Invariants: a
-//! function never sees values that its overload does not declare. Source: cel-go, common/decls/decls.go.
+//! Owns the choice by the types of values, where the checker could not make it.
+//!
+//! # Invariants
+//! - A function never sees values that its overload does not declare.
+//!
+//! Source: cel-go, common/decls/decls.go.
 
 use crate::declare::Overload;
 use crate::functions::operators;

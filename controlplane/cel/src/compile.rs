@@ -1,7 +1,11 @@
 //! From text to a program.
 //!
-//! Owns: [`Checked`], what is known of an expression before it runs. Called by: validation, admission. Invariants: an
-//! expression that is wrong gives upstream's report, to the byte. Source: cel-go, cel/env.go.
+//! Owns [`Checked`], what is known of an expression before it runs.
+//!
+//! # Invariants
+//! - An expression that is wrong gives upstream's report, to the byte.
+//!
+//! Source: cel-go, cel/env.go.
 
 use crate::check::{self, Knowledge};
 use crate::declare::Environment;

@@ -1,8 +1,11 @@
 //! What expressions can call and name.
 //!
-//! Owns: [`Environment`], and the functions of `data/functions.txt`. Called by: the checker, the planner, whoever compiles.
-//! Invariants: functions are data, in upstream's order, which decides among overloads; which of them an environment knows
-//! depends on the minor that must understand the expression too.
+//! Owns [`Environment`], and the functions of `data/functions.txt`.
+//!
+//! # Invariants
+//! - Functions are data, in upstream's order, which decides among overloads.
+//! - Which of them an environment knows depends on the minor that must understand the expression too.
+//!
 //! Source: k8s.io/apiserver, pkg/cel/environment/base.go; cel-go, checker/env.go.
 
 use std::sync::{Arc, OnceLock};

@@ -1,7 +1,8 @@
 //! Selectors of devices: what they can name, and what they can cost.
 //!
-//! Owns: [`environment`], [`check`]. Called by: validation of `resource.k8s.io`. Invariants: an expression that could cost more
-//! than a scheduler can afford for each device is refused when it is written.
+//! # Invariants
+//! - An expression that could cost more than a scheduler can afford for each device is refused when it is written.
+//!
 //! Source: k8s.io/dynamic-resource-allocation, cel/compile.go; k8s.io/api, resource/v1/types.go.
 
 use std::sync::LazyLock;

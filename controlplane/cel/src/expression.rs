@@ -1,8 +1,12 @@
 //! The tree of an expression.
 //!
-//! Owns: [`Expression`] and its kinds. Called by: the parser, which makes it; checker, estimate and planner, which read it.
-//! Invariants: every node has a number of its own, under which others keep what they learn of it; macros are gone, loops
-//! stand in their place. Source: cel-go, common/ast/expr.go.
+//! Owns [`Expression`] and its kinds.
+//!
+//! # Invariants
+//! - Every node has a number of its own, under which others keep what they learn of it.
+//! - Macros are gone, loops stand in their place.
+//!
+//! Source: cel-go, common/ast/expr.go.
 
 use bytes::Bytes;
 use keelson_schema::Text;

@@ -1,8 +1,12 @@
 //! Expressions of policies: CEL as Kubernetes has it.
 //!
-//! Owns: the language from text to value, with upstream's functions, errors and costs. Called by: validation of objects that
-//! hold expressions, admission. Invariants: pure, without IO and clock; what an evaluation may cost has a limit, and the work
-//! follows the cost. What cel-go answers is recorded in `tests/recorded`, and replayed.
+//! Owns the language from text to value, with upstream's functions, errors and costs.
+//!
+//! # Invariants
+//! - Pure, without IO and clock.
+//! - What an evaluation may cost has a limit, and the work follows the cost. What cel-go answers is recorded in `tests/recorded`,
+//!   and replayed.
+//!
 //! Source: github.com/google/cel-go; k8s.io/apiserver, pkg/cel.
 
 pub mod access;

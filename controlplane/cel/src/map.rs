@@ -1,7 +1,11 @@
 //! Maps: what expressions make, what objects hold, and variables that are found out when they are asked for.
 //!
-//! Owns: [`Map`] and the rules for keys. Called by: selections, functions. Invariants: numbers of different types are the
-//! same key if they are equal, for looking up; an entry is found without reading the others.
+//! Owns [`Map`] and the rules for keys.
+//!
+//! # Invariants
+//! - Numbers of different types are the same key if they are equal, for looking up.
+//! - An entry is found without reading the others.
+//!
 //! Source: cel-go, common/types/map.go; k8s.io/apiserver, pkg/cel/common, pkg/cel/lazy.
 
 use std::sync::Arc;

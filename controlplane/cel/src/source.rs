@@ -1,7 +1,11 @@
 //! The text of an expression, places in it, and how what is wrong with it is shown.
 //!
-//! Owns: [`Issues`] and the way from offsets to lines. Called by: parser, checker, validators. Invariants: places are
-//! counted in characters; the text of an issue is upstream's to the byte.
+//! Owns [`Issues`] and the way from offsets to lines.
+//!
+//! # Invariants
+//! - Places are counted in characters.
+//! - The text of an issue is upstream's to the byte.
+//!
 //! Source: github.com/google/cel-go, common: error.go, errors.go, source.go.
 
 use std::fmt;

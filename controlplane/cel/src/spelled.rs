@@ -1,8 +1,12 @@
 //! What tokens say of people: names that need not be identifiers, and that expressions spell as such.
 //!
-//! Owns: the spelling, `a__dot__b` for `a.b`; [`Named`], what a variable made of such names holds. Called by: [`crate::Map`].
-//! Invariants: what is found by a name can be looked into with the same spelling; what a loop sees cannot. Source:
-//! k8s.io/apiserver, pkg/cel/escaping.go, pkg/cel/lazy, `unescapeWrapper` of plugin/pkg/authenticator/token/oidc.
+//! Owns the spelling, `a__dot__b` for `a.b`; [`Named`], what a variable made of such names holds.
+//!
+//! # Invariants
+//! - What is found by a name can be looked into with the same spelling.
+//! - What a loop sees cannot.
+//!
+//! Source: k8s.io/apiserver, pkg/cel/escaping.go, pkg/cel/lazy, `unescapeWrapper` of plugin/pkg/authenticator/token/oidc.
 
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};

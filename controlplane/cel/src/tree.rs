@@ -1,7 +1,9 @@
 //! Objects of the API as expressions see them: what their JSON shows, read from the tree.
 //!
-//! Owns: [`Fields`] and [`Items`]. Called by: values. Invariants: nothing is converted that is not asked for; a field is
-//! there if its JSON would show it, also where the tree leaves Go's zero value out.
+//! # Invariants
+//! - Nothing is converted that is not asked for.
+//! - A field is there if its JSON would show it, also where the tree leaves Go's zero value out.
+//!
 //! Source: k8s.io/apiserver, pkg/cel/common/valuesschemalesstyped.go, valuesunstructured.go.
 
 use base64::Engine;

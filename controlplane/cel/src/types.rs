@@ -1,7 +1,11 @@
 //! Types of expressions.
 //!
-//! Owns: [`Type`], its two spellings and its reading. Called by: checker, estimate, calls at run time. Invariants: equality
-//! is exactness: the same constructor with the same parameters. Source: cel-go, common/types/types.go, checker/format.go.
+//! Owns [`Type`], its two spellings and its reading.
+//!
+//! # Invariants
+//! - Equality is exactness: the same constructor with the same parameters.
+//!
+//! Source: cel-go, common/types/types.go, checker/format.go.
 
 use std::fmt::{self, Display, Formatter, Write};
 use std::sync::Arc;

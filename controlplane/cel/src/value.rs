@@ -1,7 +1,11 @@
 //! Values of expressions.
 //!
-//! Owns: [`Value`], equality, and what a failure is. Called by: everything that runs. Invariants: a copy is cheap; the
-//! fields of an object are read from its tree where they stand, for as long as an evaluation takes.
+//! Owns [`Value`], equality, and what a failure is.
+//!
+//! # Invariants
+//! - A copy is cheap.
+//! - The fields of an object are read from its tree where they stand, for as long as an evaluation takes.
+//!
 //! Source: cel-go, common/types; k8s.io/apiserver, pkg/cel/common/valuesschemalesstyped.go.
 
 use std::net::IpAddr;

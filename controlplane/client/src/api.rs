@@ -1,8 +1,9 @@
 //! The API as a client sees it: requests and answers of HTTP.
 //!
-//! Owns: [`Api`], a port, and what travels with a request: as whom it is sent ([`User`]) and under which lead ([`Fence`]).
-//! Invariants: nothing here knows a server. In the same process one is behind an adapter; elsewhere it is reached with a
-//! kubeconfig.
+//! Owns [`Api`], a port, and what travels with a request: as whom it is sent ([`User`]) and under which lead ([`Fence`]).
+//!
+//! # Invariants
+//! - Nothing here knows a server. In the same process one is behind an adapter; elsewhere it is reached with a kubeconfig.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,8 +1,12 @@
 //! How long to wait before something is tried again.
 //!
-//! Owns: [`after`], the time after so many failures, and [`Backoff`], which lets it pass. Invariants: twice as long each time, up
-//! to a limit; chance takes up to half of it away, so that those who failed together do not come back together. Source: client-go
-//! `util/workqueue/default_rate_limiters.go`.
+//! Owns [`after`], the time after so many failures, and [`Backoff`], which lets it pass.
+//!
+//! # Invariants
+//! - Twice as long each time, up to a limit.
+//! - Chance takes up to half of it away, so that those who failed together do not come back together.
+//!
+//! Source: client-go `util/workqueue/default_rate_limiters.go`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,11 @@
 //! Requests to the API, as somebody.
 //!
-//! Owns: [`Client`]. Invariants: what is written for a leader carries the version of its Lease ([`Fence`]). A write that is refused
-//! for that waits for the next version: it comes at once if the Lease was only renewed, and never where the lead is lost, in which
-//! case whoever runs the work lets go of it. Source: client-go `rest`, `metadata`.
+//! # Invariants
+//! - What is written for a leader carries the version of its Lease ([`Fence`]). A write that is refused for that waits for the
+//!   next version: it comes at once if the Lease was only renewed, and never where the lead is lost, in which case whoever runs
+//!   the work lets go of it.
+//!
+//! Source: client-go `rest`, `metadata`.
 
 use std::sync::Arc;
 
@@ -23,7 +26,7 @@ pub(crate) const JSON: &str = "application/json";
 /// The form in which they have only what all have.
 pub(crate) const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct Client {
     api: Arc<dyn Api>,

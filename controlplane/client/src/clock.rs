@@ -1,8 +1,12 @@
 //! Time and randomness.
 //!
-//! Owns: [`Clock`], a port, and [`Timestamp`], a time as objects have it. Invariants: nothing in this crate, and nothing built on
-//! it, reads a clock or draws a number in another way, so a simulation can replay everything. Source: k8s.io/utils `clock`;
-//! k8s.io/apimachinery `apis/meta/v1` (`Time`, `MicroTime`).
+//! Owns [`Clock`], a port, and [`Timestamp`], a time as objects have it.
+//!
+//! # Invariants
+//! - Nothing in this crate, and nothing built on it, reads a clock or draws a number in another way, so a simulation can replay
+//!   everything.
+//!
+//! Source: k8s.io/utils `clock`; k8s.io/apimachinery `apis/meta/v1` (`Time`, `MicroTime`).
 
 use std::fmt;
 use std::num::NonZeroI64;

@@ -1,8 +1,13 @@
 //! One loop that makes some objects what they should be.
 //!
-//! Owns: [`Controller`], and [`subscribe`] and [`run`], which run several of them on shared caches. Invariants: an event only says what to look at;
-//! what to do is decided by what is there, so an event more or less changes nothing. A controller begins when the caches have
-//! everything that it watches. Source: k8s.io/kubernetes `pkg/controller`.
+//! Owns [`Controller`], and [`subscribe`] and [`run`], which run several of them on shared caches.
+//!
+//! # Invariants
+//! - An event only says what to look at.
+//! - What to do is decided by what is there, so an event more or less changes nothing. A controller begins when the caches have
+//!   everything that it watches.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +21,6 @@ use crate::informers::{Event, Informers, Subscription};
 /// After this time a controller of all kinds begins even if one of them cannot be listed; that of the garbage collector upstream.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// See the module.
 pub trait Controller: Send + Sync {
     /// Whether it is to be told of a resource.
     fn watches(&self, resource: &Resource) -> bool;

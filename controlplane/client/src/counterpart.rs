@@ -1,8 +1,11 @@
 //! The upstream component whose work a part here does: where somebody runs that, the part gives way.
 //!
-//! Owns: [`Counterpart`]. Invariants: the component works while it holds its Lease and renews it; no clock of another machine is
-//! believed, a Lease is over when it has not changed for its whole time here. Two that do the same work for a moment do no harm: each
-//! decides by what is there. Source: client-go `tools/leaderelection`.
+//! # Invariants
+//! - The component works while it holds its Lease and renews it.
+//! - No clock of another machine is believed, a Lease is over when it has not changed for its whole time here. Two that do the
+//!   same work for a moment do no harm: each decides by what is there.
+//!
+//! Source: client-go `tools/leaderelection`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +24,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The age from which a Lease counts as abandoned, however wrong the clocks are.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 
-/// See the module.
 pub struct Counterpart {
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,

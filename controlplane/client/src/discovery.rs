@@ -1,7 +1,6 @@
 //! Which resources there are, from the server's discovery.
 //!
-//! Owns: [`Resource`], [`discover`]. Source: client-go `discovery`
-//! (`ServerPreferredResources`), `restmapper`.
+//! Source: client-go `discovery` (`ServerPreferredResources`), `restmapper`.
 
 use serde::Deserialize;
 

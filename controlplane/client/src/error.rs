@@ -1,10 +1,9 @@
 //! Requests that were not done.
 //!
-//! Owns: [`ApiError`], [`IgnoreNotFound`]. Source: k8s.io/apimachinery `api/errors`.
+//! Source: k8s.io/apimachinery `api/errors`.
 
 use serde::Deserialize;
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {

@@ -1,8 +1,11 @@
 //! An API server elsewhere, as a kubeconfig names it.
 //!
-//! Owns: [`Https`]. Invariants: the server's certificate is checked; who asks is known by the certificate or token of the kubeconfig,
-//! whatever user a request names; a connection on which nobody answers ends, so nobody waits for ever. Source: client-go `rest`,
-//! `transport`.
+//! # Invariants
+//! - The server's certificate is checked.
+//! - Who asks is known by the certificate or token of the kubeconfig, whatever user a request names.
+//! - A connection on which nobody answers ends, so nobody waits for ever.
+//!
+//! Source: client-go `rest`, `transport`.
 
 use std::error::Error;
 use std::io;
@@ -41,7 +44,6 @@ const STREAMS_MAX: usize = 64;
 
 type Http2 = Client<Connector, Full<Bytes>>;
 
-/// See the module.
 pub struct Https {
     connector: Connector,
     /// Each has a connection of its own, and is held by all that goes over that.

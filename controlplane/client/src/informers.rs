@@ -1,6 +1,6 @@
 //! One cache for each resource that somebody in this process watches.
 //!
-//! Owns: [`Informers`], [`Cache`], and [`Event`], what their users are told. Invariants:
+//! Owns [`Informers`], [`Cache`], and [`Event`], what their users are told. Invariants:
 //!
 //! - However many users a resource has, it is watched once, and each event is read once, into a view that all of them share.
 //! - Who comes late is first told of everything that is known, then of each change, without a gap.
@@ -77,7 +77,6 @@ impl Selection {
     }
 }
 
-/// See the module.
 pub struct Informers {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,10 +1,13 @@
 //! Values of which there is one copy, however many objects have them.
 //!
-//! Owns: [`intern`] and the pools behind it, and how fields of views are read so ([`shared`], [`text`]). Called by: the views.
-//! Invariants: a value that no object has any more is forgotten before its pool doubles; nothing relies on there being one copy,
-//! which only saves memory and makes comparing cheap, so whoever makes an `Arc` of their own is right, too.
+//! Owns [`intern`] and the pools behind it, and how fields of views are read so ([`shared`], [`text`]).
 //!
 //! The namespaces, nodes, label sets, owners and specs of 150,000 pods are those of some thousand templates.
+//!
+//! # Invariants
+//! - A value that no object has any more is forgotten before its pool doubles.
+//! - Nothing relies on there being one copy, which only saves memory and makes comparing cheap, so whoever makes an `Arc` of
+//!   their own is right, too.
 
 use std::borrow::Borrow;
 use std::collections::HashSet;

@@ -1,9 +1,13 @@
 //! One of several processes does the work.
 //!
-//! Owns: [`LeaderElector`]. Invariants: whoever holds the Lease leads; no clock of another machine is believed, a Lease is over when
-//! it has not changed for its whole time here; and since clocks can lie, nothing rests on them where the server is ours: every write
-//! carries the version of the Lease under which it was meant, and the server refuses it under another ([`Fence`]). Where it is not,
-//! the work ends before the Lease does. Source: client-go `tools/leaderelection`.
+//! # Invariants
+//! - Whoever holds the Lease leads.
+//! - No clock of another machine is believed, a Lease is over when it has not changed for its whole time here.
+//! - And since clocks can lie, nothing rests on them where the server is ours: every write carries the version of the Lease under
+//!   which it was meant, and the server refuses it under another ([`Fence`]). Where it is not, the work ends before the Lease
+//!   does.
+//!
+//! Source: client-go `tools/leaderelection`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +32,6 @@ const RETRIED_AFTER: Duration = Duration::from_secs(1);
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const _: () = assert!(RENEW_DEADLINE.as_secs() < LEASE_SECONDS);
 
-/// See the module.
 pub struct LeaderElector {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -5,7 +5,11 @@
 //! - [`Controller`] is a loop on them, [`WorkQueue`] what it has to look at, [`EventRecorder`] how it tells people.
 //! - [`LeaderElector`] sees to it that one of several processes does the work, [`Counterpart`] that none does it beside upstream's.
 //!
-//! Invariants: this crate knows no server; all time and randomness comes in through a port. Source: k8s.io/client-go.
+//! # Invariants
+//! - This crate knows no server.
+//! - All time and randomness comes in through a port.
+//!
+//! Source: k8s.io/client-go.
 
 mod api;
 pub mod backoff;

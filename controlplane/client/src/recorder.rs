@@ -1,8 +1,12 @@
 //! Tells people what happens to an object, in Events.
 //!
-//! Owns: [`EventRecorder`], one for each part that has something to say. Invariants: what cannot be told keeps nothing from being
-//! done; what is told again is counted in the Event that told it first; about one object a part says only so much in a row, and
-//! from the tenth text with one reason on one Event has the newest.
+//! Owns [`EventRecorder`], one for each part that has something to say.
+//!
+//! # Invariants
+//! - What cannot be told keeps nothing from being done.
+//! - What is told again is counted in the Event that told it first.
+//! - About one object a part says only so much in a row, and from the tenth text with one reason on one Event has the newest.
+//!
 //! Source: client-go `tools/record` (`event.go`, `events_cache.go`).
 
 use std::collections::{HashMap, VecDeque};
@@ -28,7 +32,6 @@ const SIMILAR_FOR: f64 = 600.0;
 /// As many objects and texts are remembered; then all are forgotten.
 const REMEMBERED_MAX: usize = 4096;
 
-/// See the module.
 pub struct EventRecorder {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,9 +1,14 @@
 //! The objects of a resource as they are and as they change.
 //!
-//! Owns: [`Reflector`], one watch that never ends, and [`Change`], what it tells. Called by: informers. Invariants: everything that
-//! exists is told, then every change; a watch that ends is taken up where it ended; where the server no longer knows that place,
-//! everything is told again, between [`Change::Restarted`] and [`Change::Synced`]. Where a server cannot begin a watch with what
-//! exists (`sendInitialEvents`), that is listed first. Source: client-go `tools/cache/reflector.go`.
+//! Owns [`Reflector`], one watch that never ends, and [`Change`], what it tells.
+//!
+//! # Invariants
+//! - Everything that exists is told, then every change.
+//! - A watch that ends is taken up where it ended.
+//! - Where the server no longer knows that place, everything is told again, between [`Change::Restarted`] and [`Change::Synced`].
+//!   Where a server cannot begin a watch with what exists (`sendInitialEvents`), that is listed first.
+//!
+//! Source: client-go `tools/cache/reflector.go`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -40,7 +45,6 @@ pub(crate) enum Change {
     Synced,
 }
 
-/// See the module.
 pub(crate) struct Reflector {
     client: Client,
     path: String,

@@ -1,8 +1,9 @@
 //! The objects of one resource, and ways to find some of them.
 //!
-//! Owns: [`Store`]. Called by: informers, which fill it, and caches, which ask it. Invariants: pure; what is found comes in the order
-//! of places, which follows from the changes alone and from no hash, so a simulation can be replayed. Indexes hold an object's
-//! place, four bytes, and not its key.
+//! # Invariants
+//! - Pure.
+//! - What is found comes in the order of places, which follows from the changes alone and from no hash, so a simulation can be
+//!   replayed. Indexes hold an object's place, four bytes, and not its key.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
@@ -16,7 +17,6 @@ use smallvec::SmallVec;
 
 use crate::views::{Labels, Metadata, NamespacedName, Object, Uid};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     objects: Slab<Object>,

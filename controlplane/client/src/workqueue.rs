@@ -1,8 +1,13 @@
 //! Keys of objects that are to be reconciled.
 //!
-//! Owns: [`WorkQueue`], and [`Schedule`], the pure part, which decides whose turn it is. Invariants: a key is reconciled once at a
-//! time; one that is added meanwhile has another turn afterwards, so nothing that happens is overlooked; one that fails comes
-//! again after a time that grows. Source: client-go `util/workqueue`.
+//! Owns [`WorkQueue`], and [`Schedule`], the pure part, which decides whose turn it is.
+//!
+//! # Invariants
+//! - A key is reconciled once at a time.
+//! - One that is added meanwhile has another turn afterwards, so nothing that happens is overlooked.
+//! - One that fails comes again after a time that grows.
+//!
+//! Source: client-go `util/workqueue`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::{Debug, Display};
@@ -18,7 +23,6 @@ use tokio::sync::Notify;
 use crate::backoff;
 use crate::clock::Clock;
 
-/// See the module.
 pub struct WorkQueue<K> {
     clock: Arc<dyn Clock>,
     schedule: Mutex<Schedule<K>>,

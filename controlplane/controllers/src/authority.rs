@@ -1,7 +1,9 @@
 //! What only the cluster itself can sign.
 //!
-//! Owns: [`Authority`], a port. Called by: the controllers of certificates and of tokens; whoever starts them gives it.
-//! Invariants: controllers never see a key.
+//! Owns [`Authority`], a port.
+//!
+//! # Invariants
+//! - Controllers never see a key.
 
 use async_trait::async_trait;
 use serde_json::Value;
@@ -18,7 +20,6 @@ pub struct Wanted<'a> {
     pub lifetime: Duration,
 }
 
-/// See the module.
 #[async_trait]
 pub trait Authority: Send + Sync {
     /// The certificates by which others know who was signed here, PEM.

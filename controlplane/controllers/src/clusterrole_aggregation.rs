@@ -1,7 +1,10 @@
 //! Gives ClusterRoles that collect others the rules of those.
 //!
-//! Owns: [`ClusterRoleAggregation`]. Invariants: rules come in the order of the roles' names, each once; the controller becomes the
-//! owner of the rules, and of nothing else of the role. Source: k8s.io/kubernetes `pkg/controller/clusterroleaggregation`.
+//! # Invariants
+//! - Rules come in the order of the roles' names, each once.
+//! - The controller becomes the owner of the rules, and of nothing else of the role.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/clusterroleaggregation`.
 
 use futures::future::BoxFuture;
 use keelson_client::{ApiError, Client, Controller, Event, Resource, WorkQueue};
@@ -13,7 +16,6 @@ use crate::Context;
 const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
 const MANAGER: &str = "clusterrole-aggregation-controller";
 
-/// See the module.
 pub(crate) struct ClusterRoleAggregation {
     client: Client,
     /// All of them together: any may collect from any.

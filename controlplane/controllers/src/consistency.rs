@@ -1,6 +1,6 @@
 //! Whether a cache has everything that was written for an owner.
 //!
-//! Owns: [`ConsistencyStore`]. Called by: controllers, before they make, change or delete what an owner manages. Invariants:
+//! Invariants:
 //!
 //! - Who decides by a cache finds their own writes in it, however long a watch is held back; nothing is presumed after some time.
 //! - The first decision for an owner under a lead comes after a look at the API itself: what another leader wrote is known, too.
@@ -19,7 +19,6 @@ use parking_lot::Mutex;
 /// After this time it is looked up what has become of the writes that are awaited.
 pub(crate) const RECHECKED_AFTER: Duration = Duration::from_secs(10);
 
-/// See the module.
 pub(crate) struct ConsistencyStore<T> {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,10 +1,14 @@
 //! Which objects an owner manages: it adopts those that its selector matches and nobody manages, and releases its own that it does
 //! not match any more.
 //!
-//! Owns: [`claim`], the pure [`Claims`] it goes by, [`Orphans`], and [`reference`]. Called by: controllers of ReplicaSets and Deployments.
-//! Invariants: each change is for the very object that was seen (its uid is in the patch), so one of the same name that came later
-//! is left alone; an owner that is being deleted adopts and releases nothing. Source: k8s.io/kubernetes
-//! `pkg/controller/controller_ref_manager.go`.
+//! Owns [`claim`], the pure [`Claims`] it goes by, [`Orphans`], and [`reference`].
+//!
+//! # Invariants
+//! - Each change is for the very object that was seen (its uid is in the patch), so one of the same name that came later is left
+//!   alone.
+//! - An owner that is being deleted adopts and releases nothing.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/controller_ref_manager.go`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

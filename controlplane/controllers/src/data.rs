@@ -1,6 +1,6 @@
 //! Bytes in objects, which JSON has as text.
 //!
-//! Owns: their way in and out. Called by: controllers of secrets and certificates.
+//! Owns their way in and out.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -1,10 +1,16 @@
 //! The loops that make a cluster what its objects say.
 //!
-//! Owns: [`Controllers`], which runs them where this process leads. Each controller is a module under upstream's name, and a row of
-//! [`registry`]. Called by: the program. Invariants: a controller reads and writes through the API, as the user and with the rights
-//! it has upstream, so any of them can be left out and the real one run instead; those that make and remove pods, and what only one
-//! may write, give way to a kube-controller-manager that works ([`Counterpart`]); each decides by what is there, never by what it
-//! was told, so an event more or less changes nothing. Source: k8s.io/kubernetes `cmd/kube-controller-manager`.
+//! Owns [`Controllers`], which runs them where this process leads. Each controller is a module under upstream's name, and a row
+//! of [`registry`].
+//!
+//! # Invariants
+//! - A controller reads and writes through the API, as the user and with the rights it has upstream, so any of them can be left
+//!   out and the real one run instead.
+//! - Those that make and remove pods, and what only one may write, give way to a kube-controller-manager that works
+//!   ([`Counterpart`]).
+//! - Each decides by what is there, never by what it was told, so an event more or less changes nothing.
+//!
+//! Source: k8s.io/kubernetes `cmd/kube-controller-manager`.
 
 pub mod authority;
 mod bootstrap;
@@ -77,7 +83,6 @@ pub struct Options {
     pub cluster_cidrs: Vec<String>,
 }
 
-/// See the module.
 pub struct Controllers {
     leader: LeaderElector,
     counterpart: Counterpart,

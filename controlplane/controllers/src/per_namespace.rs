@@ -1,9 +1,14 @@
 //! Objects that every namespace has.
 //!
-//! Owns: [`PerNamespace`], once for the service account `default` ([`serviceaccount`]) and once for the ConfigMap
-//! `kube-root-ca.crt`, by which pods know the API server ([`root_ca_certificate_publisher`]). Invariants: an object that is there and says what it should is left alone;
-//! in a namespace on its way out nothing is made. Source: k8s.io/kubernetes `pkg/controller/serviceaccount`
-//! (`serviceaccounts_controller.go`), `pkg/controller/certificates/rootcacertpublisher`.
+//! Owns [`PerNamespace`], once for the service account `default` ([`serviceaccount`]) and once for the ConfigMap
+//! `kube-root-ca.crt`, by which pods know the API server ([`root_ca_certificate_publisher`]).
+//!
+//! # Invariants
+//! - An object that is there and says what it should is left alone.
+//! - In a namespace on its way out nothing is made.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/serviceaccount` (`serviceaccounts_controller.go`),
+//! `pkg/controller/certificates/rootcacertpublisher`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +23,6 @@ use crate::Context;
 const WORKERS: usize = 4;
 const DESCRIPTION: &str = "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes clusters.";
 
-/// See the module.
 pub(crate) struct PerNamespace {
     /// Reads; the account below has the right to write alone.
     reader: Client,

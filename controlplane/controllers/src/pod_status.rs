@@ -1,7 +1,6 @@
 //! What controllers write into the status of a pod.
 //!
-//! Owns: [`with_condition`]. Called by: whoever deletes pods, or marks those of a node that is silent. Source: k8s.io/kubernetes
-//! `pkg/util/pod` (`PatchPodStatus`).
+//! Source: k8s.io/kubernetes `pkg/util/pod` (`PatchPodStatus`).
 
 use keelson_client::views::Pod;
 use serde_json::{Value, json};

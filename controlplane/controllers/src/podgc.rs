@@ -1,8 +1,13 @@
 //! Deletes pods that no node will ever end.
 //!
-//! Owns: [`PodGc`]: pods whose node is gone or out of service, those that go and never had one, and the oldest of very many that
-//! have ended. Invariants: a node counts as gone when it is not there for forty seconds, and the server says so again; a pod that
-//! had not ended has failed before it goes. Source: k8s.io/kubernetes `pkg/controller/podgc`.
+//! Owns [`PodGc`]: pods whose node is gone or out of service, those that go and never had one, and the oldest of very many that
+//! have ended.
+//!
+//! # Invariants
+//! - A node counts as gone when it is not there for forty seconds, and the server says so again.
+//! - A pod that had not ended has failed before it goes.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/podgc`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,7 +32,6 @@ const ENDED_MAX: usize = 12_500;
 const ENDED_EVERY: Duration = Duration::from_secs(20);
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// See the module.
 pub(crate) struct PodGc {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,11 @@
 //! Which controllers there are, and which of them run.
 //!
-//! Owns: [`REGISTRY`], the one place where a controller is entered. Called by: the runner, and whoever reads the flag
-//! `--controllers`. Invariants: names, older names, accounts and what is off unless it is named are upstream's. Source:
-//! k8s.io/kubernetes `cmd/kube-controller-manager` (`names`, `app`), k8s.io/controller-manager `app/helper.go`.
+//! Owns [`REGISTRY`], the one place where a controller is entered.
+//!
+//! # Invariants
+//! - Names, older names, accounts and what is off unless it is named are upstream's.
+//!
+//! Source: k8s.io/kubernetes `cmd/kube-controller-manager` (`names`, `app`), k8s.io/controller-manager `app/helper.go`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,10 @@
 //! Counts what is there against the quotas of its namespace.
 //!
-//! Owns: [`ResourceQuotaController`]. Invariants: what an object counts for says [`keelson_kinds::quota`], as at
-//! admission, which charges new objects by itself; here everything is counted again when something gave back what it had, when
-//! the limits change, and now and then. Source: k8s.io/kubernetes `pkg/controller/resourcequota`.
+//! # Invariants
+//! - What an object counts for says [`keelson_kinds::quota`], as at admission, which charges new objects by itself.
+//! - Here everything is counted again when something gave back what it had, when the limits change, and now and then.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/resourcequota`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,6 @@ const WORKERS: usize = 5;
 const COUNTED_AGAIN_AFTER: Duration = Duration::from_secs(300);
 const QUOTAS: &str = "resourcequotas";
 
-/// See the module.
 pub(crate) struct ResourceQuotaController {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,10 @@
 //! Lets ranges of service addresses go only when nobody needs them.
 //!
-//! Owns: [`ServiceCidrController`]. Invariants: a range that stays has the finalizer and says that it is ready; one
-//! that goes keeps it while it is the only one that has some service's address. Source: k8s.io/kubernetes
-//! `pkg/controller/servicecidrs`.
+//! # Invariants
+//! - A range that stays has the finalizer and says that it is ready.
+//! - One that goes keeps it while it is the only one that has some service's address.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/servicecidrs`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -28,7 +30,6 @@ const MANAGER: &str = "service-cidr-controller";
 const GRACE: Duration = Duration::from_secs(10);
 const WORKERS: usize = 5;
 
-/// See the module.
 pub(crate) struct ServiceCidrController {
     client: Client,
     clock: Arc<dyn Clock>,

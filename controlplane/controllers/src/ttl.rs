@@ -1,7 +1,12 @@
 //! Tells nodes how long they may keep what they know of Secrets and ConfigMaps, by the size of the cluster.
 //!
-//! Owns: [`Ttl`], an annotation of nodes. Invariants: a cluster that grows and shrinks around a limit does not change all its nodes
-//! each time; where it passes one, each node follows with its next change, and not all at once. Source: k8s.io/kubernetes `pkg/controller/ttl`.
+//! Owns [`Ttl`], an annotation of nodes.
+//!
+//! # Invariants
+//! - A cluster that grows and shrinks around a limit does not change all its nodes each time.
+//! - Where it passes one, each node follows with its next change, and not all at once.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/ttl`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +24,6 @@ const ANNOTATION: &str = "node.alpha.kubernetes.io/ttl";
 const STEPS: [(usize, usize, u32); 5] =
     [(0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, usize::MAX, 300)];
 
-/// See the module.
 pub(crate) struct Ttl {
     client: Client,
     nodes: Cache<Node>,

@@ -1,7 +1,10 @@
 //! Deletes jobs some time after they have finished, where they say so.
 //!
-//! Owns: [`TtlAfterFinished`]. Invariants: a job's pods go before it; the server says again that it has finished. Source:
-//! k8s.io/kubernetes `pkg/controller/ttlafterfinished`.
+//! # Invariants
+//! - A job's pods go before it.
+//! - The server says again that it has finished.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/ttlafterfinished`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +19,6 @@ use crate::Context;
 
 const WORKERS: usize = 5;
 
-/// See the module.
 pub(crate) struct TtlAfterFinished {
     client: Client,
     clock: Arc<dyn Clock>,

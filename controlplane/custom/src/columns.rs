@@ -1,8 +1,11 @@
 //! What people see of custom objects.
 //!
-//! Owns: [`Printed`], the columns that a definition asks for. Called by: the API server, where a client asks for a table. Invariants:
-//! a column that cannot be read ends the list, as upstream. Source: k8s.io/apiextensions-apiserver
-//! `pkg/registry/customresource/tableconvertor`, `pkg/apiserver/helpers.go`.
+//! Owns [`Printed`], the columns that a definition asks for.
+//!
+//! # Invariants
+//! - A column that cannot be read ends the list, as upstream.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/tableconvertor`, `pkg/apiserver/helpers.go`.
 
 use std::borrow::Cow;
 

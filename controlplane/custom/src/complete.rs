@@ -1,6 +1,10 @@
 //! What fields are if nobody says so.
 //!
-//! Owns: defaults, and nulls that stand for nothing. Called by: [`crate::Structure`]. Invariants: completing twice changes nothing.
+//! Owns defaults, and nulls that stand for nothing.
+//!
+//! # Invariants
+//! - Completing twice changes nothing.
+//!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting`.
 
 use keelson_schema::{Object, Text, Value};

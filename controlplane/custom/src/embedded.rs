@@ -1,8 +1,11 @@
 //! Objects of Kubernetes inside of others.
 //!
-//! Owns: what is made of their metadata when they are read, and what they must say. Called by: [`crate::Structure`]. Invariants: what
-//! is read of metadata is what a client of Go would read. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apiserver/schema/objectmeta`.
+//! Owns what is made of their metadata when they are read, and what they must say.
+//!
+//! # Invariants
+//! - What is read of metadata is what a client of Go would read.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/objectmeta`.
 
 use bytes::Bytes;
 use keelson_kinds::field::{Fault, FieldError};

@@ -1,10 +1,15 @@
 //! What the schema of a custom resource means for its objects.
 //!
-//! Owns: [`Structure`], one version of a definition as its objects meet it: which fields there are, what they are if nobody says
-//! so, and what they may be; [`faults_of_definition`], whether a schema fits itself. Called by: the API server, for every custom object that it reads or writes. Invariants: pure functions
-//! of plain trees, without IO and clock; work grows with the object, and what rules may cost has a limit. Upstream walks maps in the
-//! order of chance; here errors stand in the order of keys. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema`,
-//! `pkg/apiserver/validation`, `pkg/registry/customresource`; k8s.io/kube-openapi `pkg/validation`.
+//! Owns [`Structure`], one version of a definition as its objects meet it: which fields there are, what they are if nobody says
+//! so, and what they may be; [`faults_of_definition`], whether a schema fits itself.
+//!
+//! # Invariants
+//! - Pure functions of plain trees, without IO and clock.
+//! - Work grows with the object, and what rules may cost has a limit. Upstream walks maps in the order of chance; here errors
+//!   stand in the order of keys.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema`, `pkg/apiserver/validation`, `pkg/registry/customresource`;
+//! k8s.io/kube-openapi `pkg/validation`.
 
 mod check;
 mod columns;

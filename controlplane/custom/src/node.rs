@@ -1,8 +1,11 @@
 //! A node of a schema.
 //!
-//! Owns: [`Node`], what a schema says of one value, and [`Conditions`], what must be true of it. Called by: every walk of a schema
-//! and an object. Invariants: properties are sorted by name. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apiserver/schema/structural.go`.
+//! Owns [`Node`], what a schema says of one value, and [`Conditions`], what must be true of it.
+//!
+//! # Invariants
+//! - Properties are sorted by name.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/structural.go`.
 
 use std::sync::OnceLock;
 

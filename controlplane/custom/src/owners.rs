@@ -1,8 +1,11 @@
 //! How objects merge, and so who can own which part.
 //!
-//! Owns: [`form`], a schema as applies see it. Called by: [`crate::Structure::form`]. Invariants: what a schema does not say is what
-//! upstream's OpenAPI document of the definition does not say. Source: k8s.io/kube-openapi `pkg/schemaconv/openapi.go`;
-//! k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder`.
+//! Owns [`form`], a schema as applies see it.
+//!
+//! # Invariants
+//! - What a schema does not say is what upstream's OpenAPI document of the definition does not say.
+//!
+//! Source: k8s.io/kube-openapi `pkg/schemaconv/openapi.go`; k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder`.
 
 use keelson_merge::apply::{Elements, Entries, Form, Is};
 use keelson_schema::Text;

@@ -1,8 +1,11 @@
 //! Fields that a schema does not have.
 //!
-//! Owns: what is dropped, and how that is told. Called by: [`crate::Structure::prune`]. Invariants: a field stays where the schema
-//! keeps what it does not know, but what it does know there is pruned all the same. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apiserver/schema/pruning`.
+//! Owns what is dropped, and how that is told.
+//!
+//! # Invariants
+//! - A field stays where the schema keeps what it does not know, but what it does know there is pruned all the same.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/pruning`.
 
 use std::fmt::Write;
 

@@ -1,7 +1,10 @@
 //! The API server as its clients in the same process reach it.
 //!
-//! Owns: [`InProcess`], which is the client's port on one side and the server on the other. Invariants: a request goes through all
-//! that a client elsewhere goes through, but for sockets and certificates; nothing of an answer is copied.
+//! Owns [`InProcess`], which is the client's port on one side and the server on the other.
+//!
+//! # Invariants
+//! - A request goes through all that a client elsewhere goes through, but for sockets and certificates.
+//! - Nothing of an answer is copied.
 
 use std::sync::Arc;
 
@@ -17,7 +20,6 @@ use keelson_apiserver::answer::Payload;
 use keelson_apiserver::server::Server;
 use keelson_client::{Api, ApiError, Body, Fence, User};
 
-/// See the module.
 pub struct InProcess(pub Arc<Server>);
 
 #[async_trait]

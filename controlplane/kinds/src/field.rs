@@ -1,8 +1,11 @@
 //! Errors of single fields, as they appear in the causes and the message of a Status.
 //!
-//! Owns: [`FieldError`] and the text of several of them. Called by: everything that checks what a client sent.
-//! Invariants: the texts are upstream's, quoting included. Source: k8s.io/apimachinery `util/validation/field`,
-//! `util/errors`.
+//! Owns [`FieldError`] and the text of several of them.
+//!
+//! # Invariants
+//! - The texts are upstream's, quoting included.
+//!
+//! Source: k8s.io/apimachinery `util/validation/field`, `util/errors`.
 
 use std::fmt;
 

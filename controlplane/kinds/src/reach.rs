@@ -1,7 +1,8 @@
 //! The ways from a type to the types it is made of, as far as something is to be done there.
 //!
-//! Owns: [`Ways`]. Called by: defaults, and what strategies drop, so that a rule of a type holds wherever the type
-//! stands. Invariants: made once for a schema; a walk visits only what leads to a rule, parents before what is in them.
+//! # Invariants
+//! - Made once for a schema.
+//! - A walk visits only what leads to a rule, parents before what is in them.
 
 use std::collections::{HashMap, HashSet};
 

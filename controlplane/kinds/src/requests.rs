@@ -1,8 +1,11 @@
 //! Requests for certificates (PKCS #10), as far as they say for whom.
 //!
-//! Owns: [`Request`] and what makes one fit for a node. Called by: the defaults of old requests, and the controllers that approve
-//! and sign. Invariants: the faults are upstream's, word by word. Source: k8s.io/kubernetes `pkg/apis/certificates/helpers.go`;
-//! Go's `crypto/x509` (`parseASN1String`).
+//! Owns [`Request`] and what makes one fit for a node.
+//!
+//! # Invariants
+//! - The faults are upstream's, word by word.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/certificates/helpers.go`; Go's `crypto/x509` (`parseASN1String`).
 
 use x509_parser::asn1_rs::Tag;
 use x509_parser::certification_request::X509CertificationRequest;

@@ -1,6 +1,6 @@
 //! Short ways through the tree of an object.
 //!
-//! Owns: what several aspects need to read and change nested fields. Called by: the aspects of this crate.
+//! Owns what several aspects need to read and change nested fields.
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,8 +1,11 @@
 //! How a context of a kubeconfig reaches its server.
 //!
-//! Owns: [`Connection`]. Called by: clients of a server elsewhere. Invariants: files are read as the kubeconfig names them, those
-//! with a relative name from its own folder; what is not supported is refused by name, since a client that knows itself as somebody
-//! else than was said is worse than none. Source: k8s.io/client-go `tools/clientcmd`.
+//! # Invariants
+//! - Files are read as the kubeconfig names them, those with a relative name from its own folder.
+//! - What is not supported is refused by name, since a client that knows itself as somebody else than was said is worse than
+//!   none.
+//!
+//! Source: k8s.io/client-go `tools/clientcmd`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -14,7 +17,6 @@ use serde_json::Value;
 use crate::Error;
 use crate::document::Document;
 
-/// See the module.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Connection {
     /// E.g. `https://127.0.0.1:6443`, perhaps with a path.

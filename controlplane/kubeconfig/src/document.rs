@@ -1,7 +1,12 @@
 //! One kubeconfig file as a tree.
 //!
-//! Owns: finding and changing named items in it. Called by: `places`. Invariants: what is not changed stays, known or
-//! not; a file that is not there is an empty one. Source: k8s.io/client-go `tools/clientcmd/api/v1`.
+//! Owns finding and changing named items in it.
+//!
+//! # Invariants
+//! - What is not changed stays, known or not.
+//! - A file that is not there is an empty one.
+//!
+//! Source: k8s.io/client-go `tools/clientcmd/api/v1`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +16,6 @@ use serde_json::{Map, Value, json};
 
 use crate::Error;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Document {
     path: PathBuf,

@@ -1,8 +1,11 @@
 //! Locking and replacing a file.
 //!
-//! Owns: [`Lock`] and [`replace`]. Called by: `places`. Invariants: the lock is client-go's, a file beside it that must
-//! not exist; a link is followed and stays; the new content appears at once or not at all, synced, readable by its
-//! owner alone if the file is new. Source: k8s.io/client-go `tools/clientcmd/loader.go` (`lockFile`, `WriteToFile`).
+//! # Invariants
+//! - The lock is client-go's, a file beside it that must not exist.
+//! - A link is followed and stays.
+//! - The new content appears at once or not at all, synced, readable by its owner alone if the file is new.
+//!
+//! Source: k8s.io/client-go `tools/clientcmd/loader.go` (`lockFile`, `WriteToFile`).
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};

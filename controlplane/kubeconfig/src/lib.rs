@@ -1,9 +1,15 @@
 //! A context in the kubeconfig, so that `kubectl` finds a new cluster without being told.
 //!
-//! Owns: which files there are ([`Places`]), putting a cluster, a user and a context into them ([`Places::enter`]), and how a context
-//! reaches its server ([`Connection`]). Called by: the program, when a control plane starts for the first time; clients. Invariants: nothing is written unless every
-//! file could be read; a file is replaced as a whole or not at all; what we do not know stays as it is, comments apart;
-//! whoever else keeps the rules of client-go is locked out meanwhile. Source: k8s.io/client-go `tools/clientcmd`.
+//! Owns which files there are ([`Places`]), putting a cluster, a user and a context into them ([`Places::enter`]), and how a
+//! context reaches its server ([`Connection`]).
+//!
+//! # Invariants
+//! - Nothing is written unless every file could be read.
+//! - A file is replaced as a whole or not at all.
+//! - What we do not know stays as it is, comments apart.
+//! - Whoever else keeps the rules of client-go is locked out meanwhile.
+//!
+//! Source: k8s.io/client-go `tools/clientcmd`.
 
 mod connection;
 mod document;

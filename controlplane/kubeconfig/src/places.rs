@@ -1,8 +1,11 @@
 //! Which files make up the kubeconfig, and which of them takes what.
 //!
-//! Owns: [`Places`]. Called by: the program. Invariants: as client-go: the files of `$KUBECONFIG` in their order, each
-//! once; what is there already is changed where it is, what is new goes to the first file that exists, to the last of
-//! the list if none does. Source: k8s.io/client-go `tools/clientcmd/config.go`, `loader.go`.
+//! # Invariants
+//! - As client-go: the files of `$KUBECONFIG` in their order, each once.
+//! - What is there already is changed where it is, what is new goes to the first file that exists, to the last of the list if
+//!   none does.
+//!
+//! Source: k8s.io/client-go `tools/clientcmd/config.go`, `loader.go`.
 
 use std::ffi::OsString;
 use std::io;
@@ -44,7 +47,6 @@ pub struct Environment {
     pub behind_sudo: Option<Owner>,
 }
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Places {
     files: Vec<PathBuf>,

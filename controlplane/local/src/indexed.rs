@@ -1,8 +1,10 @@
 //! Reads that the index of terms answers.
 //!
-//! Owns: the way from what a selector seeks to the store's index, and the order to build it. Called by: [`super::LocalStore`].
-//! Invariants: what is read holds everything that reading the whole range would give to the filter, in the same order; who
-//! finds no index reads the range. A member without an API server has no index, and pays for none.
+//! Owns the way from what a selector seeks to the store's index, and the order to build it.
+//!
+//! # Invariants
+//! - What is read holds everything that reading the whole range would give to the filter, in the same order.
+//! - Who finds no index reads the range. A member without an API server has no index, and pays for none.
 
 use std::sync::Arc;
 

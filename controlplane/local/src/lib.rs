@@ -1,8 +1,12 @@
 //! The store in this process, as the API server sees it: no second copy of the objects, no messages between the two.
 //!
-//! Owns: [`LocalStore`]. Called by: the program. Invariants: as every [`Store`]; a request reads one applied view; a watch
-//! is a cursor in the store's own log of events, and holds nothing else. What a selector picks is found by the store's index of
-//! terms, which the first question begins to build. Source: design D17, section 6.
+//! # Invariants
+//! - As every [`Store`].
+//! - A request reads one applied view.
+//! - A watch is a cursor in the store's own log of events, and holds nothing else. What a selector picks is found by the store's
+//!   index of terms, which the first question begins to build.
+//!
+//! Source: design D17, section 6.
 
 mod indexed;
 mod watch;
@@ -30,7 +34,7 @@ use tonic::Status;
 /// Keys read on the serving thread at most: some hundred microseconds.
 const KEYS_HERE: usize = 64;
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct LocalStore {
     state: AppState,

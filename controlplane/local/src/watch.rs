@@ -1,7 +1,10 @@
 //! A watch of the API server as a cursor in the store's log of events.
 //!
-//! Owns: the way from the hub's frames to changes. Called by: [`super::LocalStore`]. Invariants: keys and values are
-//! shared with the log; what is not asked for is not taken, so a slow client holds its cursor alone.
+//! Owns the way from the hub's frames to changes.
+//!
+//! # Invariants
+//! - Keys and values are shared with the log.
+//! - What is not asked for is not taken, so a slow client holds its cursor alone.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

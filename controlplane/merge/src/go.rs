@@ -1,6 +1,6 @@
 //! Plain values as Go prints them in errors.
 //!
-//! Owns: [`shown`], [`type_of`] and [`kind_of`]. Called by: patches and applies that go wrong. Source: Go `fmt`, `reflect`.
+//! Source: Go `fmt`, `reflect`.
 
 use std::fmt::Write;
 

@@ -1,10 +1,15 @@
 //! What patches make of objects, and who owns which field then.
 //!
-//! Owns: patches of a document's text ([`document`]: RFC 6902 and 7386), strategic merge patches ([`strategic`]), and
-//! server-side apply with its lists of owners ([`apply`]). Called by: the API server, for every write. Invariants: pure
-//! functions over trees and the schema's table; no requests, no clock; work grows with the size of object and patch, depth
-//! is what the decoders allow. Source: gopkg.in/evanphx/json-patch.v4; k8s.io/apimachinery `util/strategicpatch`,
-//! `util/managedfields`; sigs.k8s.io/structured-merge-diff.
+//! Owns patches of a document's text ([`document`]: RFC 6902 and 7386), strategic merge patches ([`strategic`]), and server-side
+//! apply with its lists of owners ([`apply`]).
+//!
+//! # Invariants
+//! - Pure functions over trees and the schema's table.
+//! - No requests, no clock.
+//! - Work grows with the size of object and patch, depth is what the decoders allow.
+//!
+//! Source: gopkg.in/evanphx/json-patch.v4; k8s.io/apimachinery `util/strategicpatch`, `util/managedfields`;
+//! sigs.k8s.io/structured-merge-diff.
 
 pub mod apply;
 pub mod document;

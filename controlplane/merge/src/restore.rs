@@ -1,7 +1,9 @@
 //! From a plain tree back to an object of a type.
 //!
-//! Owns: [`restore`]. Called by: what merges plain trees. Invariants: upstream converts such trees without JSON, and has
-//! other words for what does not fit. Source: k8s.io/apimachinery `runtime/converter.go` (`FromUnstructured`).
+//! # Invariants
+//! - Upstream converts such trees without JSON, and has other words for what does not fit.
+//!
+//! Source: k8s.io/apimachinery `runtime/converter.go` (`FromUnstructured`).
 
 use bytes::Bytes;
 use keelson_schema::json::{self, Decoded};

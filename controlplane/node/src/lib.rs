@@ -4,8 +4,12 @@
 //! - [`runtime`] is the port to what runs containers, with one that only plays them ([`runtime::Simulated`]).
 //! - [`SimulatedNodes`] are nodes of this process on that one, thousands if need be.
 //!
-//! Invariants: what a simulated node shows is what a kubelet shows, as the same core stands before each runtime; each node acts as
-//! its own user, with the rights of a node; [`is_simulated`] tells whom nobody can reach. Source: k8s.io/kubernetes `pkg/kubelet`.
+//! # Invariants
+//! - What a simulated node shows is what a kubelet shows, as the same core stands before each runtime.
+//! - Each node acts as its own user, with the rights of a node.
+//! - [`is_simulated`] tells whom nobody can reach.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet`.
 
 mod agent;
 pub mod core;

@@ -1,7 +1,8 @@
 //! Nodes that run nothing.
 //!
-//! Owns: [`SimulatedNodes`], [`Options`], [`is_simulated`]. Invariants: nobody can tell their pods from real ones by the API, but for a
-//! label of the node; nobody may dial them.
+//! # Invariants
+//! - Nobody can tell their pods from real ones by the API, but for a label of the node.
+//! - Nobody may dial them.
 
 use std::sync::Arc;
 
@@ -47,7 +48,6 @@ impl Default for Options {
     }
 }
 
-/// See the module.
 pub struct SimulatedNodes {
     informers: Arc<Informers>,
     nodes: Cache<Node>,

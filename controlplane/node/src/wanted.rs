@@ -1,7 +1,8 @@
 //! How many simulated nodes there are to be.
 //!
-//! Owns: [`Wanted`]. Invariants: a ConfigMap says it while nodes run, `kube-system/simulated-nodes` with the key `nodes`; where there is
-//! none, the options do. What cannot be understood changes nothing, and its author is told in an Event.
+//! # Invariants
+//! - A ConfigMap says it while nodes run, `kube-system/simulated-nodes` with the key `nodes`.
+//! - Where there is none, the options do. What cannot be understood changes nothing, and its author is told in an Event.
 
 use std::sync::Arc;
 
@@ -16,7 +17,6 @@ const NAMESPACE: &str = "kube-system";
 const NAME: &str = "simulated-nodes";
 const KEY: &str = "nodes";
 
-/// See the module.
 pub(crate) struct Wanted {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,9 @@
 //! Where cargo keeps the sources of a package.
 //!
-//! Owns: [`of`]. Called by: the build script. Invariants: cargo itself is asked, so that vendored sources and other
-//! registries are found as well; it is asked about two packages alone, because a build fetches no more than it needs,
-//! and cargo would want all of the workspace.
+//! # Invariants
+//! - Cargo itself is asked, so that vendored sources and other registries are found as well.
+//! - It is asked about two packages alone, because a build fetches no more than it needs, and cargo would want all of the
+//!   workspace.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

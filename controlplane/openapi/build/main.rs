@@ -1,8 +1,12 @@
 //! Takes the documentation of Kubernetes' types and fields from the sources of two packages into a small file.
 //!
-//! Owns: the order in which sources count. Called by: cargo, before the crate is compiled. Invariants: no network; the
-//! packages are read as text, never compiled. k8s-openapi has the texts of the newest minors word for word, but no
-//! lists and no options of requests; k8s-pb has those, of an older minor.
+//! Owns the order in which sources count.
+//!
+//! # Invariants
+//! - No network.
+//! - The packages are read as text, never compiled. k8s-openapi has the texts of the newest minors word for word, but no lists
+//!   and no options of requests.
+//! - K8s-pb has those, of an older minor.
 
 mod folders;
 #[path = "../src/texts/key.rs"]

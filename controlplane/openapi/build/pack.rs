@@ -1,7 +1,9 @@
 //! Writes the texts as compressed blocks, and a list that says what begins where.
 //!
-//! Owns: the format of `texts.bin` and `blocks.rs`. Called by: the build script; `src/texts.rs` reads them.
-//! Invariants: sorted by type, and no type is in two blocks, so one look-up unpacks one block.
+//! Owns the format of `texts.bin` and `blocks.rs`.
+//!
+//! # Invariants
+//! - Sorted by type, and no type is in two blocks, so one look-up unpacks one block.
 
 use std::fmt::Write as _;
 use std::io::Write as _;

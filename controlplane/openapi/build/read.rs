@@ -1,8 +1,12 @@
 //! Reads documentation comments out of generated Rust.
 //!
-//! Owns: the two ways in which the packages write them. Called by: the build script. Invariants: a text that is known
-//! stays. Source: k8s-openapi writes a file per type and a line per paragraph, with Markdown's signs escaped; k8s-pb
-//! writes a file per package with the comments of `generated.proto`, which are Go's.
+//! Owns the two ways in which the packages write them.
+//!
+//! # Invariants
+//! - A text that is known stays.
+//!
+//! Source: k8s-openapi writes a file per type and a line per paragraph, with Markdown's signs escaped; k8s-pb writes a file per
+//! package with the comments of `generated.proto`, which are Go's.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,9 @@
 //! What an object looks like: the definition of a type, from the fields and rules of the schema's table.
 //!
-//! Owns: [`Definer`]. Called by: the documents, for each type they speak of. Invariants: both versions of OpenAPI say the
-//! same, as upstream: version 2 has no defaults and no alternatives, version 3 has nothing beside a reference.
+//! # Invariants
+//! - Both versions of OpenAPI say the same, as upstream: version 2 has no defaults and no alternatives, version 3 has nothing
+//!   beside a reference.
+//!
 //! Source: kube-openapi `generators/openapi.go`, `builder3/util`, `handler/default_pruning.go`.
 
 use keelson_schema::Schema;
@@ -31,7 +33,6 @@ impl Dialect {
     }
 }
 
-/// See the module.
 pub(crate) struct Definer<'a> {
     pub(crate) schema: Schema,
     pub(crate) dialect: Dialect,

@@ -1,8 +1,12 @@
 //! Writes a document, one path and one definition after the other.
 //!
-//! Owns: the two versions' outlines, and how a path looks in each. Called by: [`Publisher`](crate::Publisher).
-//! Invariants: a tree exists for one path or definition at a time; types are collected while paths are written, so the
-//! definitions follow them. Source: kube-openapi `pkg/builder`, `pkg/builder3`.
+//! Owns the two versions' outlines, and how a path looks in each.
+//!
+//! # Invariants
+//! - A tree exists for one path or definition at a time.
+//! - Types are collected while paths are written, so the definitions follow them.
+//!
+//! Source: kube-openapi `pkg/builder`, `pkg/builder3`.
 
 use std::collections::BTreeMap;
 

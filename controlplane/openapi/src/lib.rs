@@ -1,9 +1,12 @@
 //! The OpenAPI documents of the API server: what there is to ask for, and what objects look like.
 //!
-//! Owns: the documents of version 3, one per group and version, and the one of version 2, in JSON and in protobuf
-//! ([`Publisher`]); the documentation of types and fields ([`texts`]); the documents of what users define ([`custom`]). Called by: the API
-//! server's routes; the columns of tables take their descriptions from here. Invariants: everything follows from the schema's data and
-//! from what is served; a document is written piece by piece, and only its compressed bytes are kept.
+//! Owns the documents of version 3, one per group and version, and the one of version 2, in JSON and in protobuf ([`Publisher`]);
+//! the documentation of types and fields ([`texts`]); the documents of what users define ([`custom`]).
+//!
+//! # Invariants
+//! - Everything follows from the schema's data and from what is served.
+//! - A document is written piece by piece, and only its compressed bytes are kept.
+//!
 //! Source: k8s.io/kube-openapi `pkg/builder`, `pkg/builder3`; k8s.io/apiserver `endpoints/installer.go`.
 
 mod custom;

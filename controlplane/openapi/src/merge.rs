@@ -1,9 +1,13 @@
 //! Documents of version 2 that several servers wrote, as one.
 //!
-//! Owns: [`within`], what one of them says of its own paths, and [`merge`]. Called by: the API server, for what extension servers serve;
-//! the publisher. Invariants: what is in a document stays under its name; a type or parameter that says something else under the same name
-//! comes in with another, `NAME_v2`, and so do the references to it. Upstream looks at names in the order of chance, here they are in
-//! that of the alphabet. Source: kube-openapi `pkg/aggregator`.
+//! Owns [`within`], what one of them says of its own paths, and [`merge`].
+//!
+//! # Invariants
+//! - What is in a document stays under its name.
+//! - A type or parameter that says something else under the same name comes in with another, `NAME_v2`, and so do the references
+//!   to it. Upstream looks at names in the order of chance, here they are in that of the alphabet.
+//!
+//! Source: kube-openapi `pkg/aggregator`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,9 @@
 //! The types that a document speaks of.
 //!
-//! Owns: [`Models`], a set that grows with each type it is given and all that those have in them. Called by: the making of
-//! paths, which name types; then the definitions are written from it. Invariants: sorted by name, each once.
+//! Owns [`Models`], a set that grows with each type it is given and all that those have in them.
+//!
+//! # Invariants
+//! - Sorted by name, each once.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +22,6 @@ pub(crate) enum Model {
     Special(Special),
 }
 
-/// See the module.
 pub(crate) struct Models {
     schema: Schema,
     found: BTreeMap<String, Model>,

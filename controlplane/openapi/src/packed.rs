@@ -1,8 +1,12 @@
 //! Documents in gzip, made of parts between which others can be put.
 //!
-//! Owns: [`Part`], [`join`], and [`Text`], which writes a document as JSON. Called by: the publisher. Invariants: a part refers to nothing
-//! before it, so that a document grows without being packed again: what users define is put into the document of all kinds. Source: RFC
-//! 1951 (blocks that are not the last one, and end with a byte), RFC 1952.
+//! Owns [`Part`], [`join`], and [`Text`], which writes a document as JSON.
+//!
+//! # Invariants
+//! - A part refers to nothing before it, so that a document grows without being packed again: what users define is put into the
+//!   document of all kinds.
+//!
+//! Source: RFC 1951 (blocks that are not the last one, and end with a byte), RFC 1952.
 
 use std::io::Write;
 use std::sync::Arc;

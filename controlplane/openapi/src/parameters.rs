@@ -1,7 +1,10 @@
 //! What requests may say beside their bodies: in the path, and behind it.
 //!
-//! Owns: [`Parameter`] and the ones that all resources share ([`Parameters`]). Called by: the making of routes.
-//! Invariants: the options of a request are the fields of its options type, as far as a query can carry them.
+//! Owns [`Parameter`] and the ones that all resources share ([`Parameters`]).
+//!
+//! # Invariants
+//! - The options of a request are the fields of its options type, as far as a query can carry them.
+//!
 //! Source: k8s.io/apiserver `endpoints/installer.go` (`AddObjectParams`); kube-openapi `builder/parameters.go`.
 
 use std::rc::Rc;

@@ -1,8 +1,12 @@
 //! The documents, made when they are asked for, and kept compressed.
 //!
-//! Owns: [`Publisher`], [`Document`], and how what is served is told to this crate ([`Group`]). Called by: the API server's
-//! routes. Invariants: a document is written into a compressor, never held as text; all of them together are less than a
-//! megabyte. A document's tag is the hash of its JSON, for both forms, as upstream, whose hash is longer.
+//! Owns [`Publisher`], [`Document`], and how what is served is told to this crate ([`Group`]).
+//!
+//! # Invariants
+//! - A document is written into a compressor, never held as text.
+//! - All of them together are less than a megabyte. A document's tag is the hash of its JSON, for both forms, as upstream, whose
+//!   hash is longer.
+//!
 //! Source: kube-openapi `pkg/handler`, `pkg/handler3`.
 
 use std::fmt;
@@ -94,7 +98,6 @@ impl Document {
     }
 }
 
-/// See the module.
 pub struct Publisher {
     pub(crate) schema: Schema,
     /// What the documents call the program: `v1.37.0`.

@@ -1,8 +1,11 @@
 //! What there is to ask for: the paths of a resource, and what can be done at each.
 //!
-//! Owns: [`Route`], and [`Installer`], which makes them from a resource's verbs. Called by: the documents. Invariants: no
-//! kind is named here but the few whose answers no data tells. Source: k8s.io/apiserver `endpoints/installer.go`,
-//! `endpoints/openapi`.
+//! Owns [`Route`], and [`Installer`], which makes them from a resource's verbs.
+//!
+//! # Invariants
+//! - No kind is named here but the few whose answers no data tells.
+//!
+//! Source: k8s.io/apiserver `endpoints/installer.go`, `endpoints/openapi`.
 
 use std::rc::Rc;
 
@@ -101,7 +104,6 @@ fn capitalized(word: &str) -> String {
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
-/// See the module.
 pub(crate) struct Installer {
     pub(crate) schema: Schema,
     pub(crate) parameters: Parameters,

@@ -1,8 +1,11 @@
 //! Pods that are equal in everything that a plugin reads.
 //!
-//! Owns: [`Class`], [`Classes`], and [`Columns`], what plugins say of each node whatever its pods are. Invariants: columns are those of
-//! a fresh computation; classes that were searched for last keep them, others compute them again. A class is found by the addresses of
-//! its parts, which views share; where two equal parts have two addresses there are two classes, which costs memory and nothing else.
+//! Owns [`Class`], [`Classes`], and [`Columns`], what plugins say of each node whatever its pods are.
+//!
+//! # Invariants
+//! - Columns are those of a fresh computation.
+//! - Classes that were searched for last keep them, others compute them again. A class is found by the addresses of its parts,
+//!   which views share; where two equal parts have two addresses there are two classes, which costs memory and nothing else.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -25,7 +28,6 @@ const SWEPT_FROM: usize = 64;
 /// The place of a class.
 pub(crate) type ClassId = usize;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Class {
     /// What its pods share.

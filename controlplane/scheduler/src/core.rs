@@ -1,6 +1,6 @@
 //! Decides which pod goes to which node.
 //!
-//! Owns: [`Core`]. Events of the API go in; bindings and reports come out. Invariants:
+//! Events of the API go in; bindings and reports come out. Invariants:
 //!
 //! - Time is given with each call; there is no IO and no randomness.
 //! - A pod takes its share of a node from the decision on, until it is gone or its binding fails.
@@ -63,7 +63,6 @@ struct Assigned {
     is_assumed: bool,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Core {
     /// `percentageOfNodesToScore`.

@@ -1,7 +1,10 @@
 //! Events of the scheduler, in the form of `events.k8s.io`.
 //!
-//! Owns: [`Events`]. Invariants: an event that cannot be made is dropped; notes end after 1024 bytes. Source: client-go `tools/events`,
-//! k8s.io/kubernetes `pkg/scheduler/schedule_one.go`.
+//! # Invariants
+//! - An event that cannot be made is dropped.
+//! - Notes end after 1024 bytes.
+//!
+//! Source: client-go `tools/events`, k8s.io/kubernetes `pkg/scheduler/schedule_one.go`.
 
 use std::sync::Arc;
 
@@ -14,7 +17,6 @@ const CONTROLLER: &str = "default-scheduler";
 const NOTE_BYTES_MAX: usize = 1024;
 const TRUNCATED: &str = " ...";
 
-/// See the module.
 pub(crate) struct Events {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,13 @@
 //! The steps of one decision: prefilter, filter, score, choice.
 //!
-//! Owns: [`Search`], and [`Explanation`], the same steps with what each plugin said. Invariants: filters run in upstream's order and the
-//! first refusal of a node counts; scores are whole numbers, summed by weight; of equal nodes the one is chosen that a heap of
-//! upstream's would give. Source: k8s.io/kubernetes `pkg/scheduler/schedule_one.go`, `framework/sorted_nodes.go`.
+//! Owns [`Search`], and [`Explanation`], the same steps with what each plugin said.
+//!
+//! # Invariants
+//! - Filters run in upstream's order and the first refusal of a node counts.
+//! - Scores are whole numbers, summed by weight.
+//! - Of equal nodes the one is chosen that a heap of upstream's would give.
+//!
+//! Source: k8s.io/kubernetes `pkg/scheduler/schedule_one.go`, `framework/sorted_nodes.go`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};

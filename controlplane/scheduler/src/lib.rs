@@ -3,9 +3,13 @@
 //! - [`Core`] decides: events go in, bindings and refusals come out. It is pure: time is given to it, and it needs no randomness.
 //! - [`Scheduler`] watches the API, sends the bindings, and tells people why a pod waits.
 //!
-//! Invariants: the same cluster gives the same decisions as upstream's scheduler with one thread
-//! (`controlplane/scheduler/tests/upstream.rs`); a pod that requires what is not built yet waits, and its condition names it.
-//! **Absent on purpose:** profiles, extenders, preemption, limits and zones of volumes, `ReadWriteOncePod`. Source: k8s.io/kubernetes `pkg/scheduler`.
+//! # Invariants
+//! - The same cluster gives the same decisions as upstream's scheduler with one thread
+//!   (`controlplane/scheduler/tests/upstream.rs`).
+//! - A pod that requires what is not built yet waits, and its condition names it. **Absent on purpose:** profiles, extenders,
+//!   preemption, limits and zones of volumes, `ReadWriteOncePod`.
+//!
+//! Source: k8s.io/kubernetes `pkg/scheduler`.
 
 mod class;
 mod core;

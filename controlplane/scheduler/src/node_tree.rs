@@ -1,7 +1,10 @@
 //! Order in which nodes are searched: round-robin over zones.
 //!
-//! Owns: [`NodeTree`]. Invariants: zones, and the nodes of a zone, are in order of arrival; a node that comes back is the last of its
-//! zone. Source: k8s.io/kubernetes `pkg/scheduler/backend/cache/node_tree.go`, k8s.io/component-helpers `node/topology`.
+//! # Invariants
+//! - Zones, and the nodes of a zone, are in order of arrival.
+//! - A node that comes back is the last of its zone.
+//!
+//! Source: k8s.io/kubernetes `pkg/scheduler/backend/cache/node_tree.go`, k8s.io/component-helpers `node/topology`.
 
 use std::sync::Arc;
 
@@ -12,7 +15,6 @@ use crate::nodes::Slot;
 /// Region and zone of a node; both are empty for nodes without them.
 type Zone = [Arc<str>; 2];
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct NodeTree {
     zones: Vec<(Zone, Vec<Slot>)>,

@@ -1,7 +1,10 @@
 //! Nodes in columns: a vector for each property, with a place for each node.
 //!
-//! Owns: [`Nodes`]. Invariants: a node keeps its slot as long as it exists or has pods; its sums are those of its pods. Amounts wrap as
-//! in Go, so a pod that is removed leaves no trace. Source: k8s.io/kubernetes `pkg/scheduler/backend/cache`, `framework.NodeInfo`.
+//! # Invariants
+//! - A node keeps its slot as long as it exists or has pods.
+//! - Its sums are those of its pods. Amounts wrap as in Go, so a pod that is removed leaves no trace.
+//!
+//! Source: k8s.io/kubernetes `pkg/scheduler/backend/cache`, `framework.NodeInfo`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -69,7 +72,6 @@ fn add(held: &mut i64, amount: i64, sign: i64) {
     *held = held.wrapping_add(amount.wrapping_mul(sign));
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Nodes {
     slots: HashMap<Arc<str>, Slot>,

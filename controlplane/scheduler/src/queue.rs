@@ -1,6 +1,6 @@
 //! Pods without a node, and when each is tried.
 //!
-//! Owns: [`Queue`]. A pod is in one place: active, backing off after a refusal or an error, unschedulable, or in flight. Invariants:
+//! A pod is in one place: active, backing off after a refusal or an error, unschedulable, or in flight. Invariants:
 //!
 //! - The active pod of highest priority that has waited longest is tried next. When none is active, one that backs off after a refusal is.
 //! - Back-off is one second after the first failure in a row and doubles up to ten; it ends with a whole second.
@@ -67,7 +67,6 @@ impl Queued {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     pods: HashMap<Uid, Queued>,

@@ -1,7 +1,12 @@
 //! Resource requests of pods.
 //!
-//! Owns: [`Resource`], amounts by name; [`PodRequests`] of a pending pod, and [`Usage`] of an assigned one. Invariants: pure
-//! functions of the pod; amounts saturate and never overflow. Source: k8s.io/component-helpers `resource` (`PodRequests`), k8s.io/kubernetes `pkg/scheduler/framework`
+//! Owns [`Resource`], amounts by name; [`PodRequests`] of a pending pod, and [`Usage`] of an assigned one.
+//!
+//! # Invariants
+//! - Pure functions of the pod.
+//! - Amounts saturate and never overflow.
+//!
+//! Source: k8s.io/component-helpers `resource` (`PodRequests`), k8s.io/kubernetes `pkg/scheduler/framework`
 //! (`PodInfo.CalculateResource`).
 
 use std::sync::Arc;

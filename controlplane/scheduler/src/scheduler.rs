@@ -1,8 +1,11 @@
 //! Watches the API, writes bindings, and tells why pods wait.
 //!
-//! Owns: [`Scheduler`]. Invariants: of several processes one schedules, and its writes carry the version of its Lease; a bounded number
-//! of requests is in flight; events wait for bindings and are dropped when too many do. Source: k8s.io/kubernetes
-//! `cmd/kube-scheduler/app`, `pkg/scheduler/scheduler.go`.
+//! # Invariants
+//! - Of several processes one schedules, and its writes carry the version of its Lease.
+//! - A bounded number of requests is in flight.
+//! - Events wait for bindings and are dropped when too many do.
+//!
+//! Source: k8s.io/kubernetes `cmd/kube-scheduler/app`, `pkg/scheduler/scheduler.go`.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -72,7 +75,6 @@ impl Options {
 /// A pod whose condition could not be written, and the version that it was known at if it is another one by now.
 type Unreported = (Uid, Option<u64>);
 
-/// See the module.
 pub struct Scheduler {
     clock: Arc<dyn Clock>,
     informers: Arc<Informers>,

@@ -1,7 +1,10 @@
 //! Claims and volumes of pods.
 //!
-//! Owns: [`Volumes`]. Invariants: a pod is tried only when each of its claims has a volume; binding claims is not built yet. Source:
-//! k8s.io/kubernetes `pkg/scheduler/framework/plugins/volumebinding`.
+//! # Invariants
+//! - A pod is tried only when each of its claims has a volume.
+//! - Binding claims is not built yet.
+//!
+//! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins/volumebinding`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +13,6 @@ use keelson_client::views::{
     NamespacedName, NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod, Uid,
 };
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Volumes {
     claims: HashMap<NamespacedName, Claim>,

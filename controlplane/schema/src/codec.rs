@@ -1,7 +1,11 @@
 //! The wire forms in one place: decode a body, encode an answer.
 //!
-//! Owns: which kind a body is, and the errors upstream's serializers give. Called by: the request pipeline, the store.
-//! Invariants: a kind named in the body wins over the default; the text of every error is upstream's.
+//! Owns which kind a body is, and the errors upstream's serializers give.
+//!
+//! # Invariants
+//! - A kind named in the body wins over the default.
+//! - The text of every error is upstream's.
+//!
 //! Source: apimachinery, pkg/runtime/serializer: json.go, protobuf.go; pkg/runtime/error.go.
 
 use bytes::Bytes;

@@ -1,7 +1,8 @@
 //! The order of entries in maps whose parts did not come in order, or not at once.
 //!
-//! Owns: [`Schema::sort_maps`] and [`Schema::placed`]. Called by: decoders, once an object is complete. Invariants: a map is
-//! sorted once, however many parts it came in; of equal keys the last counts.
+//! # Invariants
+//! - A map is sorted once, however many parts it came in.
+//! - Of equal keys the last counts.
 
 use crate::table::{Schema, Shape, ShapeId, TypeId};
 use crate::{Object, Text, Value};

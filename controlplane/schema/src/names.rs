@@ -1,8 +1,11 @@
 //! The forms of names, label keys and label values.
 //!
-//! Owns: one check per form; each returns what is wrong, in upstream's words, or nothing. Called by: selectors and
-//! validation. Invariants: a name that passes can stand in a path. Source: k8s.io/apimachinery
-//! `api/validate/content`; RFC 1123.
+//! Owns one check per form; each returns what is wrong, in upstream's words, or nothing.
+//!
+//! # Invariants
+//! - A name that passes can stand in a path.
+//!
+//! Source: k8s.io/apimachinery `api/validate/content`; RFC 1123.
 
 const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
 const SUBDOMAIN: &str = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*";

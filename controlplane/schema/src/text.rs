@@ -1,8 +1,8 @@
 //! A string that is cheap to share: a slice of a buffer that others may hold too.
 //!
-//! Owns: [`Text`]. Called by: every codec; the trees of objects hold it for names and values.
-//! Invariants: the bytes are UTF-8. A short text of a large buffer keeps the whole buffer alive: a tree that outlives
-//! its request is made independent with [`Text::detached`].
+//! # Invariants
+//! - The bytes are UTF-8. A short text of a large buffer keeps the whole buffer alive: a tree that outlives its request is made
+//!   independent with [`Text::detached`].
 
 use std::fmt;
 use std::ops::Deref;

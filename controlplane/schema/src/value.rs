@@ -1,9 +1,10 @@
 //! The tree of an object: what a codec decodes to, and what strategies read and change.
 //!
-//! Owns: [`Value`] and [`Object`]. Called by: every codec, later defaulting, validation and patching.
-//! Invariants: a field that holds Go's zero value is absent, except behind a pointer, inside lists and maps, and for
-//! an empty list or map, which Go tells from a missing one; the entries of a map are sorted by key, those of a struct
-//! stand in Go's order; numbers are exact.
+//! # Invariants
+//! - A field that holds Go's zero value is absent, except behind a pointer, inside lists and maps, and for an empty list or map,
+//!   which Go tells from a missing one.
+//! - The entries of a map are sorted by key, those of a struct stand in Go's order.
+//! - Numbers are exact.
 
 use bytes::Bytes;
 

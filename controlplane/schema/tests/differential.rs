@@ -1,6 +1,8 @@
 //! The codecs against the real serializers: generated bodies of every kind, good and bad, byte for byte.
 //!
-//! Owns: the cases and the comparison. Source: apimachinery 0.37.0 and k8s.io/api 0.37.0, run by tests/peers/codec.
+//! Owns the cases and the comparison.
+//!
+//! Source: apimachinery 0.37.0 and k8s.io/api 0.37.0, run by tests/peers/codec.
 
 #[path = "common/mod.rs"]
 mod common;

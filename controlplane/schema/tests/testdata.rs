@@ -1,6 +1,8 @@
 //! Upstream's recorded objects, one of each kind in three forms, go through the codecs byte for byte.
 //!
-//! Owns: the nine directions. Source: k8s.io/api, testdata/HEAD, of the release that tests/peers/codec/go.mod pins.
+//! Owns the nine directions.
+//!
+//! Source: k8s.io/api, testdata/HEAD, of the release that tests/peers/codec/go.mod pins.
 
 mod common;
 

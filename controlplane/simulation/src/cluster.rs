@@ -1,6 +1,7 @@
 //! An API server in memory, and its administrator.
 //!
-//! Owns: [`Cluster`]. Invariants: what the administrator asks for is done, or the test fails.
+//! # Invariants
+//! - What the administrator asks for is done, or the test fails.
 
 use std::sync::Arc;
 use std::time::Duration;

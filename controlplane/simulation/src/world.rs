@@ -1,6 +1,7 @@
 //! Time that passes when nobody has anything else to do.
 //!
-//! Owns: [`World`]. Invariants: whoever sleeps the shortest wakes first, and those that wake at the same time do so in one order.
+//! # Invariants
+//! - Whoever sleeps the shortest wakes first, and those that wake at the same time do so in one order.
 
 use std::future::poll_fn;
 use std::pin::pin;

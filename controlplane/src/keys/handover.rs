@@ -1,8 +1,11 @@
 //! How a server that joins a cluster is given the keys of its Secrets.
 //!
-//! Owns: [`ask`] and [`stay`], which also learns what a rotation made. Called by: a server whose folder lacks them, and every
-//! server that has them. Invariants: the store sees public keys and what is sealed between two servers, so neither its files nor a copy of them give anything away;
-//! whoever can write here can do everything in the cluster anyway. Questions and answers end with their leases.
+//! Owns [`ask`] and [`stay`], which also learns what a rotation made.
+//!
+//! # Invariants
+//! - The store sees public keys and what is sealed between two servers, so neither its files nor a copy of them give anything
+//!   away.
+//! - Whoever can write here can do everything in the cluster anyway. Questions and answers end with their leases.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,16 +1,19 @@
 //! The keys that Secrets are sealed with where nobody gives others.
 //!
-//! Owns: [`OwnKeys`]: a file beside the certificates, which is an EncryptionConfiguration that a real kube-apiserver takes too,
-//! and a value of the store that says which key is the newest ([`ring`]). Called by: the program, before the first object is
-//! read; `keelson secrets rotate` ([`rotate`]). Invariants: no key is in the store but sealed; whoever writes a Secret proves in
-//! the same transaction that its key is the newest, so none is written with an old one once that was replaced, on any server;
-//! a server without the keys is handed them by another ([`handover`]), never by the store alone.
+//! Owns [`OwnKeys`]: a file beside the certificates, which is an EncryptionConfiguration that a real kube-apiserver takes too,
+//! and a value of the store that says which key is the newest ([`ring`]).
 //!
 //! ```text
 //! first start     file: [a]        ring: a{a}        everything is written with a
 //! rotate          file: [b a]      ring: a{b a}      everything is written with b; who knows a learns b
 //!   all rewritten                  ring: b{b a}      a opens nothing that is newer
 //! ```
+//!
+//! # Invariants
+//! - No key is in the store but sealed.
+//! - Whoever writes a Secret proves in the same transaction that its key is the newest, so none is written with an old one once
+//!   that was replaced, on any server.
+//! - A server without the keys is handed them by another ([`handover`]), never by the store alone.
 
 mod handover;
 mod ring;
@@ -38,7 +41,6 @@ const FILE: &str = "encryption.yaml";
 /// Where the store has the newest keys, sealed.
 const PLACE: &str = "/keelson/encryption-keys";
 
-/// See the module.
 pub struct OwnKeys {
     file: PathBuf,
     held: Mutex<Ring>,

@@ -1,8 +1,10 @@
 //! Some keys, the one that writes first.
 //!
-//! Owns: [`Ring`] and its two forms: a file, and a value of the store that is sealed with one of its keys. Called by: this
-//! folder. Invariants: a key has a name of its own, drawn with it, and stands in front of everything it seals; keys are in no
-//! text made for debugging.
+//! Owns [`Ring`] and its two forms: a file, and a value of the store that is sealed with one of its keys.
+//!
+//! # Invariants
+//! - A key has a name of its own, drawn with it, and stands in front of everything it seals.
+//! - Keys are in no text made for debugging.
 
 use std::fmt;
 
@@ -28,7 +30,6 @@ resources:
 ";
 const TAIL: &str = "  - identity: {}\n";
 
-/// See the module.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Ring(Vec<Key>);
 

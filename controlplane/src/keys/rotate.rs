@@ -1,8 +1,11 @@
 //! New keys for all Secrets, while the cluster serves.
 //!
-//! Owns: [`rotate`]. Called by: `keelson secrets rotate`. Invariants: it can be broken off at any place, and run again it goes
-//! on there; at no moment is there a value that the servers cannot open. Source: the steps of upstream's documentation
-//! (`tasks/administer-cluster/encrypt-data`), which the store's transactions make one.
+//! # Invariants
+//! - It can be broken off at any place, and run again it goes on there.
+//! - At no moment is there a value that the servers cannot open.
+//!
+//! Source: the steps of upstream's documentation (`tasks/administer-cluster/encrypt-data`), which the store's transactions make
+//! one.
 
 use std::path::Path;
 use std::sync::Arc;

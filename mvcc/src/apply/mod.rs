@@ -1,9 +1,13 @@
 //! Applies committed entries: the one place that changes the store.
 //!
-//! Owns: the order of things within a group and within a command. Called by: [`crate::Store::apply`].
-//! Invariants: a pure function of state and entries, so every member gives the same replies and the same digest; a
-//! group equals its members one by one; everything of a group, the applied position included, is one engine batch; a
-//! command that fails changes nothing.
+//! Owns the order of things within a group and within a command.
+//!
+//! # Invariants
+//! - A pure function of state and entries, so every member gives the same replies and the same digest.
+//! - A group equals its members one by one.
+//! - Everything of a group, the applied position included, is one engine batch.
+//! - A command that fails changes nothing.
+//!
 //! Source: etcd 3.7 `server/etcdserver/apply` and `server/storage/mvcc/kvstore_txn.go` for behaviour.
 
 mod auth;

@@ -1,7 +1,10 @@
 //! Which rights a command needs.
 //!
-//! Owns: the rules, request by request. Called by: apply, before it runs a command while authentication is on; the API
-//! for transactions that only read. Invariant: every part of a request is looked at, whichever branch will run.
+//! Owns the rules, request by request.
+//!
+//! # Invariants
+//! - Every part of a request is looked at, whichever branch will run.
+//!
 //! Source: etcd 3.7 `server/etcdserver/apply/auth.go`.
 
 use bytes::Bytes;

@@ -1,9 +1,12 @@
 //! Users, roles and permissions: what is replicated of authentication, and who may do what by it.
 //!
-//! Owns: [`Auth`], one immutable value in every view. Called by: apply (changes it, and asks it about writes), the API
-//! (asks it about reads and logins). Invariants: no clock, no randomness and no password check here, so every member
-//! decides the same; the auth revision rises with every change that can take or give a right; the rights of a user are
-//! worked out once and dropped when one of its roles changes.
+//! Owns [`Auth`], one immutable value in every view.
+//!
+//! # Invariants
+//! - No clock, no randomness and no password check here, so every member decides the same.
+//! - The auth revision rises with every change that can take or give a right.
+//! - The rights of a user are worked out once and dropped when one of its roles changes.
+//!
 //! Source: etcd 3.7 `server/auth/store.go` for behaviour.
 
 mod check;
@@ -60,7 +63,7 @@ impl User {
     }
 }
 
-/// See the module. Cheap to clone as long as there are not many users.
+/// Cheap to clone as long as there are not many users.
 #[derive(Clone, Debug)]
 pub struct Auth {
     enabled: bool,

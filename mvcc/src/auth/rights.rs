@@ -1,7 +1,10 @@
 //! The keys a user may read and write, as few ranges as possible.
 //!
-//! Owns: merging and covering. Invariant: the merged ranges are sorted and neither overlap nor touch, so a request is
-//! covered exactly if one of them covers it.
+//! Owns merging and covering.
+//!
+//! # Invariants
+//! - The merged ranges are sorted and neither overlap nor touch, so a request is covered exactly if one of them covers it.
+//!
 //! Source: etcd 3.7 `server/auth/range_perm_cache.go` for behaviour (a union of permissions covers a request).
 
 use bytes::Bytes;

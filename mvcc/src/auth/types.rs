@@ -25,7 +25,6 @@ pub struct Permission {
 
 /// A change of users, roles or permissions, or a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum AuthCommand {
     Enable,
     Disable,
@@ -85,7 +84,6 @@ pub struct Login {
 
 /// Why authentication refused something. Deterministic: the same on every member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum AuthError {
     #[error("there is no user root")]
     RootUserMissing,

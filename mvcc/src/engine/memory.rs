@@ -1,9 +1,11 @@
 //! The engine without a disk: for simulation and tests, crashing exactly as the real one does.
 //!
-//! Owns: the rows in sorted maps with cheap snapshots, the state of the last flush, and seeded misbehaviour: flushes
-//! nobody asked for (a full memtable) and dead rows that vanish at any moment (a background compaction).
-//! Invariants: [`MemoryEngine::crash`] goes back to the last flush in all families at once; nothing is dropped that
-//! [`KvEngine::release_history`] did not release. Called by: the simulation and the conformance suite.
+//! Owns the rows in sorted maps with cheap snapshots, the state of the last flush, and seeded misbehaviour: flushes nobody asked
+//! for (a full memtable) and dead rows that vanish at any moment (a background compaction).
+//!
+//! # Invariants
+//! - [`MemoryEngine::crash`] goes back to the last flush in all families at once.
+//! - Nothing is dropped that [`KvEngine::release_history`] did not release.
 
 use std::sync::Arc;
 
@@ -36,7 +38,7 @@ pub struct MemoryOptions {
     pub drop_every: u32,
 }
 
-/// See the module. Clones share the same rows.
+/// Clones share the same rows.
 #[derive(Clone)]
 pub struct MemoryEngine {
     shared: Arc<Mutex<Inner>>,

@@ -1,8 +1,6 @@
 //! The port to an ordered store of bytes, with one implementation on RocksDB and one in memory.
 //!
-//! Owns: the traits and what an implementation must guarantee. Called by: everything of this crate that reads or
-//! writes rows. Source: the shape of RocksDB (column families, atomic flush, compaction filter), kept small enough
-//! that the memory engine can behave the same, crashes included.
+//! Owns the traits and what an implementation must guarantee.
 //!
 //! # To ensure correctness
 //! An engine guarantees:
@@ -14,6 +12,9 @@
 //!    [`KvEngine::release_history`]: `hist` rows that ended at or before the mark, and `log` rows of
 //!    revisions below the mark. They may vanish from existing snapshots too.
 //! 4. After an error of `write` or `flush` the caller stops using the engine; nothing is retried.
+//!
+//! Source: the shape of RocksDB (column families, atomic flush, compaction filter), kept small enough that the memory engine can
+//! behave the same, crashes included.
 
 pub mod memory;
 #[cfg(feature = "rocks")]

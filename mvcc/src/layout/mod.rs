@@ -1,9 +1,11 @@
 //! The bytes of every row: what a key and a value look like in each family.
 //!
-//! Owns: encoding and decoding, one file per family. Called by: apply, every reader, the engines (for the one
-//! question whether a `hist` row is dead). Invariants: encoded keys sort as the things they stand for; the first
-//! byte of every value is the format version of its kind; decoding any bytes gives a row or an error, never a panic.
-//! Drawn in `DESIGN.md`.
+//! Owns encoding and decoding, one file per family.
+//!
+//! # Invariants
+//! - Encoded keys sort as the things they stand for.
+//! - The first byte of every value is the format version of its kind.
+//! - Decoding any bytes gives a row or an error, never a panic. Drawn in `DESIGN.md`.
 
 mod auth;
 mod hist;

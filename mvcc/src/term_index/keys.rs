@@ -1,9 +1,10 @@
 //! Keys in order, close together.
 //!
-//! Owns: [`Keys`]. Called by: leaves. Invariants: keys strictly ascend; what all have in common at their beginning is
-//! written once. A key of the control plane has 50 bytes, of which its neighbours share 30.
+//! # Invariants
+//! - Keys strictly ascend.
+//! - What all have in common at their beginning is written once. A key of the control plane has 50 bytes, of which its neighbours
+//!   share 30.
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
     shared: Vec<u8>,

@@ -1,8 +1,9 @@
 //! Some neighbouring keys, and which of them hold which terms.
 //!
-//! Owns: [`Leaf`]. Called by: the index. Invariants: a term is there exactly if a key holds it; bit `n` of its holders is
-//! the `n`-th key. A term that many keys of a leaf share costs 12 bytes for all of them, and a question to the whole leaf
-//! is one operation on 64 bits for each of its terms.
+//! # Invariants
+//! - A term is there exactly if a key holds it.
+//! - Bit `n` of its holders is the `n`-th key. A term that many keys of a leaf share costs 12 bytes for all of them, and a
+//!   question to the whole leaf is one operation on 64 bits for each of its terms.
 
 use super::Term;
 use super::keys::Keys;
@@ -10,7 +11,6 @@ use super::keys::Keys;
 /// Keys of a leaf at most: one bit each.
 pub(super) const LEAF_KEYS_MAX: usize = 64;
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
     pub(super) keys: Keys,

@@ -1,11 +1,16 @@
 //! Which keys may hold a value with certain terms, without reading the values.
 //!
-//! Owns: [`Indexer`], the port of whoever knows what values mean; [`TermIndex`], copied on write, so that every view has
-//! the index of exactly its revision. Called by: publication of a group (every write, whoever made it), selections of
-//! views. Invariants: of this process alone, in no row, hash, count or snapshot; every key that holds the terms is found,
-//! and some others may be, so the reader judges the value itself; a value that cannot be read may hold every term.
-//! Why leaves of 64 neighbours, not a list of keys for each term: a key is held once, a list stays in order, and a page
-//! costs no more than itself. Looking through them takes some 50 ns for each 64 keys. Source: design D17.
+//! Owns [`Indexer`], the port of whoever knows what values mean; [`TermIndex`], copied on write, so that every view has the index
+//! of exactly its revision.
+//!
+//! # Invariants
+//! - Of this process alone, in no row, hash, count or snapshot.
+//! - Every key that holds the terms is found, and some others may be, so the reader judges the value itself.
+//! - A value that cannot be read may hold every term. Why leaves of 64 neighbours, not a list of keys for each term: a key is
+//!   held once, a list stays in order, and a page costs no more than itself. Looking through them takes some 50 ns for each 64
+//!   keys.
+//!
+//! Source: design D17.
 
 mod keys;
 mod leaf;
@@ -48,7 +53,6 @@ impl Weigh for Arc<Leaf> {
     }
 }
 
-/// See the module.
 #[derive(Clone)]
 pub(crate) struct TermIndex {
     pub(crate) indexer: Arc<dyn Indexer>,

@@ -1,9 +1,11 @@
 //! What readers see: the store as of one applied group.
 //!
-//! Owns: [`ReadView`], immutable, and [`Reader`], the handle that gives the newest one without a lock.
-//! Called by: the API, the watch hub's catch-up, the corruption check. Invariants: a view answers from its own
-//! revision whatever is applied meanwhile; a read of the *past* checks the current mark after it has read, because
-//! dead rows vanish under open snapshots; a view of replaced data keeps answering from the old data.
+//! Owns [`ReadView`], immutable, and [`Reader`], the handle that gives the newest one without a lock.
+//!
+//! # Invariants
+//! - A view answers from its own revision whatever is applied meanwhile.
+//! - A read of the *past* checks the current mark after it has read, because dead rows vanish under open snapshots.
+//! - A view of replaced data keeps answering from the old data.
 
 mod common;
 mod facts;

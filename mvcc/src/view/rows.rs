@@ -1,8 +1,11 @@
 //! The rows of a range, one after the other and without copies.
 //!
-//! Owns: nothing; a way to look. Called by: the API's long lists, which are encoded row by row. Invariants: rows come in
-//! order of their keys, as of the view's own revision, so two walks over one view see the same. Source: the plain case
-//! of [`ReadView::range`].
+//! Owns nothing; a way to look.
+//!
+//! # Invariants
+//! - Rows come in order of their keys, as of the view's own revision, so two walks over one view see the same.
+//!
+//! Source: the plain case of [`ReadView::range`].
 
 use std::ops::ControlFlow;
 

@@ -1,9 +1,12 @@
 //! The values of a range that may hold certain terms, without reading the others.
 //!
-//! Owns: the questions to the index of terms, and its way into the views. Called by: lists with selectors. Invariants:
-//! what holds the terms at the revision is among the rows, whatever else is; rows come in order of their keys; who is told
-//! to scan gets the same by reading everything. At an older revision the keys that changed since are looked at too, as
-//! they are where a range of the past is read.
+//! Owns the questions to the index of terms, and its way into the views.
+//!
+//! # Invariants
+//! - What holds the terms at the revision is among the rows, whatever else is.
+//! - Rows come in order of their keys.
+//! - Who is told to scan gets the same by reading everything. At an older revision the keys that changed since are looked at too,
+//!   as they are where a range of the past is read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,12 @@
 //! A range given piece by piece, all pieces from one revision.
 //!
-//! Owns: the place reached. Called by: the API's streamed range. Invariants: the pieces together are what one range
-//! request would have given, at the revision resolved when the stream was opened; a piece that was read while its
-//! revision was compacted is not given. Source: etcd 3.7 `RangeStream` for behaviour.
+//! Owns the place reached.
+//!
+//! # Invariants
+//! - The pieces together are what one range request would have given, at the revision resolved when the stream was opened.
+//! - A piece that was read while its revision was compacted is not given.
+//!
+//! Source: etcd 3.7 `RangeStream` for behaviour.
 
 use std::sync::Arc;
 
@@ -15,7 +19,7 @@ use crate::layout::RowRef;
 use crate::range::{Arena, key_value, shown_fields};
 use crate::types::{KeyValue, RangeOptions, ReadError, Revision};
 
-/// See the module. Holds its view, and with it the rows as of then.
+/// Holds its view, and with it the rows as of then.
 pub struct RangeStream<E: KvEngine> {
     view: Arc<ReadView<E>>,
     options: RangeOptions,

@@ -75,7 +75,6 @@ impl<T> Histogram<T> {
 
 /// Number of values and upper bounds of percentiles.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,

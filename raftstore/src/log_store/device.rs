@@ -1,8 +1,10 @@
 //! The port from the log to the WAL, and a driver of the WAL for runtimes without threads.
 //!
-//! Owns: [`LogDevice`], its implementation on the WAL's handle, and [`drive`], which is to simulation what
-//! `keelson_wal::spawn_writer` is to production. Called by: `log_store`.
-//! Invariant: completions run in the order of submission (promised by `keelson_wal::writer`).
+//! Owns [`LogDevice`], its implementation on the WAL's handle, and [`drive`], which is to simulation what
+//! `keelson_wal::spawn_writer` is to production.
+//!
+//! # Invariants
+//! - Completions run in the order of submission (promised by `keelson_wal::writer`).
 
 use std::io;
 use std::time::Duration;

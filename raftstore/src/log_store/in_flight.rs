@@ -1,8 +1,10 @@
 //! Writes the WAL has not confirmed yet, oldest first.
 //!
-//! Owns: for each its time, and for appends how far the log is durable once it is through. Called by: `log_store`.
-//! Invariant: a cut lowers what the appends before it will make durable, so a late confirmation never claims entries
-//! that are gone or were replaced.
+//! Owns for each its time, and for appends how far the log is durable once it is through.
+//!
+//! # Invariants
+//! - A cut lowers what the appends before it will make durable, so a late confirmation never claims entries that are gone or were
+//!   replaced.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,9 @@
 //! The log as it is found at start.
 //!
-//! Owns: turning what the WAL recovered into the log's state. Called by: `node`.
-//! Invariant: everything recovered is durable, so the log starts with durable = last.
+//! Owns turning what the WAL recovered into the log's state.
+//!
+//! # Invariants
+//! - Everything recovered is durable, so the log starts with durable = last.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,10 @@
 //! How many bytes of log lie between two indexes, coarsely.
 //!
-//! Owns: a mark for every so many bytes appended. Called by: `log_store`, for the purging rules of `keeper`.
-//! Invariant: marks increase in index and in bytes; answers err on the side of keeping more log.
+//! Owns a mark for every so many bytes appended.
+//!
+//! # Invariants
+//! - Marks increase in index and in bytes.
+//! - Answers err on the side of keeping more log.
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,10 @@
 //! The newest entries, in memory.
 //!
-//! Owns: a run of entries without holes, ending at the end of the log. Called by: `log_store`.
-//! Invariants: entries leave at the front only when they are durable, so everything before the tail can be read from
-//! the WAL; the size is that of the payloads.
+//! Owns a run of entries without holes, ending at the end of the log.
+//!
+//! # Invariants
+//! - Entries leave at the front only when they are durable, so everything before the tail can be read from the WAL.
+//! - The size is that of the payloads.
 
 use std::collections::VecDeque;
 

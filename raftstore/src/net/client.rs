@@ -1,11 +1,13 @@
 //! The asking side: what this member sends to others, and openraft's network on top of it.
 //!
-//! Owns: the address book, the identity put in front of every message, and the meaning of failures: delivered for
-//! certain, not delivered for certain, or unknown. Called by: openraft (entries, votes, snapshots), `proposer`,
-//! `read_index`, `membership`, `api` calls.
-//! Invariants: `NotDelivered` is said only where the receiver cannot have acted; answers of a stream stay in order; a
-//! stream whose oldest request stays unanswered for the idle limit ends with an error, otherwise a silent partition
-//! would hold it for ever.
+//! Owns the address book, the identity put in front of every message, and the meaning of failures: delivered for certain, not
+//! delivered for certain, or unknown.
+//!
+//! # Invariants
+//! - `NotDelivered` is said only where the receiver cannot have acted.
+//! - Answers of a stream stay in order.
+//! - A stream whose oldest request stays unanswered for the idle limit ends with an error, otherwise a silent partition would
+//!   hold it for ever.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;

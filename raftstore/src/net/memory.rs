@@ -1,10 +1,12 @@
 //! A network in memory: for tests and the simulation.
 //!
-//! Owns: who can be reached, which links are cut, how long a message takes and how many are lost. Called by: tests, `tests/sim`.
-//! Messages are encoded and decoded as on a real network. A message to a member that is not there was certainly not
-//! delivered; one over a cut link waits until the link is whole again, as TCP does, or until its sender gives up.
-//! Invariants: messages of one stream stay in order; under the simulation's runtime one seed gives one run, because
-//! delays are drawn from the runtime's generator.
+//! Owns who can be reached, which links are cut, how long a message takes and how many are lost. Messages are encoded and decoded
+//! as on a real network. A message to a member that is not there was certainly not delivered; one over a cut link waits until the
+//! link is whole again, as TCP does, or until its sender gives up.
+//!
+//! # Invariants
+//! - Messages of one stream stay in order.
+//! - Under the simulation's runtime one seed gives one run, because delays are drawn from the runtime's generator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;

@@ -1,8 +1,6 @@
 //! The messages between members, as bytes.
 //!
-//! Owns: the format. Called by: `net::client`, `net::server`. Invariants: decoding is total; the first byte is the
-//! version of the protocol, and a receiver refuses another one, naming both; payloads of entries are slices of what
-//! was received, never copied here (except out of large receive buffers, see [`own`]).
+//! Owns the format.
 //!
 //! ```text
 //! first message of a call, stream or upload:
@@ -11,6 +9,11 @@
 //! append:   vote 17, prev 1|17, commit 1|17, 8 first index, 4 count, count x (8 term, 4 length), payloads
 //! answer:   0 and the result, or 1 and why it is refused
 //! ```
+//!
+//! # Invariants
+//! - Decoding is total.
+//! - The first byte is the version of the protocol, and a receiver refuses another one, naming both.
+//! - Payloads of entries are slices of what was received, never copied here (except out of large receive buffers, see [`own`]).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::RaftTypeConfig;
@@ -36,7 +39,6 @@ pub const OWN_BYTES_MAX: usize = 16 << 10;
 
 /// Who speaks to whom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Envelope {
     pub cluster: u64,
     pub from: MemberId,
@@ -46,7 +48,6 @@ pub struct Envelope {
 /// What a message asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-#[allow(missing_docs)]
 pub enum Kind {
     Heartbeat = 1,
     Vote = 2,
@@ -127,15 +128,12 @@ pub enum Refusal {
     Malformed(String),
     /// The sender speaks another version.
     #[error("protocol version {theirs} is not supported, only {ours}")]
-    #[allow(missing_docs)]
     Version { theirs: u64, ours: u64 },
     /// The sender belongs to another cluster.
     #[error("cluster id mismatch: this member is of cluster {ours:x}, the message of {theirs:x}")]
-    #[allow(missing_docs)]
     Cluster { ours: u64, theirs: u64 },
     /// The message is for another member.
     #[error("member id mismatch: this is member {ours:x}, the message is for {wanted:x}")]
-    #[allow(missing_docs)]
     Member { ours: u64, wanted: u64 },
     /// The sender was removed from the cluster.
     #[error("the member has been permanently removed from the cluster")]
@@ -479,7 +477,6 @@ impl Forwarded {
 
 /// A change of the membership, as any member may ask the leader for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum MemberChange {
     Add(NewMember),
     Promote(MemberId),

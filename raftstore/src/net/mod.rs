@@ -1,11 +1,14 @@
 //! How members reach each other.
 //!
-//! Owns: the port ([`Transport`] out, [`PeerService`] in), the messages, both ends of them, and two transports: in
-//! memory (tests, simulation) and gRPC (feature `grpc`).
-//! Invariants: every call, stream and upload begins with the sender's cluster and both ids, and is refused by a
-//! receiver that is someone else; refusals and results travel inside the answer, so they do not depend on the
-//! transport. Heartbeats, appends, snapshots and everything else use a connection each, so that none waits behind
-//! another.
+//! Owns the port ([`Transport`] out, [`PeerService`] in), the messages, both ends of them, and two transports: in memory (tests,
+//! simulation) and gRPC (feature `grpc`).
+//!
+//! # Invariants
+//! - Every call, stream and upload begins with the sender's cluster and both ids, and is refused by a receiver that is someone
+//!   else.
+//! - Refusals and results travel inside the answer, so they do not depend on the transport. Heartbeats, appends, snapshots and
+//!   everything else use a connection each, so that none waits behind another.
+//!
 //! Source: the split of connections is the one of etcd's rafthttp (stream, pipeline, snapshot).
 
 pub mod client;
@@ -25,7 +28,6 @@ use crate::types::MemberId;
 
 /// A member and where it is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Peer {
     pub id: MemberId,
     pub urls: Vec<String>,

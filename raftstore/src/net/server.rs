@@ -1,8 +1,11 @@
 //! The answering side: what this member does with messages of others.
 //!
-//! Owns: the checks of identity, and the dispatch. Called by: the transports. Invariants: nothing is done for a
-//! message of another cluster, for another member, or of a member that was removed; a malformed message is refused and
-//! harms nobody else; entries of small messages are copied out of the receive buffer before they are kept.
+//! Owns the checks of identity, and the dispatch.
+//!
+//! # Invariants
+//! - Nothing is done for a message of another cluster, for another member, or of a member that was removed.
+//! - A malformed message is refused and harms nobody else.
+//! - Entries of small messages are copied out of the receive buffer before they are kept.
 
 use std::sync::Arc;
 use std::time::Duration;

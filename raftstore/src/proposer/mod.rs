@@ -1,8 +1,7 @@
 //! Proposals on their way: gathered, sent, answered, timed out.
 //!
-//! Owns: the batch being filled, the batches under way with who waits for them, and the decision what to do next. A
-//! pure core behind one lock: it knows nothing of Raft, the network or the runtime. Called by: `api` threads
-//! ([`Proposals::propose`]), [`task`] (what to send, what came back, the time), `state_machine` ([`Proposals::applied`]).
+//! Owns the batch being filled, the batches under way with who waits for them, and the decision what to do next. A pure core
+//! behind one lock: it knows nothing of Raft, the network or the runtime.
 //!
 //! # Invariants
 //! - A command is encoded once, into the batch that becomes the log entry.
@@ -110,7 +109,6 @@ struct State {
     stopped: bool,
 }
 
-/// See the module.
 pub struct Proposals {
     member: MemberId,
     incarnation: u64,

@@ -1,6 +1,4 @@
 //! Names that etcd once had: which are silently accepted, which are gone, and what replaces them.
-//!
-//! Called by: the flag parser, the environment and the file reader, for messages that tell what to write instead.
 
 /// Flags of etcd's first years that it still accepts and ignores; so do we.
 pub const IGNORED: &[&str] = &[

@@ -1,7 +1,6 @@
 //! The record format: what clients did and saw, and the order of events the store claims.
 //!
-//! Owns: plain data types, no logic beyond range membership.
-//! Called by: recorders in the crash tests and the simulation.
+//! Owns plain data types, no logic beyond range membership.
 
 use bytes::Bytes;
 

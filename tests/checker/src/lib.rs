@@ -1,15 +1,16 @@
 //! Replay checker for concurrent histories of an etcd v3 store.
 //!
-//! Owns: the record format, a small model of the store, and one validator per published guarantee.
-//! Invariant: [`check`] is a pure function of its input and runs in time linear in the history (apart from sorting),
-//! so histories of millions of operations are fine.
-//! Called by: the crash tests (`keelson-tests`) and the simulation (`tests/sim`).
-//! Idea: etcd revisions already give the total order of writes, so no search for a linearization is needed: replay the
-//! events in revision order, compare every answer with the replay, and compare revisions with real time in one sweep.
-//! Only operations with an unknown outcome need matching, and unique values make that a look-up.
+//! Owns the record format, a small model of the store, and one validator per published guarantee. Idea: etcd revisions already
+//! give the total order of writes, so no search for a linearization is needed: replay the events in revision order, compare every
+//! answer with the replay, and compare revisions with real time in one sweep. Only operations with an unknown outcome need
+//! matching, and unique values make that a look-up.
 //!
 //! The names of the watch guarantees (ordered, unique, reliable, atomic, resumable, bookmarkable) are those of etcd's
 //! API guarantees document.
+//!
+//! # Invariants
+//! - [`check`] is a pure function of its input and runs in time linear in the history (apart from sorting), so histories of
+//!   millions of operations are fine.
 
 mod history;
 mod leases;

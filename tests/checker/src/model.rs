@@ -1,7 +1,8 @@
 //! A small model of the store: keys at one revision, and what an operation would answer and change there.
 //!
-//! Owns: [`State`]. Invariant: evaluating an operation never changes the state; only [`State::advance`] does.
-//! Called by: the operation and watch validators.
+//! # Invariants
+//! - Evaluating an operation never changes the state.
+//! - Only [`State::advance`] does.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

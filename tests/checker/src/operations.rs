@@ -1,8 +1,9 @@
 //! Places every operation at a revision and compares its answer with the replay there.
 //!
-//! Owns: the replay of the log; the attribution of revisions to acknowledged and unknown operations.
-//! Invariant: each revision of the log is explained by exactly one operation or by the end of one lease.
-//! Called by: [`crate::check`]; the placement is the input of the real-time check.
+//! Owns the replay of the log; the attribution of revisions to acknowledged and unknown operations.
+//!
+//! # Invariants
+//! - Each revision of the log is explained by exactly one operation or by the end of one lease.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,6 @@
 //! Broken promises, one variant per promise, with what is needed to find the place in the history.
 //!
-//! Owns: names and texts. Called by: all validators; printed by the tests.
+//! Owns names and texts.
 
 use crate::history::{Event, Record, Response, Revision};
 

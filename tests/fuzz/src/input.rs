@@ -1,7 +1,8 @@
 //! Takes an input apart: small numbers first, so that every byte means something.
 //!
-//! Owns: [`Input`], [`patch`]. Called by: the targets that build something of their input. Invariant: total; where bytes are
-//! missing, there are zeros.
+//! # Invariants
+//! - Total.
+//! - Where bytes are missing, there are zeros.
 
 /// A cursor over the input.
 pub struct Input<'a>(&'a [u8]);

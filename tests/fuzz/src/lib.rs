@@ -1,9 +1,12 @@
 //! What outsiders, damaged disks and other members may hand us, tried with inputs that coverage guides.
 //!
-//! Owns: [`TARGETS`], the list of targets, and how one input is tried. Called by: the program of this package (under
-//! libFuzzer, see `main.rs`), and its tests, which replay the seeds and every input that once failed.
-//! Invariants: a target says what must hold beyond "it does not panic"; it is a function of the input alone (no clock, no
-//! randomness), so an input that failed fails again; its seeds are made by the product's own code, not kept as files.
+//! Owns [`TARGETS`], the list of targets, and how one input is tried.
+//!
+//! # Invariants
+//! - A target says what must hold beyond "it does not panic".
+//! - It is a function of the input alone (no clock, no randomness), so an input that failed fails again.
+//! - Its seeds are made by the product's own code, not kept as files.
+//!
 //! Source: etcd's fuzzing audit of 2022 for what is worth a target; libFuzzer for the engine.
 
 pub mod input;

@@ -1,8 +1,11 @@
 //! `keelson-fuzz TARGET [libFuzzer's flags] [CORPUS]`: runs one target under libFuzzer, which is linked into this program.
 //!
-//! Owns: the hand-over to libFuzzer. Called by: `scripts/fuzz` and the stage `fuzz`, which also say how it is built: with the
-//! compiler's coverage instrumentation in our own crates. Invariants: a panic ends the process at once, so the engine
-//! keeps the input; the seeds and the inputs that once failed are tried before anything else.
+//! Owns the hand-over to libFuzzer.
+//!
+//! # Invariants
+//! - A panic ends the process at once, so the engine keeps the input.
+//! - The seeds and the inputs that once failed are tried before anything else.
+//!
 //! Source: libFuzzer's `LLVMFuzzerRunDriver`.
 
 use std::ffi::{CString, c_char, c_int};

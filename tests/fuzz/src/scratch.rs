@@ -1,11 +1,10 @@
 //! A file for what can only be read from one.
 //!
-//! Owns: [`Scratch`]. Called by: targets whose product code takes a path. Invariant: one file for all inputs of a process, gone
-//! when it is dropped.
+//! # Invariants
+//! - One file for all inputs of a process, gone when it is dropped.
 
 use std::path::{Path, PathBuf};
 
-/// See the module.
 pub struct Scratch {
     path: PathBuf,
     _folder: tempfile::TempDir,

@@ -1,7 +1,11 @@
 //! Clients that write, read, compare, hold leases and compact, and record every answer.
 //!
-//! Owns: the choice of operations and what an error means. Called by: [`crate::run`]. Invariants: a client sends the next
-//! request only after the last one ended; nothing is retried; an error that leaves the outcome open is recorded so.
+//! Owns the choice of operations and what an error means.
+//!
+//! # Invariants
+//! - A client sends the next request only after the last one ended.
+//! - Nothing is retried.
+//! - An error that leaves the outcome open is recorded so.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +30,6 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// Longest pause between two requests of a client.
 const PAUSE_US_MAX: u64 = 25_000;
 
-/// See the module.
 pub(crate) struct Client {
     world: Arc<World>,
     number: u32,

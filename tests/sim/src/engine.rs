@@ -1,7 +1,9 @@
 //! The memory engine with the planted bugs of an engine.
 //!
-//! Owns: the wrapper; without a bug it only passes calls on. Called by: [`crate::machine`], and `keelson_mvcc` as its
-//! engine. Invariant: everything is done through the port, so what a bug does here an engine could do.
+//! Owns the wrapper; without a bug it only passes calls on.
+//!
+//! # Invariants
+//! - Everything is done through the port, so what a bug does here an engine could do.
 
 use std::sync::Arc;
 
@@ -15,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::planted::Bug;
 
-/// See the module. Clones share the same rows.
+/// Clones share the same rows.
 #[derive(Clone)]
 pub(crate) struct SimEngine {
     inner: MemoryEngine,

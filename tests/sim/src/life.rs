@@ -1,7 +1,9 @@
 //! One process of a member, from its start to its end.
 //!
-//! Owns: whether it still runs, and who waits for its end. Called by: everything that speaks to a member.
-//! Invariant: once ended nothing of it is heard: the network drops its messages, clients get no answer from it.
+//! Owns whether it still runs, and who waits for its end.
+//!
+//! # Invariants
+//! - Once ended nothing of it is heard: the network drops its messages, clients get no answer from it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +16,6 @@ use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// See the module.
 pub(crate) struct Life {
     member: MemberId,
     network: MemoryNetwork<SimRuntime>,

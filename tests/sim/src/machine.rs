@@ -1,8 +1,9 @@
 //! What outlives a member's process: its disk and its engine.
 //!
-//! Owns: both, how they look after a crash, and the faults of the disk. Called by: [`crate::member`] (start),
-//! [`crate::nemesis`] (crashes and faults). Invariant: a process that died keeps no hold on what its successor uses:
-//! every death leaves copies.
+//! Owns both, how they look after a crash, and the faults of the disk.
+//!
+//! # Invariants
+//! - A process that died keeps no hold on what its successor uses: every death leaves copies.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +26,6 @@ pub(crate) enum Death {
     Power(Crash),
 }
 
-/// See the module.
 #[derive(Clone)]
 pub(crate) struct Machine {
     /// Holds the WAL.

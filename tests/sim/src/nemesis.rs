@@ -1,8 +1,10 @@
 //! Everything that goes wrong in a run, and the restarts after it.
 //!
-//! Owns: the choice of faults, starts and ends of processes, changes of the membership. Called by: [`crate::run`].
-//! Invariants: a member ends by itself only after a fault of its disk, its engine or a long stall, anything else is a
-//! failure; a member that was removed never comes back.
+//! Owns the choice of faults, starts and ends of processes, changes of the membership.
+//!
+//! # Invariants
+//! - A member ends by itself only after a fault of its disk, its engine or a long stall, anything else is a failure.
+//! - A member that was removed never comes back.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +33,6 @@ pub(crate) const CHANGE_MAX: Duration = Duration::from_millis(400);
 /// More members than this are not added.
 const MEMBERS_MAX: usize = 5;
 
-/// See the module.
 pub(crate) struct Nemesis {
     world: Arc<World>,
     /// Members that were asked to be added, to be started.

@@ -1,7 +1,10 @@
 //! What a run is like: sizes, times and which faults happen, all from its seed.
 //!
-//! Owns: the choices. Called by: [`crate::run`]. Invariant: each kind of fault is switched on for some runs and off for
-//! others ("swarm"): a run in which everything fails at once seldom gets far enough to show what one fault does.
+//! Owns the choices.
+//!
+//! # Invariants
+//! - Each kind of fault is switched on for some runs and off for others ("swarm"): a run in which everything fails at once seldom
+//!   gets far enough to show what one fault does.
 
 use std::time::Duration;
 
@@ -52,7 +55,6 @@ impl Kind {
     ];
 }
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed of everything.

@@ -1,13 +1,11 @@
 //! The generator for choices that are made before a run.
 //!
-//! Owns: splitmix64. Called by: [`crate::plan`]. During a run choices come from the runtime ([`draw`]), so that they are
-//! part of its trace.
+//! Owns splitmix64. During a run choices come from the runtime ([`draw`]), so that they are part of its trace.
 
 use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use rand::Rng;
 
-/// See the module.
 pub(crate) struct Random(u64);
 
 impl Random {

@@ -1,7 +1,9 @@
 //! One run: a seed in, a report out.
 //!
-//! Owns: the order of a run, and the catching of panics wherever they happen. Called by: the campaign and the tests.
-//! Invariant: two runs of one seed and one bug give the same report, byte by byte.
+//! Owns the order of a run, and the catching of panics wherever they happen.
+//!
+//! # Invariants
+//! - Two runs of one seed and one bug give the same report, byte by byte.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};

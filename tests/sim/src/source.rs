@@ -1,6 +1,6 @@
 //! The watch hub's way to the past, with the planted bug of a watch.
 //!
-//! Owns: the wrapper. Called by: [`crate::member`].
+//! Owns the wrapper.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
 //! Watchers that come back after every interruption where they left off.
 //!
-//! Owns: one record per stream, as the checker wants it. Called by: [`crate::run`]. Invariant: a watcher that resumes
-//! asks for the revision after the last one it was promised to have seen, never for a later one.
+//! Owns one record per stream, as the checker wants it.
+//!
+//! # Invariants
+//! - A watcher that resumes asks for the revision after the last one it was promised to have seen, never for a later one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +25,6 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Pause of a watcher without a member.
 const PAUSE: Duration = Duration::from_millis(15);
 
-/// See the module.
 pub(crate) struct Watcher {
     world: Arc<World>,
     number: u32,

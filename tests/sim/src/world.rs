@@ -1,6 +1,6 @@
 //! What everybody in a run shares: members, network, the record of what happened, and what went wrong.
 //!
-//! Owns: the list of members, the trace, and the failures found while the run goes on. Called by: all tasks of a run.
+//! Owns the list of members, the trace, and the failures found while the run goes on.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +47,6 @@ pub(crate) struct Recorded {
     pub log: BTreeMap<i64, (MemberId, Vec<Event>)>,
 }
 
-/// See the module.
 pub(crate) struct World {
     /// What the run is like.
     pub plan: Plan,

@@ -1,6 +1,9 @@
 //! One server process: its flags, its data directory, its log, and the signals the tests send it.
 //!
-//! Owns: the child process. Invariant: a member is started at most once at a time, always with the same flags.
+//! Owns the child process.
+//!
+//! # Invariants
+//! - A member is started at most once at a time, always with the same flags.
 
 use std::fs::OpenOptions;
 use std::io;

@@ -1,11 +1,14 @@
 //! Ports for servers under test.
 //!
-//! Owns: the blocks of ports that this process has claimed. Invariants: a port belongs to one process of tests until that
-//! ends, so a server that was killed finds its port free again, whatever runs beside it; ports come from below the kernel's
-//! ephemeral range, so that no outgoing connection takes one.
+//! Owns the blocks of ports that this process has claimed.
 //!
 //! A claim is a socket in Linux' abstract namespace: exactly one process can have it, it is shared by those that share the
 //! ports, and it goes with the process, however that ends.
+//!
+//! # Invariants
+//! - A port belongs to one process of tests until that ends, so a server that was killed finds its port free again, whatever runs
+//!   beside it.
+//! - Ports come from below the kernel's ephemeral range, so that no outgoing connection takes one.
 
 use std::io;
 use std::net::TcpListener;

@@ -1,6 +1,6 @@
 //! Between protobuf messages and the checker's types.
 //!
-//! Owns: the translation, nothing else.
+//! Owns the translation, nothing else.
 
 use keelson_checker::{
     Compare, CompareResult, CompareTarget, Event, EventKind, KeyValue, Operation, Response, Txn,

@@ -1,8 +1,11 @@
 //! Clients that write, read, compare and hold leases as fast as one request at a time allows.
 //!
-//! Owns: the choice of operations and the classification of errors. Invariants: a client sends the next request only after
-//! the last one ended; nothing is retried; an error that leaves the outcome open is recorded as such, never as a refusal.
-//! Called by: the crash suite.
+//! Owns the choice of operations and the classification of errors.
+//!
+//! # Invariants
+//! - A client sends the next request only after the last one ended.
+//! - Nothing is retried.
+//! - An error that leaves the outcome open is recorded as such, never as a refusal.
 
 use std::sync::Arc;
 use std::time::Duration;

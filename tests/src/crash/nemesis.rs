@@ -1,8 +1,10 @@
 //! Disturbances: what is done to which members, and when the cluster counts as healed.
 //!
-//! Owns: the cycle "disturb, let it hurt, heal, wait until every member serves". Invariant: each cycle's disturbance took
-//! place (the process was running before) and at least one operation succeeded between two disturbances.
-//! Called by: the crash suite.
+//! Owns the cycle "disturb, let it hurt, heal, wait until every member serves".
+//!
+//! # Invariants
+//! - Each cycle's disturbance took place (the process was running before) and at least one operation succeeded between two
+//!   disturbances.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;

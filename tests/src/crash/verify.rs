@@ -1,8 +1,10 @@
 //! The verdict on a run: joins what the watchers saw into one order of changes and gives everything to the checker.
 //!
-//! Owns: the join, the final reads, and the comparison of the members with each other.
-//! Invariant: two watchers of any members that saw a revision saw the same events; otherwise members have diverged.
-//! Called by: the crash suite, after the cluster has healed and the clients have stopped.
+//! Owns the join, the final reads, and the comparison of the members with each other.
+//!
+//! # Invariants
+//! - Two watchers of any members that saw a revision saw the same events.
+//! - Otherwise members have diverged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Watchers that come back after every interruption where they left off.
 //!
-//! Owns: one watcher per connection, recorded as it was. Called by: the crash suite; the verdict joins what they saw into the
-//! store's own order of changes.
+//! Owns one watcher per connection, recorded as it was.
 
 use std::sync::Arc;
 use std::time::Duration;

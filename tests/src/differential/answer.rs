@@ -1,8 +1,7 @@
 //! What a server answered, with everything masked that two correct servers may choose differently.
 //!
-//! Owns: [`Answer`] and the masking rules. Masked: cluster and member ids, terms, lease ids that the server chose, ports,
-//! sizes, remaining times. Kept: every revision, every count, every flag, every error code and text.
-//! Called by: the session.
+//! Owns [`Answer`] and the masking rules. Masked: cluster and member ids, terms, lease ids that the server chose, ports, sizes,
+//! remaining times. Kept: every revision, every count, every flag, every error code and text.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,7 +9,6 @@ use keelson_proto::{etcdserverpb as pb, mvccpb};
 
 /// An answer in comparable form.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)] // One variant per kind of response.
 pub enum Answer {
     /// An error.
     Refused {

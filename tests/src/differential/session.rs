@@ -1,8 +1,9 @@
 //! One side of a differential run: sends an operation to one server and brings the answer into comparable form.
 //!
-//! Owns: the server-chosen ids, the watch streams and the login of this side. Invariant: a session sends exactly what the
-//! operation says, so both sides send the same request up to ids that the server itself chose.
-//! Called by: the lockstep run.
+//! Owns the server-chosen ids, the watch streams and the login of this side.
+//!
+//! # Invariants
+//! - A session sends exactly what the operation says, so both sides send the same request up to ids that the server itself chose.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

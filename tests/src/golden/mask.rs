@@ -1,7 +1,10 @@
 //! Takes out of kubectl's output what two runs never have in common.
 //!
-//! Owns: the patterns. Called by: `session`. Invariant: what is masked is chosen at random or read from a clock; whatever
-//! follows from the commands stays.
+//! Owns the patterns.
+//!
+//! # Invariants
+//! - What is masked is chosen at random or read from a clock.
+//! - Whatever follows from the commands stays.
 
 use std::path::Path;
 

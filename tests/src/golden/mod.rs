@@ -1,9 +1,10 @@
 //! Command line programs that say on Keelson what a real kube-apiserver made them say.
 //!
-//! Owns: [`Suite`]: commands by scenes, the recorded answers of each generation of a program, and what is known to differ.
-//! Called by: the suites `kubectl`, `containers` and `helm`, which are a folder each: `commands.txt`, `files` that the commands use,
-//! `answers`, a file a generation, and `differences.txt`, where each difference has its reason. Invariants: answers are only
-//! ever recorded from the real server; a command that agrees and is listed as different fails.
+//! Owns [`Suite`]: commands by scenes, the recorded answers of each generation of a program, and what is known to differ.
+//!
+//! # Invariants
+//! - Answers are only ever recorded from the real server.
+//! - A command that agrees and is listed as different fails.
 
 mod differences;
 pub mod mask;
@@ -23,7 +24,6 @@ use differences::Differences;
 use scenes::{Exchange, Scene};
 use session::Session;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Suite {
     /// Its folder in `tests/tests`.

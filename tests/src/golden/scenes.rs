@@ -1,6 +1,9 @@
 //! The text files of this suite: commands by scenes, and what was said to them.
 //!
-//! Owns: both forms. Invariant: what [`show`] writes, [`recorded`] reads. Called by: `golden`.
+//! Owns both forms.
+//!
+//! # Invariants
+//! - What [`show`] writes, [`recorded`] reads.
 
 use std::fmt::Write;
 

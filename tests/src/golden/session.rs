@@ -1,8 +1,11 @@
 //! A shell in which programs are of a certain generation, and know one server.
 //!
-//! Owns: a folder with the files of the commands, the credentials and the kubeconfig; it goes with the session. Called by:
-//! `golden`. Lines of `NAME=value` that a command writes into the file `variables` are in the environment of later ones, and their
-//! values are masked by their names. Invariant: both servers are reached by the same kubeconfig but for the address, so that programs say the same of it.
+//! Owns a folder with the files of the commands, the credentials and the kubeconfig; it goes with the session. Lines of
+//! `NAME=value` that a command writes into the file `variables` are in the environment of later ones, and their values are masked
+//! by their names.
+//!
+//! # Invariants
+//! - Both servers are reached by the same kubeconfig but for the address, so that programs say the same of it.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! A program of `tests/clients/kubernetes`: asked by a line, it answers by a line of JSON.
 //!
-//! Owns: the process, which ends when this is dropped. Called by: `main`.
+//! Owns the process, which ends when this is dropped.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

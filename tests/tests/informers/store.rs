@@ -1,6 +1,9 @@
 //! The store below the API, by etcdctl: what is really there, and what others put there.
 //!
-//! Owns: the commands and the form of stored objects. Called by: `main`. Invariant: the API server is not asked.
+//! Owns the commands and the form of stored objects.
+//!
+//! # Invariants
+//! - The API server is not asked.
 
 use std::collections::BTreeMap;
 use std::io::Write;

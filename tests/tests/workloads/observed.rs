@@ -1,7 +1,10 @@
 //! The pods of a namespace at every revision, by a watch, and what was promised of them.
 //!
-//! Owns: [`Observed`] and its watch. Called by: stories about rollouts. Invariant: none is left out; a pod that is bound twice fails the
-//! test at once.
+//! Owns [`Observed`] and its watch.
+//!
+//! # Invariants
+//! - None is left out.
+//! - A pod that is bound twice fails the test at once.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -29,7 +32,6 @@ pub(crate) struct Promise {
     pub(crate) ready_seconds_min: i64,
 }
 
-/// See the module.
 pub(crate) struct Observed {
     watch: Child,
     events: Receiver<String>,

@@ -1,7 +1,6 @@
 //! Which paths of this repository a document names.
 //!
 //! A path is a backticked word, or the target of a link, that begins with a folder of the root or ends like a file.
-//! Called by: the test of the documents.
 
 /// The paths named in a Markdown text, with their lines (from 1). Code blocks are left out: they show commands.
 pub fn paths(text: &str, top_level: &[String]) -> Vec<(usize, String)> {

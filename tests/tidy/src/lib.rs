@@ -1,7 +1,9 @@
 //! Reads the repository the way its tests need it: which files there are, and which paths a document names.
 //!
-//! Owns: the walk and the reading of documents. Invariants: build output and data are never walked.
-//! Called by: the tests of this crate; nothing else is in it. Source of the idea: rust-analyzer, xtask/src/tidy.rs.
+//! Owns the walk and the reading of documents. Source of the idea: rust-analyzer, xtask/src/tidy.rs.
+//!
+//! # Invariants
+//! - Build output and data are never walked.
 
 pub mod documents;
 pub mod licence;

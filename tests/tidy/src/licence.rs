@@ -1,7 +1,6 @@
 //! Decides whether a licence expression can be met with the licences we allow.
 //!
 //! The grammar is SPDX's as far as crates use it: names, AND, OR, WITH, parentheses, and the old slash for OR.
-//! Called by: the test of the dependencies.
 
 /// Whether some choice of the expression's alternatives uses allowed licences only.
 ///

@@ -1,6 +1,7 @@
 //! The files of the repository.
 //!
-//! Invariants: paths are relative to the root, with slashes, in order. Called by: the tests.
+//! # Invariants
+//! - Paths are relative to the root, with slashes, in order.
 
 use std::fs;
 use std::path::{Path, PathBuf};

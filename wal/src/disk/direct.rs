@@ -1,10 +1,13 @@
 //! A file of the operating system, read and written past the page cache where that is possible.
 //!
-//! Owns: `RealFile`. A group of one small operation fills one sector of 512 bytes; through the page cache the disk has
-//! to write the whole page of 4096 around it (604 instead of 4,202 bytes per synced write on ext4, and 85 instead of
-//! 97 us). Invariants: whole sectors are both read and written the direct way, so nothing depends on the kernel keeping
-//! the page cache coherent with it; no call hides an error or retries a sync. A file system that refuses direct access (some network and memory file systems, disks with larger
-//! sectors) is used through the page cache. Called by: `RealDisk`.
+//! A group of one small operation fills one sector of 512 bytes; through the page cache the disk has to write the whole page of
+//! 4096 around it (604 instead of 4,202 bytes per synced write on ext4, and 85 instead of 97 us).
+//!
+//! # Invariants
+//! - Whole sectors are both read and written the direct way, so nothing depends on the kernel keeping the page cache coherent
+//!   with it.
+//! - No call hides an error or retries a sync. A file system that refuses direct access (some network and memory file systems,
+//!   disks with larger sectors) is used through the page cache.
 
 use std::fs::{File, OpenOptions};
 use std::io;

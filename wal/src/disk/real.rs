@@ -1,7 +1,9 @@
 //! The operating system's file system.
 //!
-//! Owns: the mapping of the port to names, `fsync` of directories and an advisory lock; files are in `direct`.
-//! Invariant: no call hides an error. Called by: production.
+//! Owns the mapping of the port to names, `fsync` of directories and an advisory lock; files are in `direct`.
+//!
+//! # Invariants
+//! - No call hides an error.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;

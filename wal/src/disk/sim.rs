@@ -1,11 +1,12 @@
 //! A disk in memory that loses, tears and corrupts what a real one may, from a seed.
 //!
-//! Owns: visible and durable content of every file and of the name space, scheduled faults, the image a power
-//! cut leaves. Invariant: the same seed and the same calls give the same results and the same image.
-//! Called by: this crate's tests, the simulation, tests of other crates that keep files.
+//! Owns visible and durable content of every file and of the name space, scheduled faults, the image a power cut leaves.
 //!
 //! Two ways for a process to die: drop the log and open the same `SimDisk` again (the process was killed, the
 //! page cache lives on), or call `crash` and open the disk it returns (power was cut).
+//!
+//! # Invariants
+//! - The same seed and the same calls give the same results and the same image.
 
 mod inode;
 mod state;

@@ -1,8 +1,9 @@
 //! The end of the process when the log fails.
 //!
-//! Owns: the default of `WriterOptions::on_fatal`. After a failed write or sync the file system may hold
-//! anything, and asking again gives false answers; only what is read back at the next start is known.
-//! Called by: `Writer::fail`. Source: "Can Applications Recover from fsync Failures?" (ATC 2020).
+//! Owns the default of `WriterOptions::on_fatal`. After a failed write or sync the file system may hold anything, and asking
+//! again gives false answers; only what is read back at the next start is known.
+//!
+//! Source: "Can Applications Recover from fsync Failures?" (ATC 2020).
 
 use std::error::Error;
 use std::fmt::Write as _;

@@ -1,8 +1,9 @@
 //! The queue between those who submit and the one who writes.
 //!
-//! Owns: queued operations and their bound, the durable mark and who waits for it, the end of the log.
-//! Invariants: `durable` is lowered when a truncation is submitted and raised only by `publish`, which respects
-//! truncations still queued. Called by: `WriterHandle` (any thread) and `Writer`.
+//! Owns queued operations and their bound, the durable mark and who waits for it, the end of the log.
+//!
+//! # Invariants
+//! - `durable` is lowered when a truncation is submitted and raised only by `publish`, which respects truncations still queued.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};

@@ -1,8 +1,10 @@
 //! The production driver: one thread writes, one prepares files.
 //!
-//! Owns: both threads and their end. Invariants: no commit waits for a file to be zeroed unless there is no
-//! other place to write to; a panic on either thread ends the process instead of leaving callers waiting.
-//! Called by: `spawn_writer`.
+//! Owns both threads and their end.
+//!
+//! # Invariants
+//! - No commit waits for a file to be zeroed unless there is no other place to write to.
+//! - A panic on either thread ends the process instead of leaving callers waiting.
 
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

@@ -1,8 +1,12 @@
 //! Arbitrary half-open ranges, also without an end, found by a key that lies in them.
 //!
-//! Owns: a treap ordered by (lower, upper) in which each node knows the largest upper bound below it.
-//! Called by: `RangeIndex`. Invariants: heap order of priorities; `reach` of a node is the node with the largest upper
-//! bound in its subtree. Priorities come from a counter through a mixer, so that equal histories give equal trees.
+//! Owns a treap ordered by (lower, upper) in which each node knows the largest upper bound below it.
+//!
+//! # Invariants
+//! - Heap order of priorities.
+//! - `reach` of a node is the node with the largest upper bound in its subtree. Priorities come from a counter through a mixer,
+//!   so that equal histories give equal trees.
+//!
 //! Source: interval tree as in Cormen et al., "Introduction to Algorithms", ch. 14.3; treap by Seidel and Aragon.
 
 use std::cmp::Ordering;
@@ -23,7 +27,6 @@ struct Node {
     priority: u64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct IntervalTree {
     nodes: Slab<Node>,

@@ -1,9 +1,11 @@
 //! Finds every watched range that holds a key.
 //!
-//! Owns: three structures, each good at one shape: points by hash, prefixes by a radix tree, other ranges by an
-//! interval tree. Called by: publication (hub-wide index of subscriptions) and catch-up (an index of one group).
-//! Invariants: a range is in exactly one structure, at most once; the range behind an id does not change while it is
-//! in the index. No result depends on the iteration order of a hash table.
+//! Owns three structures, each good at one shape: points by hash, prefixes by a radix tree, other ranges by an interval tree.
+//!
+//! # Invariants
+//! - A range is in exactly one structure, at most once.
+//! - The range behind an id does not change while it is in the index. No result depends on the iteration order of a hash table.
+//!
 //! Source: own design; its cost is stated in `CONTRACT.md`.
 
 mod interval;
@@ -23,7 +25,6 @@ pub(crate) trait Ranges {
     fn range(&self, id: u32) -> &WatchedRange;
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct RangeIndex {
     points: HashTable<u32>,

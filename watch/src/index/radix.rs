@@ -1,8 +1,11 @@
 //! Registered prefixes in a path-compressed tree: one walk along a key finds all of its registered prefixes.
 //!
-//! Owns: the nodes. Called by: `RangeIndex`.
-//! Invariants: every node except the root has an id or at least two children, so the number of nodes is below twice
-//! the number of prefixes; children of a node differ in their first byte and are sorted by it.
+//! Owns the nodes.
+//!
+//! # Invariants
+//! - Every node except the root has an id or at least two children, so the number of nodes is below twice the number of prefixes.
+//! - Children of a node differ in their first byte and are sorted by it.
+//!
 //! Source: the textbook radix tree (Morrison's PATRICIA, 1968).
 
 use crate::slab::Slab;
@@ -21,7 +24,7 @@ impl Node {
     }
 }
 
-/// See the module. The root has no label and never an id: an empty prefix is not a prefix but "all keys".
+/// The root has no label and never an id: an empty prefix is not a prefix but "all keys".
 #[derive(Debug, Default)]
 pub(crate) struct RadixTree {
     nodes: Slab<Node>,

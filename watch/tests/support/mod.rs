@@ -1,6 +1,8 @@
 //! A small store with a hub on it, and a reader that polls by hand.
 //!
-//! Owns: the test world. Called by: the tests of this folder. Source: own.
+//! Owns the test world.
+//!
+//! Source: own.
 #![allow(dead_code, unreachable_pub)]
 
 use std::collections::BTreeMap;

@@ -1,6 +1,8 @@
 //! `make-mirror`: keys of one cluster copied to another, and their changes as they come.
 //!
-//! Invariant: what one revision changed is written in one transaction there, as far as its limit of operations allows.
+//! # Invariants
+//! - What one revision changed is written in one transaction there, as far as its limit of operations allows.
+//!
 //! Source: etcd client/v3/mirror/syncer.go, etcdctl make_mirror_command.go.
 
 use std::time::Duration;

@@ -1,6 +1,10 @@
 //! What the commands do.
 //!
-//! Owns: [`Context`], dispatch. Invariant: arguments are checked before anything is connected. Called by: `run`.
+//! Owns [`Context`], dispatch.
+//!
+//! # Invariants
+//! - Arguments are checked before anything is connected.
+//!
 //! Source: etcdctl 3.7.3, ctlv3/command.
 
 mod auth;

@@ -1,8 +1,11 @@
 //! A lease that is kept alive while something is held, and the queue of those who want it.
 //!
-//! Owns: the keys of locks and elections: a name, a slash, the lease in hexadecimal digits; the oldest has it. Invariant:
-//! these keys are those of etcd's own client, so that holders of both exclude each other.
-//! Called by: `lock`, `elect`. Source: etcd client/v3/concurrency: session.go, key.go, mutex.go.
+//! Owns the keys of locks and elections: a name, a slash, the lease in hexadecimal digits; the oldest has it.
+//!
+//! # Invariants
+//! - These keys are those of etcd's own client, so that holders of both exclude each other.
+//!
+//! Source: etcd client/v3/concurrency: session.go, key.go, mutex.go.
 
 use bytes::Bytes;
 use keelson_proto::etcdserverpb as pb;

@@ -1,6 +1,7 @@
 //! `snapshot save`: the data of one member into a file.
 //!
-//! Invariant: the file appears under its name only when it is whole and on the disk.
+//! # Invariants
+//! - The file appears under its name only when it is whole and on the disk.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,11 @@
 //! The text of a transaction: comparisons, then requests, one on a line.
 //!
-//! Owns: how a line is read; quoted parts are Go's. Invariant: a line is understood as etcdctl understands it, or refused.
-//! Called by: `txn`; words also by `watch`. Source: etcdctl 3.7.3, txn_command.go and util.go; compared line by line with
-//! it in `tests/tests/ctl.rs`.
+//! Owns how a line is read; quoted parts are Go's.
+//!
+//! # Invariants
+//! - A line is understood as etcdctl understands it, or refused.
+//!
+//! Source: etcdctl 3.7.3, txn_command.go and util.go; compared line by line with it in `tests/tests/ctl.rs`.
 
 use bytes::Bytes;
 use keelson_proto::etcdserverpb as pb;

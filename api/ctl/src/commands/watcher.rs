@@ -1,7 +1,11 @@
 //! One watch that survives the loss of its connection.
 //!
-//! Owns: the stream, and where to go on. Invariant: no event is given twice or left out; what cannot be resumed ends with
-//! the server's last answer. Called by: `watch`, `make-mirror`, locks and elections.
+//! Owns the stream, and where to go on.
+//!
+//! # Invariants
+//! - No event is given twice or left out.
+//! - What cannot be resumed ends with the server's last answer.
+//!
 //! Source: etcd client/v3/watch.go for what is resumed.
 
 use std::time::Duration;

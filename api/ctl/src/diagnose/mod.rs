@@ -1,8 +1,11 @@
 //! From a failure to what a person can act on: what was tried, what was seen, what to do.
 //!
-//! Owns: the texts. Invariants: where the server has said something, its words come first, as etcdctl prints them; where
-//! nobody has said anything, the endpoint is looked at again, step by step, so that the cause is seen and not guessed;
-//! a limit of time is never the whole explanation. Called by: `net::client` and the streams of the commands.
+//! Owns the texts.
+//!
+//! # Invariants
+//! - Where the server has said something, its words come first, as etcdctl prints them.
+//! - Where nobody has said anything, the endpoint is looked at again, step by step, so that the cause is seen and not guessed.
+//! - A limit of time is never the whole explanation.
 
 mod certificate;
 mod network;

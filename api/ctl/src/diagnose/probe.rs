@@ -1,7 +1,8 @@
 //! Looks at an endpoint step by step: name, connection, TLS, protocol.
 //!
-//! Owns: [`Seen`]. Invariants: it changes nothing at the server; it ends within a few times the limit for connecting.
-//! Called by: the diagnoses, after something has failed.
+//! # Invariants
+//! - It changes nothing at the server.
+//! - It ends within a few times the limit for connecting.
 
 use std::io;
 use std::time::Duration;

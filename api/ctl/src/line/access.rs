@@ -1,6 +1,4 @@
 //! The commands about users, roles and authentication.
-//!
-//! Called by: the table of all commands.
 
 use super::spec::{Action, Command, Flag};
 

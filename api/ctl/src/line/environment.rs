@@ -1,7 +1,11 @@
 //! Flags from variables: `ETCDCTL_ENDPOINTS` is `--endpoints`.
 //!
-//! Owns: which variable is which flag. Invariant: a flag and its variable together are refused, as etcdctl does.
-//! Called by: every command that talks to a server. Source: etcd pkg/flags/flag.go.
+//! Owns which variable is which flag.
+//!
+//! # Invariants
+//! - A flag and its variable together are refused, as etcdctl does.
+//!
+//! Source: etcd pkg/flags/flag.go.
 
 use super::globals::GLOBALS;
 use super::parse::Call;

@@ -1,8 +1,11 @@
 //! From arguments to a command with its flags.
 //!
-//! Owns: how flags are written: `--name value`, `--name=value`, `-x value`, `-xvalue`, switches without a value, `--` before
-//! what is no flag; flags and arguments may alternate. A command may be shortened while only one begins so.
-//! Invariant: values are checked here, so that reading them later cannot fail. Called by: `run`, `txn`, `watch`.
+//! Owns how flags are written: `--name value`, `--name=value`, `-x value`, `-xvalue`, switches without a value, `--` before what
+//! is no flag; flags and arguments may alternate. A command may be shortened while only one begins so.
+//!
+//! # Invariants
+//! - Values are checked here, so that reading them later cannot fail.
+//!
 //! Source: cobra and pflag, as etcdctl uses them.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,4 @@
 //! What a command and a flag are.
-//!
-//! Called by: the tables, parsing, help, and the program's own completions.
 
 /// One command, possibly with commands below it.
 #[derive(Debug)]
@@ -55,7 +53,6 @@ pub enum Kind {
 
 /// What a command does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is the command of the same name")]
 pub enum Action {
     Get,
     Put,

@@ -1,6 +1,8 @@
 //! The commands and their flags.
 //!
-//! Invariant: names, letters and defaults are those of etcdctl 3.7.3; the words are our own.
+//! # Invariants
+//! - Names, letters and defaults are those of etcdctl 3.7.3.
+//! - The words are our own.
 
 use super::access::{AUTH, ROLE, USER};
 use super::spec::{Action, Command, Flag, Kind};

@@ -1,7 +1,11 @@
 //! A connection to the first endpoint that answers, logged in, with the stubs of all services.
 //!
-//! Owns: connecting, login, limits of size and time, which calls are tried again. Invariants: a call that may have taken
-//! effect is never sent twice; every failure has been explained. Called by: the commands.
+//! Owns connecting, login, limits of size and time, which calls are tried again.
+//!
+//! # Invariants
+//! - A call that may have taken effect is never sent twice.
+//! - Every failure has been explained.
+//!
 //! Source: etcd client/v3 client.go and retry.go for what is repeated.
 
 use std::time::Duration;

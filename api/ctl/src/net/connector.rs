@@ -1,7 +1,6 @@
 //! From a place to a stream of bytes: names, TCP or a socket file, TLS.
 //!
-//! Owns: the error that tells at which of these steps it ended. Called by: `client` and the diagnoses, so that both see
-//! the same.
+//! Owns the error that tells at which of these steps it ended.
 
 use std::io;
 use std::sync::Arc;

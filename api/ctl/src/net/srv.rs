@@ -1,8 +1,11 @@
 //! SRV records: which servers a DNS domain names for a service.
 //!
-//! Owns: the question to DNS, on a thread of its own, so that callers with and without a runtime can ask. Invariants: records
-//! come in rising priority; a name is asked for as it stands, never with a search domain put behind it. Called by: `settings`
-//! for `--discovery-srv`, the program `keelson` for the first members of a cluster.
+//! Owns the question to DNS, on a thread of its own, so that callers with and without a runtime can ask.
+//!
+//! # Invariants
+//! - Records come in rising priority.
+//! - A name is asked for as it stands, never with a search domain put behind it.
+//!
 //! Source: RFC 2782; etcd client/pkg/srv/srv.go for the names of the services.
 
 use std::net::SocketAddr;

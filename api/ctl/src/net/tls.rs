@@ -1,7 +1,7 @@
 //! TLS of a client: whom it trusts, what it shows.
 //!
-//! Invariant: without `--insecure-skip-tls-verify` a server is verified, against `--cacert` or else the machine's own
-//! authorities. Called by: `connector`.
+//! # Invariants
+//! - Without `--insecure-skip-tls-verify` a server is verified, against `--cacert` or else the machine's own authorities.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! JSON as Go writes it for etcd's messages: their own field names, numbers as numbers, bytes in base64, nothing empty.
 //!
-//! Owns: the writer and its escapes. Invariant: fields stand in the order of their numbers. Called by: the printer.
+//! Owns the writer and its escapes.
+//!
+//! # Invariants
+//! - Fields stand in the order of their numbers.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;

@@ -1,7 +1,10 @@
 //! Answers in the forms that etcdctl has: simple, fields, json, protobuf, table.
 //!
-//! Owns: [`Printer`]. Invariants: the bytes are etcdctl's; a form that a command lacks is refused after the call, as there.
-//! Called by: the commands. Source: etcdctl 3.7.3, ctlv3/command/printer*.go.
+//! # Invariants
+//! - The bytes are etcdctl's.
+//! - A form that a command lacks is refused after the call, as there.
+//!
+//! Source: etcdctl 3.7.3, ctlv3/command/printer*.go.
 
 mod fields;
 mod hex_members;

@@ -1,6 +1,7 @@
 //! Secrets asked for at the terminal, without showing what is typed.
 //!
-//! Invariant: the terminal is as before afterwards. Called by: logins and `user add`.
+//! # Invariants
+//! - The terminal is as before afterwards.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -1,8 +1,9 @@
 //! Rules for HTTP requests that browsers can send: cross-origin headers, allowed hosts, gateway and certificates.
 //!
-//! Owns: [`AccessControl`]. Invariants: applies to every HTTP request and to no gRPC call; hosts are checked on plain
-//! connections only, because a certificate already binds the name on encrypted ones.
-//! Called by: [`super::routes::router`] and the wiring for the JSON gateway.
+//! # Invariants
+//! - Applies to every HTTP request and to no gRPC call.
+//! - Hosts are checked on plain connections only, because a certificate already binds the name on encrypted ones.
+//!
 //! Source: etcd server/embed/serve.go (`createAccessController`), CVE-2018-5702 (DNS rebinding).
 
 use std::collections::HashSet;

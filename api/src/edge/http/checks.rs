@@ -1,9 +1,13 @@
 //! `/health`, `/livez` and `/readyz`.
 //!
-//! Owns: which checks exist, what they ask and how results are written and counted. Invariants: a lost quorum never
-//! fails `/livez` (a supervisor would restart all members at once); unknown names in `?exclude=` are ignored; each
-//! check takes at most `read_timeout`. Checks run in the order of the lists below; etcd's own order is random.
-//! Called by: [`super::routes`]. Source: etcd server/etcdserver/api/etcdhttp/health.go.
+//! Owns which checks exist, what they ask and how results are written and counted.
+//!
+//! # Invariants
+//! - A lost quorum never fails `/livez` (a supervisor would restart all members at once).
+//! - Unknown names in `?exclude=` are ignored.
+//! - Each check takes at most `read_timeout`. Checks run in the order of the lists below; etcd's own order is random.
+//!
+//! Source: etcd server/etcdserver/api/etcdhttp/health.go.
 
 use std::sync::Arc;
 use std::time::Duration;

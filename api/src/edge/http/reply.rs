@@ -1,7 +1,9 @@
 //! Replies in the form Go's HTTP server gives them.
 //!
-//! Owns: error texts and headers. Invariants: error bodies end with a newline and are never sniffed by browsers.
-//! Called by: [`super::routes`], [`super::checks`], [`super::access`].
+//! Owns error texts and headers.
+//!
+//! # Invariants
+//! - Error bodies end with a newline and are never sniffed by browsers.
 
 use axum::body::Body;
 use axum::response::Response;

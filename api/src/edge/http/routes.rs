@@ -1,7 +1,9 @@
 //! The routes themselves.
 //!
-//! Owns: paths and the handlers that are too small for a file. Invariants: paths match exactly (no trailing slash),
-//! unknown ones get Go's 404 text. Called by: the wiring.
+//! Owns paths and the handlers that are too small for a file.
+//!
+//! # Invariants
+//! - Paths match exactly (no trailing slash), unknown ones get Go's 404 text.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,6 @@
 //! What the endpoints need to know about the server.
 //!
-//! Owns: [`HealthSource`], an object-safe port. Called by: [`super::checks`] and [`super::routes`]; implemented by the
-//! wiring over the store and Raft handles.
+//! Owns [`HealthSource`], an object-safe port.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,7 +1,9 @@
 //! Listen URLs as etcd writes them.
 //!
-//! Owns: [`ListenUrl`]. Invariants: a TCP URL holds an IP address, `localhost` or nothing (all addresses) and a port;
-//! a Unix URL holds a path. Called by: the configuration reader and [`super::bind`].
+//! # Invariants
+//! - A TCP URL holds an IP address, `localhost` or nothing (all addresses) and a port.
+//! - A Unix URL holds a path.
+//!
 //! Source: etcd client/pkg/types/urls.go, server/embed/config.go (`checkBindURLs`, `resolveURL`).
 
 use std::fmt;

@@ -1,6 +1,6 @@
 //! What an operator should do about a failed TLS handshake.
 //!
-//! Owns: the table from rustls' errors to a sentence. Called by: the listener's log line and the connector's error.
+//! Owns the table from rustls' errors to a sentence.
 
 use std::io;
 

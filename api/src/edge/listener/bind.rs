@@ -1,9 +1,11 @@
 //! Listening sockets.
 //!
-//! Owns: [`Listener`] (a bound socket with its TLS) and [`ListenError`]. Invariants: a Unix socket file is removed
-//! only when it is a socket nobody answers on; it is created with the wanted mode and removed at close; URLs with the
-//! same address share one socket that then speaks both plain and TLS, as in etcd.
-//! Called by: the wiring before start, so that an address in use is known before anything else happens.
+//! Owns [`Listener`] (a bound socket with its TLS) and [`ListenError`].
+//!
+//! # Invariants
+//! - A Unix socket file is removed only when it is a socket nobody answers on.
+//! - It is created with the wanted mode and removed at close.
+//! - URLs with the same address share one socket that then speaks both plain and TLS, as in etcd.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};

@@ -1,8 +1,9 @@
 //! The life of one connection: first bytes, TLS, who is there, HTTP until the end.
 //!
-//! Owns: [`serve`] and [`ConnectionInfo`]. Invariants: no await without a deadline before the first request; the peer's
-//! identity is parsed once and shared by all requests; a connection ends at the latest when its server closes.
-//! Called by: [`super::server`], one task per connection.
+//! # Invariants
+//! - No await without a deadline before the first request.
+//! - The peer's identity is parsed once and shared by all requests.
+//! - A connection ends at the latest when its server closes.
 
 use std::fmt;
 use std::io;

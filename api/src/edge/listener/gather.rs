@@ -4,10 +4,13 @@
 //! Here a flush only promises one: what is written is held, and goes out when the connection's task has done all it can
 //! for now.
 //!
-//! Owns: [`Gathered`] (holds what is written) and [`Sending`] (sends it). Called by: [`super::connection`], for HTTP/2.
-//! Invariants: bytes leave in the order in which they were written; nothing is held while the task sleeps, unless the
-//! socket takes no more, which then wakes it; no more than [`HELD_BYTES_MAX`] are held, and none by an idle connection;
-//! an error of the socket reaches the library at its next read or write.
+//! Owns [`Gathered`] (holds what is written) and [`Sending`] (sends it).
+//!
+//! # Invariants
+//! - Bytes leave in the order in which they were written.
+//! - Nothing is held while the task sleeps, unless the socket takes no more, which then wakes it.
+//! - No more than [`HELD_BYTES_MAX`] are held, and none by an idle connection.
+//! - An error of the socket reaches the library at its next read or write.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -1,12 +1,16 @@
 //! Limits on HTTP/2 control frames that the HTTP/2 library does not enforce.
 //!
-//! Owns: a scanner of frame heads and the policy on top. Invariants: total on any byte stream; no allocation; payloads
-//! are skipped, never read; the clock is read only for PING, RST_STREAM and other control frames, so DATA and HEADERS
-//! cost a few nanoseconds. The library itself bounds header lists, CONTINUATION frames and streams that are reset
-//! before they are accepted.
-//! Called by: [`super::stream::EdgeIo`] with every chunk read and written.
-//! Source: grpc-go internal/transport (ping strikes, keepalive enforcement); CVE-2023-44487, CVE-2019-9512, -9514,
-//! -9515, -9518 (reset, ping, settings and empty frame floods).
+//! Owns a scanner of frame heads and the policy on top.
+//!
+//! # Invariants
+//! - Total on any byte stream.
+//! - No allocation.
+//! - Payloads are skipped, never read.
+//! - The clock is read only for PING, RST_STREAM and other control frames, so DATA and HEADERS cost a few nanoseconds. The
+//!   library itself bounds header lists, CONTINUATION frames and streams that are reset before they are accepted.
+//!
+//! Source: grpc-go internal/transport (ping strikes, keepalive enforcement); CVE-2023-44487, CVE-2019-9512, -9514, -9515, -9518
+//! (reset, ping, settings and empty frame floods).
 
 use std::time::{Duration, Instant};
 

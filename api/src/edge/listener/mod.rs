@@ -1,18 +1,22 @@
 //! Accept loops: from a listening socket to a running HTTP connection.
 //!
-//! Owns: listen addresses and sockets, the bounded stage before the first request (TLS handshake, protocol and wrong
-//! scheme detection), HTTP/1.1 and HTTP/2 on one port, abuse limits of HTTP/2, the runtimes connections live on, and
-//! shutdown. Invariants: an accept loop ends only by shutdown; between accept and the first request every wait has a
-//! deadline and the number of connections in that stage is bounded (the oldest gives way); a connection belongs to
-//! one runtime for life; after shutdown returned no connection is served.
-//! Called by: the binary's wiring, once for the client port, the peer port and the metrics port each.
-//! Source: etcd server/embed/{etcd,serve}.go, client/pkg/transport; grpc-go's keepalive enforcement.
+//! Owns listen addresses and sockets, the bounded stage before the first request (TLS handshake, protocol and wrong scheme
+//! detection), HTTP/1.1 and HTTP/2 on one port, abuse limits of HTTP/2, the runtimes connections live on, and shutdown.
 //!
 //! ```text
 //! accept ── pick runtime ──> classify first bytes ── TLS handshake ──> HTTP/1.1 or HTTP/2 ──> service of the runtime
 //!            (fewest         (bounded in number and time)               (frame limits)
 //!             connections)
 //! ```
+//!
+//! # Invariants
+//! - An accept loop ends only by shutdown.
+//! - Between accept and the first request every wait has a deadline and the number of connections in that stage is bounded (the
+//!   oldest gives way).
+//! - A connection belongs to one runtime for life.
+//! - After shutdown returned no connection is served.
+//!
+//! Source: etcd server/embed/{etcd,serve}.go, client/pkg/transport; grpc-go's keepalive enforcement.
 
 pub mod address;
 pub(crate) mod advice;

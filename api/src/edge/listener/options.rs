@@ -1,6 +1,7 @@
 //! Limits and timings of connections.
 //!
-//! Owns: [`ServerOptions`]. Each number has its reason beside it. Called by: the wiring.
+//! Each number has its reason beside it.
+//!
 //! Source: etcd's flags; grpc-go's keepalive defaults.
 
 use std::time::Duration;

@@ -1,9 +1,11 @@
 //! The bounded set of connections that have not proven themselves yet.
 //!
-//! Owns: [`Pending`]. Invariants: never more than `max` members; when full, the oldest is told to go, so a flood of
-//! half-open connections costs its sender the flood and others nothing. (Refusing the newest instead would let a
-//! thousand silent sockets lock everybody out for a whole handshake timeout.)
-//! Called by: [`super::connection`] around handshake and protocol detection.
+//! # Invariants
+//! - Never more than `max` members.
+//! - When full, the oldest is told to go, so a flood of half-open connections costs its sender the flood and others nothing.
+//!   (Refusing the newest instead would let a thousand silent sockets lock everybody out for a whole handshake timeout.) Called
+//!   by: [`super::connection`] around handshake and protocol detection.
+//!
 //! Source: GHSA-6vch-q96h-7gc3 (unbounded pending handshakes in etcd's listener).
 
 use std::collections::VecDeque;

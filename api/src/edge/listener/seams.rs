@@ -1,6 +1,4 @@
 //! Doors to what looks at the first bytes of a connection, for the fuzz targets.
-//!
-//! Owns: nothing. Called by: `crate::seams` alone.
 
 use super::authority::Repair;
 use super::sniff;

@@ -1,10 +1,12 @@
 //! Servers: accept loops, runtimes and shutdown.
 //!
-//! Owns: [`Server`]. Invariants: every accepted socket is handed to the runtime with the fewest connections and stays
-//! there; an accept error never ends the loop; shutdown first stops accepting, then lets requests finish within the
-//! given time, then closes; afterwards no thread of the server is left.
-//! Called by: the wiring. Source: design D10 (few connections spread badly over SO_REUSEPORT sockets, so one runtime
-//! accepts for all).
+//! # Invariants
+//! - Every accepted socket is handed to the runtime with the fewest connections and stays there.
+//! - An accept error never ends the loop.
+//! - Shutdown first stops accepting, then lets requests finish within the given time, then closes.
+//! - Afterwards no thread of the server is left.
+//!
+//! Source: design D10 (few connections spread badly over SO_REUSEPORT sockets, so one runtime accepts for all).
 
 use std::future::Future;
 use std::io;

@@ -4,7 +4,9 @@
 //! others, so that no step of one is long enough to be felt by another. HTTP/2's may ask again within the same step: where
 //! others are served, too, the answer stays no until the next one.
 //!
-//! Owns: [`Share`]. Called by: [`super::stream`]. Invariants: no byte is lost or held back; whoever moves little never stops.
+//! # Invariants
+//! - No byte is lost or held back.
+//! - Whoever moves little never stops.
 
 use std::task::{Context, Poll};
 
@@ -17,7 +19,6 @@ const FRAMES_MAX: usize = 16;
 /// A short read has room for some ten requests.
 const SHORT_READ_BYTES: usize = 512;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Share {
     // Small: every idle connection has one.

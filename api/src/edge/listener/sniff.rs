@@ -1,7 +1,11 @@
 //! What a new connection speaks, from its first bytes; and how to tell a client that it chose the wrong scheme.
 //!
-//! Owns: [`classify`] and the refusal texts. Invariants: pure; reads no more than it needs to decide, and every byte is
-//! replayed to whoever comes next. Called by: [`super::connection`].
+//! Owns [`classify`] and the refusal texts.
+//!
+//! # Invariants
+//! - Pure.
+//! - Reads no more than it needs to decide, and every byte is replayed to whoever comes next.
+//!
 //! Source: Go net/http answers plain HTTP on a TLS port the same way; HTTP/2 connection preface, RFC 9113 section 3.4.
 
 /// First bytes of every HTTP/2 connection.

@@ -1,7 +1,8 @@
 //! Counts of connections and their fates.
 //!
-//! Owns: [`EdgeStats`]. Invariants: counters only grow, except `active`; byte counts are kept per runtime so that
-//! runtimes do not share a cache line. Called by: this module; read by [`crate::edge::metrics`].
+//! # Invariants
+//! - Counters only grow, except `active`.
+//! - Byte counts are kept per runtime so that runtimes do not share a cache line.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

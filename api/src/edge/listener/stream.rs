@@ -1,10 +1,11 @@
 //! One type for every kind of connection, so that the HTTP code is compiled once.
 //!
-//! Owns: [`Transport`] (TCP or Unix), [`Stream`] (plain or TLS) and [`EdgeIo`] (replays the bytes read while the
-//! protocol was detected, counts and guards HTTP/2 frames). Invariants: bytes pass in order and unchanged, but for an
-//! `:authority` that is a URL ([`super::authority`]); a tripped guard ends the connection with GOAWAY where the outgoing
-//! stream stands between two frames.
-//! Called by: [`super::connection`].
+//! Owns [`Transport`] (TCP or Unix), [`Stream`] (plain or TLS) and [`EdgeIo`] (replays the bytes read while the protocol was
+//! detected, counts and guards HTTP/2 frames).
+//!
+//! # Invariants
+//! - Bytes pass in order and unchanged, but for an `:authority` that is a URL ([`super::authority`]).
+//! - A tripped guard ends the connection with GOAWAY where the outgoing stream stands between two frames.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

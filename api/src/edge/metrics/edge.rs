@@ -1,7 +1,9 @@
 //! Families about the edge itself: connections and certificates.
 //!
-//! Owns: the `keelson_edge_*` families, which etcd has no counterpart of. Invariants: label values come from a fixed
-//! set, never from clients. Called by: the wiring, once all servers run.
+//! Owns the `keelson_edge_*` families, which etcd has no counterpart of.
+//!
+//! # Invariants
+//! - Label values come from a fixed set, never from clients.
 
 use std::sync::Arc;
 

@@ -1,12 +1,15 @@
 //! etcd's metric catalogue: names, labels and buckets.
 //!
-//! Owns: [`EtcdMetrics`], one field per family that makes sense here. Invariants: names, label names, types and
-//! buckets are etcd 3.7's (counters that etcd exposes as gauges stay gauges); help texts are our own.
-//! Called by: the components that measure, each with its group; `follow` binds a family to a number that somebody
-//! counts already. Source: metrics.go files of etcd server/{etcdserver,storage,lease} and below.
+//! Owns [`EtcdMetrics`], one field per family that makes sense here.
 //!
 //! Left out on purpose: `go_*` and `etcd_server_go_version` (this is no Go program), `etcd_grpc_proxy_*` and
 //! `etcd_debugging_store_*` (no such parts), `..._backend_commit_{rebalance,spill,write}_...` (bbolt's inner steps).
+//!
+//! # Invariants
+//! - Names, label names, types and buckets are etcd 3.7's (counters that etcd exposes as gauges stay gauges).
+//! - Help texts are our own.
+//!
+//! Source: metrics.go files of etcd server/{etcdserver,storage,lease} and below.
 
 use std::sync::Arc;
 
@@ -155,7 +158,6 @@ catalogue! {
 
 /// Everything etcd measures that has a meaning here.
 #[derive(Debug)]
-#[allow(missing_docs)]
 pub struct EtcdMetrics {
     pub server: ServerMetrics,
     pub disk: DiskMetrics,

@@ -1,10 +1,12 @@
 //! Counts per gRPC method, as Go's gRPC middleware for Prometheus does.
 //!
-//! Owns: [`GrpcMetrics`] (the counts), [`GrpcLayer`] (wraps the service of one runtime).
-//! Invariants: recording is a handful of relaxed additions on cache lines of this runtime; unary calls cost no
-//! allocation and only streaming calls have their messages counted by looking at the bytes; every started call is
-//! handled exactly once, `Canceled` if the client or the server dropped it before its status.
-//! Called by: the wiring, inside each runtime's service factory.
+//! Owns [`GrpcMetrics`] (the counts), [`GrpcLayer`] (wraps the service of one runtime).
+//!
+//! # Invariants
+//! - Recording is a handful of relaxed additions on cache lines of this runtime.
+//! - Unary calls cost no allocation and only streaming calls have their messages counted by looking at the bytes.
+//! - Every started call is handled exactly once, `Canceled` if the client or the server dropped it before its status.
+//!
 //! Source: go-grpc-middleware providers/prometheus (names, labels, which series exist from the start).
 
 use std::pin::Pin;

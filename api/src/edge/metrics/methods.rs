@@ -1,6 +1,10 @@
 //! The gRPC methods and status codes that are counted.
 //!
-//! Owns: the table. Invariants: fixed at compile time, so clients cannot create series. Called by: [`super::grpc`].
+//! Owns the table.
+//!
+//! # Invariants
+//! - Fixed at compile time, so clients cannot create series.
+//!
 //! Source: etcd's service definitions; which series exist from the start is from a scrape of etcd 3.7.3.
 
 use super::text::Label;

@@ -1,8 +1,11 @@
 //! Numbers for operators, under etcd's names.
 //!
-//! Owns: etcd's metric catalogue and the per-method gRPC counts, on the instruments of `keelson-metrics`. Invariants: hot
-//! paths touch plain atomics only. Called by: every component through handles it is given; [`crate::edge::http`] writes the
-//! text. Source: names, labels and buckets from etcd's metrics.go files.
+//! Owns etcd's metric catalogue and the per-method gRPC counts, on the instruments of `keelson-metrics`.
+//!
+//! # Invariants
+//! - Hot paths touch plain atomics only.
+//!
+//! Source: names, labels and buckets from etcd's metrics.go files.
 
 pub mod edge;
 pub mod etcd;

@@ -1,8 +1,10 @@
 //! The client side of TLS: a reloadable rustls configuration for connections to other members.
 //!
-//! Owns: [`ClientTls`]. Invariants: the server's certificate is verified against the CA and the URL's host unless the
-//! settings say otherwise; revocation and allowed names are checked as on the listening side.
-//! Called by: [`super::connector`]. Source: etcd client/pkg/transport/listener.go (`ClientConfig`).
+//! # Invariants
+//! - The server's certificate is verified against the CA and the URL's host unless the settings say otherwise.
+//! - Revocation and allowed names are checked as on the listening side.
+//!
+//! Source: etcd client/pkg/transport/listener.go (`ClientConfig`).
 
 use std::io;
 use std::path::PathBuf;

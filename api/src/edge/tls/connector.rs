@@ -1,8 +1,11 @@
 //! Connects to member URLs.
 //!
-//! Owns: [`PeerConnector`], a `tower` service from a URL to a connected stream that tonic's
-//! `Endpoint::connect_with_connector` takes, and [`ConnectError`]. Invariants: connecting and the handshake are bounded
-//! in time; every failure says what was tried, what was seen and what to do. Called by: the peer network.
+//! Owns [`PeerConnector`], a `tower` service from a URL to a connected stream that tonic's `Endpoint::connect_with_connector`
+//! takes, and [`ConnectError`].
+//!
+//! # Invariants
+//! - Connecting and the handshake are bounded in time.
+//! - Every failure says what was tried, what was seen and what to do.
 
 use std::future::Future;
 use std::io;
@@ -88,7 +91,6 @@ pub enum ConnectError {
 
 /// A connected stream, plain or TLS.
 #[derive(Debug)]
-#[allow(missing_docs)]
 pub enum PeerStream {
     Tcp(TcpStream),
     Unix(UnixStream),

@@ -1,7 +1,7 @@
 //! What can be wrong with TLS settings or files, said so that an operator can repair it.
 //!
-//! Owns: [`TlsError`]. Invariants: every message names the flag, the file where there is one, what was found and what
-//! to do. Called by: the loaders of this module; printed at start and, during a reload, in one log line.
+//! # Invariants
+//! - Every message names the flag, the file where there is one, what was found and what to do.
 
 use std::io;
 use std::path::PathBuf;

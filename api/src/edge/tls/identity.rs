@@ -1,8 +1,9 @@
 //! Who is at the other end of a connection, parsed once from its certificate.
 //!
-//! Owns: [`PeerIdentity`]. Invariants: made only from a certificate the handshake has verified; immutable; shared by
-//! all requests of a connection as an `Arc` request extension. Called by: [`crate::edge::listener`] after the
-//! handshake; read by etcd's certificate authentication (common name) and by the Kubernetes port (name and groups).
+//! # Invariants
+//! - Made only from a certificate the handshake has verified.
+//! - Immutable.
+//! - Shared by all requests of a connection as an `Arc` request extension.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -1,10 +1,13 @@
 //! Reads certificates, keys, CA bundles and revocation lists from files.
 //!
-//! Owns: the mapping from a file's bytes to material rustls accepts, with errors that name file and remedy.
-//! Invariants: total on any input (a damaged file is an error, never a panic); keys never appear in an error or log.
-//! Called by: [`super::server`] and [`super::client`] at start and at each reload.
-//! Source: etcd client/pkg/tlsutil/tlsutil.go; revocation as in client/pkg/transport/listener_tls.go (serial numbers
-//! of the list, compared with every certificate presented), with PEM accepted beside DER.
+//! Owns the mapping from a file's bytes to material rustls accepts, with errors that name file and remedy.
+//!
+//! # Invariants
+//! - Total on any input (a damaged file is an error, never a panic).
+//! - Keys never appear in an error or log.
+//!
+//! Source: etcd client/pkg/tlsutil/tlsutil.go; revocation as in client/pkg/transport/listener_tls.go (serial numbers of the list,
+//! compared with every certificate presented), with PEM accepted beside DER.
 
 use std::collections::HashSet;
 use std::path::Path;

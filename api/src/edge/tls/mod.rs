@@ -1,11 +1,13 @@
 //! TLS of the client and the peer port, from etcd's settings.
 //!
-//! Owns: loading of certificates, keys, CAs and revocation lists; their reload while running; the check of who is at
-//! the other end; self-signed certificates; the connector for outgoing connections.
-//! Invariants: a half-written or broken file never replaces material that works; established connections are never
-//! touched by a reload; every rule about the peer (CA, allowed names, revocation) is checked inside the handshake, so
-//! no listener can forget it.
-//! Called by: [`crate::edge::listener`] for incoming, the peer network for outgoing connections.
+//! Owns loading of certificates, keys, CAs and revocation lists; their reload while running; the check of who is at the other
+//! end; self-signed certificates; the connector for outgoing connections.
+//!
+//! # Invariants
+//! - A half-written or broken file never replaces material that works.
+//! - Established connections are never touched by a reload.
+//! - Every rule about the peer (CA, allowed names, revocation) is checked inside the handshake, so no listener can forget it.
+//!
 //! Source: etcd client/pkg/transport (TLSInfo, listener), client/pkg/tlsutil.
 
 pub mod client;

@@ -1,12 +1,13 @@
 //! Material made from files, rebuilt when the files change.
 //!
-//! Owns: [`Watched`]. Invariants: the current value always comes from one complete successful build; a build reads
-//! the files after their fingerprint was taken, so a change during the build is seen at the next check; a failed
-//! build changes nothing and is reported once per state of the files; at most one caller builds at a time and nobody
-//! waits for it.
-//! Called by: [`super::server::ServerTls`] and [`super::client::ClientTls`] at each handshake, and by a reload signal.
-//! Files are compared by size, modification time and inode: an atomic replacement, a symbolic link that is switched
-//! (as Kubernetes does with mounted secrets) and a rewrite in place are all seen.
+//! Files are compared by size, modification time and inode: an atomic replacement, a symbolic link that is switched (as
+//! Kubernetes does with mounted secrets) and a rewrite in place are all seen.
+//!
+//! # Invariants
+//! - The current value always comes from one complete successful build.
+//! - A build reads the files after their fingerprint was taken, so a change during the build is seen at the next check.
+//! - A failed build changes nothing and is reported once per state of the files.
+//! - At most one caller builds at a time and nobody waits for it.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;

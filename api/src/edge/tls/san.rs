@@ -1,9 +1,12 @@
 //! Does a peer come from an address its certificate names?
 //!
-//! Owns: the check etcd makes on its peer port unless `--peer-skip-client-san-verification` is set. Invariants: a
-//! certificate without addresses and names passes (its chain has been verified); an address in the certificate is
-//! compared first and costs nothing; only then names are resolved, bounded in time by the caller.
-//! Called by: [`crate::edge::listener`] after the handshake of a peer connection.
+//! Owns the check etcd makes on its peer port unless `--peer-skip-client-san-verification` is set.
+//!
+//! # Invariants
+//! - A certificate without addresses and names passes (its chain has been verified).
+//! - An address in the certificate is compared first and costs nothing.
+//! - Only then names are resolved, bounded in time by the caller.
+//!
 //! Source: etcd client/pkg/transport/listener_tls.go (`checkCertSAN`).
 
 use std::ffi::CStr;

@@ -1,10 +1,13 @@
 //! Certificates the program makes for itself (`--auto-tls`, `--peer-auto-tls`).
 //!
-//! Owns: making, storing and renewing one self-signed pair per port. Invariants: key files are created with mode 0600
-//! in a 0700 directory and replaced by rename, key before certificate; an existing pair is kept until it nears its
-//! end, because clients may have pinned it; it is no CA, so that both Go and webpki accept it as its own anchor.
-//! Called by: [`super::server`]. Source: etcd client/pkg/transport/listener.go (`SelfCert`), which keeps an expired
-//! pair for ever; here it is renewed.
+//! Owns making, storing and renewing one self-signed pair per port.
+//!
+//! # Invariants
+//! - Key files are created with mode 0600 in a 0700 directory and replaced by rename, key before certificate.
+//! - An existing pair is kept until it nears its end, because clients may have pinned it.
+//! - It is no CA, so that both Go and webpki accept it as its own anchor.
+//!
+//! Source: etcd client/pkg/transport/listener.go (`SelfCert`), which keeps an expired pair for ever; here it is renewed.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::Write;

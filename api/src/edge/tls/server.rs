@@ -1,9 +1,11 @@
 //! The server side of TLS: one reloadable rustls configuration per port.
 //!
-//! Owns: [`ServerTls`]. Invariants: client certificates, when demanded, are verified in every handshake (sessions are
-//! not resumed then, because a resumed session would carry an identity that may have been revoked since); HTTP/2 is
-//! preferred and HTTP/1.1 offered. Called by: the wiring (load, reload on a signal), [`crate::edge::listener`]
-//! (configuration per handshake). Source: etcd client/pkg/transport/listener.go (`ServerConfig`).
+//! # Invariants
+//! - Client certificates, when demanded, are verified in every handshake (sessions are not resumed then, because a resumed
+//!   session would carry an identity that may have been revoked since).
+//! - HTTP/2 is preferred and HTTP/1.1 offered.
+//!
+//! Source: etcd client/pkg/transport/listener.go (`ServerConfig`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

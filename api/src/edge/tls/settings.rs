@@ -1,7 +1,10 @@
 //! etcd's TLS settings of one port, and what rustls makes of versions and cipher suites.
 //!
-//! Owns: [`TlsSettings`] and its checks that need no file. Invariants: what passes [`TlsSettings::validate`] is free of
-//! contradictions. Called by: the configuration reader (fills it), [`super::server`] and [`super::client`].
+//! Owns [`TlsSettings`] and its checks that need no file.
+//!
+//! # Invariants
+//! - What passes [`TlsSettings::validate`] is free of contradictions.
+//!
 //! Source: etcd client/pkg/transport/listener.go (`TLSInfo`), client/pkg/tlsutil, server/embed/config.go.
 
 use std::path::PathBuf;

@@ -1,7 +1,10 @@
 //! Names of TLS cipher suites.
 //!
-//! Owns: the table from Go's names (which etcd's `--cipher-suites` takes) to rustls' suites. Invariants: every
-//! supported name exists in the crypto provider. Called by: [`super::settings`].
+//! Owns the table from Go's names (which etcd's `--cipher-suites` takes) to rustls' suites.
+//!
+//! # Invariants
+//! - Every supported name exists in the crypto provider.
+//!
 //! Source: Go crypto/tls cipher_suites.go, etcd client/pkg/tlsutil/cipher_suites.go.
 
 use rustls::CipherSuite;

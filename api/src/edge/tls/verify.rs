@@ -1,9 +1,12 @@
 //! The checks of a peer's certificate beyond its chain: allowed names and revocation.
 //!
-//! Owns: two wrappers around rustls' verifiers, one for clients that connect, one for servers we connect to.
-//! Invariants: the wrapped verifier runs first, so names are read only from a certificate with a valid chain; a
-//! refused certificate fails the handshake, hence no request of it is ever seen.
-//! Called by: rustls during handshakes. Source: etcd client/pkg/transport/listener.go (`VerifyPeerCertificate`).
+//! Owns two wrappers around rustls' verifiers, one for clients that connect, one for servers we connect to.
+//!
+//! # Invariants
+//! - The wrapped verifier runs first, so names are read only from a certificate with a valid chain.
+//! - A refused certificate fails the handshake, hence no request of it is ever seen.
+//!
+//! Source: etcd client/pkg/transport/listener.go (`VerifyPeerCertificate`).
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
 //! The API server with its store beside kube-apiserver with etcd: T21, T23, and what else agents and controllers ask for; and the whole
 //! control plane beside the real one.
-//!
-//! Called by: `compare::rows`.
 
 use std::time::Duration;
 

@@ -1,8 +1,11 @@
 //! What is compared: one row per question, with the target it answers.
 //!
-//! Owns: the matrix, its two sizes, the floors. Called by: `compare`.
-//! Invariants: the same work for every server; a row's name stays, so that figures of different days can be compared.
-//! Source of the targets: section 10 of the performance specification; its numbers T1 to T20 stand beside the rows.
+//! Owns the matrix, its two sizes, the floors. Source of the targets: section 10 of the performance specification; its numbers T1
+//! to T20 stand beside the rows.
+//!
+//! # Invariants
+//! - The same work for every server.
+//! - A row's name stays, so that figures of different days can be compared.
 
 mod kubernetes;
 mod kv;

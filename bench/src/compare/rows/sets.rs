@@ -1,6 +1,4 @@
 //! Lists and watches: T9 to T13.
-//!
-//! Called by: `compare::rows`.
 
 use std::time::Duration;
 

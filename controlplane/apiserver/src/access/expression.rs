@@ -1,12 +1,15 @@
 //! Expressions that configurations of access hold.
 //!
-//! Owns: [`Expression`], and the one variable it sees ([`Variable`]). Called by: webhooks that judge requests, issuers of tokens.
-//! Invariants: what cannot be compiled never gets here, since the configuration is refused; an evaluation asks nobody and has an
-//! end. Source: k8s.io/apiserver `authentication/cel/mapper.go`, `authorization/cel/matcher.go`.
+//! Owns [`Expression`], and the one variable it sees ([`Variable`]).
+//!
+//! # Invariants
+//! - What cannot be compiled never gets here, since the configuration is refused.
+//! - An evaluation asks nobody and has an end.
+//!
+//! Source: k8s.io/apiserver `authentication/cel/mapper.go`, `authorization/cel/matcher.go`.
 
 use keelson_cel::{COST_MOST, Compiled, Environment, Refusal, Scope, Type, Value};
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Expression {
     pub(super) text: String,

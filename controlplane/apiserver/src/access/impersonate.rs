@@ -1,8 +1,12 @@
 //! Acting as another.
 //!
-//! Owns: the headers `Impersonate-*` and who may send them. Called by: the server, once it is known who asks. Invariants:
-//! there are two ways to be allowed: by the verb `impersonate` on a user, each group and whatever else is named; or for
-//! single requests, by a verb for the kind of user and one for what is done as them. The second never leads to the masters.
+//! Owns the headers `Impersonate-*` and who may send them.
+//!
+//! # Invariants
+//! - There are two ways to be allowed: by the verb `impersonate` on a user, each group and whatever else is named.
+//! - Or for single requests, by a verb for the kind of user and one for what is done as them. The second never leads to the
+//!   masters.
+//!
 //! Source: k8s.io/apiserver `endpoints/filters/impersonation`.
 
 use std::collections::BTreeMap;

@@ -1,10 +1,14 @@
 //! Who asks, and whether they may.
 //!
-//! Owns: [`Identity`], how it is found out ([`authenticate`]), acting as another ([`impersonate`]), the judgement
-//! ([`authorize`]), questions about both ([`review`]) and the roles every cluster has ([`boot`]). Called by:
-//! the server, before anything else is looked at. Invariants: who is not known is told so, whatever they ask for; what is
-//! not allowed is refused before it is said whether it exists; nothing that was derived from the store is used unless the
-//! store shows that it still holds. Source: k8s.io/apiserver `authentication`, `authorization`.
+//! Owns [`Identity`], how it is found out ([`authenticate`]), acting as another ([`impersonate`]), the judgement ([`authorize`]),
+//! questions about both ([`review`]) and the roles every cluster has ([`boot`]).
+//!
+//! # Invariants
+//! - Who is not known is told so, whatever they ask for.
+//! - What is not allowed is refused before it is said whether it exists.
+//! - Nothing that was derived from the store is used unless the store shows that it still holds.
+//!
+//! Source: k8s.io/apiserver `authentication`, `authorization`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

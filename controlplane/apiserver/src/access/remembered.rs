@@ -1,7 +1,10 @@
 //! Answers of others, for a short time.
 //!
-//! Owns: [`Remembered`]. Called by: webhooks that judge tokens, requests and images. Invariants: a question is kept as its digest alone, so
-//! no token stays in memory; there are so many answers at most. Source: k8s.io/apiserver `authentication/token/cache`.
+//! # Invariants
+//! - A question is kept as its digest alone, so no token stays in memory.
+//! - There are so many answers at most.
+//!
+//! Source: k8s.io/apiserver `authentication/token/cache`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,7 +15,6 @@ use sha2::{Digest, Sha256};
 /// Answers that are kept at most.
 const ANSWERS_MAX: usize = 32 << 10;
 
-/// See the module.
 pub(crate) struct Remembered<T>(Mutex<HashMap<[u8; 32], (Duration, T)>>);
 
 impl<T> Default for Remembered<T> {

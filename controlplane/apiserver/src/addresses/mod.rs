@@ -1,6 +1,6 @@
 //! Addresses and ports of services.
 //!
-//! Owns: [`Addresses`], the allocator of services. Called by: admission, for every write of a service.
+//! Owns [`Addresses`], the allocator of services.
 //!
 //! An address is an IPAddress object, node ports are one RangeAllocation ([`ports`]); both are where kube-apiservers keep theirs.
 //! Addresses are reserved one by one before the service is written, and released one by one after it has changed or gone, each at
@@ -35,7 +35,6 @@ use ports::Ports;
 pub use range::Range;
 use wants::{Change, invalid, name, texts};
 
-/// See the module.
 pub(crate) struct Addresses;
 
 #[async_trait]

@@ -1,7 +1,8 @@
 //! The object of an address that a service has.
 //!
-//! Owns: [`value`], as a kube-apiserver makes it, and [`is_of`]. Called by: the allocation, the repair. Source:
-//! k8s.io/kubernetes `pkg/registry/core/service/ipallocator/ipallocator.go` (`createIPAddress`).
+//! Owns [`value`], as a kube-apiserver makes it, and [`is_of`].
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator/ipallocator.go` (`createIPAddress`).
 
 use std::net::IpAddr;
 

@@ -1,8 +1,11 @@
 //! The addresses a cluster has for its services.
 //!
-//! Owns: [`Pools`], the ServiceCIDR objects as they are at one moment, and the keys of IPAddress objects. Called by: the
-//! allocation, the repair. Invariants: an address is free where there is no object of its name, or one that this very service
-//! does not use; an address is given only while the range it is from stands as it was read, so none is given from one that goes.
+//! Owns [`Pools`], the ServiceCIDR objects as they are at one moment, and the keys of IPAddress objects.
+//!
+//! # Invariants
+//! - An address is free where there is no object of its name, or one that this very service does not use.
+//! - An address is given only while the range it is from stands as it was read, so none is given from one that goes.
+//!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator` (`cidrallocator.go`, `ipallocator.go`).
 
 use std::collections::HashSet;
@@ -28,7 +31,6 @@ const DEFAULT: &str = "kubernetes";
 /// So many keys are looked at one by one. Where all of them are there the range is nearly full, and is read as a whole.
 const PROBES: usize = 4;
 
-/// See the module.
 pub(super) struct Pools {
     all: Vec<(Held, Vec<Range>)>,
 }

@@ -1,7 +1,6 @@
 //! Which ports of nodes services get.
 //!
-//! Owns: [`PortRange`]. Called by: the configuration, the allocation. Source: k8s.io/apimachinery `util/net/port_range.go`;
-//! the default is that of k8s.io/kubernetes `pkg/kubeapiserver/options`.
+//! Source: k8s.io/apimachinery `util/net/port_range.go`; the default is that of k8s.io/kubernetes `pkg/kubeapiserver/options`.
 
 use std::fmt;
 use std::str::FromStr;

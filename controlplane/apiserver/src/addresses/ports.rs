@@ -1,8 +1,13 @@
 //! Ports of nodes: which are given, and which is next.
 //!
-//! Owns: [`Ports`], the content of `/registry/ranges/servicenodeports`. Called by: the writes of services, the repair.
-//! Invariants: pure, the lot is handed in; what is given back is free only for the next request; a port is given once, whatever
-//! the protocol. The value is a RangeAllocation as kube-apiservers keep it, so both can give ports beside each other.
+//! Owns [`Ports`], the content of `/registry/ranges/servicenodeports`.
+//!
+//! # Invariants
+//! - Pure, the lot is handed in.
+//! - What is given back is free only for the next request.
+//! - A port is given once, whatever the protocol. The value is a RangeAllocation as kube-apiservers keep it, so both can give
+//!   ports beside each other.
+//!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/{portallocator,allocator}`.
 
 use std::fmt;
@@ -19,7 +24,6 @@ pub(super) const KEY: &str = "/registry/ranges/servicenodeports";
 /// What a trial gives before it has given any: there are no such ports.
 const NONE_YET: i64 = 32_768;
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Ports {
     first: i64,

@@ -1,13 +1,16 @@
 //! A range of addresses, and which of them a service gets that wants any.
 //!
-//! Owns: [`Range`]. Called by: the pools, who looks after ranges. Invariants: pure, the lot is handed in; the lowest addresses are given only when the
-//! others are, so that people can choose from them; the network's own address and, in IPv4, the last one are nobody's.
+//! # Invariants
+//! - Pure, the lot is handed in.
+//! - The lowest addresses are given only when the others are, so that people can choose from them.
+//! - The network's own address and, in IPv4, the last one are nobody's.
+//!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator` (`calculateRangeOffset`, `ipIterator`).
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// See the module. Bounds are included.
+/// Bounds are included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     is_six: bool,

@@ -1,7 +1,12 @@
 //! Which addresses and ports a service wants, keeps and gives back.
 //!
-//! Owns: [`Change`] of its addresses, and what becomes of its ports. Called by: the allocation. Invariants: pure; what an author
-//! asks for is given or refused, never replaced. Source: k8s.io/kubernetes `pkg/registry/core/service/storage/alloc.go`.
+//! Owns [`Change`] of its addresses, and what becomes of its ports.
+//!
+//! # Invariants
+//! - Pure.
+//! - What an author asks for is given or refused, never replaced.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/storage/alloc.go`.
 
 use std::net::IpAddr;
 

@@ -1,7 +1,8 @@
 //! The allocators there are.
 //!
-//! Owns: their list. Called by: [`super::Admission`]. Source: upstream has them in the storage of their kinds (`BeginCreate`,
-//! `BeginUpdate`, `AfterDelete`).
+//! Owns their list.
+//!
+//! Source: upstream has them in the storage of their kinds (`BeginCreate`, `BeginUpdate`, `AfterDelete`).
 
 use super::Allocator;
 use crate::addresses::Addresses;

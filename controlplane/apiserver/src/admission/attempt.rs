@@ -1,8 +1,11 @@
 //! What somebody tries, as plugins see it.
 //!
-//! Owns: [`Attempt`] and its reads of the store. Called by: `rest`, which makes one for each try; plugins. Invariants: what one
-//! attempt reads is never older than what it read first, which shows everything acknowledged before. Source:
-//! k8s.io/apiserver `admission/attributes.go`, `admission/errors.go`.
+//! Owns [`Attempt`] and its reads of the store.
+//!
+//! # Invariants
+//! - What one attempt reads is never older than what it read first, which shows everything acknowledged before.
+//!
+//! Source: k8s.io/apiserver `admission/attributes.go`, `admission/errors.go`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,7 +59,6 @@ impl Operation {
     }
 }
 
-/// See the module.
 pub(crate) struct Attempt<'a> {
     pub(crate) server: &'a Server,
     /// The versions in which the objects can be asked for.

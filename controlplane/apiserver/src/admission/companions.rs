@@ -1,8 +1,8 @@
 //! What goes along with the write of an object.
 //!
-//! Owns: [`Companions`]. Called by: plugins and allocators, which fill it; the operations, which write it. Invariants: a key
-//! stands there once, with the oldest revision that anybody relied on, so that it holds only if all of them were right; no two
-//! objects of one resource are written in one transaction ([`Transaction`]).
+//! # Invariants
+//! - A key stands there once, with the oldest revision that anybody relied on, so that it holds only if all of them were right.
+//! - No two objects of one resource are written in one transaction ([`Transaction`]).
 
 use std::any::Any;
 use std::sync::Arc;

@@ -1,8 +1,10 @@
 //! The file that says how plugins of admission are set.
 //!
-//! Owns: [`read`]. Called by: whoever reads `--admission-control-config-file`. Invariants: a field that nobody knows is an error,
-//! since it was meant to protect something; what is said of plugins that are set elsewhere is kept for them. Source:
-//! k8s.io/apiserver `admission/config.go`, `apis/apiserver`, `admission/plugin/resourcequota/apis`;
+//! # Invariants
+//! - A field that nobody knows is an error, since it was meant to protect something.
+//! - What is said of plugins that are set elsewhere is kept for them.
+//!
+//! Source: k8s.io/apiserver `admission/config.go`, `apis/apiserver`, `admission/plugin/resourcequota/apis`;
 //! k8s.io/pod-security-admission `admission/api`.
 
 mod image_policy;

@@ -1,9 +1,12 @@
 //! Expressions of policies and webhooks, evaluated for a request.
 //!
-//! Owns: [`Expression`], what it can name ([`Inputs`]), what it may cost ([`Run`]), and the conditions that policies and webhooks
-//! have alike ([`Conditions`]). Called by: `policies`, webhooks. Invariants: an evaluation never waits: where it asks the
-//! authorizer, it ends, the question is answered, and it begins again. Source: k8s.io/apiserver
-//! `admission/plugin/cel/{activation,composition}.go`, `admission/plugin/webhook/matchconditions`.
+//! Owns [`Expression`], what it can name ([`Inputs`]), what it may cost ([`Run`]), and the conditions that policies and webhooks
+//! have alike ([`Conditions`]).
+//!
+//! # Invariants
+//! - An evaluation never waits: where it asks the authorizer, it ends, the question is answered, and it begins again.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/cel/{activation,composition}.go`, `admission/plugin/webhook/matchconditions`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;

@@ -1,9 +1,12 @@
 //! Which requests a policy, a binding or a webhook is for.
 //!
-//! Owns: [`Matched`], and the name and the namespace of a request as all of them see it. Called by: `policies`, `webhooks`.
-//! Invariants: an object is seen in the version of the request or else, if that is wanted, in the first one that the rules name;
-//! an error about a selector counts only where the rules match. Source: k8s.io/apiserver
-//! `admission/plugin/webhook/predicates`, `admission/plugin/policy/matching`.
+//! Owns [`Matched`], and the name and the namespace of a request as all of them see it.
+//!
+//! # Invariants
+//! - An object is seen in the version of the request or else, if that is wanted, in the first one that the rules name.
+//! - An error about a selector counts only where the rules match.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/webhook/predicates`, `admission/plugin/policy/matching`.
 
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -78,7 +81,6 @@ pub(super) fn namespace<'a>(attempt: &'a Attempt<'_>, object: Option<&'a Object>
     if attempt.resource() == NAMESPACES { name(attempt, object) } else { attempt.namespace() }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Matched {
     namespaces: Result<Selector, String>,

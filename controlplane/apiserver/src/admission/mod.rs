@@ -1,11 +1,13 @@
 //! Admission: what a cluster wants of objects beyond the rules of their kinds.
 //!
-//! Owns: [`Plugin`], [`Allocator`] and the order in which they are asked ([`Admission`]). Called by: every operation of `rest`
-//! that writes or connects, at upstream's places: plugins change the object before the rules of its kind see it, allocators
-//! give it what is unique, and plugins judge the whole of it just before it is written. Invariants: whatever a decision relied
-//! on or takes away goes into the transaction that writes the object, or is reserved before it ([`Companions`]); if one of those
-//! keys is another by then, all begins again, so decisions are exact however many servers there are. Source: k8s.io/apiserver `admission`;
-//! k8s.io/kubernetes `pkg/kubeapiserver/options/plugins.go`.
+//! Owns [`Plugin`], [`Allocator`] and the order in which they are asked ([`Admission`]).
+//!
+//! # Invariants
+//! - Whatever a decision relied on or takes away goes into the transaction that writes the object, or is reserved before it
+//!   ([`Companions`]).
+//! - If one of those keys is another by then, all begins again, so decisions are exact however many servers there are.
+//!
+//! Source: k8s.io/apiserver `admission`; k8s.io/kubernetes `pkg/kubeapiserver/options/plugins.go`.
 
 mod allocators;
 mod attempt;

@@ -1,16 +1,19 @@
 //! Who is asked again.
 //!
-//! Owns: [`Rounds`], what policies and webhooks did to the object in one attempt. Called by: both, and the admission, which asks
-//! everybody a second time if one of them changed the object. Invariants: there are two rounds at most; in the second only those
-//! policies and webhooks are asked that want it, that were asked in the first, and after which something changed. Source:
-//! k8s.io/apiserver `admission/reinvocation.go`, `admission/plugin/{policy,webhook}/mutating/reinvocationcontext.go`.
+//! Owns [`Rounds`], what policies and webhooks did to the object in one attempt.
+//!
+//! # Invariants
+//! - There are two rounds at most.
+//! - In the second only those policies and webhooks are asked that want it, that were asked in the first, and after which
+//!   something changed.
+//!
+//! Source: k8s.io/apiserver `admission/reinvocation.go`, `admission/plugin/{policy,webhook}/mutating/reinvocationcontext.go`.
 
 use std::collections::HashSet;
 
 use keelson_schema::Object;
 use parking_lot::Mutex;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds(Mutex<State>);
 

@@ -1,8 +1,12 @@
 //! A request as policies and webhooks see it.
 //!
-//! Owns: [`Seen`], and what reviews and the variable `request` say alike. Called by: `policies`, `webhooks`. Invariants: the fields are
-//! there that upstream's review would have. Source: k8s.io/apiserver `admission/plugin/cel/condition.go`
-//! (`CreateAdmissionRequest`), `admission/plugin/webhook/request/admissionreview.go`.
+//! Owns [`Seen`], and what reviews and the variable `request` say alike.
+//!
+//! # Invariants
+//! - The fields are there that upstream's review would have.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/cel/condition.go` (`CreateAdmissionRequest`),
+//! `admission/plugin/webhook/request/admissionreview.go`.
 
 use std::borrow::Cow;
 

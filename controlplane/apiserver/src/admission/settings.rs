@@ -1,7 +1,10 @@
 //! Which plugins are on, and how they are set.
 //!
-//! Owns: [`Settings`]. Called by: who composes a server. Invariants: names are upstream's; who names a plugin both as on and as
-//! off is told so. Source: k8s.io/apiserver `server/options/admission.go`.
+//! # Invariants
+//! - Names are upstream's.
+//! - Who names a plugin both as on and as off is told so.
+//!
+//! Source: k8s.io/apiserver `server/options/admission.go`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,7 @@ use keelson_schema::go::quoted;
 use super::plugins::ALL;
 use super::plugins::settings::{EventLimit, ImagePolicy, Limited, PodSecuritySettings, TolerationSettings};
 
-/// See the module. The default is upstream's.
+/// The default is upstream's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Plugins that are on besides the usual ones.

@@ -1,7 +1,9 @@
 //! Short ways through the objects that plugins look at and change.
 //!
-//! Owns: what several plugins need to read and change nested fields. Called by: the plugins, the allocators. Invariants: the entries of a map
-//! stay in the order of their keys, as the codecs leave them.
+//! Owns what several plugins need to read and change nested fields.
+//!
+//! # Invariants
+//! - The entries of a map stay in the order of their keys, as the codecs leave them.
 
 use keelson_schema::{Object, Text, Value};
 

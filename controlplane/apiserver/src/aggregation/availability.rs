@@ -1,8 +1,12 @@
 //! Whether an extension server can be asked, as its APIService tells everybody.
 //!
-//! Owns: [`tend`], one for each extension server. Called by: [`super::run`]. Invariants: conditions have upstream's reasons and
-//! messages; they are written when they change, not when they are looked at. Source: k8s.io/kube-aggregator
-//! `pkg/controllers/status/remote`.
+//! Owns [`tend`], one for each extension server.
+//!
+//! # Invariants
+//! - Conditions have upstream's reasons and messages.
+//! - They are written when they change, not when they are looked at.
+//!
+//! Source: k8s.io/kube-aggregator `pkg/controllers/status/remote`.
 
 use std::time::Duration;
 

@@ -1,7 +1,11 @@
 //! What extension servers say in their OpenAPI documents of version 2, of which clients see one for all servers.
 //!
-//! Owns: [`Described`], what one of them says of the version that it serves here. Called by: the loop of all extension servers; the paths of
-//! `/openapi`. Invariants: who asks for the document waits for no extension server; one that does not answer is described as before.
+//! Owns [`Described`], what one of them says of the version that it serves here.
+//!
+//! # Invariants
+//! - Who asks for the document waits for no extension server.
+//! - One that does not answer is described as before.
+//!
 //! Source: k8s.io/kube-aggregator `pkg/controllers/openapi/aggregator`.
 
 use std::cmp::Reverse;
@@ -25,7 +29,6 @@ const EVERY: Duration = Duration::from_secs(60);
 /// And after an extension server did not give it.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct Described {
     /// Changes with the document.

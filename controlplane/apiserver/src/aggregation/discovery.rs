@@ -1,9 +1,13 @@
 //! What extension servers serve, for the documents that tell of all groups.
 //!
-//! Owns: [`Told`], what one of them has told, [`learn`], and the place of their groups among all. Called by: the loop of each
-//! extension server; discovery. Invariants: who asks what there is waits for no extension server; one that does not answer is
-//! listed with what it told before, as stale. Source: k8s.io/kube-aggregator `pkg/apiserver/handler_discovery.go`,
-//! `pkg/controllers/openapiv3`; k8s.io/apiserver `endpoints/discovery/aggregated`.
+//! Owns [`Told`], what one of them has told, [`learn`], and the place of their groups among all.
+//!
+//! # Invariants
+//! - Who asks what there is waits for no extension server.
+//! - One that does not answer is listed with what it told before, as stale.
+//!
+//! Source: k8s.io/kube-aggregator `pkg/apiserver/handler_discovery.go`, `pkg/controllers/openapiv3`; k8s.io/apiserver
+//! `endpoints/discovery/aggregated`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

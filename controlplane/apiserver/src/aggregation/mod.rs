@@ -1,9 +1,6 @@
 //! Groups that extension servers serve: an APIService says which, and which Service leads there.
 //!
-//! Owns: [`Aggregation`], what is known of them, and [`run`], which sees to all APIServices. Called by: the server, once for each
-//! request; the program, on every server. Invariants: where there is no extension server, a request costs one look at a flag; an
-//! APIService is written as any client would write it, and only where something changes, so several servers may do it at once.
-//! Source: k8s.io/kube-aggregator `pkg/apiserver`, `pkg/controllers`.
+//! Owns [`Aggregation`], what is known of them, and [`run`], which sees to all APIServices.
 //!
 //! | file | what |
 //! |---|---|
@@ -13,6 +10,13 @@
 //! | `proxy.rs` | its requests, passed on |
 //! | `discovery.rs`, `older.rs` | what it serves, for the documents that tell of all groups |
 //! | `described.rs` | what it says in OpenAPI's document of all servers |
+//!
+//! # Invariants
+//! - Where there is no extension server, a request costs one look at a flag.
+//! - An APIService is written as any client would write it, and only where something changes, so several servers may do it at
+//!   once.
+//!
+//! Source: k8s.io/kube-aggregator `pkg/apiserver`, `pkg/controllers`.
 
 mod availability;
 mod described;
@@ -58,7 +62,6 @@ const TOGETHER: Duration = Duration::from_millis(100);
 /// All extension servers.
 type Remotes = Arc<[Arc<Remote>]>;
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Aggregation {
     /// Whether there are any.

@@ -1,7 +1,8 @@
 //! What extension servers serve that are from before there was one document for all groups: Kubernetes 1.26.
 //!
-//! Owns: [`version()`], which turns their list of a version into what the document has. Called by: `discovery`. Source: k8s.io/apiserver
-//! `endpoints/installer.go` (`ConvertGroupVersionIntoToDiscovery`).
+//! Owns [`version()`], which turns their list of a version into what the document has.
+//!
+//! Source: k8s.io/apiserver `endpoints/installer.go` (`ConvertGroupVersionIntoToDiscovery`).
 
 use keelson_schema::{Object, Text, Value};
 

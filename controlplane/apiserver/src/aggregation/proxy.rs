@@ -1,9 +1,12 @@
 //! Requests that an extension server answers.
 //!
-//! Owns: [`pass`]. Called by: the server, after it is known who asks and that they may. Invariants: the extension server is told
-//! for whom it is asked by this server alone, which shows its certificate, and judges by itself; what is said after an upgrade goes through
-//! unread; a redirection goes no further, since an extension server must not choose whom a client gives its token to. Source:
-//! k8s.io/kube-aggregator `pkg/apiserver/handler_proxy.go`; k8s.io/apimachinery `util/proxy`; k8s.io/apiserver `util/proxy`.
+//! # Invariants
+//! - The extension server is told for whom it is asked by this server alone, which shows its certificate, and judges by itself.
+//! - What is said after an upgrade goes through unread.
+//! - A redirection goes no further, since an extension server must not choose whom a client gives its token to.
+//!
+//! Source: k8s.io/kube-aggregator `pkg/apiserver/handler_proxy.go`; k8s.io/apimachinery `util/proxy`; k8s.io/apiserver
+//! `util/proxy`.
 
 use std::time::Duration;
 

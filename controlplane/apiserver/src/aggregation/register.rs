@@ -1,8 +1,11 @@
 //! The APIServices of what this server serves itself: its own groups, and those that users have defined.
 //!
-//! Owns: [`Register`]. Called by: [`super::run`], after each change. Invariants: what somebody has made by hand is theirs; APIServices of
-//! this server's own groups are put right once, at the start, those of definitions always. Source: k8s.io/kube-aggregator
-//! `pkg/controllers/autoregister`, `pkg/controllers/status/local`; k8s.io/kubernetes `pkg/controlplane/controller/crdregistration`.
+//! # Invariants
+//! - What somebody has made by hand is theirs.
+//! - APIServices of this server's own groups are put right once, at the start, those of definitions always.
+//!
+//! Source: k8s.io/kube-aggregator `pkg/controllers/autoregister`, `pkg/controllers/status/local`; k8s.io/kubernetes
+//! `pkg/controlplane/controller/crdregistration`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -43,7 +46,6 @@ enum Act {
     Delete,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Register {
     /// Which were there at the start; none before.

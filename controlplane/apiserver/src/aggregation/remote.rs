@@ -1,8 +1,10 @@
 //! An extension server: what an APIService says of it, and the way there.
 //!
-//! Owns: [`Remote`]. Called by: whoever asks it or passes a request on. Invariants: it is reached through the endpoints of its
-//! Service, so this machine need not forward the addresses of services; its certificate must be for `SERVICE.NAMESPACE.svc`. Source:
-//! k8s.io/kube-aggregator `pkg/controllers/status/remote` (`BuildTransportConfig`), `pkg/apiserver/resolvers.go`.
+//! # Invariants
+//! - It is reached through the endpoints of its Service, so this machine need not forward the addresses of services.
+//! - Its certificate must be for `SERVICE.NAMESPACE.svc`.
+//!
+//! Source: k8s.io/kube-aggregator `pkg/controllers/status/remote` (`BuildTransportConfig`), `pkg/apiserver/resolvers.go`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,7 +55,6 @@ pub(super) struct Said {
     is_unchecked: bool,
 }
 
-/// See the module.
 pub(crate) struct Remote {
     pub(super) said: Said,
     is_available: AtomicBool,

@@ -1,7 +1,8 @@
 //! What an answer says, read from its bytes.
 //!
-//! Owns: [`status`] and [`as_json`]. Called by: [`super::Trail`], only where the policy asks for it. Invariants: an answer in
-//! any form is written down as the JSON that it would have been; what cannot be read is left out.
+//! # Invariants
+//! - An answer in any form is written down as the JSON that it would have been.
+//! - What cannot be read is left out.
 
 use bytes::Bytes;
 use keelson_schema::codec::{self, Format};

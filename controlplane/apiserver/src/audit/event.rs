@@ -1,8 +1,11 @@
 //! One event, as it is written.
 //!
-//! Owns: [`Event`] and its two forms: an object of `audit.k8s.io/v1` in a line of JSON, and the older line of words. Called by:
-//! [`super::Trail`]. Invariants: bytes are those of upstream's encoder. Source: k8s.io/apiserver `apis/audit/v1/types.go`,
-//! `audit/format.go`.
+//! Owns [`Event`] and its two forms: an object of `audit.k8s.io/v1` in a line of JSON, and the older line of words.
+//!
+//! # Invariants
+//! - Bytes are those of upstream's encoder.
+//!
+//! Source: k8s.io/apiserver `apis/audit/v1/types.go`, `audit/format.go`.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +26,6 @@ pub enum Format {
     Legacy,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Event {
     pub(super) level: Level,

@@ -1,14 +1,18 @@
 //! The record of who asked for what, and what became of it.
 //!
-//! Owns: [`Audit`], a policy with the place where events go, and [`Trail`], what is written down of one request ([`event`]).
-//! Called by: the edge and the server, where a request passes the steps at which upstream writes. Invariants: without an
-//! audit a request costs one look; which requests are written down, and how much of them, only the [`Policy`] says; an event
-//! is written before the answer it is about has ended. Source: k8s.io/apiserver `audit`, `endpoints/filters/audit.go`.
+//! Owns [`Audit`], a policy with the place where events go, and [`Trail`], what is written down of one request ([`event`]).
 //!
 //! ```text
 //! begin ── received ── judged, given ── answered ───────────────── done
 //!          RequestReceived              ResponseStarted (streams)  ResponseComplete
 //! ```
+//!
+//! # Invariants
+//! - Without an audit a request costs one look.
+//! - Which requests are written down, and how much of them, only the [`Policy`] says.
+//! - An event is written before the answer it is about has ended.
+//!
+//! Source: k8s.io/apiserver `audit`, `endpoints/filters/audit.go`.
 
 mod body;
 mod event;
@@ -54,7 +58,6 @@ pub trait Sink: Send + Sync {
 /// A place for events, and the form that they have there.
 pub type Output = (Format, Box<dyn Sink>);
 
-/// See the module.
 pub struct Audit {
     policy: Policy,
     outputs: Vec<Output>,

@@ -1,11 +1,13 @@
 //! So much at once, and then so much a second.
 //!
-//! Owns: [`Pace`]. Called by: the webhook, for its batches. Invariants: pure, the time is handed in; who is told to wait has the turn
-//! that comes then. Source: client-go `util/flowcontrol` (a bucket of tokens).
+//! # Invariants
+//! - Pure, the time is handed in.
+//! - Who is told to wait has the turn that comes then.
+//!
+//! Source: client-go `util/flowcontrol` (a bucket of tokens).
 
 use std::time::Duration;
 
-/// See the module.
 pub(super) struct Pace {
     /// The time of one turn.
     each: Duration,

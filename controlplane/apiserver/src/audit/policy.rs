@@ -1,8 +1,12 @@
 //! Which requests are written down, and how much of them.
 //!
-//! Owns: [`Policy`], the file that says so and its checks. Called by: [`super::Trail`], once it is known who asks. Invariants:
-//! the first rule that fits decides; where none does, nothing is written. Source: k8s.io/apiserver `audit/policy`,
-//! `apis/audit/validation`.
+//! Owns [`Policy`], the file that says so and its checks.
+//!
+//! # Invariants
+//! - The first rule that fits decides.
+//! - Where none does, nothing is written.
+//!
+//! Source: k8s.io/apiserver `audit/policy`, `apis/audit/validation`.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +69,6 @@ impl Stage {
     }
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     rules: Vec<Rule>,

@@ -1,8 +1,12 @@
 //! What is written down of one request, from its head to the end of its answer.
 //!
-//! Owns: [`Trail`], which travels in the request's extensions. Called by: the edge, the server, and whoever adds a remark.
-//! Invariants: nothing is written before it is known who asks, or that nobody is; each stage is written once, also where the
-//! client leaves early. Source: k8s.io/apiserver `audit/{context,request}.go`, `endpoints/filters/{audit,authn_audit}.go`.
+//! Owns [`Trail`], which travels in the request's extensions.
+//!
+//! # Invariants
+//! - Nothing is written before it is known who asks, or that nobody is.
+//! - Each stage is written once, also where the client leaves early.
+//!
+//! Source: k8s.io/apiserver `audit/{context,request}.go`, `endpoints/filters/{audit,authn_audit}.go`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,7 +31,7 @@ use crate::asked::Asked;
 /// Bytes of the client's name for itself that are kept.
 const AGENT_BYTES_MAX: usize = 1024;
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Trail(Arc<Inner>);
 

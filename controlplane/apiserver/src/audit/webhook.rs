@@ -1,7 +1,11 @@
 //! Events sent to somebody else, in batches or one by one.
 //!
-//! Owns: [`Webhook`], a [`Sink`], and the loop behind it. Called by: the audit. Invariants: in batches no request waits, whatever
-//! becomes of them: what finds no room is lost, which is told; batches under way are bounded, as are the events that wait.
+//! Owns [`Webhook`], a [`Sink`], and the loop behind it.
+//!
+//! # Invariants
+//! - In batches no request waits, whatever becomes of them: what finds no room is lost, which is told.
+//! - Batches under way are bounded, as are the events that wait.
+//!
 //! Source: k8s.io/apiserver `plugin/pkg/audit/{webhook,buffered,truncate}`; the numbers are those of `server/options/audit.go`.
 
 use std::sync::Arc;
@@ -81,7 +85,6 @@ impl Default for Batches {
     }
 }
 
-/// See the module.
 pub struct Webhook {
     caller: Arc<Caller>,
     mode: Mode,

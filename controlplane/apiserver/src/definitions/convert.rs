@@ -1,8 +1,10 @@
 //! Objects of one version as another, by the webhook that a definition names.
 //!
-//! Owns: [`Conversion`]. Called by: the store as a version shows it. Invariants: a webhook may change what it likes but what identifies an
-//! object; of its metadata only labels and annotations are taken. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apiserver/conversion/webhook_converter.go`.
+//! # Invariants
+//! - A webhook may change what it likes but what identifies an object.
+//! - Of its metadata only labels and annotations are taken.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/conversion/webhook_converter.go`.
 
 use std::time::Duration;
 
@@ -42,7 +44,6 @@ impl Failure {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Conversion {
     target: Target,

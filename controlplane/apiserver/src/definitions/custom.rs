@@ -1,8 +1,8 @@
 //! What a definition says of the objects of one version.
 //!
-//! Owns: [`Custom`], which every resource of that version has. Called by: the handlers of resources, through
-//! [`crate::catalog::Served`]. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go`
-//! (`getOrCreateServingInfoFor`).
+//! Owns [`Custom`], which every resource of that version has.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`getOrCreateServingInfoFor`).
 
 use std::fmt;
 use std::sync::Arc;
@@ -118,7 +118,6 @@ impl Names {
     }
 }
 
-/// See the module.
 pub struct Custom {
     pub(super) shared: Arc<Shared>,
     /// The kind in this version.

@@ -1,8 +1,10 @@
 //! What a definition says, read once for each of its revisions.
 //!
-//! Owns: [`Definition`]. Called by: [`super::Definitions`]. Invariants: names are the accepted ones, not the wished ones; only
-//! versions that are served have resources. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apiserver/customresource_discovery_controller.go`.
+//! # Invariants
+//! - Names are the accepted ones, not the wished ones.
+//! - Only versions that are served have resources.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_discovery_controller.go`.
 
 use std::sync::Arc;
 
@@ -18,7 +20,6 @@ const VERBS: &str = "delete,deletecollection,get,list,patch,create,update,watch"
 /// What can still be done while all objects go.
 const VERBS_AT_THE_END: &str = "delete,deletecollection,get,list,watch";
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Definition {
     pub(crate) group: &'static str,

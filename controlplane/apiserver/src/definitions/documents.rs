@@ -1,9 +1,13 @@
 //! The OpenAPI documents of what users define.
 //!
-//! Owns: the list of these documents, each of them, and the document of version 2, which is about everything. Called by: the paths of
-//! `/openapi`. Invariants: a document follows from the definitions as they are when it is asked for; the list costs no document, since a
-//! tag follows from the revisions of the definitions; where nothing is defined, nothing is made. Source: k8s.io/apiextensions-apiserver
-//! `pkg/controller/openapi`, `pkg/controller/openapiv3`.
+//! Owns the list of these documents, each of them, and the document of version 2, which is about everything.
+//!
+//! # Invariants
+//! - A document follows from the definitions as they are when it is asked for.
+//! - The list costs no document, since a tag follows from the revisions of the definitions.
+//! - Where nothing is defined, nothing is made.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi`, `pkg/controller/openapiv3`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,10 +1,6 @@
 //! Custom resources: what users define, and how it is served.
 //!
-//! Owns: [`Definitions`], which finds what is served for a request and for discovery. Called by: the server, for every request
-//! whose group and version are none of its own. Invariants: an answer follows from the definition as it is in the store when the
-//! request comes, so every server serves a resource as soon as one has established it, and none serves it any longer than it is
-//! defined; what is remembered is only how a definition reads, for as long as its key has the same revision. Source:
-//! k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go`.
+//! Owns [`Definitions`], which finds what is served for a request and for discovery.
 //!
 //! | file | what |
 //! |---|---|
@@ -16,6 +12,13 @@
 //! | `documents.rs` | its OpenAPI documents |
 //! | `numbers.rs` | what is counted of them |
 //! | `settle/` | conditions, names, and the end of a definition |
+//!
+//! # Invariants
+//! - An answer follows from the definition as it is in the store when the request comes, so every server serves a resource as
+//!   soon as one has established it, and none serves it any longer than it is defined.
+//! - What is remembered is only how a definition reads, for as long as its key has the same revision.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go`.
 
 mod convert;
 mod custom;
@@ -56,7 +59,6 @@ const KINDS_MAX: usize = 50;
 
 const KIND: Kind = Kind { group: "apiextensions.k8s.io", version: "v1", kind: "CustomResourceDefinition" };
 
-/// See the module.
 pub(crate) struct Definitions {
     schema: Schema,
     store: Arc<dyn Store>,

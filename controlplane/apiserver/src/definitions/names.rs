@@ -1,8 +1,7 @@
 //! Names that users give to groups, versions and kinds, kept for as long as the program runs.
 //!
-//! Owns: [`fixed`], [`resource`], [`fields`]. Called by: the reading of definitions. What the API server serves is named by
-//! texts that never go, since nearly all of them are in the program; the few that users add are kept the same way, each once,
-//! however often their definitions come and go.
+//! What the API server serves is named by texts that never go, since nearly all of them are in the program; the few that users
+//! add are kept the same way, each once, however often their definitions come and go.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -1,9 +1,12 @@
 //! What is counted of custom resources.
 //!
-//! Owns: [`Numbers`], the families of conversions and of the comparisons by which unchanged faults are forgiven. Called by: the store as a
-//! version shows it, and the checks of objects. Invariants: labels are names and versions of definitions, and fixed words. Absent on
-//! purpose: `apiextensions_openapi_v2_regeneration_count` and its like of version 3, which upstream never counts up. Source:
-//! k8s.io/apiextensions-apiserver `pkg/apiserver/conversion/metrics.go`, `pkg/apiserver/validation/metrics.go`.
+//! Owns [`Numbers`], the families of conversions and of the comparisons by which unchanged faults are forgiven. Absent on
+//! purpose: `apiextensions_openapi_v2_regeneration_count` and its like of version 3, which upstream never counts up.
+//!
+//! # Invariants
+//! - Labels are names and versions of definitions, and fixed words.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/conversion/metrics.go`, `pkg/apiserver/validation/metrics.go`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +23,6 @@ const SECONDS: [f64; 15] =
 const COMPARED_SECONDS: [f64; 10] =
     [0.00001, 0.00004, 0.00016, 0.00064, 0.00256, 0.01024, 0.04096, 0.16384, 0.65536, 2.62144];
 
-/// See the module.
 pub(crate) struct Numbers {
     asked: Arc<Labeled<Counter>>,
     answered: Arc<Labeled<Histogram>>,

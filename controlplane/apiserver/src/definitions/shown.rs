@@ -1,9 +1,11 @@
 //! The store as one version of a custom resource shows its objects.
 //!
-//! Owns: [`Shown`]. Called by: the handlers of resources, in place of the store itself. Invariants: above it every object is of the
-//! version of the request, has its defaults and nothing that its schema does not know; below it every object is of the version
-//! that the definition keeps; other keys pass through untouched. So what is done with objects need not know of versions. Source:
-//! k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`crdConversionRESTOptionsGetter`).
+//! # Invariants
+//! - Above it every object is of the version of the request, has its defaults and nothing that its schema does not know.
+//! - Below it every object is of the version that the definition keeps.
+//! - Other keys pass through untouched. So what is done with objects need not know of versions.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`crdConversionRESTOptionsGetter`).
 
 use std::sync::Arc;
 
@@ -25,7 +27,7 @@ use crate::store::{
     UNREADABLE_MAX, Unreadable, Watch, Write, until_error,
 };
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Shown {
     custom: Arc<Custom>,

@@ -1,7 +1,9 @@
 //! Custom objects in other versions, by whoever knows them.
 //!
-//! Owns: [`Turner`]. Called by: the store as a version shows it, and who looks for the owners of fields in other versions. Invariants: a
-//! webhook is asked about many objects at once, and about each alone only where it did not turn all of them; every question is counted.
+//! # Invariants
+//! - A webhook is asked about many objects at once, and about each alone only where it did not turn all of them.
+//! - Every question is counted.
+//!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/conversion/converter.go`.
 
 use std::slice;
@@ -17,7 +19,7 @@ use crate::outgoing::Caller;
 use crate::server::Server;
 use crate::store::{Kept, StoreError, UNREADABLE_MAX, Unreadable};
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Turner {
     custom: Arc<Custom>,

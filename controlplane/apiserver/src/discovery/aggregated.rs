@@ -1,7 +1,12 @@
 //! Discovery in one document: the `APIGroupDiscoveryList` of `/api` and `/apis`.
 //!
-//! Owns: [`groups`] and its tag. Called by: the routes. Invariants: a resource has its subresources inside; the tag
-//! changes with the document and with nothing else. Source: k8s.io/apiserver `endpoints/discovery/aggregated`.
+//! Owns [`groups`] and its tag.
+//!
+//! # Invariants
+//! - A resource has its subresources inside.
+//! - The tag changes with the document and with nothing else.
+//!
+//! Source: k8s.io/apiserver `endpoints/discovery/aggregated`.
 
 use std::fmt::Write;
 

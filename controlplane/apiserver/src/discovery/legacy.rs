@@ -1,6 +1,10 @@
 //! Discovery document by document: `/api`, `/apis`, `/apis/GROUP`, `/apis/GROUP/VERSION`.
 //!
-//! Owns: the four documents. Called by: the routes. Invariants: as upstream, the core ones do not say their version.
+//! Owns the four documents.
+//!
+//! # Invariants
+//! - As upstream, the core ones do not say their version.
+//!
 //! Source: k8s.io/apiserver `endpoints/discovery`; kube-aggregator `pkg/apiserver/handler_apis.go`.
 
 use base64::Engine;

@@ -1,7 +1,9 @@
 //! What a client learns of the server before it asks for objects.
 //!
-//! Owns: the legacy documents ([`legacy`]), one per group and version, and the aggregated ones ([`aggregated`]), one for
-//! all. Called by: the routes of `/api` and `/apis`. Invariants: documents follow from the catalog alone.
+//! Owns the legacy documents ([`legacy`]), one per group and version, and the aggregated ones ([`aggregated`]), one for all.
+//!
+//! # Invariants
+//! - Documents follow from the catalog alone.
 
 pub mod aggregated;
 pub mod legacy;

@@ -1,7 +1,9 @@
 //! Bodies of requests, read whole and no further than they may go.
 //!
-//! Owns: [`Bodies`]. Called by: `request`, for clients that may ask what they ask. Invariants: a body that says it is too
-//! large is not read; all bodies together have a limit, and room is taken as bytes arrive, not as they are announced.
+//! # Invariants
+//! - A body that says it is too large is not read.
+//! - All bodies together have a limit, and room is taken as bytes arrive, not as they are announced.
+//!
 //! Source: k8s.io/apiserver `endpoints/handlers/rest.go` (`limitedReadBody`).
 
 use std::future::poll_fn;
@@ -18,7 +20,6 @@ use crate::Refusal;
 /// In which steps room is taken.
 const STEP_BYTES: usize = 64 << 10;
 
-/// See the module.
 pub(super) struct Bodies {
     each_bytes_max: usize,
     /// Steps that are free.

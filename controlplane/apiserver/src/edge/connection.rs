@@ -1,8 +1,9 @@
 //! One connection, from its first byte to its last.
 //!
-//! Owns: [`Edge::serve`]. Called by: whoever accepts sockets. Invariants: a connection that does nothing, or whose client
-//! does not take its answers, ends. Source: k8s.io/apiserver
-//! `server/secure_serving.go`.
+//! # Invariants
+//! - A connection that does nothing, or whose client does not take its answers, ends.
+//!
+//! Source: k8s.io/apiserver `server/secure_serving.go`.
 
 use std::convert::Infallible;
 use std::pin::pin;

@@ -1,8 +1,11 @@
 //! Large answers, packed for clients that take them so.
 //!
-//! Owns: what is packed, and how. Called by: `request`, `sent`. Invariants: an answer is packed piece by piece while it is
-//! sent, so that no large list holds up a thread or exists twice. Source: k8s.io/apiserver
-//! `endpoints/handlers/responsewriters` (`writers.go`, `compression.go`), `endpoints/handlers/watch.go`.
+//! Owns what is packed, and how.
+//!
+//! # Invariants
+//! - An answer is packed piece by piece while it is sent, so that no large list holds up a thread or exists twice.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/responsewriters` (`writers.go`, `compression.go`), `endpoints/handlers/watch.go`.
 
 use std::io::Write;
 use std::sync::Arc;

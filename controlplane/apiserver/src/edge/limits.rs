@@ -1,7 +1,8 @@
 //! What clients may cost.
 //!
-//! Owns: [`Limits`]. Each number has its reason beside it. Called by: whoever composes the program. Source: the flags and
-//! constants of kube-apiserver, where it has them.
+//! Each number has its reason beside it.
+//!
+//! Source: the flags and constants of kube-apiserver, where it has them.
 
 use std::time::Duration;
 

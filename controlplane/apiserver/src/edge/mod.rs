@@ -1,15 +1,20 @@
 //! HTTP: from a stream of bytes to the server and back.
 //!
-//! Owns: [`Edge`], which serves connections, or single requests ([`Requests`]) for a listener that speaks HTTP itself, and all
-//! that protects the server from them. Called by: whoever accepts sockets and knows who is at their other end. Invariants: nothing is known here of sockets, TLS or certificates; everything a
-//! client can make the server hold or wait for has a limit in [`Limits`]; what goes wrong in one request stays in it.
-//! Source: k8s.io/apiserver `server/config.go` (`DefaultBuildHandlerChain`), `server/secure_serving.go`.
+//! Owns [`Edge`], which serves connections, or single requests ([`Requests`]) for a listener that speaks HTTP itself, and all
+//! that protects the server from them.
 //!
 //! ```text
 //! stream ── connection ──> request ── time, rights, a place, a body ──> server ──> answer ── packed, counted ──> stream
 //!           (how long,      (`request`)                                                       (`sent`)
 //!            how much)
 //! ```
+//!
+//! # Invariants
+//! - Nothing is known here of sockets, TLS or certificates.
+//! - Everything a client can make the server hold or wait for has a limit in [`Limits`].
+//! - What goes wrong in one request stays in it.
+//!
+//! Source: k8s.io/apiserver `server/config.go` (`DefaultBuildHandlerChain`), `server/secure_serving.go`.
 
 mod bodies;
 mod connection;
@@ -43,7 +48,6 @@ use places::Places;
 #[derive(Clone)]
 pub struct Payer(pub Arc<dyn Fn(&str) + Send + Sync>);
 
-/// See the module.
 pub struct Edge {
     server: Arc<Server>,
     limits: Limits,

@@ -1,8 +1,10 @@
 //! How many requests there may be at once.
 //!
-//! Owns: [`Places`]. Called by: `request`, once it is known who asks. Invariants: masters find a place always, so that a
-//! cluster that is overrun can be helped; what reads, what writes and what watches do not take each other's places. Source:
-//! k8s.io/apiserver `server/filters/maxinflight.go`.
+//! # Invariants
+//! - Masters find a place always, so that a cluster that is overrun can be helped.
+//! - What reads, what writes and what watches do not take each other's places.
+//!
+//! Source: k8s.io/apiserver `server/filters/maxinflight.go`.
 
 use std::sync::Arc;
 
@@ -13,7 +15,6 @@ use super::limits::Limits;
 use crate::asked::Asked;
 use crate::metrics::Metrics;
 
-/// See the module.
 pub(super) struct Places {
     reads: Arc<Semaphore>,
     writes: Arc<Semaphore>,

@@ -1,9 +1,12 @@
 //! One request, from its head to the beginning of its answer.
 //!
-//! Owns: the order of the steps around the server. Called by: `connection` and `requests`, once per request. Invariants:
-//! upstream's order: who asks must be known, then there must be a place, then they must have the right, then the body is
-//! read; a request that takes too long or breaks is answered nevertheless, and no other notices. Source: k8s.io/apiserver
-//! `server/filters` (`timeout.go`, `wrap.go`, `maxinflight.go`), `endpoints/filters` (`audit_init.go`,
+//! Owns the order of the steps around the server.
+//!
+//! # Invariants
+//! - Upstream's order: who asks must be known, then there must be a place, then they must have the right, then the body is read.
+//! - A request that takes too long or breaks is answered nevertheless, and no other notices.
+//!
+//! Source: k8s.io/apiserver `server/filters` (`timeout.go`, `wrap.go`, `maxinflight.go`), `endpoints/filters` (`audit_init.go`,
 //! `request_deadline.go`).
 
 use std::panic::AssertUnwindSafe;

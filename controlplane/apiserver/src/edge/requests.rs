@@ -1,8 +1,8 @@
 //! Single requests, for a listener that speaks HTTP itself.
 //!
-//! Owns: [`Requests`]. Called by: the store's listener (`api/src/edge/listener`), which looks after connections, certificates
-//! and the two versions of HTTP. Invariants: a request is answered as on a connection of [`Edge::serve`]; who asks stands in
-//! its extensions ([`crate::access::Identity`]).
+//! # Invariants
+//! - A request is answered as on a connection of [`Edge::serve`].
+//! - Who asks stands in its extensions ([`crate::access::Identity`]).
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,9 +1,12 @@
 //! An answer on its way to the client.
 //!
-//! Owns: [`Sent`], the body of every answer, and [`Ticket`], which a request holds from its first byte to the last one of its
-//! answer. Called by: `request`; the HTTP library, which takes piece after piece as the client does. Invariants: whatever
-//! becomes of a request, its ticket is given back once: its place is free and its numbers are counted then. Source:
-//! k8s.io/apiserver `endpoints/metrics` (`MonitorRequest`, `RecordLongRunning`).
+//! Owns [`Sent`], the body of every answer, and [`Ticket`], which a request holds from its first byte to the last one of its
+//! answer.
+//!
+//! # Invariants
+//! - Whatever becomes of a request, its ticket is given back once: its place is free and its numbers are counted then.
+//!
+//! Source: k8s.io/apiserver `endpoints/metrics` (`MonitorRequest`, `RecordLongRunning`).
 
 use std::fmt;
 use std::pin::Pin;
@@ -113,7 +116,6 @@ impl Drop for Running {
     }
 }
 
-/// See the module.
 pub(super) struct Ticket {
     server: Arc<Server>,
     begun: Duration,

@@ -1,8 +1,11 @@
 //! What happens on one connection, as far as its limits need it.
 //!
-//! Owns: [`Traffic`] and [`Passage`], the way of one request through it. Called by: `connection`, which acts on what it
-//! finds; `sent`, which holds the passage until the answer is on its way. Invariants: a passage that ends before its answer
-//! was taken was abandoned by the client. Source: CVE-2023-44487 (rapid reset).
+//! Owns [`Traffic`] and [`Passage`], the way of one request through it.
+//!
+//! # Invariants
+//! - A passage that ends before its answer was taken was abandoned by the client.
+//!
+//! Source: CVE-2023-44487 (rapid reset).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +26,6 @@ pub(super) enum Fate {
     Ends,
 }
 
-/// See the module.
 pub(super) struct Traffic {
     state: Mutex<State>,
     changed: Notify,

@@ -1,8 +1,9 @@
 //! The events of a watch on their way to the client.
 //!
-//! Owns: [`Watched`]. Called by: `request`. Invariants: each event is counted; a watch ends with the server, and keeps its place
-//! among the requests under way until it has told what existed. Written by hand, since a thousand of them may be asked for each
-//! change.
+//! # Invariants
+//! - Each event is counted.
+//! - A watch ends with the server, and keeps its place among the requests under way until it has told what existed. Written by
+//!   hand, since a thousand of them may be asked for each change.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +20,6 @@ use crate::flow::Seat;
 use crate::metrics::EventCounts;
 use crate::server::Server;
 
-/// See the module.
 pub(super) struct Watched {
     events: BoxStream<'static, Bytes>,
     server: Arc<Server>,

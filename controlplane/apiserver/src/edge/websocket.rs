@@ -1,10 +1,13 @@
 //! WebSockets: the handshake, and watches, where an event is a message.
 //!
-//! Owns: both. Called by: `request`, when a client asks to upgrade and is answered with events; `streams`, whose clients speak
-//! through one.
-//! Invariants: as upstream, only a client that says its origin is let in, and at most one sub-protocol is taken, the one it
-//! names; what a client sends is read, since it may be its leave, and means nothing. Source: k8s.io/apiserver
-//! `endpoints/handlers/watch.go` (`HandleWS`); golang.org/x/net `websocket`, whose `Handler` it is; RFC 6455.
+//! Owns both.
+//!
+//! # Invariants
+//! - As upstream, only a client that says its origin is let in, and at most one sub-protocol is taken, the one it names.
+//! - What a client sends is read, since it may be its leave, and means nothing.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/watch.go` (`HandleWS`); golang.org/x/net `websocket`, whose `Handler` it is; RFC
+//! 6455.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

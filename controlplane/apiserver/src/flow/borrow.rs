@@ -1,9 +1,12 @@
 //! Seats that a level does not need, lent to those that do.
 //!
-//! Owns: [`Demand`], what a level needed lately, and [`share`], which divides all seats anew. Called by: [`super::Flows`], every
-//! ten seconds. Invariants: no level has fewer seats than it keeps for itself, nor more than it may borrow; what is left is
-//! divided in proportion to what was needed. Source: k8s.io/apiserver `util/flowcontrol/apf_controller.go`
-//! (`updateBorrowingLocked`), `conc_alloc.go`.
+//! Owns [`Demand`], what a level needed lately, and [`share`], which divides all seats anew.
+//!
+//! # Invariants
+//! - No level has fewer seats than it keeps for itself, nor more than it may borrow.
+//! - What is left is divided in proportion to what was needed.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol/apf_controller.go` (`updateBorrowingLocked`), `conc_alloc.go`.
 
 use std::time::Duration;
 

@@ -1,13 +1,14 @@
 //! After how long to try again, for who was turned away.
 //!
-//! Owns: [`Drops`]. Called by: a level that turns somebody away. Invariants: the time doubles while many are turned away, and
-//! falls by a second at a time. Source: k8s.io/apiserver `util/flowcontrol/dropped_requests_tracker.go`.
+//! # Invariants
+//! - The time doubles while many are turned away, and falls by a second at a time.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol/dropped_requests_tracker.go`.
 
 use std::collections::VecDeque;
 
 const SECONDS_MAX: u64 = 32;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Drops {
     /// Seconds with how many were turned away in them; the last is the present one.

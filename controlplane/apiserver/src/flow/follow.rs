@@ -1,8 +1,12 @@
 //! The objects that say which requests have which priority.
 //!
-//! Owns: following them, and telling in each FlowSchema whether its level is there. Called by: the edge, beside its requests.
-//! Invariants: both kinds are taken over together; what cannot be read leaves everything as it is. Source: k8s.io/apiserver
-//! `util/flowcontrol/apf_controller.go`.
+//! Owns following them, and telling in each FlowSchema whether its level is there.
+//!
+//! # Invariants
+//! - Both kinds are taken over together.
+//! - What cannot be read leaves everything as it is.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol/apf_controller.go`.
 
 use std::time::Duration;
 

@@ -1,8 +1,12 @@
 //! A level of priority: its seats, and who waits for one.
 //!
-//! Owns: [`Level`], [`Seat`] and what a PriorityLevelConfiguration says. Called by: [`super::Flows`]. Invariants: a seat is given
-//! back when it is dropped, also by who left while waiting; whoever can go is woken in the same step. Source: k8s.io/apiserver
-//! `util/flowcontrol/apf_controller.go`.
+//! Owns [`Level`], [`Seat`] and what a PriorityLevelConfiguration says.
+//!
+//! # Invariants
+//! - A seat is given back when it is dropped, also by who left while waiting.
+//! - Whoever can go is woken in the same step.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol/apf_controller.go`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -96,7 +100,6 @@ impl Limits {
     }
 }
 
-/// See the module.
 pub(super) struct Level {
     pub(super) uid: String,
     state: Mutex<State>,

@@ -1,14 +1,19 @@
 //! Whose turn it is: priorities of requests, and fairness among those of one priority.
 //!
-//! Owns: [`Flows`]. Called by: the edge, once it is known who asks. Invariants: a request belongs to the first flow that fits
-//! ([`schema`]), and that to a level with seats of its own ([`level`]), so that nobody fills more than a few of the queues of
-//! one level ([`queues`]); masters never wait. Absent on purpose: seats for what watches of an object cost after a write, since
-//! an event is encoded once here, however many there are. Source: k8s.io/apiserver `util/flowcontrol`, KEP-1040.
+//! Absent on purpose: seats for what watches of an object cost after a write, since an event is encoded once here, however many
+//! there are.
 //!
 //! ```text
 //! request ── schema ── level ── hand of queues ── the shortest ── its turn ── seats ── answered
 //!            (who, what)        (by flow)                         (429 where it takes too long)
 //! ```
+//!
+//! # Invariants
+//! - A request belongs to the first flow that fits ([`schema`]), and that to a level with seats of its own ([`level`]), so that
+//!   nobody fills more than a few of the queues of one level ([`queues`]).
+//! - Masters never wait.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol`, KEP-1040.
 
 mod borrow;
 mod drops;
@@ -64,7 +69,6 @@ pub(crate) struct Busy {
     pub(crate) retry_after: u64,
 }
 
-/// See the module.
 pub(crate) struct Flows {
     ambient: Arc<dyn Ambient>,
     /// Seats of all levels.

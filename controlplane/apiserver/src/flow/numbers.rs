@@ -1,8 +1,12 @@
 //! How much waits, runs and is turned away, by flow and level.
 //!
-//! Owns: [`Numbers`], the families `apiserver_flowcontrol_*`, and guards that count while they live. Called by: [`super::Flows`].
-//! Invariants: labels are names of objects of the cluster. Absent on purpose: upstream's samples for every nanosecond, and the
-//! inner values of its queues. Source: k8s.io/apiserver `util/flowcontrol/metrics`.
+//! Owns [`Numbers`], the families `apiserver_flowcontrol_*`, and guards that count while they live. Absent on purpose: upstream's
+//! samples for every nanosecond, and the inner values of its queues.
+//!
+//! # Invariants
+//! - Labels are names of objects of the cluster.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol/metrics`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +21,6 @@ const SECONDS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0
 /// Upstream's word for a client that left before its turn.
 const CANCELLED: &str = "cancelled";
 
-/// See the module.
 #[derive(Clone)]
 pub(crate) struct Numbers {
     dispatched: Arc<Labeled<Counter>>,

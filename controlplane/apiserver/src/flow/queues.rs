@@ -1,10 +1,14 @@
 //! The queues of one level: who goes next.
 //!
-//! Owns: [`Queues`], a pure core. Called by: [`super::level`], which has the clock and wakes who waits. Invariants: a flow is
-//! dealt a hand of the queues and takes the emptiest of them, so that two flows rarely share all; of the queues the one goes
-//! next that has had least, as if each had had its share of the seats all the time; a queue without requests earns nothing
-//! meanwhile. Other than upstream, a queue may always run one request of one seat, also where all seats are taken: whoever asks
-//! for little does not wait until the lists of others are written. Source: k8s.io/apiserver `util/flowcontrol/fairqueuing/queueset` (its package comment has the reasons),
+//! Owns [`Queues`], a pure core.
+//!
+//! # Invariants
+//! - A flow is dealt a hand of the queues and takes the emptiest of them, so that two flows rarely share all.
+//! - Of the queues the one goes next that has had least, as if each had had its share of the seats all the time.
+//! - A queue without requests earns nothing meanwhile. Other than upstream, a queue may always run one request of one seat, also
+//!   where all seats are taken: whoever asks for little does not wait until the lists of others are written.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol/fairqueuing/queueset` (its package comment has the reasons),
 //! `util/shufflesharding`.
 
 use std::collections::{HashMap, VecDeque};
@@ -27,7 +31,7 @@ pub(super) struct Deal {
 /// By what a request is known here.
 pub(super) type Id = u64;
 
-/// See the module. Work is in seat-seconds.
+/// Work is in seat-seconds.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     deal: Deal,

@@ -1,7 +1,9 @@
 //! Which requests are a flow, and of which level.
 //!
-//! Owns: [`FlowSchema`]. Called by: [`super::Flows`], for every request. Invariant: pure. Source: k8s.io/apiserver
-//! `util/flowcontrol/rule.go`.
+//! # Invariants
+//! - Pure.
+//!
+//! Source: k8s.io/apiserver `util/flowcontrol/rule.go`.
 
 use keelson_schema::{Object, Value};
 
@@ -12,7 +14,6 @@ use crate::access::{AUTHENTICATED, Identity, MASTERS, UNAUTHENTICATED};
 
 const ALL: &str = "*";
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FlowSchema {
     pub(super) name: String,

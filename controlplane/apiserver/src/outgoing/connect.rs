@@ -1,7 +1,10 @@
 //! Connections to others: a stream of bytes, and TLS on it.
 //!
-//! Owns: [`Connector`]. Called by: the client, when it has no connection left. Invariants: TLS always, but for URLs that say
-//! `http`; HTTP/1.1, so that requests spread over those behind a name. Source: k8s.io/apiserver `util/webhook/client.go`.
+//! # Invariants
+//! - TLS always, but for URLs that say `http`.
+//! - HTTP/1.1, so that requests spread over those behind a name.
+//!
+//! Source: k8s.io/apiserver `util/webhook/client.go`.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +27,6 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// See the module.
 #[derive(Clone)]
 pub(super) struct Connector {
     pub(super) network: Arc<dyn Network>,

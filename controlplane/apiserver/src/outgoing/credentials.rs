@@ -1,8 +1,10 @@
 //! Who this server says it is to others: a file like a kubeconfig.
 //!
-//! Owns: [`Credentials`]. Called by: whoever reads the settings of webhooks. Invariants: a user is found by the host and port
-//! that is called, or by the end of its name behind `*.`; files are read by whoever has them, at the start. Source:
-//! k8s.io/apiserver `util/webhook/authentication.go`; client-go `tools/clientcmd/api/v1`.
+//! # Invariants
+//! - A user is found by the host and port that is called, or by the end of its name behind `*.`.
+//! - Files are read by whoever has them, at the start.
+//!
+//! Source: k8s.io/apiserver `util/webhook/authentication.go`; client-go `tools/clientcmd/api/v1`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -31,7 +33,6 @@ pub struct Login {
     pub authorization: Option<String>,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     users: HashMap<String, Arc<Login>>,

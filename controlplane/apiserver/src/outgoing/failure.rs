@@ -1,7 +1,12 @@
 //! What kept an answer from coming, in the words of Go's client.
 //!
-//! Owns: [`CallError`] and the texts. Called by: the client. Invariants: people look for these words in the documentation of
-//! their webhooks; a URL stands in them, a body or a credential never. Source: Go, `net/http`, `net/url`, `crypto/x509`.
+//! Owns [`CallError`] and the texts.
+//!
+//! # Invariants
+//! - People look for these words in the documentation of their webhooks.
+//! - A URL stands in them, a body or a credential never.
+//!
+//! Source: Go, `net/http`, `net/url`, `crypto/x509`.
 
 use std::error::Error;
 use std::io;
@@ -12,7 +17,6 @@ use http_body_util::LengthLimitError;
 use keelson_schema::go::quoted;
 use rustls::CertificateError;
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct CallError {

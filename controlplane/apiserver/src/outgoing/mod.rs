@@ -1,10 +1,13 @@
 //! Requests that the server sends to others: to webhooks, to whoever issues tokens, and those that extension servers answer.
 //!
-//! Owns: [`Network`], what they take from the world, [`Peer`], who is asked, and [`Outgoing`], the client. Called by: admission,
-//! authentication and authorization, where somebody else has a say; aggregation. Invariants: an answer is bounded in size and time,
-//! unless it is passed on to a client as it comes; a
-//! redirection is an answer like any other, since whoever is asked must not choose whom this server talks to; what is sent
-//! and what comes back stands in no log. Source: k8s.io/apiserver `util/webhook`.
+//! Owns [`Network`], what they take from the world, [`Peer`], who is asked, and [`Outgoing`], the client.
+//!
+//! # Invariants
+//! - An answer is bounded in size and time, unless it is passed on to a client as it comes.
+//! - A redirection is an answer like any other, since whoever is asked must not choose whom this server talks to.
+//! - What is sent and what comes back stands in no log.
+//!
+//! Source: k8s.io/apiserver `util/webhook`.
 
 mod connect;
 mod credentials;
@@ -96,7 +99,6 @@ pub struct Peer {
 /// The body of a request on its way to somebody else.
 pub(crate) type Rest = UnsyncBoxBody<Bytes, BrokenOff>;
 
-/// See the module.
 pub struct Outgoing {
     network: Arc<dyn Network>,
     clients: Mutex<HashMap<Peer, Client<Connector, Rest>>>,

@@ -1,8 +1,12 @@
 //! A question to somebody else: an object is sent, and comes back with an answer.
 //!
-//! Owns: [`Outgoing::ask`] and what is said of answers that are none. Called by: webhooks of admission, of authentication and of
-//! authorization. Invariants: the object that comes back has the kind that was sent; the words for everything else are those of
-//! upstream's client. Source: client-go `rest/request.go`; k8s.io/apimachinery `api/errors` (`NewGenericServerResponse`).
+//! Owns [`Outgoing::ask`] and what is said of answers that are none.
+//!
+//! # Invariants
+//! - The object that comes back has the kind that was sent.
+//! - The words for everything else are those of upstream's client.
+//!
+//! Source: client-go `rest/request.go`; k8s.io/apimachinery `api/errors` (`NewGenericServerResponse`).
 
 use std::time::Duration;
 

@@ -1,9 +1,13 @@
 //! Where those are who stand behind a service.
 //!
-//! Owns: [`Reference`] and the way to an address, and the [`slices`] it leads by. Called by: whoever calls a webhook that runs
-//! in the cluster; proxies to services. Invariants: a request goes to one of the endpoints that are ready, of the first family
-//! of addresses if there is one, so it arrives without any forwarding of the service's own address; where there is none, that is
-//! said at once. Source: k8s.io/apiserver `util/proxy` (`ResolveEndpoint`).
+//! Owns [`Reference`] and the way to an address, and the [`slices`] it leads by.
+//!
+//! # Invariants
+//! - A request goes to one of the endpoints that are ready, of the first family of addresses if there is one, so it arrives
+//!   without any forwarding of the service's own address.
+//! - Where there is none, that is said at once.
+//!
+//! Source: k8s.io/apiserver `util/proxy` (`ResolveEndpoint`).
 
 use keelson_schema::{Object, Schema, Value};
 

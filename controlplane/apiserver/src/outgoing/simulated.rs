@@ -1,7 +1,9 @@
 //! Nodes that only play their pods.
 //!
-//! Owns: [`IsSimulated`], and the check before a connection. Called by: proxies, and whoever finds somebody behind a service.
-//! Invariant: nobody connects to such a node or to its pods, since whoever is at their addresses is a stranger.
+//! Owns [`IsSimulated`], and the check before a connection.
+//!
+//! # Invariants
+//! - Nobody connects to such a node or to its pods, since whoever is at their addresses is a stranger.
 
 use keelson_schema::Object;
 

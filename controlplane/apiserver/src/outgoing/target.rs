@@ -1,8 +1,11 @@
 //! Where a webhook is, and the way there.
 //!
-//! Owns: [`Target`], as configurations and definitions name one, and [`Caller`], with which one is asked. Called by: admission, conversions
-//! of custom resources. Invariants: a caller outlives the request that made it, since watches ask, too. Source: k8s.io/apiserver
-//! `util/webhook/client.go`.
+//! Owns [`Target`], as configurations and definitions name one, and [`Caller`], with which one is asked.
+//!
+//! # Invariants
+//! - A caller outlives the request that made it, since watches ask, too.
+//!
+//! Source: k8s.io/apiserver `util/webhook/client.go`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,12 @@
 //! Whether somebody is who they should be, and who this server says it is.
 //!
-//! Owns: the settings of TLS for a [`Peer`]. Called by: the client, once for each. Invariants: a certificate is checked against
-//! the authorities that are named, or else against the machine's; one that is itself among those named is trusted, since people
-//! make a single one for their webhook and name it. Source: Go, `crypto/x509` (`Verify`).
+//! Owns the settings of TLS for a [`Peer`].
+//!
+//! # Invariants
+//! - A certificate is checked against the authorities that are named, or else against the machine's.
+//! - One that is itself among those named is trusted, since people make a single one for their webhook and name it.
+//!
+//! Source: Go, `crypto/x509` (`Verify`).
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Durations as Go writes them: `1h15m30.5s`.
 //!
-//! Owns: [`parse`]. Called by: the server, for the parameter `timeout`. Source: Go `time.ParseDuration`.
+//! Source: Go `time.ParseDuration`.
 
 use std::time::Duration;
 

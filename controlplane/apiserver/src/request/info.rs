@@ -1,8 +1,9 @@
 //! Path and method of a request as verb, group, version, namespace, resource, name and subresource.
 //!
-//! Owns: [`RequestInfo`]. Called by: the pipeline; access control judges by it, so it says for every path what upstream
-//! says, also for paths that nothing serves. Invariants: no table of kinds is asked. Source: k8s.io/apiserver
-//! `endpoints/request` (`RequestInfoFactory.NewRequestInfo`).
+//! # Invariants
+//! - No table of kinds is asked.
+//!
+//! Source: k8s.io/apiserver `endpoints/request` (`RequestInfoFactory.NewRequestInfo`).
 
 use http::Method;
 

@@ -1,7 +1,8 @@
 //! Which form an answer takes, and which form a body has.
 //!
-//! Owns: [`accepted`] and [`sent`]. Called by: the pipeline, before a body is read and before an answer is
-//! written. Invariants: of several acceptable forms the one upstream takes is taken, odd sorting included.
+//! # Invariants
+//! - Of several acceptable forms the one upstream takes is taken, odd sorting included.
+//!
 //! Source: k8s.io/apiserver `endpoints/handlers/negotiation`; github.com/munnerz/goautoneg.
 
 use keelson_schema::codec::Format;

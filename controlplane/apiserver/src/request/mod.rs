@@ -1,8 +1,7 @@
 //! What a request asks for, before anything is looked up.
 //!
-//! Owns: the meaning of a path and a method ([`info`]), the options in its query ([`options`]), the forms of body and answer ([`media`]).
-//! Called by: the pipeline,
-//! as its first steps.
+//! Owns the meaning of a path and a method ([`info`]), the options in its query ([`options`]), the forms of body and answer
+//! ([`media`]).
 
 pub mod duration;
 pub mod info;

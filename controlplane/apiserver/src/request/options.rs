@@ -1,9 +1,13 @@
 //! The options of a request that stand in its query.
 //!
-//! Owns: [`ListOptions`], [`WriteOptions`], [`DeleteOptions`] and their checks. Called by: the pipeline. Invariants:
-//! unknown parameters are ignored; of a parameter that stands there twice the first counts, except `dryRun`; errors
-//! have upstream's words and order. Source: k8s.io/apimachinery `apis/meta/v1`, `apis/meta/internalversion`
-//! (conversion and validation of options).
+//! Owns [`ListOptions`], [`WriteOptions`], [`DeleteOptions`] and their checks.
+//!
+//! # Invariants
+//! - Unknown parameters are ignored.
+//! - Of a parameter that stands there twice the first counts, except `dryRun`.
+//! - Errors have upstream's words and order.
+//!
+//! Source: k8s.io/apimachinery `apis/meta/v1`, `apis/meta/internalversion` (conversion and validation of options).
 
 use crate::field::{Fault, FieldError};
 use crate::selector::{fields, labels};

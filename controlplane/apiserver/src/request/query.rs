@@ -1,7 +1,9 @@
 //! The parameters of a query.
 //!
-//! Owns: [`Query`]. Called by: the options and the meaning of a path. Invariants: values are read as upstream's
-//! converters of parameters do. Source: k8s.io/apimachinery `runtime` (conversion of strings).
+//! # Invariants
+//! - Values are read as upstream's converters of parameters do.
+//!
+//! Source: k8s.io/apimachinery `runtime` (conversion of strings).
 
 use keelson_schema::go::quoted;
 

@@ -1,7 +1,11 @@
 //! Binding: a pod gets its node.
 //!
-//! Owns: the subresource `binding` of pods, and `bindings`, its older form. Called by: `rest`; schedulers ask for it.
-//! Invariants: a pod is bound once. Source: k8s.io/kubernetes `pkg/registry/core/pod/storage/storage.go` (`BindingREST`).
+//! Owns the subresource `binding` of pods, and `bindings`, its older form.
+//!
+//! # Invariants
+//! - A pod is bound once.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/storage/storage.go` (`BindingREST`).
 
 use http::StatusCode;
 use keelson_schema::{Object, Text, Value};

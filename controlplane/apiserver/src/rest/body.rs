@@ -1,8 +1,12 @@
 //! The object in the body of a request.
 //!
-//! Owns: decoding it and what is said if that fails. Called by: create and update. Invariants: a body without kind or
-//! version is of the resource's; one of another version of the same kind is refused. Source: k8s.io/apiserver
-//! `endpoints/handlers` (`transformDecodeError`, `fieldValidation`).
+//! Owns decoding it and what is said if that fails.
+//!
+//! # Invariants
+//! - A body without kind or version is of the resource's.
+//! - One of another version of the same kind is refused.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers` (`transformDecodeError`, `fieldValidation`).
 
 use bytes::Bytes;
 use keelson_schema::codec::{self, CodecError, Format};

@@ -1,8 +1,11 @@
 //! How many pods may be missing at once.
 //!
-//! Owns: [`Call::spend`], which takes one disruption from the budget of a pod. Called by: `eviction`. Invariants: a budget is
-//! spent before the pod goes, and in one write with the reason, so that two evictions never spend the same one. Source:
-//! k8s.io/kubernetes `pkg/registry/core/pod/storage/eviction.go` (`checkAndDecrement`).
+//! Owns [`Call::spend`], which takes one disruption from the budget of a pod.
+//!
+//! # Invariants
+//! - A budget is spent before the pod goes, and in one write with the reason, so that two evictions never spend the same one.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/storage/eviction.go` (`checkAndDecrement`).
 
 use keelson_schema::{Object, Text, Value};
 

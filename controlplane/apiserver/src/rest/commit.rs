@@ -1,8 +1,11 @@
 //! How a request writes: one object, and with it what admission adds and relied on.
 //!
-//! Owns: [`Fence`] and the writes of a [`Call`]. Called by: every operation that changes an object. Invariants: the
-//! transaction that writes an object compares what was true when the request was judged, such as its namespace and the
-//! leadership of its sender; so nothing is made in a namespace that has gone meanwhile, and nobody acts whose turn is over.
+//! Owns [`Fence`] and the writes of a [`Call`].
+//!
+//! # Invariants
+//! - The transaction that writes an object compares what was true when the request was judged, such as its namespace and the
+//!   leadership of its sender.
+//! - So nothing is made in a namespace that has gone meanwhile, and nobody acts whose turn is over.
 
 use bytes::Bytes;
 

@@ -1,7 +1,11 @@
 //! Conditions in the status of an object.
 //!
-//! Owns: what sets, denies and finds one. Called by: what the API server itself says of objects. Invariants: a condition keeps the time
-//! of its last change until it changes. Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`UpdatePodCondition`).
+//! Owns what sets, denies and finds one.
+//!
+//! # Invariants
+//! - A condition keeps the time of its last change until it changes.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`UpdatePodCondition`).
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,7 +1,11 @@
 //! Create: a new object.
 //!
-//! Owns: the operation. Called by: `rest`. Invariants: a name that is generated is tried again a few times when it is
-//! taken. Source: k8s.io/apiserver `endpoints/handlers/create.go`, `registry/generic/registry/store.go`.
+//! Owns the operation.
+//!
+//! # Invariants
+//! - A name that is generated is tried again a few times when it is taken.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/create.go`, `registry/generic/registry/store.go`.
 
 use bytes::Bytes;
 use http::StatusCode;

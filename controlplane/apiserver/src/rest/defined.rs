@@ -1,7 +1,8 @@
 //! What is done with an object because a user has defined its kind.
 //!
-//! Owns: the way from a request to what the definition says. Called by: create, update and patch. Source:
-//! k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`schemaCoercingDecoder`),
+//! Owns the way from a request to what the definition says.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`schemaCoercingDecoder`),
 //! `pkg/registry/customresource`.
 
 use std::sync::Arc;

@@ -1,8 +1,12 @@
 //! Delete: an object goes, at once or when its finalizers are gone.
 //!
-//! Owns: the operation. Called by: `rest`. Invariants: an object with finalizers is only marked; preconditions hold for
-//! the very version that is deleted. Source: k8s.io/apiserver `endpoints/handlers/delete.go`,
-//! `registry/generic/registry/store.go`.
+//! Owns the operation.
+//!
+//! # Invariants
+//! - An object with finalizers is only marked.
+//! - Preconditions hold for the very version that is deleted.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/delete.go`, `registry/generic/registry/store.go`.
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -1,8 +1,9 @@
 //! Rights that claims for devices need besides that to write them.
 //!
-//! Owns: [`Call::device_faults`]. Called by: create and update, before the rules of the kind, whose errors come after these.
-//! Invariants: who schedules pods, and who drives a device, can write only their part of a claim's status. Source:
-//! k8s.io/kubernetes `pkg/registry/resource/utils.go`.
+//! # Invariants
+//! - Who schedules pods, and who drives a device, can write only their part of a claim's status.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/resource/utils.go`.
 
 use std::collections::BTreeSet;
 

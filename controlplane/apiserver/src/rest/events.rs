@@ -1,7 +1,8 @@
 //! The events of a watch, encoded, until its time is over.
 //!
-//! Owns: [`Events`]. Called by: `watch`. Invariants: each change is told once, whichever reader it came from. Written by hand, since
-//! a thousand of these may be asked for each change.
+//! # Invariants
+//! - Each change is told once, whichever reader it came from. Written by hand, since a thousand of these may be asked for each
+//!   change.
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};

@@ -1,8 +1,12 @@
 //! Eviction: a pod goes, if its budget allows that.
 //!
-//! Owns: the subresource `eviction` of pods. Called by: `rest`; `kubectl drain` and autoscalers ask for it. Invariants: a pod
-//! that is up goes only with a disruption of its budget; why it went stands in its status. Source: k8s.io/kubernetes
-//! `pkg/registry/core/pod/storage/eviction.go`.
+//! Owns the subresource `eviction` of pods.
+//!
+//! # Invariants
+//! - A pod that is up goes only with a disruption of its budget.
+//! - Why it went stands in its status.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/storage/eviction.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,8 +1,10 @@
 //! Stored objects in the form in which a client reads them.
 //!
-//! Owns: [`View`]. Called by: get, list and watch. Invariants: what is served straight from the stored bytes is to the byte
-//! what decoding, completing and encoding the object gives; that is known of a value once it was done, see
-//! [`crate::marks`]. Metadata alone have no defaults and need no such proof. Source: design D16.
+//! # Invariants
+//! - What is served straight from the stored bytes is to the byte what decoding, completing and encoding the object gives.
+//! - That is known of a value once it was done, see [`crate::marks`]. Metadata alone have no defaults and need no such proof.
+//!
+//! Source: design D16.
 
 use std::sync::Arc;
 

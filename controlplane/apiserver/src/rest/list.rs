@@ -1,8 +1,11 @@
 //! List: the objects of a namespace or of all.
 //!
-//! Owns: the operation and the answer. Called by: `rest`. Invariants: objects are written one after the other, from their
-//! stored bytes wherever those can be served as they are (`parts`). Source:
-//! k8s.io/apiserver `endpoints/handlers/get.go` (`ListResource`).
+//! Owns the operation and the answer.
+//!
+//! # Invariants
+//! - Objects are written one after the other, from their stored bytes wherever those can be served as they are (`parts`).
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/get.go` (`ListResource`).
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};

@@ -1,7 +1,10 @@
 //! What can be done with the objects of a resource.
 //!
-//! Owns: [`Call`], what all operations know, and which operation a verb is. Called by: the server. Invariants: each
-//! operation takes upstream's steps in upstream's order, since the first thing that is wrong is what the client is told.
+//! Owns [`Call`], what all operations know, and which operation a verb is.
+//!
+//! # Invariants
+//! - Each operation takes upstream's steps in upstream's order, since the first thing that is wrong is what the client is told.
+//!
 //! Source: k8s.io/apiserver `endpoints/handlers`, `registry/generic/registry`.
 
 mod binding;

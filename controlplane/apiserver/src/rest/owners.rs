@@ -1,8 +1,9 @@
 //! Who owns which fields of an object, kept with every write.
 //!
-//! Owns: which fields a path of the API can write, and how objects look in other versions. Called by: create, update and
-//! patch, before the rules of the kind change what the client sent. Source: k8s.io/apiserver `endpoints/installer.go`,
-//! `endpoints/handlers/fieldmanager`; k8s.io/kubernetes `pkg/registry` (`GetResetFields`).
+//! Owns which fields a path of the API can write, and how objects look in other versions.
+//!
+//! Source: k8s.io/apiserver `endpoints/installer.go`, `endpoints/handlers/fieldmanager`; k8s.io/kubernetes `pkg/registry`
+//! (`GetResetFields`).
 
 use bytes::Bytes;
 use http::header::USER_AGENT;

@@ -1,8 +1,12 @@
 //! What a list holds: pages at one revision.
 //!
-//! Owns: reading them and the tokens between them. Called by: list and deletecollection. Invariants: all pages show one
-//! revision; objects that a selector leaves out count for no page. Source: k8s.io/apiserver `storage/continue.go`,
-//! `storage/etcd3/store.go`, `errors.go`.
+//! Owns reading them and the tokens between them.
+//!
+//! # Invariants
+//! - All pages show one revision.
+//! - Objects that a selector leaves out count for no page.
+//!
+//! Source: k8s.io/apiserver `storage/continue.go`, `storage/etcd3/store.go`, `errors.go`.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,7 +1,8 @@
 //! What the strategy of a kind makes of an object that is created or changed.
 //!
-//! Owns: the way from a request to its strategy. Called by: `create`, `update`. Source: k8s.io/apiserver
-//! `registry/rest/create.go`, `registry/rest/update.go`.
+//! Owns the way from a request to its strategy.
+//!
+//! Source: k8s.io/apiserver `registry/rest/create.go`, `registry/rest/update.go`.
 
 use keelson_kinds::strategy::{User, World};
 use keelson_schema::codec::{self, Format};

@@ -1,7 +1,8 @@
 //! Objects reduced to their metadata.
 //!
-//! Owns: `PartialObjectMetadata` and its list. Called by: every operation whose answer is an object or a list, if the
-//! client asks for it. Source: k8s.io/apiserver `endpoints/handlers/response.go` (`asPartialObjectMetadata`).
+//! Owns `PartialObjectMetadata` and its list.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/response.go` (`asPartialObjectMetadata`).
 
 use keelson_kinds::convert;
 use keelson_schema::table::TypeId;

@@ -1,9 +1,13 @@
 //! How objects go: at once, after a time for whoever runs them, or when all finalizers are gone.
 //!
-//! Owns: [`Parting`], what a deletion does first, and [`is_over`], whether a change was the last one. Called by: `delete`,
-//! `update`. Invariants: pure; an object that goes has a `deletionTimestamp` that is never taken back, and can only go sooner
-//! than it said. Source: k8s.io/apiserver `registry/rest/delete.go` (`BeforeDelete`), `registry/generic/registry/store.go`;
-//! k8s.io/kubernetes `pkg/registry/core` (`pod/strategy.go`, `namespace/storage`).
+//! Owns [`Parting`], what a deletion does first, and [`is_over`], whether a change was the last one.
+//!
+//! # Invariants
+//! - Pure.
+//! - An object that goes has a `deletionTimestamp` that is never taken back, and can only go sooner than it said.
+//!
+//! Source: k8s.io/apiserver `registry/rest/delete.go` (`BeforeDelete`), `registry/generic/registry/store.go`; k8s.io/kubernetes
+//! `pkg/registry/core` (`pod/strategy.go`, `namespace/storage`).
 
 use keelson_schema::special::time::{self, Precision};
 use keelson_schema::{Object, Text, Value};

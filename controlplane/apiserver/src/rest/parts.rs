@@ -1,7 +1,8 @@
 //! Lists written object by object, and sent part by part.
 //!
-//! Owns: [`Body`], [`Parts`]. Called by: lists. Invariants: of a long list no more than a part is held, and of what is stored no
-//! more than [`HELD_BYTES_MAX`]; a part is small enough that its memory is still in the processor's caches when it is sent.
+//! # Invariants
+//! - Of a long list no more than a part is held, and of what is stored no more than [`HELD_BYTES_MAX`].
+//! - A part is small enough that its memory is still in the processor's caches when it is sent.
 
 use std::vec;
 

@@ -1,8 +1,12 @@
 //! Patch: an object changed by a description of the change, or made by an apply.
 //!
-//! Owns: the operation; what a patch is of what form, and what is said of one that is none. Called by: `rest`. Invariants: a
-//! patch is applied to what is kept, and again when that changed meanwhile; the result goes the way of an update. Source:
-//! k8s.io/apiserver `endpoints/handlers/patch.go`; the patches themselves are in `controlplane/merge`.
+//! Owns the operation; what a patch is of what form, and what is said of one that is none.
+//!
+//! # Invariants
+//! - A patch is applied to what is kept, and again when that changed meanwhile.
+//! - The result goes the way of an update.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/patch.go`; the patches themselves are in `controlplane/merge`.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};

@@ -1,6 +1,8 @@
 //! Get: one object.
 //!
-//! Owns: the operation. Called by: `rest`. Source: k8s.io/apiserver `endpoints/handlers/get.go`.
+//! Owns the operation.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/get.go`.
 
 use http::StatusCode;
 use keelson_schema::Object;

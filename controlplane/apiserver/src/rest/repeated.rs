@@ -1,9 +1,12 @@
 //! Long lists that are asked for again: of the objects only those are read that lie beside a change.
 //!
-//! Owns: the way from a list that was kept to the one of now. Called by: lists. Invariants: the answer is byte for byte what
-//! reading everything gives, since what is written of an object depends on its value and its revision alone; who asks has
-//! been found to have the right to the whole list before. Selections and pages are not kept: they are short, or
-//! found by the index.
+//! Owns the way from a list that was kept to the one of now.
+//!
+//! # Invariants
+//! - The answer is byte for byte what reading everything gives, since what is written of an object depends on its value and its
+//!   revision alone.
+//! - Who asks has been found to have the right to the whole list before. Selections and pages are not kept: they are short, or
+//!   found by the index.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Create, for objects that are answered and not kept.
 //!
-//! Owns: the way of such a request: as every creation's, up to the store. Called by: `rest`. Source: k8s.io/apiserver
-//! `endpoints/handlers/create.go`.
+//! Owns the way of such a request: as every creation's, up to the store.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/create.go`.
 
 use http::StatusCode;
 

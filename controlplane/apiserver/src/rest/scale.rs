@@ -1,8 +1,11 @@
 //! How many replicas there are to be, of whatever has some.
 //!
-//! Owns: the `Scale` of an object, and the way back. Called by: get, update and patch, for the subresource `scale`. Invariants:
-//! a scale has its object's resource version, so one that is not the newest replaces nothing. Source: k8s.io/kubernetes
-//! `pkg/registry/apps/*/storage`, `pkg/registry/core/replicationcontroller/storage` (`ScaleREST`).
+//! Owns the `Scale` of an object, and the way back.
+//!
+//! # Invariants
+//! - A scale has its object's resource version, so one that is not the newest replaces nothing.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/apps/*/storage`, `pkg/registry/core/replicationcontroller/storage` (`ScaleREST`).
 
 use keelson_schema::{Object, Text, Value};
 

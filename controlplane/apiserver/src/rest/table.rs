@@ -1,8 +1,10 @@
 //! Objects as rows and columns, for people.
 //!
-//! Owns: [`Tables`]. Called by: every operation whose answer is an object, a list or an event, if the client asks for
-//! it. Invariants: columns and cells come from whoever knows the kind, through [`Columns`]; only the first table of a
-//! watch says what its columns are. Source: k8s.io/apiserver `endpoints/handlers/response.go` (`asTable`).
+//! # Invariants
+//! - Columns and cells come from whoever knows the kind, through [`Columns`].
+//! - Only the first table of a watch says what its columns are.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/response.go` (`asTable`).
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

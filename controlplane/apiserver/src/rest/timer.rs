@@ -1,6 +1,8 @@
 //! The time of a watch.
 //!
-//! Owns: [`Timer`]. Called by: the events of a watch. Invariant: a watch says how far it is each minute, and just before its end.
+//! # Invariants
+//! - A watch says how far it is each minute, and just before its end.
+//!
 //! Source: k8s.io/apiserver `storage/cacher/cacher.go` (`watcherBookmarkTimeBuckets`).
 
 use std::sync::Arc;

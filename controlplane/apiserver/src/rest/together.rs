@@ -3,9 +3,10 @@
 //! Every node watches the same services, and each of their events reaches all nodes at once. A watch begins with a cursor of its
 //! own; once it has caught up with others of its kind it hears what their reader hears, and has only a place among it.
 //!
-//! Owns: [`Alike`], [`Member`]. Called by: the events of a watch. Invariants: a member is told what it would have read itself; who
-//! does not keep up loses the place and nothing else; a reader ends with its last member. Those of one thread belong together,
-//! since that is where waking many costs least.
+//! # Invariants
+//! - A member is told what it would have read itself.
+//! - Who does not keep up loses the place and nothing else.
+//! - A reader ends with its last member. Those of one thread belong together, since that is where waking many costs least.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};

@@ -1,8 +1,12 @@
 //! How clients are told of objects that are kept and cannot be shown.
 //!
-//! Owns: the refusals of reads. Called by: get, list, delete. Invariants: a list names every such object, so that whoever must mend them
-//! need not find them one by one. Writes say less, as upstream's: [`from_store`]. Source: k8s.io/apiserver `storage/errors.go`,
-//! `storage/etcd3/corrupt_obj_deleter.go`, `registry/generic/registry/store.go`.
+//! Owns the refusals of reads.
+//!
+//! # Invariants
+//! - A list names every such object, so that whoever must mend them need not find them one by one. Writes say less, as
+//!   upstream's: [`from_store`].
+//!
+//! Source: k8s.io/apiserver `storage/errors.go`, `storage/etcd3/corrupt_obj_deleter.go`, `registry/generic/registry/store.go`.
 
 use super::from_store;
 use crate::Refusal;

@@ -1,8 +1,12 @@
 //! Update: an object in place of another.
 //!
-//! Owns: the operation. Called by: `rest`. Invariants: an object that says a resource version replaces only that one;
-//! what only the system may say stays as it is. Source: k8s.io/apiserver `endpoints/handlers/update.go`,
-//! `registry/rest/update.go`.
+//! Owns the operation.
+//!
+//! # Invariants
+//! - An object that says a resource version replaces only that one.
+//! - What only the system may say stays as it is.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/update.go`, `registry/rest/update.go`.
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -1,8 +1,12 @@
 //! Whether an object may be kept.
 //!
-//! Owns: the way from a write to the rules of its kind. Called by: `create`, `update`. Invariants: the rules see the
-//! version that is stored, complete. Source: k8s.io/apiserver `registry/rest/create.go`, `registry/rest/update.go`;
-//! k8s.io/kubernetes `pkg/registry/certificates/podcertificaterequest`.
+//! Owns the way from a write to the rules of its kind.
+//!
+//! # Invariants
+//! - The rules see the version that is stored, complete.
+//!
+//! Source: k8s.io/apiserver `registry/rest/create.go`, `registry/rest/update.go`; k8s.io/kubernetes
+//! `pkg/registry/certificates/podcertificaterequest`.
 
 use keelson_custom::faults_of_definition;
 use keelson_kinds::validate::metadata::{NameForm, segment_name, subdomain_name};

@@ -1,9 +1,11 @@
 //! How objects look in other versions, for who looks for the owners of their fields.
 //!
-//! Owns: [`Converter`] and [`Said`]. Called by: `owners`. Invariants: merging does not wait. Where it needs an object that only a webhook
-//! knows, it stops; the webhook is asked, and merging begins anew with what it said. So each question is asked once, and as many times are
-//! merged as there are questions, which are at most some for each version. Source: k8s.io/apimachinery
-//! `util/managedfields/internal/versionconverter.go`.
+//! # Invariants
+//! - Merging does not wait. Where it needs an object that only a webhook knows, it stops; the webhook is asked, and merging
+//!   begins anew with what it said. So each question is asked once, and as many times are merged as there are questions, which
+//!   are at most some for each version.
+//!
+//! Source: k8s.io/apimachinery `util/managedfields/internal/versionconverter.go`.
 
 use std::cell::RefCell;
 use std::slice;

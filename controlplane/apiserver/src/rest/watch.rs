@@ -1,9 +1,12 @@
 //! Watch: what exists, if that is asked for, and every change after it.
 //!
-//! Owns: the operation, and [`Teller`], which says what a change is for who watches. Called by: `rest`. Invariants: events come
-//! in the order of their revisions, none twice and none left out; an object that leaves a selector is told as deleted, with the
-//! state that matched last and the revision of the change. Source: k8s.io/apiserver `endpoints/handlers/get.go`, `watch.go`,
-//! `storage/etcd3/watcher.go`.
+//! Owns the operation, and [`Teller`], which says what a change is for who watches.
+//!
+//! # Invariants
+//! - Events come in the order of their revisions, none twice and none left out.
+//! - An object that leaves a selector is told as deleted, with the state that matched last and the revision of the change.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/get.go`, `watch.go`, `storage/etcd3/watcher.go`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,11 @@
 //! Which objects a client selects, judged from their stored bytes.
 //!
-//! Owns: [`Choice`]. Called by: lists and watches. Invariants: the answer is that of the decoded object; an object is
-//! decoded only where a field is asked for that its bytes do not say, since that may have a default, or where they are in
-//! a form that is not written today. Source: k8s.io/apiserver `storage/selection_predicate.go`.
+//! # Invariants
+//! - The answer is that of the decoded object.
+//! - An object is decoded only where a field is asked for that its bytes do not say, since that may have a default, or where they
+//!   are in a form that is not written today.
+//!
+//! Source: k8s.io/apiserver `storage/selection_predicate.go`.
 
 use bytes::Bytes;
 use keelson_schema::transcode::NotSimple;
@@ -14,7 +17,6 @@ use crate::kept;
 use crate::request::options::ListOptions;
 use crate::selector::{fields, labels, terms};
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct Choice {
     schema: Schema,

@@ -1,7 +1,7 @@
 //! What picks objects out of a list or a watch.
 //!
-//! Owns: selections among stored objects ([`choice`]) and what an index finds objects by ([`terms`]); the selectors themselves are
-//! those of [`keelson_kinds`]. Called by: list, watch and deletecollection.
+//! Owns selections among stored objects ([`choice`]) and what an index finds objects by ([`terms`]); the selectors themselves are
+//! those of [`keelson_kinds`].
 
 pub(crate) mod choice;
 pub(crate) mod selectable;

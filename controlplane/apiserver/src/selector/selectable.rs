@@ -1,9 +1,13 @@
 //! Which fields of a kind can be selected, and their values.
 //!
-//! Owns: the table of kinds that have more than a name and a namespace. Called by: list, watch and deletecollection.
-//! Invariants: a field that is not in the table is refused, in the kind's words; a missing value is the empty text, `0` or
-//! `false`. Source: k8s.io/kubernetes `pkg/apis/*/v1/conversion.go` (`AddFieldLabelConversionFunc`) and the
-//! `ToSelectableFields` of `pkg/registry`.
+//! Owns the table of kinds that have more than a name and a namespace.
+//!
+//! # Invariants
+//! - A field that is not in the table is refused, in the kind's words.
+//! - A missing value is the empty text, `0` or `false`.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/*/v1/conversion.go` (`AddFieldLabelConversionFunc`) and the `ToSelectableFields` of
+//! `pkg/registry`.
 
 use std::borrow::Cow;
 

@@ -1,9 +1,13 @@
 //! What stored objects are found by where a store keeps an index: their labels and selectable fields.
 //!
-//! Owns: [`Terms`], which names them as hashes, for objects and for selectors. Called by: lists and watches; the store in
-//! the same process, for every write below `/registry`, whoever made it. Invariants: an object that a selector matches
-//! has a term of each group that is sought; what the stored bytes do not say may be anything. Only what must be there is
-//! sought, so a selector of nothing but `!=` reads everything. Source: design D17.
+//! Owns [`Terms`], which names them as hashes, for objects and for selectors.
+//!
+//! # Invariants
+//! - An object that a selector matches has a term of each group that is sought.
+//! - What the stored bytes do not say may be anything. Only what must be there is sought, so a selector of nothing but `!=` reads
+//!   everything.
+//!
+//! Source: design D17.
 
 use std::collections::HashMap;
 
@@ -21,7 +25,6 @@ const FORMAT: u64 = 1;
 /// Where objects are kept.
 const PREFIX: &str = "/registry/";
 
-/// See the module.
 #[derive(Debug)]
 pub struct Terms {
     schema: Schema,

@@ -1,14 +1,12 @@
 //! What keeps a store from answering.
 //!
-//! Owns: [`StoreError`]. Called by: every store, the handlers of resources. Source: k8s.io/apiserver `storage/errors.go`,
-//! `storage/etcd3/corrupt_obj_deleter.go`.
+//! Source: k8s.io/apiserver `storage/errors.go`, `storage/etcd3/corrupt_obj_deleter.go`.
 
 use std::fmt;
 
 /// Values that cannot be shown which a list names at most, as upstream's.
 pub const UNREADABLE_MAX: usize = 100;
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The revision is gone.

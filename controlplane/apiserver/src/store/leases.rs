@@ -1,8 +1,9 @@
 //! Leases that many keys share: one for each key would be a write more for each.
 //!
-//! Owns: [`Leases`]. Called by: writes of kinds that go by themselves, such as Events. Invariants: a key lives at least as
-//! long as was asked for, and at most a twentieth of that, or a minute, longer. Source: k8s.io/apiserver
-//! `storage/etcd3/lease_manager.go`.
+//! # Invariants
+//! - A key lives at least as long as was asked for, and at most a twentieth of that, or a minute, longer.
+//!
+//! Source: k8s.io/apiserver `storage/etcd3/lease_manager.go`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,6 @@ const SHARED_SECONDS_MAX: u64 = 60;
 /// Keys of a lease: they are all deleted in one revision when it ends.
 const KEYS_MAX: usize = 1000;
 
-/// See the module.
 #[derive(Default)]
 pub struct Leases {
     shared: Mutex<Option<Shared>>,

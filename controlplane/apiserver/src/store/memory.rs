@@ -1,8 +1,10 @@
 //! A store in memory: for tests, and for trying requests without keeping anything.
 //!
-//! Owns: [`Memory`]. Called by: tests. Invariants: as every [`Store`]; the whole history is kept, so every past revision
-//! can be read until [`Memory::compact`]; no time passes, so a lease ends by [`Memory::end`] alone; a transaction that writes two
-//! objects of one resource panics (see `transaction.rs`).
+//! # Invariants
+//! - As every [`Store`].
+//! - The whole history is kept, so every past revision can be read until [`Memory::compact`].
+//! - No time passes, so a lease ends by [`Memory::end`] alone.
+//! - A transaction that writes two objects of one resource panics (see `transaction.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -20,7 +22,6 @@ use super::{
     Write, check_writes,
 };
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     state: Arc<Mutex<State>>,

@@ -1,8 +1,12 @@
 //! The store as the API server sees it: keys with revisions, and nothing of etcd's protocol.
 //!
-//! Owns: [`Store`]. Implemented by: [`memory`] for tests, [`remote`] for any etcd, `keelson-local` for the store in the
-//! same process. Called by: the handlers of resources. Invariants: all stores mean the same; one suite of tests
-//! (`controlplane/local/tests/stores.rs`) asks each of them. Source: k8s.io/apiserver `storage/etcd3`.
+//! Implemented by: [`memory`] for tests, [`remote`] for any etcd, `keelson-local` for the store in the same process.
+//!
+//! # Invariants
+//! - All stores mean the same.
+//! - One suite of tests (`controlplane/local/tests/stores.rs`) asks each of them.
+//!
+//! Source: k8s.io/apiserver `storage/etcd3`.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -28,8 +32,6 @@ pub use words::{
 /// Writes that can be done together: what every etcd takes.
 pub const WRITES_MAX: usize = 128;
 
-/// See the module.
-///
 /// To ensure correctness:
 /// - a write says which revision of its key it follows, and does nothing if that is not the newest
 /// - writes that are done together have one revision, and nobody sees some of them alone

@@ -1,7 +1,9 @@
 //! A store behind etcd's protocol: Keelson's own, or a real etcd.
 //!
-//! Owns: [`Remote`]. Called by: the server with `--etcd-servers`, tests. Invariants: a write is one transaction that
-//! compares the revisions of its keys. Source: etcd `api/etcdserverpb/rpc.proto`.
+//! # Invariants
+//! - A write is one transaction that compares the revisions of its keys.
+//!
+//! Source: etcd `api/etcdserverpb/rpc.proto`.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -33,7 +35,6 @@ use super::{
 /// Bytes of an answer at most: values may be large.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Remote {
     client: KvClient<Channel>,

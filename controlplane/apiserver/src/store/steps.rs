@@ -1,7 +1,9 @@
 //! A range read step by step, so that no more than some megabytes of it are held at a time.
 //!
-//! Owns: how many keys a step reads, where the next begins, when enough is found. Called by: stores that answer ranges as
-//! etcd does. Invariants: all steps are of the revision of the first.
+//! Owns how many keys a step reads, where the next begins, when enough is found.
+//!
+//! # Invariants
+//! - All steps are of the revision of the first.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;

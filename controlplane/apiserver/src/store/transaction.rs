@@ -55,7 +55,6 @@ impl fmt::Debug for Merge {
     }
 }
 
-/// See the module.
 #[derive(Clone, Default)]
 pub(crate) struct Transaction {
     pub(crate) reservations: Vec<Reservation>,

@@ -1,7 +1,11 @@
 //! The words of a [`super::Store`]: what is asked for, and what is found, written and told.
 //!
-//! Owns: plain data with small helpers. Called by: every store, the handlers of resources. Invariants: a revision is that
-//! of the whole store, so it can be compared across keys. Source: etcd's data model.
+//! Owns plain data with small helpers.
+//!
+//! # Invariants
+//! - A revision is that of the whole store, so it can be compared across keys.
+//!
+//! Source: etcd's data model.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,8 +1,10 @@
 //! What admission sees of a connection: its options, as an object.
 //!
-//! Owns: [`check`]. Called by: `streams`, before anybody is looked for. Invariants: the object has upstream's kind and fields, so
-//! that rules and webhooks written for them judge the same; what they would change in it is not taken over. Source:
-//! k8s.io/apiserver `endpoints/handlers/rest.go` (`ConnectResource`).
+//! # Invariants
+//! - The object has upstream's kind and fields, so that rules and webhooks written for them judge the same.
+//! - What they would change in it is not taken over.
+//!
+//! Source: k8s.io/apiserver `endpoints/handlers/rest.go` (`ConnectResource`).
 
 use std::sync::atomic::AtomicU64;
 

@@ -1,7 +1,9 @@
 //! One request to somebody else, on a connection of its own.
 //!
-//! Owns: [`send`]. Called by: whoever passes a request on. Invariants: the connection ends with the answer, or becomes what
-//! the answer makes of it. Source: k8s.io/apimachinery `util/proxy/dial.go`.
+//! # Invariants
+//! - The connection ends with the answer, or becomes what the answer makes of it.
+//!
+//! Source: k8s.io/apimachinery `util/proxy/dial.go`.
 
 use http::header::{HOST, HeaderValue};
 use http::{HeaderMap, Method, Request, Response};

@@ -1,7 +1,7 @@
 //! What a client still has to say, and what it takes up on this server as long as it does.
 //!
-//! Owns: [`Guest`]. Called by: the edge, which makes one for each request that is passed on; whoever passes it on. Invariants:
-//! what the client takes up is given back when both are done with it, the answer and the connection it may have become.
+//! # Invariants
+//! - What the client takes up is given back when both are done with it, the answer and the connection it may have become.
 
 use std::any::Any;
 use std::fmt;
@@ -21,7 +21,6 @@ use crate::outgoing::whole;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin(pub IpAddr);
 
-/// See the module.
 pub(crate) struct Guest {
     rest: Mutex<Option<Rest>>,
     _held: Box<dyn Any + Send + Sync>,

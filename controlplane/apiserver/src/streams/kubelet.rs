@@ -1,8 +1,10 @@
 //! Where the kubelet of a node is.
 //!
-//! Owns: [`Kubelet`]. Called by: `pods`, and requests to nodes themselves. Invariants: a node is asked where it says that it
-//! can be reached. Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`GetConnectionInfo`),
-//! `pkg/util/node/node.go` (`GetPreferredNodeAddress`).
+//! # Invariants
+//! - A node is asked where it says that it can be reached.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`GetConnectionInfo`), `pkg/util/node/node.go`
+//! (`GetPreferredNodeAddress`).
 
 use keelson_schema::{Object, Value};
 
@@ -13,7 +15,6 @@ use crate::{Refusal, outgoing};
 /// By which a node says that its kubelet speaks WebSocket as the newest clients do.
 const WEBSOCKETS: &str = "ExtendWebSocketsToKubelet";
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Kubelet {
     pub(super) peer: Peer,

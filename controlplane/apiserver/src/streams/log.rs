@@ -1,7 +1,9 @@
 //! The log of a container, as its kubelet has it.
 //!
-//! Owns: the steps of `log`. Called by: `streams`. Source: k8s.io/kubernetes `pkg/registry/core/pod/rest/log.go`; k8s.io/apiserver
-//! `registry/generic/rest` (`streamer.go`, `response_checker.go`).
+//! Owns the steps of `log`.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/rest/log.go`; k8s.io/apiserver `registry/generic/rest` (`streamer.go`,
+//! `response_checker.go`).
 
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};

@@ -1,8 +1,10 @@
 //! Logs through WebSockets: what comes is sent in messages.
 //!
-//! Owns: [`send`]. Called by: `log`, for clients in browsers. Invariants: the first message is empty and says that the connection
-//! stands; what a client sends is read, since it may be its leave, and means nothing. Source: k8s.io/streaming
-//! `pkg/httpstream/wsstream/stream.go`.
+//! # Invariants
+//! - The first message is empty and says that the connection stands.
+//! - What a client sends is read, since it may be its leave, and means nothing.
+//!
+//! Source: k8s.io/streaming `pkg/httpstream/wsstream/stream.go`.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -1,15 +1,19 @@
 //! Requests that somebody else answers: the kubelet of a node, a pod, whoever stands behind a service.
 //!
-//! Owns: [`Streams`], how they are reached, and which request goes where. Called by: `rest`, for `log`, `exec`, `attach`,
-//! `portforward` and `proxy`. Invariants: who asks was judged before; what they are known by goes no further than this
-//! server; what is said on a connection is passed on as it is, but for WebSockets, which older kubelets do not speak.
-//! Source: k8s.io/kubernetes `pkg/registry/core/pod/rest`, `pkg/kubelet/client`; k8s.io/apiserver `util/proxy`.
+//! Owns [`Streams`], how they are reached, and which request goes where.
 //!
 //! ```text
 //! kubectl exec ── SPDY ─────────────────────> upgrade ──> the kubelet's SPDY
 //!              ── WebSocket, v5 ────> shell ──> spdy ───> the same; where the node says it can, straight on
 //! kubectl port-forward ── SPDY in a WebSocket ─> tunnel ─> the kubelet's SPDY
 //! ```
+//!
+//! # Invariants
+//! - Who asks was judged before.
+//! - What they are known by goes no further than this server.
+//! - What is said on a connection is passed on as it is, but for WebSockets, which older kubelets do not speak.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/rest`, `pkg/kubelet/client`; k8s.io/apiserver `util/proxy`.
 
 mod admitted;
 mod call;

@@ -1,8 +1,11 @@
 //! The way to others, and what is known of kubelets.
 //!
-//! Owns: [`Network`], the port through which connections are made, and [`Peer`], who is to be at their other end. Called by:
-//! whoever passes a request on; implemented by the program. Invariants: nothing here knows a socket or a certificate. Source:
-//! k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go`, `cmd/kube-apiserver/app/server.go` (`CreateProxyTransport`).
+//! Owns [`Network`], the port through which connections are made, and [`Peer`], who is to be at their other end.
+//!
+//! # Invariants
+//! - Nothing here knows a socket or a certificate.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go`, `cmd/kube-apiserver/app/server.go` (`CreateProxyTransport`).
 
 use std::net::IpAddr;
 
@@ -52,7 +55,6 @@ impl Peer {
     }
 }
 
-/// See the module.
 pub trait Network: Send + Sync {
     /// Connects to somebody; with TLS if they speak it.
     ///

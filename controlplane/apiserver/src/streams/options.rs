@@ -1,8 +1,12 @@
 //! What a client wants of a container, as parameters.
 //!
-//! Owns: [`Shell`] and [`Log`], read from a request and written for a kubelet, which knows them by other names. Called by:
-//! `pods`, `log`. Invariants: a kubelet is told nothing that was not understood here. Source: k8s.io/kubernetes
-//! `pkg/apis/core/v1/zz_generated.conversion.go`, `pkg/registry/core/pod/strategy.go` (`streamParams`, `LogLocation`).
+//! Owns [`Shell`] and [`Log`], read from a request and written for a kubelet, which knows them by other names.
+//!
+//! # Invariants
+//! - A kubelet is told nothing that was not understood here.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/v1/zz_generated.conversion.go`, `pkg/registry/core/pod/strategy.go` (`streamParams`,
+//! `LogLocation`).
 
 use form_urlencoded::Serializer;
 use keelson_schema::special::time::{self, Precision};

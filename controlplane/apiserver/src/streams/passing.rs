@@ -1,8 +1,9 @@
 //! Which headers go on to others, and which come back.
 //!
-//! Owns: [`onward`] and [`back`]. Called by: whoever passes a request on. Invariants: nobody is told what a client is known by
-//! here: tokens, certificates of front proxies, whom it speaks for. Source: k8s.io/apiserver `endpoints/filters/authentication.go`,
-//! `impersonation.go`; Go, `net/http/httputil` (`ReverseProxy`).
+//! # Invariants
+//! - Nobody is told what a client is known by here: tokens, certificates of front proxies, whom it speaks for.
+//!
+//! Source: k8s.io/apiserver `endpoints/filters/authentication.go`, `impersonation.go`; Go, `net/http/httputil` (`ReverseProxy`).
 
 use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};

@@ -1,9 +1,12 @@
 //! Where a container's streams are, and who may open them.
 //!
-//! Owns: the steps of `exec`, `attach` and `portforward`. Called by: `streams`. Invariants: whoever opens a connection may
-//! create one, also where the method of the request is GET, as WebSockets have it. Source: k8s.io/kubernetes
-//! `pkg/registry/core/pod/strategy.go` (`streamLocation`, `validateContainer`), `pkg/registry/core/pod/rest`
-//! (`subresources.go`, `authorize.go`).
+//! Owns the steps of `exec`, `attach` and `portforward`.
+//!
+//! # Invariants
+//! - Whoever opens a connection may create one, also where the method of the request is GET, as WebSockets have it.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go` (`streamLocation`, `validateContainer`),
+//! `pkg/registry/core/pod/rest` (`subresources.go`, `authorize.go`).
 
 use keelson_schema::{Object, Value};
 

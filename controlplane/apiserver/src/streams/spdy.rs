@@ -1,9 +1,13 @@
 //! As much of SPDY/3.1 as a client of kubelets needs.
 //!
-//! Owns: [`Frames`], what a kubelet sends, and the frames this server sends. Called by: `shell`. Invariants: no memory is
-//! taken for more than a piece of a frame, however long it says to be; headers that come back mean nothing and are not
-//! unpacked. There is no flow control: neither kubelets nor their clients have any, and a window that nobody opens would end
-//! a stream after 64 KiB. Source: the draft SPDY/3.1, sections 2.2 to 2.6; github.com/moby/spdystream.
+//! Owns [`Frames`], what a kubelet sends, and the frames this server sends. There is no flow control: neither kubelets nor their
+//! clients have any, and a window that nobody opens would end a stream after 64 KiB.
+//!
+//! # Invariants
+//! - No memory is taken for more than a piece of a frame, however long it says to be.
+//! - Headers that come back mean nothing and are not unpacked.
+//!
+//! Source: the draft SPDY/3.1, sections 2.2 to 2.6; github.com/moby/spdystream.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::{Compress, Compression, FlushCompress, Status};

@@ -1,8 +1,10 @@
 //! Port forwarding through WebSockets: the client's SPDY is carried in messages.
 //!
-//! Owns: [`open`]. Called by: `pods`. Invariants: the client's WebSocket is opened only when the kubelet took the connection;
-//! what is carried is not read. Source: k8s.io/apiserver `util/proxy/streamtunnel.go`; client-go `tools/portforward`
-//! (`tunneling_connection.go`).
+//! # Invariants
+//! - The client's WebSocket is opened only when the kubelet took the connection.
+//! - What is carried is not read.
+//!
+//! Source: k8s.io/apiserver `util/proxy/streamtunnel.go`; client-go `tools/portforward` (`tunneling_connection.go`).
 
 use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};

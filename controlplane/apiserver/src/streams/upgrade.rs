@@ -1,8 +1,10 @@
 //! Connections that become something else than HTTP: what client and kubelet say to each other goes through unread.
 //!
-//! Owns: [`pass`] and [`join`]. Called by: `exec`, `attach`, `portforward` with SPDY, and proxies. Invariants: nothing is
-//! promised to the client before the other side agreed; when one side is done, both are. Source: k8s.io/apimachinery
-//! `util/proxy/upgradeaware.go`.
+//! # Invariants
+//! - Nothing is promised to the client before the other side agreed.
+//! - When one side is done, both are.
+//!
+//! Source: k8s.io/apimachinery `util/proxy/upgradeaware.go`.
 
 use std::sync::Arc;
 

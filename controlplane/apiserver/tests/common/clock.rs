@@ -16,7 +16,6 @@ const STEP: Duration = Duration::from_millis(100);
 /// More steps than anybody here takes before they wait for something: a TLS handshake, a request and its answer are some dozens.
 const TURNS: usize = 200;
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Clock {
     passed: watch::Sender<Duration>,

@@ -1,7 +1,10 @@
 //! Whether two answers agree, and if not, why.
 //!
-//! Owns: [`compare`] and the causes by which differences are counted. Called by: replay. Invariants: answers agree when
-//! code, headers and every byte of the body are equal; nothing that differs is left out, the causes only sort it.
+//! Owns [`compare`] and the causes by which differences are counted.
+//!
+//! # Invariants
+//! - Answers agree when code, headers and every byte of the body are equal.
+//! - Nothing that differs is left out, the causes only sort it.
 
 use std::collections::BTreeSet;
 use std::fmt;

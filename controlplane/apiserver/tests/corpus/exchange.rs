@@ -1,9 +1,12 @@
 //! One request and what a real kube-apiserver answered, and the files that hold them.
 //!
-//! Owns: [`Exchange`] and the form of `tests/fixtures/kubernetes/corpus/*.jsonl.zst`: a line of JSON for each exchange, in
-//! the order they were sent, compressed with a window that reaches over the whole file, since most lines differ from
-//! earlier ones in a few characters. Called by: recording, replay. Invariants: the exchanges of a scene need nothing
-//! from another scene; what a run chooses is masked (`mask.rs`), or named by [`Request::resolved`].
+//! Owns [`Exchange`] and the form of `tests/fixtures/kubernetes/corpus/*.jsonl.zst`: a line of JSON for each exchange, in the
+//! order they were sent, compressed with a window that reaches over the whole file, since most lines differ from earlier ones in
+//! a few characters.
+//!
+//! # Invariants
+//! - The exchanges of a scene need nothing from another scene.
+//! - What a run chooses is masked (`mask.rs`), or named by [`Request::resolved`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -86,7 +89,6 @@ impl Part {
     }
 }
 
-/// See the module.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Exchange {
     /// The resource: `apps/v1 deployments`. All exchanges of one make up a scene.

@@ -20,9 +20,12 @@
 //! KEELSON_CORPUS=record KEELSON_CORPUS_OF=... ...          # record again, after a change of the generator or a new release
 //! ```
 //!
-//! Owns: these commands and the comparison with `agreement.txt`. Invariants: an answer agrees when code, headers and every
-//! byte of the body are equal, apart from what a run chooses (`mask.rs`); what differs counts as differing, whatever it
-//! waits for. Recordings are in `tests/fixtures/kubernetes/corpus`, a file for each group and version.
+//! Owns these commands and the comparison with `agreement.txt`.
+//!
+//! # Invariants
+//! - An answer agrees when code, headers and every byte of the body are equal, apart from what a run chooses (`mask.rs`).
+//! - What differs counts as differing, whatever it waits for. Recordings are in `tests/fixtures/kubernetes/corpus`, a file for
+//!   each group and version.
 
 #[path = "../common/mod.rs"]
 mod common;

@@ -1,8 +1,9 @@
 //! What a run chooses, out of an answer: ids, revisions, times, and what a server draws by lot.
 //!
-//! Owns: [`masked`]. Called by: recording, for the real server, and replay, for ours. Invariants: both go through the same
-//! patterns, so nothing is hidden on one side alone; what a request gave stays where no pattern can take it for a choice
-//! (addresses up to 10.96.0.255 and ports up to 30085 are never drawn).
+//! # Invariants
+//! - Both go through the same patterns, so nothing is hidden on one side alone.
+//! - What a request gave stays where no pattern can take it for a choice (addresses up to 10.96.0.255 and ports up to 30085 are
+//!   never drawn).
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -1,7 +1,10 @@
 //! A real kube-apiserver on a real etcd, asked through `kube-peer ask`.
 //!
-//! Owns: the process, which ends with this value. Called by: recording and the live mode.
-//! Invariants: answers come back masked; requests of one call are sent at the same time.
+//! Owns the process, which ends with this value.
+//!
+//! # Invariants
+//! - Answers come back masked.
+//! - Requests of one call are sent at the same time.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -14,7 +17,6 @@ use serde::Deserialize;
 use crate::exchange::{Answer, Request, Said};
 use crate::mask;
 
-/// See the module.
 pub(crate) struct Peer {
     process: Child,
     input: Option<ChildStdin>,

@@ -1,7 +1,8 @@
 //! Sends recorded requests to our server and holds its answers against the recorded ones.
 //!
-//! Owns: [`replay`]. Called by: the test and the live mode. Invariants: each scene has a server and a store of its own, with
-//! the namespaces that every cluster has; requests go in the order they were recorded in.
+//! # Invariants
+//! - Each scene has a server and a store of its own, with the namespaces that every cluster has.
+//! - Requests go in the order they were recorded in.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

@@ -1,7 +1,7 @@
 //! How many answers agree, per resource and kind of request: the file of expectations, the published table, and what to
 //! mend next.
 //!
-//! Owns: [`Agreement`] and its two texts. Called by: the test and its commands.
+//! Owns [`Agreement`] and its two texts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -25,7 +25,6 @@ use super::clock::Clock;
 /// What somebody was asked, and how it is answered.
 type Answer = Box<dyn Fn(&Request<Bytes>) -> Option<Response<Bytes>> + Send + Sync>;
 
-/// See the module.
 pub(crate) struct Others {
     acceptor: TlsAcceptor,
     /// The certificate, as PEM: nobody else signed it.

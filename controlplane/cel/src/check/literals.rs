@@ -1,7 +1,11 @@
 //! What is wrong with constants although their types are right.
 //!
-//! Owns: the checks behind the type check. Called by: the checker. Invariants: nothing here depends on values that are known
-//! only when an expression runs. Source: cel-go, cel/validator.go, ext/formatting.go.
+//! Owns the checks behind the type check.
+//!
+//! # Invariants
+//! - Nothing here depends on values that are known only when an expression runs.
+//!
+//! Source: cel-go, cel/validator.go, ext/formatting.go.
 
 use super::{Knowledge, Meaning};
 use crate::expression::{Call, Constant, Expression, Form, Id};

@@ -1,7 +1,12 @@
 //! Finds the type of every part of an expression, and which functions it calls.
 //!
-//! Owns: [`check`] and what it learns. Called by: the compiler. Invariants: goes on behind errors, so that one report has
-//! all of them; what has an error fits everywhere, so that each is told once. Source: cel-go, checker/checker.go.
+//! Owns [`check`] and what it learns.
+//!
+//! # Invariants
+//! - Goes on behind errors, so that one report has all of them.
+//! - What has an error fits everywhere, so that each is told once.
+//!
+//! Source: cel-go, checker/checker.go.
 
 mod literals;
 mod unify;

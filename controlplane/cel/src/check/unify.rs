@@ -1,6 +1,9 @@
 //! Whether a value of one type may stand where another is wanted, and what that says of types that are open.
 //!
-//! Owns: [`Bindings`]. Called by: the checker. Invariants: an attempt that fails leaves no trace; no type contains itself.
+//! # Invariants
+//! - An attempt that fails leaves no trace.
+//! - No type contains itself.
+//!
 //! Source: cel-go, checker/types.go, checker/mapping.go.
 
 use std::sync::Arc;

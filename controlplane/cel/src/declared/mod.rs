@@ -1,8 +1,13 @@
 //! Values of objects whose kind has a schema of its own: custom resources.
 //!
-//! Owns: [`Declared`], what such a schema says of a value, as far as expressions see it. Called by: whoever evaluates the rules of a
-//! schema. Invariants: objects have their entries sorted; a value that is not what the schema says is an error where it is used, and nowhere else; fields whose names
-//! are no identifiers are spelled. Source: k8s.io/apiserver, pkg/cel/common/schemas.go, valuesunstructured.go.
+//! Owns [`Declared`], what such a schema says of a value, as far as expressions see it.
+//!
+//! # Invariants
+//! - Objects have their entries sorted.
+//! - A value that is not what the schema says is an error where it is used, and nowhere else.
+//! - Fields whose names are no identifiers are spelled.
+//!
+//! Source: k8s.io/apiserver, pkg/cel/common/schemas.go, valuesunstructured.go.
 
 mod unique;
 

@@ -1,7 +1,11 @@
 //! Lists whose items have an identity, and objects with fields that nobody knows.
 //!
-//! Owns: when they are equal, and what `+` makes of them. Called by: operators. Invariants: work grows with the number of items,
-//! not with its square. Source: k8s.io/apiserver, pkg/cel/common/valuesunstructured.go, valuesreflect.go.
+//! Owns when they are equal, and what `+` makes of them.
+//!
+//! # Invariants
+//! - Work grows with the number of items, not with its square.
+//!
+//! Source: k8s.io/apiserver, pkg/cel/common/valuesunstructured.go, valuesreflect.go.
 
 use hashbrown::{HashMap, HashSet};
 use keelson_schema::{Object, Value as Tree};

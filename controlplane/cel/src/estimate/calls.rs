@@ -1,7 +1,11 @@
 //! What calls can cost.
 //!
-//! Owns: the functions of the language itself, and the choice among overloads. Called by: the estimate. Invariants: several
-//! overloads cost from the least to the most of them. Source: cel-go, checker/cost.go.
+//! Owns the functions of the language itself, and the choice among overloads.
+//!
+//! # Invariants
+//! - Several overloads cost from the least to the most of them.
+//!
+//! Source: cel-go, checker/cost.go.
 
 use super::{Estimate, Node, Range, joined, library};
 use crate::check::Meaning;

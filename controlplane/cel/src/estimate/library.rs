@@ -1,6 +1,10 @@
 //! What the functions of the libraries can cost.
 //!
-//! Owns: the rules of lists, sets and Kubernetes' own functions. Called by: the estimate. Invariants: upstream's numbers.
+//! Owns the rules of lists, sets and Kubernetes' own functions.
+//!
+//! # Invariants
+//! - Upstream's numbers.
+//!
 //! Source: cel-go, ext/lists.go, ext/sets.go; k8s.io/apiserver, pkg/cel/library/cost.go.
 
 use keelson_schema::Text;

@@ -1,7 +1,11 @@
 //! What an expression can cost at most, before it runs.
 //!
-//! Owns: [`Checked::cost`], and how sizes follow from each other. Called by: validation of device selectors. Invariants:
-//! upstream's numbers, since an object is refused by them. Source: cel-go, checker/cost.go.
+//! Owns [`Checked::cost`], and how sizes follow from each other.
+//!
+//! # Invariants
+//! - Upstream's numbers, since an object is refused by them.
+//!
+//! Source: cel-go, checker/cost.go.
 
 mod calls;
 mod library;

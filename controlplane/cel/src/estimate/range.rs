@@ -1,7 +1,11 @@
 //! Sizes and costs that are known to lie between two numbers.
 //!
-//! Owns: [`Range`] and its arithmetic. Called by: the estimate. Invariants: nothing overflows: what is too large stays the
-//! largest number there is. Source: cel-go, checker/cost.go.
+//! Owns [`Range`] and its arithmetic.
+//!
+//! # Invariants
+//! - Nothing overflows: what is too large stays the largest number there is.
+//!
+//! Source: cel-go, checker/cost.go.
 
 /// From the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

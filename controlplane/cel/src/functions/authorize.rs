@@ -1,8 +1,12 @@
 //! Questions to the authorizer.
 //!
-//! Owns: [`Question`], put together by calls, and [`Judge`], who answers it. Called by: [`super::run`]. Invariants: an
-//! evaluation never waits: a question that nobody has answered yet ends it with [`Failure::Asks`], and it is begun again
-//! with the answer. Source: k8s.io/apiserver, pkg/cel/library/authz.go.
+//! Owns [`Question`], put together by calls, and [`Judge`], who answers it.
+//!
+//! # Invariants
+//! - An evaluation never waits: a question that nobody has answered yet ends it with [`Failure::Asks`], and it is begun again
+//!   with the answer.
+//!
+//! Source: k8s.io/apiserver, pkg/cel/library/authz.go.
 
 use std::sync::Arc;
 

@@ -1,7 +1,11 @@
 //! From one type to another.
 //!
-//! Owns: the conversions, and how values are written. Called by: [`super::run`], messages. Invariants: what cannot be said
-//! in the other type is an error, never a near value. Source: cel-go, common/types, `ConvertToType`.
+//! Owns the conversions, and how values are written.
+//!
+//! # Invariants
+//! - What cannot be said in the other type is an error, never a near value.
+//!
+//! Source: cel-go, common/types, `ConvertToType`.
 
 use std::fmt::{self, Display, Formatter};
 

@@ -1,7 +1,11 @@
 //! Texts with values filled in.
 //!
-//! Owns: the template language of `format`, for constants already when an expression is checked. Called by: [`super::run`],
-//! the checker. Invariants: both read a template in one way. Source: cel-go, ext/formatting.go.
+//! Owns the template language of `format`, for constants already when an expression is checked.
+//!
+//! # Invariants
+//! - Both read a template in one way.
+//!
+//! Source: cel-go, ext/formatting.go.
 
 use keelson_schema::go::quoted;
 

@@ -1,7 +1,11 @@
 //! Functions of lists.
 //!
-//! Owns: order, sums, parts. Called by: [`super::run`], operators. Invariants: elements that cannot be compared are an error,
-//! not a guess. Source: k8s.io/apiserver, pkg/cel/library/lists.go; cel-go, ext/lists.go.
+//! Owns order, sums, parts.
+//!
+//! # Invariants
+//! - Elements that cannot be compared are an error, not a guess.
+//!
+//! Source: k8s.io/apiserver, pkg/cel/library/lists.go; cel-go, ext/lists.go.
 
 use std::cmp::Ordering;
 

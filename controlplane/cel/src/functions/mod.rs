@@ -1,8 +1,12 @@
 //! What the functions of expressions do.
 //!
-//! Owns: a module for each library, and [`run`], which finds an overload by its name. Called by: [`crate::call`].
-//! Invariants: a function sees arguments of the types that its overload declares, or refuses them; what it makes has a
-//! bound. Source: cel-go, common/stdlib, ext; k8s.io/apiserver, pkg/cel/library.
+//! Owns a module for each library, and [`run`], which finds an overload by its name.
+//!
+//! # Invariants
+//! - A function sees arguments of the types that its overload declares, or refuses them.
+//! - What it makes has a bound.
+//!
+//! Source: cel-go, common/stdlib, ext; k8s.io/apiserver, pkg/cel/library.
 
 pub(crate) mod authorize;
 pub(crate) mod convert;

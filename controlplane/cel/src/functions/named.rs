@@ -1,8 +1,11 @@
 //! Forms of texts that have names.
 //!
-//! Owns: [`Format`] and the list of them. Called by: [`super::run`]. Invariants: what is wrong with a text is told in the
-//! words of upstream's validation. Source: k8s.io/apiserver, pkg/cel/library/format.go; k8s.io/kube-openapi,
-//! pkg/validation/strfmt.
+//! Owns [`Format`] and the list of them.
+//!
+//! # Invariants
+//! - What is wrong with a text is told in the words of upstream's validation.
+//!
+//! Source: k8s.io/apiserver, pkg/cel/library/format.go; k8s.io/kube-openapi, pkg/validation/strfmt.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

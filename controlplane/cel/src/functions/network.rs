@@ -1,6 +1,10 @@
 //! Addresses of the network and ranges of them.
 //!
-//! Owns: these functions. Called by: [`super::run`]. Invariants: an address has one way to be written, and no zone.
+//! Owns these functions.
+//!
+//! # Invariants
+//! - An address has one way to be written, and no zone.
+//!
 //! Source: k8s.io/apiserver, pkg/cel/library/ip.go, cidr.go.
 
 use std::net::IpAddr;

@@ -1,6 +1,10 @@
 //! Operators, and the functions that are one operation whatever the types are.
 //!
-//! Owns: [`operator`], arithmetic and order. Called by: [`crate::call`]. Invariants: an overflow is an error.
+//! Owns [`operator`], arithmetic and order.
+//!
+//! # Invariants
+//! - An overflow is an error.
+//!
 //! Source: cel-go, common/types: int.go, uint.go, double.go, compare.go, overflow.go; common/stdlib/standard.go.
 
 use std::cmp::Ordering;

@@ -1,7 +1,11 @@
 //! Values that may be missing.
 //!
-//! Owns: these functions, but for those that evaluate their second argument only if it takes it. Called by: [`super::run`].
-//! Invariants: a missing value is no null. Source: cel-go, cel/library.go, common/types/optional.go.
+//! Owns these functions, but for those that evaluate their second argument only if it takes it.
+//!
+//! # Invariants
+//! - A missing value is no null.
+//!
+//! Source: cel-go, cel/library.go, common/types/optional.go.
 
 use super::Run;
 use crate::value::{Outcome, Value, error, no_overload};

@@ -1,7 +1,11 @@
 //! Amounts of resources.
 //!
-//! Owns: [`Quantity`], which compares, adds and subtracts. Called by: [`super::run`]. Invariants: exact down to a billionth;
-//! whether an amount counts as a whole number depends on how it was written, as upstream has it.
+//! Owns [`Quantity`], which compares, adds and subtracts.
+//!
+//! # Invariants
+//! - Exact down to a billionth.
+//! - Whether an amount counts as a whole number depends on how it was written, as upstream has it.
+//!
 //! Source: k8s.io/apimachinery, pkg/api/resource; k8s.io/apiserver, pkg/cel/library/quantity.go.
 
 use std::cmp::Ordering;

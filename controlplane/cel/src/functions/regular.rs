@@ -1,7 +1,12 @@
 //! Regular expressions as Go reads them.
 //!
-//! Owns: [`pattern`] and the functions that take one. Called by: operators, the planner for constant ones. Invariants: time
-//! is linear in the text; a pattern takes bounded memory; classes of letters are ASCII.
+//! Owns [`pattern`] and the functions that take one.
+//!
+//! # Invariants
+//! - Time is linear in the text.
+//! - A pattern takes bounded memory.
+//! - Classes of letters are ASCII.
+//!
 //! Source: Go, regexp/syntax; k8s.io/apiserver, pkg/cel/library/regex.go.
 
 use regex::{Regex, RegexBuilder};

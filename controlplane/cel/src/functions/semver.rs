@@ -1,6 +1,9 @@
 //! Versions of three numbers.
 //!
-//! Owns: [`Version`]. Called by: [`super::run`]. Invariants: the order is that of semver.org; what was built does not count.
+//! # Invariants
+//! - The order is that of semver.org.
+//! - What was built does not count.
+//!
 //! Source: github.com/blang/semver/v4; k8s.io/apiserver, pkg/cel/library/semverlib.go.
 
 use std::cmp::Ordering;

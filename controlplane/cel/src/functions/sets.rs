@@ -1,6 +1,10 @@
 //! Lists as sets, and what loops add to maps.
 //!
-//! Owns: these functions. Called by: [`super::run`]. Invariants: elements are told apart by their values.
+//! Owns these functions.
+//!
+//! # Invariants
+//! - Elements are told apart by their values.
+//!
 //! Source: cel-go, ext/sets.go, ext/comprehensions.go.
 
 use std::sync::Arc;

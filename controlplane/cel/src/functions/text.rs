@@ -1,6 +1,10 @@
 //! Functions of texts.
 //!
-//! Owns: search, parts, letters. Called by: [`super::run`]. Invariants: positions count characters, not bytes.
+//! Owns search, parts, letters.
+//!
+//! # Invariants
+//! - Positions count characters, not bytes.
+//!
 //! Source: cel-go, ext/strings.go, common/types/string.go.
 
 use keelson_schema::Text;

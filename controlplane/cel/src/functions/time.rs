@@ -1,7 +1,12 @@
 //! Moments and durations.
 //!
-//! Owns: [`Moment`], its parts in any zone. Called by: values, conversions, [`super::run`]. Invariants: from year 1 to 9999;
-//! zones come with the program. Source: cel-go, common/types/timestamp.go, duration.go; Go, package time.
+//! Owns [`Moment`], its parts in any zone.
+//!
+//! # Invariants
+//! - From year 1 to 9999.
+//! - Zones come with the program.
+//!
+//! Source: cel-go, common/types/timestamp.go, duration.go; Go, package time.
 
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};

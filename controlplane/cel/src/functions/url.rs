@@ -1,7 +1,11 @@
 //! Functions of addresses on the web.
 //!
-//! Owns: what they do. Called by: [`super::run`]. Invariants: parts are told without escapes, but for the path. Source:
-//! k8s.io/apiserver, pkg/cel/library/urls.go.
+//! Owns what they do.
+//!
+//! # Invariants
+//! - Parts are told without escapes, but for the path.
+//!
+//! Source: k8s.io/apiserver, pkg/cel/library/urls.go.
 
 use keelson_schema::go::url::{Url, check};
 

@@ -1,7 +1,6 @@
 //! Durations in words, as formats of schemas have them.
 //!
-//! Owns: [`nanoseconds`]. Called by: rules that see such a text, and the check of the format `duration`. Source: k8s.io/kube-openapi
-//! `pkg/validation/strfmt/duration.go`.
+//! Source: k8s.io/kube-openapi `pkg/validation/strfmt/duration.go`.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,9 @@
 //! What a call costs when it runs.
 //!
-//! Owns: [`of_call`]. Called by: the evaluation. Invariants: upstream's numbers to the last unit, since budgets are counted in
-//! them. Source: cel-go, interpreter/runtimecost.go, ext/lists.go, ext/sets.go; k8s.io/apiserver, pkg/cel/library/cost.go.
+//! # Invariants
+//! - Upstream's numbers to the last unit, since budgets are counted in them.
+//!
+//! Source: cel-go, interpreter/runtimecost.go, ext/lists.go, ext/sets.go; k8s.io/apiserver, pkg/cel/library/cost.go.
 
 use crate::functions::operators::size_of_value;
 use crate::value::{List, Value};

@@ -1,7 +1,10 @@
 //! Runs the steps of a program.
 //!
-//! Owns: [`Evaluator`]. Called by: [`super::Program`]. Invariants: errors are values until nothing can make up for them; an
-//! evaluation that costs too much, or has to ask first, ends at once. Source: cel-go, interpreter/interpretable.go.
+//! # Invariants
+//! - Errors are values until nothing can make up for them.
+//! - An evaluation that costs too much, or has to ask first, ends at once.
+//!
+//! Source: cel-go, interpreter/interpretable.go.
 
 use std::cell::{Cell, RefCell};
 

@@ -1,8 +1,12 @@
 //! Expressions that are ready to run.
 //!
-//! Owns: [`Program`] and its steps; who gives variables their values ([`Scope`]). Called by: whoever evaluates. Invariants: a
-//! program is made once and shared; what it costs is counted step by step as upstream counts it, and it ends when that is
-//! too much. Source: cel-go, interpreter; cel/program.go.
+//! Owns [`Program`] and its steps; who gives variables their values ([`Scope`]).
+//!
+//! # Invariants
+//! - A program is made once and shared.
+//! - What it costs is counted step by step as upstream counts it, and it ends when that is too much.
+//!
+//! Source: cel-go, interpreter; cel/program.go.
 
 mod cost;
 mod evaluate;

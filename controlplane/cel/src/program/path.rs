@@ -1,7 +1,11 @@
 //! Ways into values.
 //!
-//! Owns: fields, keys and indexes, and what is told where there are none. Called by: the evaluation. Invariants: behind an
-//! optional step everything is optional. Source: cel-go, interpreter/attributes.go.
+//! Owns fields, keys and indexes, and what is told where there are none.
+//!
+//! # Invariants
+//! - Behind an optional step everything is optional.
+//!
+//! Source: cel-go, interpreter/attributes.go.
 
 use super::evaluate::{Evaluator, Frame};
 use super::{Key, Path, Root, Step};

@@ -1,7 +1,10 @@
 //! From a checked tree to steps.
 //!
-//! Owns: [`plan`]. Called by: the compiler. Invariants: what is constant is computed here, and costs nothing later; names are
-//! resolved once. Source: cel-go, interpreter/planner.go, decorators.go, optimizations.go.
+//! # Invariants
+//! - What is constant is computed here, and costs nothing later.
+//! - Names are resolved once.
+//!
+//! Source: cel-go, interpreter/planner.go, decorators.go, optimizations.go.
 
 use std::sync::Arc;
 

@@ -1,7 +1,11 @@
 //! Makes the tree of an expression of what the grammar found.
 //!
-//! Owns: the meaning of each rule. Called by: [`super::parse`]. Invariants: goes on over parts that are missing because the
-//! text is wrong, since upstream reports more than the first error; nesting is limited.
+//! Owns the meaning of each rule.
+//!
+//! # Invariants
+//! - Goes on over parts that are missing because the text is wrong, since upstream reports more than the first error.
+//! - Nesting is limited.
+//!
 //! Source: cel-go, parser/parser.go, parser/helper.go.
 
 use keelson_schema::Text;

@@ -1,7 +1,9 @@
 //! What literals of strings and bytes stand for.
 //!
-//! Owns: [`unquote`]. Called by: the builder of the tree. Invariants: the lexer has seen to it that escapes are well formed;
-//! what is left to refuse are characters that do not exist, and escapes that bytes do not have.
+//! # Invariants
+//! - The lexer has seen to it that escapes are well formed.
+//! - What is left to refuse are characters that do not exist, and escapes that bytes do not have.
+//!
 //! Source: cel-go, parser/unescape.go.
 
 const UNABLE: &str = "unable to unescape string";

@@ -1,8 +1,11 @@
 //! The state machine of the grammar, as upstream's generated parser has it.
 //!
-//! Owns: [`Grammar`] and which tokens can come next. Called by: the parser and its predictions. Invariants: read once from
-//! `data/grammar.txt`, never changed. Errors of syntax name the tokens that this machine expects, and what it drops to go
-//! on, so that the machine itself is the rule they follow from.
+//! Owns [`Grammar`] and which tokens can come next.
+//!
+//! # Invariants
+//! - Read once from `data/grammar.txt`, never changed. Errors of syntax name the tokens that this machine expects, and what it
+//!   drops to go on, so that the machine itself is the rule they follow from.
+//!
 //! Source: cel-go, parser/gen/cel_parser.go; antlr4-go, atn_deserializer.go, ll1_analyzer.go.
 
 use std::sync::OnceLock;

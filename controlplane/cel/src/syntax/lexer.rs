@@ -1,7 +1,12 @@
 //! Cuts an expression into tokens.
 //!
-//! Owns: [`Token`] and the forms of literals. Called by: the parser. Invariants: the longest token wins; what is no token
-//! is reported with the character that ended the attempt, and left out. Source: cel-go, parser/gen/CEL.g4.
+//! Owns [`Token`] and the forms of literals.
+//!
+//! # Invariants
+//! - The longest token wins.
+//! - What is no token is reported with the character that ended the attempt, and left out.
+//!
+//! Source: cel-go, parser/gen/CEL.g4.
 
 use crate::source::{Findings, Source};
 

@@ -1,8 +1,12 @@
 //! Runs the grammar over the tokens and makes a tree of them, whatever is wrong.
 //!
-//! Owns: [`Tree`], reports of what was expected, and recovery. Called by: [`super::parse`]. Invariants: no recursion: the
-//! rules that called are a list, so that nesting costs memory in proportion to the text; an error is reported once,
-//! however long it takes to find the way back. Source: antlr4-go, parser.go, error_strategy.go; cel-go, parser/parser.go.
+//! Owns [`Tree`], reports of what was expected, and recovery.
+//!
+//! # Invariants
+//! - No recursion: the rules that called are a list, so that nesting costs memory in proportion to the text.
+//! - An error is reported once, however long it takes to find the way back.
+//!
+//! Source: antlr4-go, parser.go, error_strategy.go; cel-go, parser/parser.go.
 
 use super::grammar::{END_OF_RULE, Grammar, Label, Shape, StateId, Tokens};
 use super::lexer::{Kind, NAMES, Token, kind};

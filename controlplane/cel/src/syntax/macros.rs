@@ -1,7 +1,10 @@
 //! Calls that stand for loops.
 //!
-//! Owns: [`expand`], with the macros of the language, of optional values, of two variables and of lists. Called by: the
-//! builder of the tree. Invariants: what a macro adds stands where its call stands.
+//! Owns [`expand`], with the macros of the language, of optional values, of two variables and of lists.
+//!
+//! # Invariants
+//! - What a macro adds stands where its call stands.
+//!
 //! Source: cel-go, parser/macro.go, cel/library.go, ext/comprehensions.go, ext/lists.go, ext/bindings.go.
 
 use keelson_schema::Text;

@@ -1,8 +1,11 @@
 //! From text to tree.
 //!
-//! Owns: [`parse`]. Called by: the compiler. Invariants: every limit of upstream's parser holds; a text that is wrong gives
-//! upstream's report, which takes upstream's grammar, its way of telling alternatives apart and its way back from errors:
-//! these are `grammar.rs`, `predict.rs` and `machine.rs`. Source: cel-go, parser/parser.go.
+//! # Invariants
+//! - Every limit of upstream's parser holds.
+//! - A text that is wrong gives upstream's report, which takes upstream's grammar, its way of telling alternatives apart and its
+//!   way back from errors: these are `grammar.rs`, `predict.rs` and `machine.rs`.
+//!
+//! Source: cel-go, parser/parser.go.
 
 mod build;
 mod escape;

@@ -1,9 +1,11 @@
 //! Which alternative of the grammar the next tokens belong to.
 //!
-//! Owns: the simulation of the state machine over as many tokens as it takes. Called by: the parser at decisions that one
-//! token does not settle. Invariants: first without the rules that called, then with them if alternatives cannot be told
-//! apart, as upstream does it: errors depend on where the first way gave up. The work grows with the tokens looked at, of
-//! which an expression has few.
+//! Owns the simulation of the state machine over as many tokens as it takes.
+//!
+//! # Invariants
+//! - First without the rules that called, then with them if alternatives cannot be told apart, as upstream does it: errors depend
+//!   on where the first way gave up. The work grows with the tokens looked at, of which an expression has few.
+//!
 //! Source: antlr4-go, parser_atn_simulator.go, prediction_mode.go.
 
 use hashbrown::{HashMap, HashSet};

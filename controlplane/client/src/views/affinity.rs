@@ -1,6 +1,6 @@
 //! Where a pod may run, and where it would rather.
 //!
-//! Owns: [`Affinity`], [`Toleration`], [`TopologySpreadConstraint`]. Source: k8s.io/api `core/v1`.
+//! Source: k8s.io/api `core/v1`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use super::node::Taint;
 use super::parts::selector;
 use crate::interned::name;
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Affinity {

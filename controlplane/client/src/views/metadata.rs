@@ -1,8 +1,12 @@
 //! What all objects have.
 //!
-//! Owns: [`Metadata`], [`OwnerReference`], [`Labels`], and what names an object: [`NamespacedName`], [`Uid`]. Invariants: of
-//! annotations only those of Kubernetes itself are kept, and not what `kubectl apply` writes down: no controller decides by others,
-//! and they can be larger than the object. Source: k8s.io/apimachinery `apis/meta/v1`.
+//! Owns [`Metadata`], [`OwnerReference`], [`Labels`], and what names an object: [`NamespacedName`], [`Uid`].
+//!
+//! # Invariants
+//! - Of annotations only those of Kubernetes itself are kept, and not what `kubectl apply` writes down: no controller decides by
+//!   others, and they can be larger than the object.
+//!
+//! Source: k8s.io/apimachinery `apis/meta/v1`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +17,6 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name, shared, text};
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Metadata {

@@ -1,8 +1,14 @@
 //! Objects as their users see them: small, read once for all, and shared.
 //!
-//! Owns: [`Object`], an object of any resource that is watched, and [`View`], what the kinds have in common; a struct for each kind.
-//! Invariants: a view has the fields that some user decides by, under upstream's names, and no others; whoever changes an object
-//! reads it whole. A field that is missing here is added here, and nowhere else is there another `Pod`. Source: k8s.io/api.
+//! Owns [`Object`], an object of any resource that is watched, and [`View`], what the kinds have in common; a struct for each
+//! kind.
+//!
+//! # Invariants
+//! - A view has the fields that some user decides by, under upstream's names, and no others.
+//! - Whoever changes an object reads it whole. A field that is missing here is added here, and nowhere else is there another
+//!   `Pod`.
+//!
+//! Source: k8s.io/api.
 
 mod affinity;
 mod metadata;

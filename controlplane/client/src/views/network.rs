@@ -1,6 +1,6 @@
 //! Services, and where they lead.
 //!
-//! Owns: [`Service`], [`Endpoints`], [`EndpointSlice`]. Source: k8s.io/api `core/v1`, `discovery/v1`.
+//! Source: k8s.io/api `core/v1`, `discovery/v1`.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Nodes.
 //!
-//! Owns: [`Node`]. Source: k8s.io/api `core/v1`.
+//! Source: k8s.io/api `core/v1`.
 
 use std::sync::Arc;
 
@@ -12,7 +12,6 @@ use crate::client::made;
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name, shared};
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Node {

@@ -1,7 +1,8 @@
 //! Kinds of which little is read.
 //!
-//! Owns: [`Lease`], [`Secret`], [`ResourceQuota`], and [`Partial`], of which nothing is read but the metadata. Source:
-//! k8s.io/api `coordination/v1`, `core/v1`; k8s.io/apimachinery `apis/meta/v1` (`PartialObjectMetadata`).
+//! Owns [`Lease`], [`Secret`], [`ResourceQuota`], and [`Partial`], of which nothing is read but the metadata.
+//!
+//! Source: k8s.io/api `coordination/v1`, `core/v1`; k8s.io/apimachinery `apis/meta/v1` (`PartialObjectMetadata`).
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! Parts that objects of several kinds have.
 //!
-//! Owns: [`Condition`], [`ResourceList`], and how label selectors are read. Source: k8s.io/api `core/v1`, k8s.io/apimachinery
-//! `apis/meta/v1`.
+//! Owns [`Condition`], [`ResourceList`], and how label selectors are read.
+//!
+//! Source: k8s.io/api `core/v1`, k8s.io/apimachinery `apis/meta/v1`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,10 @@
 //! Pods.
 //!
-//! Owns: [`Pod`]. Invariants: what the template of a controller says is shared by all pods made from it ([`PodSpec`]); what differs
-//! between them is beside it, so a pod takes some hundred bytes. Source: k8s.io/api `core/v1`.
+//! # Invariants
+//! - What the template of a controller says is shared by all pods made from it ([`PodSpec`]).
+//! - What differs between them is beside it, so a pod takes some hundred bytes.
+//!
+//! Source: k8s.io/api `core/v1`.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -17,7 +20,6 @@ use super::parts::{Condition, ResourceList, condition};
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name};
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Written")]
 pub struct Pod {

@@ -1,6 +1,6 @@
 //! Storage of pods.
 //!
-//! Owns: [`PersistentVolumeClaim`], [`PersistentVolume`]. Source: k8s.io/api `core/v1`.
+//! Source: k8s.io/api `core/v1`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,11 @@
 //! Templates of pods, for whoever has to know whether two mean the same.
 //!
-//! Owns: [`PodTemplate`]. Invariants: a template is summed up while it is read and not kept: a Deployment has eleven of them, and
-//! whoever makes a pod reads the whole object. Equal are those with the same fields, whatever their order, and with the same
-//! quantities, however they are written. Source: k8s.io/kubernetes `pkg/controller/deployment/util` (`EqualIgnoreHash`).
+//! # Invariants
+//! - A template is summed up while it is read and not kept: a Deployment has eleven of them, and whoever makes a pod reads the
+//!   whole object. Equal are those with the same fields, whatever their order, and with the same quantities, however they are
+//!   written.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/deployment/util` (`EqualIgnoreHash`).
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,7 +21,6 @@ use crate::interned::shared;
 /// The label by which the ReplicaSets of a Deployment differ, and their pods.
 const HASH_LABEL: &str = "pod-template-hash";
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Written")]
 pub struct PodTemplate {

@@ -1,8 +1,8 @@
 //! What makes pods, and what limits their going.
 //!
-//! Owns: [`ReplicaSet`], [`ReplicationController`], [`Deployment`], [`StatefulSet`], [`DaemonSet`], [`Job`],
-//! [`PodDisruptionBudget`]. Templates are not here: whoever makes a pod from one reads the whole object. Source: k8s.io/api `apps/v1`,
-//! `batch/v1`, `core/v1`, `policy/v1`.
+//! Templates are not here: whoever makes a pod from one reads the whole object.
+//!
+//! Source: k8s.io/api `apps/v1`, `batch/v1`, `core/v1`, `policy/v1`.
 
 use std::sync::Arc;
 

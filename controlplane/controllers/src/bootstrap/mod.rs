@@ -1,7 +1,8 @@
 //! Tokens with which nodes join.
 //!
-//! Owns: [`BootstrapSigner`], which lets them trust what the cluster says of itself, and [`TokenCleaner`]. Source: k8s.io/kubernetes
-//! `pkg/controller/bootstrap`.
+//! Owns [`BootstrapSigner`], which lets them trust what the cluster says of itself, and [`TokenCleaner`].
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/bootstrap`.
 
 mod signer;
 mod token_cleaner;

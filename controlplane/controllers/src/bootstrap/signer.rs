@@ -1,8 +1,11 @@
 //! Signs what the cluster says of itself with the tokens of nodes that are to join, so that they can trust it.
 //!
-//! Owns: [`BootstrapSigner`], the signatures in the ConfigMap `cluster-info`. Invariants: each token that may sign
-//! has its signature there and no other has. Source: k8s.io/kubernetes `pkg/controller/bootstrap/bootstrapsigner.go`;
-//! k8s.io/cluster-bootstrap `token/jws`.
+//! Owns [`BootstrapSigner`], the signatures in the ConfigMap `cluster-info`.
+//!
+//! # Invariants
+//! - Each token that may sign has its signature there and no other has.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/bootstrap/bootstrapsigner.go`; k8s.io/cluster-bootstrap `token/jws`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +24,6 @@ const MAP: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 /// Before the id of the token in the name of its signature.
 const SIGNATURE: &str = "jws-kubeconfig-";
 
-/// See the module.
 pub(crate) struct BootstrapSigner {
     client: Client,
     clock: Arc<dyn Clock>,

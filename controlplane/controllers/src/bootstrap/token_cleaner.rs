@@ -1,7 +1,6 @@
 //! Deletes tokens with which nodes join, when their time is over.
 //!
-//! Owns: [`TokenCleaner`]. Source: k8s.io/kubernetes `pkg/controller/bootstrap/tokencleaner.go`, k8s.io/cluster-bootstrap
-//! `util/secrets`.
+//! Source: k8s.io/kubernetes `pkg/controller/bootstrap/tokencleaner.go`, k8s.io/cluster-bootstrap `util/secrets`.
 
 use std::sync::Arc;
 
@@ -12,7 +11,6 @@ use serde_json::Value;
 use super::{SECRETS, TYPE, end, is_token};
 use crate::Context;
 
-/// See the module.
 pub(crate) struct TokenCleaner {
     client: Client,
     clock: Arc<dyn Clock>,

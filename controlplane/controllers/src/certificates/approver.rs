@@ -1,8 +1,10 @@
 //! Approves the requests of nodes.
 //!
-//! Owns: [`CsrApproving`]. Invariants: only a certificate with which a
-//! node's agent is a client of the API is approved, and only if the roles let who asks have one. Source: k8s.io/kubernetes
-//! `pkg/controller/certificates/approver/sarapprove.go`.
+//! # Invariants
+//! - Only a certificate with which a node's agent is a client of the API is approved, and only if the roles let who asks have
+//!   one.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/certificates/approver/sarapprove.go`.
 
 use std::sync::Arc;
 
@@ -15,7 +17,6 @@ use crate::Context;
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 
-/// See the module.
 pub(crate) struct CsrApproving {
     requests: Requests,
 }

@@ -1,7 +1,10 @@
 //! Deletes requests for certificates that are of no use any more.
 //!
-//! Owns: [`CsrCleaner`]. Invariants: once an hour; what was decided stays for an hour, what nobody looked
-//! at for a day. Source: k8s.io/kubernetes `pkg/controller/certificates/cleaner/cleaner.go`.
+//! # Invariants
+//! - Once an hour.
+//! - What was decided stays for an hour, what nobody looked at for a day.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/certificates/cleaner/cleaner.go`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +21,6 @@ const EVERY: Duration = Duration::from_secs(3600);
 const DECIDED: Duration = Duration::from_secs(3600);
 const PENDING: Duration = Duration::from_secs(24 * 3600);
 
-/// See the module.
 pub(crate) struct CsrCleaner {
     client: Client,
     clock: Arc<dyn Clock>,

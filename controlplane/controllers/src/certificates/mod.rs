@@ -1,8 +1,12 @@
 //! Certificates for who asks the cluster for one.
 //!
-//! Owns: [`CsrApproving`] and [`CsrSigning`], which look at a request whenever it changes, and [`CsrCleaner`]. Invariants: nothing is
-//! signed that nobody approved; a request that has its certificate is left alone. Source: k8s.io/kubernetes
-//! `pkg/controller/certificates`.
+//! Owns [`CsrApproving`] and [`CsrSigning`], which look at a request whenever it changes, and [`CsrCleaner`].
+//!
+//! # Invariants
+//! - Nothing is signed that nobody approved.
+//! - A request that has its certificate is left alone.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/certificates`.
 
 mod approver;
 mod cleaner;

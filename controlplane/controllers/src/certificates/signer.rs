@@ -1,7 +1,12 @@
 //! Signs what was approved.
 //!
-//! Owns: [`CsrSigning`], for the four signers that every cluster has. Invariants: a request that is not what its signer is for fails for good, with upstream's reason; no certificate lives longer
-//! than a year. Source: k8s.io/kubernetes `pkg/controller/certificates/signer/signer.go`.
+//! Owns [`CsrSigning`], for the four signers that every cluster has.
+//!
+//! # Invariants
+//! - A request that is not what its signer is for fails for good, with upstream's reason.
+//! - No certificate lives longer than a year.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/certificates/signer/signer.go`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +22,6 @@ use crate::{Context, data};
 const LIFETIME_MIN: u64 = 600;
 const LIFETIME_MAX: u64 = 365 * 24 * 3600;
 
-/// See the module.
 pub(crate) struct CsrSigning {
     requests: Requests,
     clock: Arc<dyn Clock>,

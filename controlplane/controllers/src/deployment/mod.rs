@@ -1,9 +1,13 @@
 //! Replaces the pods of Deployments by those of a new template, ReplicaSet by ReplicaSet.
 //!
-//! Owns: [`DeploymentController`]. The decisions are pure: which ReplicaSet is the new one ([`sets`]), the next sizes in a rollout
-//! ([`rolling`]) and when the whole gets another size ([`scale`]), annotations and numbers ([`revision`]), what people are told
-//! ([`status`]). Invariants: a ReplicaSet is changed only as it was seen, and only by a cache that has everything written before. One
-//! turn makes one step; the events of what it wrote give the next. Source: k8s.io/kubernetes `pkg/controller/deployment`.
+//! The decisions are pure: which ReplicaSet is the new one ([`sets`]), the next sizes in a rollout ([`rolling`]) and when the
+//! whole gets another size ([`scale`]), annotations and numbers ([`revision`]), what people are told ([`status`]).
+//!
+//! # Invariants
+//! - A ReplicaSet is changed only as it was seen, and only by a cache that has everything written before. One turn makes one
+//!   step; the events of what it wrote give the next.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/deployment`.
 
 mod revision;
 mod rolling;
@@ -37,7 +41,6 @@ use status::{Condition, DeploymentStatus};
 const WORKERS: usize = 5;
 const RECREATE: &str = "Recreate";
 
-/// See the module.
 pub(crate) struct DeploymentController {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,9 +1,14 @@
 //! What a ReplicaSet has from its Deployment: name, labels, annotations and number.
 //!
-//! Owns: [`replica_set`], a new one, and [`annotate`], which keeps the annotations of one up to date. Invariants: pure; the name follows
-//! from the template, so that a ReplicaSet is made once, however often that is tried. Its hash is not upstream's, which is one of Go
-//! structures and another in each version; nothing compares by it. Source: k8s.io/kubernetes
-//! `pkg/controller/deployment/sync.go` (`getNewReplicaSet`), `util/deployment_util.go` (`SetNewReplicaSetAnnotations`).
+//! Owns [`replica_set`], a new one, and [`annotate`], which keeps the annotations of one up to date.
+//!
+//! # Invariants
+//! - Pure.
+//! - The name follows from the template, so that a ReplicaSet is made once, however often that is tried. Its hash is not
+//!   upstream's, which is one of Go structures and another in each version; nothing compares by it.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/deployment/sync.go` (`getNewReplicaSet`), `util/deployment_util.go`
+//! (`SetNewReplicaSetAnnotations`).
 
 use keelson_client::views::OwnerReference;
 use serde_json::{Map, Value, json};

@@ -1,7 +1,11 @@
 //! The next step of a rolling update.
 //!
-//! Owns: [`next`]. Invariants: pure; the sizes together never exceed what is wanted by more than the surge, and nothing is taken that
-//! is available beyond what may be missing. Source: k8s.io/kubernetes `pkg/controller/deployment/rolling.go`.
+//! # Invariants
+//! - Pure.
+//! - The sizes together never exceed what is wanted by more than the surge, and nothing is taken that is available beyond what
+//!   may be missing.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/deployment/rolling.go`.
 
 use std::sync::Arc;
 

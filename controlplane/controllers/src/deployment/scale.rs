@@ -1,9 +1,12 @@
 //! A Deployment that is to have another size while its pods are being replaced.
 //!
-//! Owns: [`is_scaling_event`] and [`scale`]. Invariants: pure; each ReplicaSet keeps its share of the whole, so that a rollout goes on
-//! from where it was. Whatever is a scaling event is none any more once the sizes are written: upstream leaves an old annotation
-//! where only that is wrong, and such a rollout never goes on. Source: k8s.io/kubernetes `pkg/controller/deployment/sync.go`
-//! (`scale`, `isScalingEvent`).
+//! # Invariants
+//! - Pure.
+//! - Each ReplicaSet keeps its share of the whole, so that a rollout goes on from where it was. Whatever is a scaling event is
+//!   none any more once the sizes are written: upstream leaves an old annotation where only that is wrong, and such a rollout
+//!   never goes on.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/deployment/sync.go` (`scale`, `isScalingEvent`).
 
 use std::cmp::Reverse;
 use std::sync::Arc;

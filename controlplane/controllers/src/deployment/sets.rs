@@ -1,6 +1,10 @@
 //! The ReplicaSets of a Deployment, and how many pods each is to have.
 //!
-//! Owns: [`Sets`], which of them is the new one, [`Limits`] of a rollout, and [`Resize`], what is to become of one. Invariants: pure.
+//! Owns [`Sets`], which of them is the new one, [`Limits`] of a rollout, and [`Resize`], what is to become of one.
+//!
+//! # Invariants
+//! - Pure.
+//!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/util`.
 
 use std::sync::Arc;
@@ -14,7 +18,6 @@ pub(super) const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-repl
 /// How many there could be then at most.
 pub(super) const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sets {
     /// The one whose template is the Deployment's.

@@ -1,8 +1,13 @@
 //! The status of a Deployment.
 //!
-//! Owns: [`DeploymentStatus`], how it follows from the ReplicaSets, and whether a rollout makes progress. Invariants: pure; counts are
-//! never written without the generation that they are of; reasons and texts are upstream's, and conditions stand in the order in
-//! which they changed. Source: k8s.io/kubernetes `pkg/controller/deployment/progress.go`, `sync.go` (`calculateStatus`).
+//! Owns [`DeploymentStatus`], how it follows from the ReplicaSets, and whether a rollout makes progress.
+//!
+//! # Invariants
+//! - Pure.
+//! - Counts are never written without the generation that they are of.
+//! - Reasons and texts are upstream's, and conditions stand in the order in which they changed.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/deployment/progress.go`, `sync.go` (`calculateStatus`).
 
 use std::time::Duration;
 

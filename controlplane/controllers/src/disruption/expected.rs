@@ -1,8 +1,12 @@
 //! How many pods there should be.
 //!
-//! Owns: [`Expected`], from the sizes of what manages the pods of a budget. Invariants:
-//! a manager counts once, however many of its pods are there; where one cannot be found, nothing is known. Source:
-//! k8s.io/kubernetes `pkg/controller/disruption` (`getExpectedPodCount`, `getExpectedScale`).
+//! Owns [`Expected`], from the sizes of what manages the pods of a budget.
+//!
+//! # Invariants
+//! - A manager counts once, however many of its pods are there.
+//! - Where one cannot be found, nothing is known.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/disruption` (`getExpectedPodCount`, `getExpectedScale`).
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,8 +1,12 @@
 //! Says how many pods may go at once.
 //!
-//! Owns: [`Disruption`], the status of PodDisruptionBudgets, and conditions of pods that were to go and did not. Invariants: a
-//! budget that cannot be computed allows nothing; what evictions have noted in a status stays until the pod goes or its time is
-//! over. Source: k8s.io/kubernetes `pkg/controller/disruption`.
+//! Owns [`Disruption`], the status of PodDisruptionBudgets, and conditions of pods that were to go and did not.
+//!
+//! # Invariants
+//! - A budget that cannot be computed allows nothing.
+//! - What evictions have noted in a status stays until the pod goes or its time is over.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/disruption`.
 
 mod expected;
 mod status;
@@ -26,7 +30,6 @@ const WORKERS: usize = 5;
 /// So long a pod that is to go may stay, and count as gone; then its condition is taken back.
 const LATE_AFTER: Duration = Duration::from_secs(120);
 
-/// See the module.
 pub(crate) struct Disruption {
     /// Reads pods; the account below has no right to.
     reader: Client,

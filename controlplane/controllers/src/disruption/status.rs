@@ -1,7 +1,13 @@
 //! The status of a budget.
 //!
-//! Owns: [`computed`], [`failed`] and [`going`], the pods that evictions have noted. Invariants: pure; reasons and texts are upstream's. Source: k8s.io/kubernetes `pkg/controller/disruption`
-//! (`updatePdbStatus`, `buildDisruptedPodMap`), k8s.io/component-helpers `apps/poddisruptionbudget`.
+//! Owns [`computed`], [`failed`] and [`going`], the pods that evictions have noted.
+//!
+//! # Invariants
+//! - Pure.
+//! - Reasons and texts are upstream's.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/disruption` (`updatePdbStatus`, `buildDisruptedPodMap`), k8s.io/component-helpers
+//! `apps/poddisruptionbudget`.
 
 use std::fmt::Write;
 use std::sync::Arc;

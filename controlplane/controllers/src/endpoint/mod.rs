@@ -1,7 +1,10 @@
 //! Says where the services lead that select pods, in the older form: all addresses in one object.
 //!
-//! Owns: [`EndpointsController`]. Invariants: a turn begins only when the write of the last one is seen, so a Ready that flaps is
-//! never lost; Endpoints of services without a selector are their users'. Source: k8s.io/kubernetes `pkg/controller/endpoint`.
+//! # Invariants
+//! - A turn begins only when the write of the last one is seen, so a Ready that flaps is never lost.
+//! - Endpoints of services without a selector are their users'.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/endpoint`.
 
 pub(crate) mod subsets;
 
@@ -31,7 +34,6 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// On Endpoints that stand for a lead and not for a service.
 pub(crate) const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
-/// See the module.
 pub(crate) struct EndpointsController {
     client: Client,
     events: EventRecorder,

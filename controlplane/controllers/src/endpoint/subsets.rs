@@ -1,8 +1,12 @@
 //! The addresses of Endpoints, by the ports that they have.
 //!
-//! Owns: [`of`], the subsets that a service should have; [`repack`], which brings subsets into their one form; [`truncate`]. Called
-//! by: the controller, and the one that mirrors Endpoints. Invariants: pure; the order is that of kube-controller-manager, which is
-//! that of the hashes of Go's structs. Source: k8s.io/kubernetes `pkg/api/v1/endpoints/util.go`, `pkg/controller/endpoint`.
+//! Owns [`of`], the subsets that a service should have; [`repack`], which brings subsets into their one form; [`truncate`].
+//!
+//! # Invariants
+//! - Pure.
+//! - The order is that of kube-controller-manager, which is that of the hashes of Go's structs.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/v1/endpoints/util.go`, `pkg/controller/endpoint`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

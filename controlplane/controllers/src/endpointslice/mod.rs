@@ -1,8 +1,12 @@
 //! Says where the services lead that select pods.
 //!
-//! Owns: [`EndpointSliceController`], the EndpointSlices of services with a selector; and what it has in common with the controller
-//! of Endpoints. Invariants: a turn begins only when the writes of the last one are seen, so a Ready that flaps is never lost; slices
-//! of others are left alone. Absent on purpose: hints by the annotation `topology-mode`, which `trafficDistribution` replaces.
+//! Owns [`EndpointSliceController`], the EndpointSlices of services with a selector; and what it has in common with the
+//! controller of Endpoints. Absent on purpose: hints by the annotation `topology-mode`, which `trafficDistribution` replaces.
+//!
+//! # Invariants
+//! - A turn begins only when the writes of the last one are seen, so a Ready that flaps is never lost.
+//! - Slices of others are left alone.
+//!
 //! Source: k8s.io/kubernetes `pkg/controller/endpointslice`; k8s.io/endpointslice.
 
 pub(crate) mod ports;
@@ -35,7 +39,6 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// When what had changed for which an object was written; latencies are measured from it.
 pub(crate) const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
-/// See the module.
 pub(crate) struct EndpointSliceController {
     client: Client,
     events: EventRecorder,

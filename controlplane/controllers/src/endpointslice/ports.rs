@@ -1,8 +1,10 @@
 //! Ports behind those of services, and their order.
 //!
-//! Owns: [`resolve`], [`hash`]. Invariants: ports are written in the order in which kube-controller-manager writes them, which is
-//! that of the hashes of Go's structs, so that either of two controllers leaves what the other has written. Source:
-//! k8s.io/endpointslice `utils.go` (`FindPort`), `util/controller_utils.go`; k8s.io/apimachinery `util/dump`.
+//! # Invariants
+//! - Ports are written in the order in which kube-controller-manager writes them, which is that of the hashes of Go's structs, so
+//!   that either of two controllers leaves what the other has written.
+//!
+//! Source: k8s.io/endpointslice `utils.go` (`FindPort`), `util/controller_utils.go`; k8s.io/apimachinery `util/dump`.
 
 use std::sync::Arc;
 

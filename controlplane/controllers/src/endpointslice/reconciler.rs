@@ -1,8 +1,10 @@
 //! Which EndpointSlices a service should have, and the fewest writes that lead there.
 //!
-//! Owns: [`plan`]. Called by: the controller. Invariants: pure. A slice has at most [`ENDPOINTS_MAX`] endpoints, all of one address
-//! family and with the same ports; endpoints never move between slices, since each slice that changes is sent to every node. Source:
-//! k8s.io/endpointslice `reconciler.go`, `trafficdist`.
+//! # Invariants
+//! - Pure. A slice has at most [`ENDPOINTS_MAX`] endpoints, all of one address family and with the same ports; endpoints never
+//!   move between slices, since each slice that changes is sent to every node.
+//!
+//! Source: k8s.io/endpointslice `reconciler.go`, `trafficdist`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;

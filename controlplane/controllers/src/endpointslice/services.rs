@@ -1,7 +1,9 @@
 //! Which services lead to a pod, and which of them a change of a pod concerns.
 //!
-//! Owns: [`ServicesOfPods`]. Called by: the controllers of EndpointSlices and of Endpoints. Invariants: selectors are compared with
-//! each set of labels once, until a service of the namespace changes. Source: k8s.io/endpointslice `util/controller_utils.go`.
+//! # Invariants
+//! - Selectors are compared with each set of labels once, until a service of the namespace changes.
+//!
+//! Source: k8s.io/endpointslice `util/controller_utils.go`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +15,6 @@ use parking_lot::Mutex;
 /// Sets of labels that are remembered of a namespace; each pod of a StatefulSet has one of its own.
 const LABELS_MAX: usize = 10_000;
 
-/// See the module.
 pub(crate) struct ServicesOfPods {
     services: Cache<Service>,
     known: Mutex<HashMap<Arc<str>, ByLabels>>,

@@ -1,7 +1,9 @@
 //! What is remembered of a service between two turns.
 //!
-//! Owns: [`WriteTracker`], by which a controller sees its own writes before it decides again, and [`TriggerTimeTracker`], which finds
-//! the change that a write is for. Source: k8s.io/endpointslice `util/endpointslice_tracker.go`, `util/trigger_time_tracker.go`.
+//! Owns [`WriteTracker`], by which a controller sees its own writes before it decides again, and [`TriggerTimeTracker`], which
+//! finds the change that a write is for.
+//!
+//! Source: k8s.io/endpointslice `util/endpointslice_tracker.go`, `util/trigger_time_tracker.go`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,7 +1,10 @@
 //! Says in EndpointSlices where the services lead whose Endpoints users write.
 //!
-//! Owns: [`EndpointSliceMirroringController`]. Invariants: only Endpoints of services without a selector are mirrored; slices of
-//! others are left alone. Whole objects are read for each turn: there are few such services, and their annotations are mirrored, too.
+//! # Invariants
+//! - Only Endpoints of services without a selector are mirrored.
+//! - Slices of others are left alone. Whole objects are read for each turn: there are few such services, and their annotations
+//!   are mirrored, too.
+//!
 //! Source: k8s.io/kubernetes `pkg/controller/endpointslicemirroring`.
 
 mod reconciler;
@@ -26,7 +29,6 @@ use reconciler::{ENDPOINTS_MAX, MANAGER, Plan};
 const WORKERS: usize = 5;
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
 
-/// See the module.
 pub(crate) struct EndpointSliceMirroringController {
     client: Client,
     events: EventRecorder,

@@ -1,7 +1,10 @@
 //! Which EndpointSlices say what Endpoints say that a user has written.
 //!
-//! Owns: [`plan`]. Called by: the controller. Invariants: pure; addresses with the same ports are in one slice for each family, which
-//! has at most [`ENDPOINTS_MAX`]. Source: k8s.io/kubernetes `pkg/controller/endpointslicemirroring/reconciler.go`.
+//! # Invariants
+//! - Pure.
+//! - Addresses with the same ports are in one slice for each family, which has at most [`ENDPOINTS_MAX`].
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/endpointslicemirroring/reconciler.go`.
 
 use std::net::IpAddr;
 

@@ -1,10 +1,15 @@
 //! Who depends on whom, in the whole cluster.
 //!
-//! Owns: [`Graph`]: every object that was told of, and the dependents of each id, be its object known or not. Invariants: pure;
-//! an object costs a few words here, since all that is said of it is shared with the caches. Whatever changes gives the ids of the objects to look at again; what the graph cannot tell for
-//! sure (an owner it does not know, or knows by another name) is to be asked of the server, and nothing is deleted on the
-//! graph's word alone. Source: k8s.io/kubernetes `pkg/controller/garbagecollector/graph_builder.go`; there an owner that is not
-//! known has a "virtual" node, here its dependents are known without one.
+//! Owns [`Graph`]: every object that was told of, and the dependents of each id, be its object known or not.
+//!
+//! # Invariants
+//! - Pure.
+//! - An object costs a few words here, since all that is said of it is shared with the caches. Whatever changes gives the ids of
+//!   the objects to look at again; what the graph cannot tell for sure (an owner it does not know, or knows by another name) is
+//!   to be asked of the server, and nothing is deleted on the graph's word alone.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/garbagecollector/graph_builder.go`; there an owner that is not known has a "virtual"
+//! node, here its dependents are known without one.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -66,7 +71,6 @@ pub(super) enum Duty {
     Finish(Place),
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Graph {
     /// Group and version, and kind, of the resources that are watched.

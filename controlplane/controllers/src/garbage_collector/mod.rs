@@ -1,9 +1,11 @@
 //! Deletes what depends on objects that are gone.
 //!
-//! Owns: [`GarbageCollector`]. Invariants: an object is deleted only if the server, asked just then, has none of
-//! its owners, or has them waiting for it; and only as the very object with the very owners that were looked at. A deletion in
-//! the foreground waits for dependents that say so; one that orphans takes the owner out of its dependents first. An object
-//! of the whole cluster cannot depend on one in a namespace, so nothing follows from that.
+//! # Invariants
+//! - An object is deleted only if the server, asked just then, has none of its owners, or has them waiting for it.
+//! - And only as the very object with the very owners that were looked at. A deletion in the foreground waits for dependents that
+//!   say so; one that orphans takes the owner out of its dependents first. An object of the whole cluster cannot depend on one in
+//!   a namespace, so nothing follows from that.
+//!
 //! Source: k8s.io/kubernetes `pkg/controller/garbagecollector`.
 
 mod graph;
@@ -25,7 +27,6 @@ use graph::{Duty, FOREGROUND, Graph, ORPHAN, Place};
 /// Objects that are looked at at the same time, as upstream.
 const WORKERS: usize = 20;
 
-/// See the module.
 pub(crate) struct GarbageCollector {
     client: Client,
     events: EventRecorder,

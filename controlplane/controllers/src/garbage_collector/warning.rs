@@ -1,7 +1,8 @@
 //! Tells people of an owner that an object cannot have.
 //!
-//! Owns: [`send`], which makes the Event `OwnerRefInvalidNamespace`. Called by: the collector. Source: k8s.io/kubernetes
-//! `pkg/controller/garbagecollector/graph_builder.go` (`reportInvalidNamespaceOwnerRef`).
+//! Owns [`send`], which makes the Event `OwnerRefInvalidNamespace`.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/garbagecollector/graph_builder.go` (`reportInvalidNamespaceOwnerRef`).
 
 use keelson_client::views::{Metadata, OwnerReference};
 use keelson_client::{EventRecorder, EventType, Resource};

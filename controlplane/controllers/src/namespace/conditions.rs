@@ -1,8 +1,11 @@
 //! What the status of a namespace says of its end.
 //!
-//! Owns: [`update`]. Invariants: pure; every condition is there, with what went well
-//! too; the words are upstream's, since people search for them. Source: k8s.io/kubernetes
-//! `pkg/controller/namespace/deletion/status_condition_utils.go`.
+//! # Invariants
+//! - Pure.
+//! - Every condition is there, with what went well too.
+//! - The words are upstream's, since people search for them.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/namespace/deletion/status_condition_utils.go`.
 
 use std::collections::BTreeMap;
 

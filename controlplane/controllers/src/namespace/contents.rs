@@ -1,8 +1,12 @@
 //! What is in a namespace, and how it is deleted.
 //!
-//! Owns: [`Contents`] and [`Found`], what is left afterwards and why. Invariants: one
-//! resource that cannot be emptied keeps no other from it; the texts are upstream's. Source: k8s.io/kubernetes
-//! `pkg/controller/namespace/deletion/namespaced_resources_deleter.go`.
+//! Owns [`Contents`] and [`Found`], what is left afterwards and why.
+//!
+//! # Invariants
+//! - One resource that cannot be emptied keeps no other from it.
+//! - The texts are upstream's.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/namespace/deletion/namespaced_resources_deleter.go`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,9 +1,11 @@
 //! Empties namespaces that are on their way out, and lets them go.
 //!
-//! Owns: [`NamespaceController`]. Invariants: pods go before anything they may still need; a namespace goes only
-//! when a look at every resource has found nothing in it, and by then nothing new can be made, since the server compares the
-//! namespace in the transaction that makes an object. So there is no need for the five seconds that upstream waits first.
-//! What keeps a namespace stands in its status; it is looked at again as soon as something in it is gone.
+//! # Invariants
+//! - Pods go before anything they may still need.
+//! - A namespace goes only when a look at every resource has found nothing in it, and by then nothing new can be made, since the
+//!   server compares the namespace in the transaction that makes an object. So there is no need for the five seconds that
+//!   upstream waits first. What keeps a namespace stands in its status; it is looked at again as soon as something in it is gone.
+//!
 //! Source: k8s.io/kubernetes `pkg/controller/namespace`.
 
 mod conditions;
@@ -27,7 +29,6 @@ const WORKERS: usize = 10;
 /// Who keeps a namespace until it is empty.
 const FINALIZER: &str = "kubernetes";
 
-/// See the module.
 pub(crate) struct NamespaceController {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,7 +1,10 @@
 //! Equal parts of a range of addresses, and who has which.
 //!
-//! Owns: [`CidrSet`]. Called by: the allocator. Invariants: pure; a part has one owner, and one that is reserved has none. Source:
-//! k8s.io/kubernetes `pkg/controller/nodeipam/ipam/cidrset`.
+//! # Invariants
+//! - Pure.
+//! - A part has one owner, and one that is reserved has none.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/nodeipam/ipam/cidrset`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,7 +13,6 @@ use std::ops::RangeInclusive;
 /// The longest prefix of parts of an IPv6 range is longer than that of the range by no more than this.
 const BITS_MAX: u8 = 16;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct CidrSet {
     range: Cidr,

@@ -1,8 +1,12 @@
 //! Gives each node the addresses of its pods.
 //!
-//! Owns: [`NodeIpam`]. Invariants: a node's ranges are written once; no two nodes have the same. What a leader gives follows from a
-//! list of all nodes that it has read since it leads, and what another still writes is refused for its Lease. A range is free again
-//! when its node is gone, and one that services use is never given. Source: k8s.io/kubernetes `pkg/controller/nodeipam`.
+//! # Invariants
+//! - A node's ranges are written once.
+//! - No two nodes have the same. What a leader gives follows from a list of all nodes that it has read since it leads, and what
+//!   another still writes is refused for its Lease. A range is free again when its node is gone, and one that services use is
+//!   never given.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/nodeipam`.
 
 mod cidr_set;
 
@@ -31,7 +35,6 @@ const PART_V6: u8 = 64;
 /// The ranges from which services have their addresses.
 const SERVICES: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 
-/// See the module.
 pub(crate) struct NodeIpam {
     client: Client,
     /// Reads the ranges of services; the account above has no right to.

@@ -1,8 +1,11 @@
 //! How long a node has been silent.
 //!
-//! Owns: [`Health`]. Called by: the controller. Invariants: pure; a node gives a sign of life when this process sees its Lease or its
-//! heartbeat change, whatever time they say, so clocks that differ do no harm, and after a change of leader every node has its whole
-//! grace period. Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`tryUpdateNodeHealth`).
+//! # Invariants
+//! - Pure.
+//! - A node gives a sign of life when this process sees its Lease or its heartbeat change, whatever time they say, so clocks that
+//!   differ do no harm, and after a change of leader every node has its whole grace period.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`tryUpdateNodeHealth`).
 
 use std::time::Duration;
 
@@ -14,7 +17,7 @@ const MONITOR_GRACE: Duration = Duration::from_secs(50);
 /// The same for one that has never said how it is; the default of `--node-startup-grace-period`.
 pub(super) const STARTUP_GRACE: Duration = Duration::from_secs(60);
 
-/// See the module. Times are those since some moment in the past, unless they are [`Timestamp`]s.
+/// Times are those since some moment in the past, unless they are [`Timestamp`]s.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Health {
     pub(super) uid: Uid,

@@ -1,9 +1,11 @@
 //! Looks after nodes: says which are silent, keeps new pods from those that are not well, and sends pods away from those that are not
 //! ready.
 //!
-//! Owns: [`NodeLifecycle`]. Invariants: everything follows from the nodes as they are, so a change of leader forgets nothing but how
-//! long each was silent; a taint with the effect `NoExecute`, by which [`crate::tainteviction`] deletes pods, comes at the pace
-//! that [`zones`] allow. Source: k8s.io/kubernetes `pkg/controller/nodelifecycle`.
+//! # Invariants
+//! - Everything follows from the nodes as they are, so a change of leader forgets nothing but how long each was silent.
+//! - A taint with the effect `NoExecute`, by which [`crate::tainteviction`] deletes pods, comes at the pace that [`zones`] allow.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle`.
 
 mod health;
 mod taints;
@@ -46,7 +48,6 @@ const UNCOUNTED: &str = "node.kubernetes.io/exclude-disruption";
 const LABELS: [(&str, &str); 2] =
     [("kubernetes.io/os", "beta.kubernetes.io/os"), ("kubernetes.io/arch", "beta.kubernetes.io/arch")];
 
-/// See the module.
 pub(crate) struct NodeLifecycle {
     client: Client,
     clock: Arc<dyn Clock>,

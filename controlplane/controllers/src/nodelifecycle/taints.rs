@@ -1,8 +1,12 @@
 //! The taints that say how a node is.
 //!
-//! Owns: [`Swap`], a change of taints, and which one a node needs. Called by: the controller. Invariants: pure; taints of others are
-//! left alone, and one that is there keeps the time at which it came, by which pods are evicted. Source: k8s.io/kubernetes
-//! `pkg/controller/nodelifecycle` (`doNoScheduleTaintingPass`), `pkg/util/taints`.
+//! Owns [`Swap`], a change of taints, and which one a node needs.
+//!
+//! # Invariants
+//! - Pure.
+//! - Taints of others are left alone, and one that is there keeps the time at which it came, by which pods are evicted.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`doNoScheduleTaintingPass`), `pkg/util/taints`.
 
 use keelson_client::Timestamp;
 use keelson_client::views::Node;

@@ -1,8 +1,11 @@
 //! In which order and how fast pods are evicted from nodes that are not ready.
 //!
-//! Owns: [`Zones`]. Called by: the controller. Invariants: pure. A zone in which most nodes are not ready is slower, since it may be
-//! the network; while no zone has a ready node none is evicted from, since it is probably the control plane that is cut off. Source:
-//! k8s.io/kubernetes `pkg/controller/nodelifecycle` (`handleDisruption`, `ComputeZoneState`), `scheduler/rate_limited_queue.go`.
+//! # Invariants
+//! - Pure. A zone in which most nodes are not ready is slower, since it may be the network; while no zone has a ready node none
+//!   is evicted from, since it is probably the control plane that is cut off.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`handleDisruption`, `ComputeZoneState`),
+//! `scheduler/rate_limited_queue.go`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,7 +20,6 @@ const LARGE_FROM: usize = 50;
 /// From this share of nodes on that are not ready, in percent, a zone is partly down; `--unhealthy-zone-threshold`.
 const UNHEALTHY_PERCENT: usize = 55;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Zones {
     zones: BTreeMap<Arc<str>, Zone>,

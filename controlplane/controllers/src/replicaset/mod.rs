@@ -1,6 +1,6 @@
 //! Keeps as many pods as ReplicaSets and ReplicationControllers want.
 //!
-//! Owns: [`ReplicaSetController`], which works for both kinds. Invariants:
+//! Owns [`ReplicaSetController`], which works for both kinds. Invariants:
 //!
 //! - There are never more active pods than wanted by its doing: it decides only by a cache that has everything it has written, and
 //!   everything that another leader wrote before it ([`ConsistencyStore`]).
@@ -91,7 +91,6 @@ macro_rules! replicated {
 replicated!(ReplicaSet, "replicaset-controller", true);
 replicated!(ReplicationController, "replication-controller", false);
 
-/// See the module.
 pub(crate) struct ReplicaSetController<T> {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,11 @@
 //! Which pods go first when there are too many.
 //!
-//! Owns: [`pods_to_delete`]. Invariants: pure; those that are of least use go first, in upstream's order; the order is total, which
-//! upstream's is not where some pods became ready at the same time and others nearly so. Source: k8s.io/kubernetes
-//! `pkg/controller/controller_utils.go` (`ActivePodsWithRanks`).
+//! # Invariants
+//! - Pure.
+//! - Those that are of least use go first, in upstream's order.
+//! - The order is total, which upstream's is not where some pods became ready at the same time and others nearly so.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/controller_utils.go` (`ActivePodsWithRanks`).
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

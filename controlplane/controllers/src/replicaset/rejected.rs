@@ -1,8 +1,10 @@
 //! Pods that their nodes reject, again and again.
 //!
-//! Owns: [`next_attempt`]. Invariants: pure; what nodes reject once or twice is replaced at once, as upstream does, and what they go on
-//! rejecting after a time that doubles. Without it a template that no node can run (a port that is taken, a node named by hand) leaves
-//! thousands of failed pods in a minute.
+//! # Invariants
+//! - Pure.
+//! - What nodes reject once or twice is replaced at once, as upstream does, and what they go on rejecting after a time that
+//!   doubles. Without it a template that no node can run (a port that is taken, a node named by hand) leaves thousands of failed
+//!   pods in a minute.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,13 @@
 //! The status of a ReplicaSet.
 //!
-//! Owns: [`Status`], what it should say, and how that is written into the object. Invariants: pure; the counts are those of the pods
-//! by which the controller has just decided; reasons are upstream's. Source: k8s.io/kubernetes
-//! `pkg/controller/replicaset/replica_set_utils.go`.
+//! Owns [`Status`], what it should say, and how that is written into the object.
+//!
+//! # Invariants
+//! - Pure.
+//! - The counts are those of the pods by which the controller has just decided.
+//! - Reasons are upstream's.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/replicaset/replica_set_utils.go`.
 
 use std::sync::Arc;
 
@@ -14,7 +19,6 @@ use super::Replicated;
 
 const FAILURE: &str = "ReplicaFailure";
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Status {
     replicas: i32,

@@ -1,7 +1,10 @@
 //! Ends tokens that clusters before 1.24 made for each service account, and that nobody has used for a year.
 //!
-//! Owns: [`LegacyTokenCleaner`]. Invariants: once a day; such a token is first marked, which the API server takes
-//! back when it is used after all, and deleted a year later; one that a pod mounts, or that somebody made by hand, stays.
+//! # Invariants
+//! - Once a day.
+//! - Such a token is first marked, which the API server takes back when it is used after all, and deleted a year later.
+//! - One that a pod mounts, or that somebody made by hand, stays.
+//!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go`, `pkg/api/v1/pod`.
 
 use std::collections::{HashMap, HashSet};
@@ -24,7 +27,6 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 const TRACKED: &str =
     "/api/v1/namespaces/kube-system/configmaps/kube-apiserver-legacy-service-account-token-tracking";
 
-/// See the module.
 pub(crate) struct LegacyTokenCleaner {
     /// Reads; the account below has the right to write alone.
     reader: Client,

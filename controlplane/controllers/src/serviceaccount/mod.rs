@@ -1,7 +1,8 @@
 //! Tokens of service accounts that stand in Secrets.
 //!
-//! Owns: [`Tokens`], which writes them, and [`LegacyTokenCleaner`], which ends those that nobody uses. Source: k8s.io/kubernetes
-//! `pkg/controller/serviceaccount`.
+//! Owns [`Tokens`], which writes them, and [`LegacyTokenCleaner`], which ends those that nobody uses.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/serviceaccount`.
 
 mod legacy_token_cleaner;
 mod tokens;

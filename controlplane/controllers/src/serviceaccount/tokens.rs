@@ -1,8 +1,11 @@
 //! Writes the token of a service account into each Secret that is made for one.
 //!
-//! Owns: [`Tokens`]. Invariants: a Secret whose account is gone goes, too; one that goes is no longer
-//! named by its account; what is there is not signed again. Source: k8s.io/kubernetes
-//! `pkg/controller/serviceaccount/tokens_controller.go`, `pkg/serviceaccount/legacy.go`.
+//! # Invariants
+//! - A Secret whose account is gone goes, too.
+//! - One that goes is no longer named by its account.
+//! - What is there is not signed again.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/serviceaccount/tokens_controller.go`, `pkg/serviceaccount/legacy.go`.
 
 use std::sync::Arc;
 
@@ -21,7 +24,6 @@ const WORKERS: usize = 5;
 const NAME: &str = "kubernetes.io/service-account.name";
 const UID: &str = "kubernetes.io/service-account.uid";
 
-/// See the module.
 pub(crate) struct Tokens {
     client: Client,
     authority: Arc<dyn Authority>,

@@ -1,7 +1,11 @@
 //! Deletes pods that do not tolerate a taint of their node with the effect `NoExecute`, at once or when their time is over.
 //!
-//! Owns: [`TaintEviction`]. Invariants: when a pod has to go follows from its tolerations and from when the taint came, so a change of
-//! leader gives no pod more time, but for a minute in which nodes can show that they work; only the timers are kept. Source: k8s.io/kubernetes `pkg/controller/tainteviction`.
+//! # Invariants
+//! - When a pod has to go follows from its tolerations and from when the taint came, so a change of leader gives no pod more
+//!   time, but for a minute in which nodes can show that they work.
+//! - Only the timers are kept.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/tainteviction`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -21,7 +25,6 @@ use crate::pod_status::with_condition;
 
 const WORKERS: usize = 8;
 
-/// See the module.
 pub(crate) struct TaintEviction {
     client: Client,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,12 @@
 //! Keeps storage that is in use.
 //!
-//! Owns: [`Guard`], which puts a finalizer on an object and takes it away when the object goes and nobody uses it;
-//! [`PvcProtection`], [`PvProtection`] and [`VacProtection`] say when that is. Invariants: an object that goes gets no finalizer
-//! any more. Source: k8s.io/kubernetes `pkg/controller/volume` (`protectionutil`, `pvcprotection`, `pvprotection`, `vacprotection`).
+//! Owns [`Guard`], which puts a finalizer on an object and takes it away when the object goes and nobody uses it;
+//! [`PvcProtection`], [`PvProtection`] and [`VacProtection`] say when that is.
+//!
+//! # Invariants
+//! - An object that goes gets no finalizer any more.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/volume` (`protectionutil`, `pvcprotection`, `pvprotection`, `vacprotection`).
 
 mod pv_protection;
 mod pvc_protection;
@@ -15,7 +19,6 @@ pub(crate) use pv_protection::PvProtection;
 pub(crate) use pvc_protection::PvcProtection;
 pub(crate) use vac_protection::VacProtection;
 
-/// See the module.
 struct Guard {
     client: Client,
     finalizer: &'static str,

@@ -1,6 +1,6 @@
 //! Keeps PersistentVolumes that are bound.
 //!
-//! Owns: [`PvProtection`]. Source: k8s.io/kubernetes `pkg/controller/volume/pvprotection`.
+//! Source: k8s.io/kubernetes `pkg/controller/volume/pvprotection`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use serde_json::Value;
 use super::Guard;
 use crate::Context;
 
-/// See the module.
 pub(crate) struct PvProtection {
     guard: Guard,
     queue: WorkQueue<Arc<str>>,

@@ -1,7 +1,10 @@
 //! Keeps PersistentVolumeClaims that pods use, and says since when none does.
 //!
-//! Owns: [`PvcProtection`]. Invariants: a claim goes only when the server, asked just then, has no pod on a node that uses it; where
-//! a pod is known that does, nobody is asked. Source: k8s.io/kubernetes `pkg/controller/volume/pvcprotection`.
+//! # Invariants
+//! - A claim goes only when the server, asked just then, has no pod on a node that uses it.
+//! - Where a pod is known that does, nobody is asked.
+//!
+//! Source: k8s.io/kubernetes `pkg/controller/volume/pvcprotection`.
 
 use std::sync::Arc;
 
@@ -14,7 +17,6 @@ use serde_json::{Value, json};
 use super::Guard;
 use crate::Context;
 
-/// See the module.
 pub(crate) struct PvcProtection {
     guard: Guard,
     clock: Arc<dyn Clock>,

@@ -1,6 +1,6 @@
 //! Keeps VolumeAttributesClasses that some volume or claim has, or is to have.
 //!
-//! Owns: [`VacProtection`]. Source: k8s.io/kubernetes `pkg/controller/volume/vacprotection`.
+//! Source: k8s.io/kubernetes `pkg/controller/volume/vacprotection`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,6 @@ use crate::Context;
 const GROUP: &str = "storage.k8s.io";
 const CLASSES: &str = "volumeattributesclasses";
 
-/// See the module.
 pub(crate) struct VacProtection {
     guard: Guard,
     /// Those that go and are still used.

@@ -1,8 +1,12 @@
 //! Schemas of which a value fits some, one, all or none.
 //!
-//! Owns: which of their errors are told. Called by: [`super::value`]. Invariants: of several schemas that a value does not fit, the
-//! errors of the one are told that it fits best; nothing in them is forgiven for being unchanged. Source: k8s.io/kube-openapi
-//! `pkg/validation/validate/schema_props.go`.
+//! Owns which of their errors are told.
+//!
+//! # Invariants
+//! - Of several schemas that a value does not fit, the errors of the one are told that it fits best.
+//! - Nothing in them is forgiven for being unchanged.
+//!
+//! Source: k8s.io/kube-openapi `pkg/validation/validate/schema_props.go`.
 
 use keelson_schema::Value;
 use keelson_schema::go::quoted;

@@ -1,7 +1,7 @@
 //! Names of finalizers that others may use too.
 //!
-//! Owns: [`warnings`]. Called by: [`super`]. Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/validator.go`
-//! (`validateKubeFinalizerName`), `strategy.go`.
+//! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/validator.go` (`validateKubeFinalizerName`),
+//! `strategy.go`.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,13 @@
 //! What the check of a value found.
 //!
-//! Owns: [`Findings`], the errors of a value and how many checks it passed, and a constructor for each kind of error. Called by: the
-//! checks of [`super`]. Invariants: an error is told once, however many ways lead to it; there are never more than
-//! [`ERRORS_MOST`], whatever a client sends. Source: k8s.io/kube-openapi `pkg/validation/validate/result.go`,
-//! `pkg/validation/errors/schema.go`; k8s.io/apiextensions-apiserver `pkg/apiserver/validation/validation.go`.
+//! Owns [`Findings`], the errors of a value and how many checks it passed, and a constructor for each kind of error.
+//!
+//! # Invariants
+//! - An error is told once, however many ways lead to it.
+//! - There are never more than [`ERRORS_MOST`], whatever a client sends.
+//!
+//! Source: k8s.io/kube-openapi `pkg/validation/validate/result.go`, `pkg/validation/errors/schema.go`;
+//! k8s.io/apiextensions-apiserver `pkg/apiserver/validation/validation.go`.
 
 use std::sync::Arc;
 

@@ -1,6 +1,10 @@
 //! Lists whose items are there once.
 //!
-//! Owns: sets, and lists whose items have keys. Called by: [`super`]. Invariants: of equal items the second is told, and no other.
+//! Owns sets, and lists whose items have keys.
+//!
+//! # Invariants
+//! - Of equal items the second is told, and no other.
+//!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/listtype`.
 
 use hashbrown::HashMap;

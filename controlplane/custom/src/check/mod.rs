@@ -1,8 +1,11 @@
 //! Whether an object may be kept.
 //!
-//! Owns: the order of all checks. Called by: [`crate::Structure::check`]. Invariants: errors have upstream's paths, kinds, words and
-//! order. Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource` (`strategy.go`, `status_strategy.go`,
-//! `validator.go`).
+//! Owns the order of all checks.
+//!
+//! # Invariants
+//! - Errors have upstream's paths, kinds, words and order.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource` (`strategy.go`, `status_strategy.go`, `validator.go`).
 
 mod alternatives;
 mod finalizers;

@@ -1,7 +1,9 @@
 //! Numbers and their ranges.
 //!
-//! Owns: [`check`]. Called by: [`super::value`]. Invariants: a bound is compared as upstream does it, which makes a whole number of
-//! it for a whole value. Source: k8s.io/kube-openapi `pkg/validation/validate/values.go`, `validator.go`.
+//! # Invariants
+//! - A bound is compared as upstream does it, which makes a whole number of it for a whole value.
+//!
+//! Source: k8s.io/kube-openapi `pkg/validation/validate/values.go`, `validator.go`.
 
 use std::cmp::Ordering;
 

@@ -1,9 +1,12 @@
 //! What a value was before.
 //!
-//! Owns: [`Past`], which part of the old object belongs to a part of the new one, and [`Sameness`], whether they are equal. Called by:
-//! the checks of values and rules, which forgive what was wrong before and is unchanged. Invariants: items belong together only in
-//! lists whose items have keys; every part of an object is compared once. Source: k8s.io/apiserver `pkg/cel/common/equality.go`,
-//! `maplist.go`.
+//! Owns [`Past`], which part of the old object belongs to a part of the new one, and [`Sameness`], whether they are equal.
+//!
+//! # Invariants
+//! - Items belong together only in lists whose items have keys.
+//! - Every part of an object is compared once.
+//!
+//! Source: k8s.io/apiserver `pkg/cel/common/equality.go`, `maplist.go`.
 
 use std::time::Duration;
 

@@ -1,7 +1,9 @@
 //! Where a value is.
 //!
-//! Owns: [`Path`]. Called by: the walks of checks. Invariants: a path is one text, which a step makes longer for as long as it is
-//! taken. Source: k8s.io/apimachinery `pkg/util/validation/field/path.go`.
+//! # Invariants
+//! - A path is one text, which a step makes longer for as long as it is taken.
+//!
+//! Source: k8s.io/apimachinery `pkg/util/validation/field/path.go`.
 
 use std::fmt::Write;
 

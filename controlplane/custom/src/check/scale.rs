@@ -1,7 +1,7 @@
 //! The numbers that `scale` reads.
 //!
-//! Owns: [`check`]. Called by: [`super`]. Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/validator.go`;
-//! k8s.io/apimachinery `pkg/apis/meta/v1/unstructured/helpers.go`.
+//! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/validator.go`; k8s.io/apimachinery
+//! `pkg/apis/meta/v1/unstructured/helpers.go`.
 
 use keelson_kinds::field::{Fault, FieldError};
 use keelson_merge::go;

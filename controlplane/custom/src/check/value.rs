@@ -1,8 +1,12 @@
 //! Values and what their schema wants of them.
 //!
-//! Owns: [`Check`], the walk of a value and its schema. Called by: [`super`]. Invariants: errors stand in upstream's order; what was
-//! wrong before is forgiven where it is unchanged, but not within alternatives. Source: k8s.io/kube-openapi
-//! `pkg/validation/validate` (`schema.go`, `type.go`, `object_validator.go`, `slice_validator.go`);
+//! Owns [`Check`], the walk of a value and its schema.
+//!
+//! # Invariants
+//! - Errors stand in upstream's order.
+//! - What was wrong before is forgiven where it is unchanged, but not within alternatives.
+//!
+//! Source: k8s.io/kube-openapi `pkg/validation/validate` (`schema.go`, `type.go`, `object_validator.go`, `slice_validator.go`);
 //! k8s.io/apiextensions-apiserver `pkg/apiserver/validation/ratcheting.go`.
 
 use std::fmt::Write;

@@ -1,7 +1,8 @@
 //! What rules can cost before they run.
 //!
-//! Owns: [`Costs`], the sum for a schema and its dearest rules. Called by: [`super::rules`]. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apis/apiextensions/validation` (`TotalCost`, `getCostErrorMessage`).
+//! Owns [`Costs`], the sum for a schema and its dearest rules.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`TotalCost`, `getCostErrorMessage`).
 
 use keelson_kinds::field::{Fault, FieldError};
 

@@ -1,7 +1,9 @@
 //! Whether defaults fit their own schema.
 //!
-//! Owns: [`check`]. Called by: [`super::faults`]. Invariants: the rules of all defaults of a schema together cost no more than those of
-//! an object may. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting/validation.go`.
+//! # Invariants
+//! - The rules of all defaults of a schema together cost no more than those of an object may.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting/validation.go`.
 
 use keelson_kinds::field::{Fault, FieldError, aggregate};
 use keelson_schema::Value;

@@ -1,8 +1,12 @@
 //! How large values can be.
 //!
-//! Owns: [`Extent`], the bounds that a schema sets for the values of expressions. Called by: the estimate of what rules can cost.
-//! Invariants: upstream's numbers, since definitions are refused by them; where a schema sets no bound, a request does. Source:
-//! k8s.io/apiserver `pkg/cel/common/schemas.go`, `pkg/cel/limits.go`; k8s.io/apiextensions-apiserver
+//! Owns [`Extent`], the bounds that a schema sets for the values of expressions.
+//!
+//! # Invariants
+//! - Upstream's numbers, since definitions are refused by them.
+//! - Where a schema sets no bound, a request does.
+//!
+//! Source: k8s.io/apiserver `pkg/cel/common/schemas.go`, `pkg/cel/limits.go`; k8s.io/apiextensions-apiserver
 //! `pkg/apiserver/schema/cel/compilation.go`, `model/schemas.go`.
 
 use keelson_cel::{Range, Sizes, identifier_of};

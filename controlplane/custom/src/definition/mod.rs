@@ -1,8 +1,12 @@
 //! Whether the schemas of a definition can be lived with.
 //!
-//! Owns: [`faults`], what only shows when a schema is applied: defaults that do not fit it, and rules that cannot be used or afforded.
-//! Called by: the API server, for definitions that the rules of their kind find nothing wrong with. Invariants: what was accepted
-//! before stays acceptable. Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
+//! Owns [`faults`], what only shows when a schema is applied: defaults that do not fit it, and rules that cannot be used or
+//! afforded.
+//!
+//! # Invariants
+//! - What was accepted before stays acceptable.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
 
 mod costs;
 mod defaults;

@@ -1,9 +1,12 @@
 //! Whether the rules of a schema can be used, and afforded.
 //!
-//! Owns: [`Rules`], the walk of a schema that compiles its rules with their types and estimates their costs. Called by:
-//! [`super::faults`]. Invariants: a rule counts as often as its value can stand in an object. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apis/apiextensions/validation` (`cel_validation.go`, `ValidateCustomResourceDefinitionOpenAPISchema`),
-//! `pkg/apiserver/schema/cel/compilation.go`.
+//! Owns [`Rules`], the walk of a schema that compiles its rules with their types and estimates their costs.
+//!
+//! # Invariants
+//! - A rule counts as often as its value can stand in an object.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`cel_validation.go`,
+//! `ValidateCustomResourceDefinitionOpenAPISchema`), `pkg/apiserver/schema/cel/compilation.go`.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
 //! Addresses of mail, as Go reads them.
 //!
-//! Owns: [`is_address`]. Called by: [`super::Form::fits`]. Invariants: no recursion deeper than a group of addresses. Source: Go,
-//! net/mail/message.go; mime/encodedword.go.
+//! # Invariants
+//! - No recursion deeper than a group of addresses.
+//!
+//! Source: Go, net/mail/message.go; mime/encodedword.go.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

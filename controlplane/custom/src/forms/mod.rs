@@ -1,8 +1,11 @@
 //! Formats that a schema can name.
 //!
-//! Owns: [`Form`] and what fits each. Called by: the checks of values, rules. Invariants: a format that upstream does not know for a
-//! type stands for nothing. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/validation/formats.go`; k8s.io/kube-openapi
-//! `pkg/validation/strfmt`.
+//! Owns [`Form`] and what fits each.
+//!
+//! # Invariants
+//! - A format that upstream does not know for a type stands for nothing.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/validation/formats.go`; k8s.io/kube-openapi `pkg/validation/strfmt`.
 
 mod email;
 mod numbers;

@@ -1,7 +1,8 @@
 //! Numbers of cards, books and people.
 //!
-//! Owns: their forms and check digits. Called by: [`super::TextForm::fits`]. Source: k8s.io/kube-openapi
-//! `pkg/internal/third_party/govalidator`.
+//! Owns their forms and check digits.
+//!
+//! Source: k8s.io/kube-openapi `pkg/internal/third_party/govalidator`.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,9 @@
 //! Items for which a comparison holds.
 //!
-//! Owns: [`passing`]. Called by: the walk of a path. Invariants: values of different types are not compared, and whole numbers are
-//! another type than floats. Source: k8s.io/client-go `util/jsonpath/jsonpath.go` (`evalFilter`), `third_party/forked/golang/template`.
+//! # Invariants
+//! - Values of different types are not compared, and whole numbers are another type than floats.
+//!
+//! Source: k8s.io/client-go `util/jsonpath/jsonpath.go` (`evalFilter`), `third_party/forked/golang/template`.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;

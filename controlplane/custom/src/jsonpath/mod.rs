@@ -1,8 +1,12 @@
 //! Paths into objects, as kubectl and definitions write them: `.status.conditions[?(@.type=="Ready")].status`.
 //!
-//! Owns: [`JsonPath`] and what it finds. Called by: the columns of custom resources. Invariants: what upstream finds in the order of
-//! chance stands in the order of names here; the work has a limit, since `..` finds parts more than once. Source: k8s.io/client-go
-//! `util/jsonpath`.
+//! Owns [`JsonPath`] and what it finds.
+//!
+//! # Invariants
+//! - What upstream finds in the order of chance stands in the order of names here.
+//! - The work has a limit, since `..` finds parts more than once.
+//!
+//! Source: k8s.io/client-go `util/jsonpath`.
 
 mod filter;
 mod parse;

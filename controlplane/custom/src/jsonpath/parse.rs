@@ -1,6 +1,6 @@
 //! From the text of a path to its steps.
 //!
-//! Owns: [`template`]. Called by: [`super::JsonPath::read`]. Source: k8s.io/client-go `util/jsonpath/parser.go`.
+//! Source: k8s.io/client-go `util/jsonpath/parser.go`.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,6 @@
 //! What a schema wants of a value beside its type.
 //!
-//! Owns: [`read`]. Called by: [`super::node`]. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/validation/validation.go`
-//! (`ConvertJSONSchemaProps`).
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/validation/validation.go` (`ConvertJSONSchemaProps`).
 
 use keelson_schema::{Object, Text, Value};
 

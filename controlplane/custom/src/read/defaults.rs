@@ -1,8 +1,10 @@
 //! Defaults that a schema has, without the fields that it does not have.
 //!
-//! Owns: [`settle`]. Called by: [`crate::Structure::read`]. Invariants: a default is looked at where it will stand, since what is
-//! around it decides: metadata have the fields of all metadata, and some objects keep what they do not know. Source:
-//! k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting` (`prune.go`, `surroundingobject.go`).
+//! # Invariants
+//! - A default is looked at where it will stand, since what is around it decides: metadata have the fields of all metadata, and
+//!   some objects keep what they do not know.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting` (`prune.go`, `surroundingobject.go`).
 
 use keelson_schema::{Object, Text, Value};
 

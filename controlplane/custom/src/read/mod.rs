@@ -1,6 +1,6 @@
 //! From the schema in a definition to its nodes.
 //!
-//! Owns: [`node`]. Called by: [`crate::Structure::read`]. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/convert.go`.
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/convert.go`.
 
 mod conditions;
 pub(crate) mod defaults;

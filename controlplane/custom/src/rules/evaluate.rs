@@ -1,7 +1,9 @@
 //! The rules of one value.
 //!
-//! Owns: how a rule is evaluated, and what is told if it is broken. Called by: [`super::Judge`]. Source:
-//! k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/validation.go` (`validateExpressions`, `evalMessageExpression`).
+//! Owns how a rule is evaluated, and what is told if it is broken.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/validation.go` (`validateExpressions`,
+//! `evalMessageExpression`).
 
 use std::sync::Arc;
 

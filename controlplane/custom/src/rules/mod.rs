@@ -1,9 +1,12 @@
 //! Rules of a schema, in CEL.
 //!
-//! Owns: [`Judge`], which walks an object and evaluates the rules of its parts. Called by: [`crate::check`]. Invariants: all rules of
-//! an object together cost no more than [`COST_MOST`]; a part that broke a rule before and is unchanged is warned about, unless the
-//! rule compares with what was before. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/validation.go`;
-//! k8s.io/apiserver `pkg/apis/cel/config.go`.
+//! Owns [`Judge`], which walks an object and evaluates the rules of its parts.
+//!
+//! # Invariants
+//! - All rules of an object together cost no more than [`COST_MOST`].
+//! - A part that broke a rule before and is unchanged is warned about, unless the rule compares with what was before.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/validation.go`; k8s.io/apiserver `pkg/apis/cel/config.go`.
 
 mod evaluate;
 mod rule;

@@ -1,7 +1,11 @@
 //! A rule of a schema, in CEL.
 //!
-//! Owns: [`Rule`] and how it is made ready. Called by: the evaluation of rules. Invariants: a rule is compiled once, when the first
-//! object needs it. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/compilation.go`, `validation.go`.
+//! Owns [`Rule`] and how it is made ready.
+//!
+//! # Invariants
+//! - A rule is compiled once, when the first object needs it.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/compilation.go`, `validation.go`.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,8 +1,13 @@
 //! What rules see of objects.
 //!
-//! Owns: [`Sight`], a schema as expressions have it. Called by: the evaluation of rules. Invariants: made once for a schema, when the
-//! first object needs it; what identifies an object is seen whatever the schema says. Source: k8s.io/apiserver
-//! `pkg/cel/common/schemas.go`; k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/model/schemas.go`.
+//! Owns [`Sight`], a schema as expressions have it.
+//!
+//! # Invariants
+//! - Made once for a schema, when the first object needs it.
+//! - What identifies an object is seen whatever the schema says.
+//!
+//! Source: k8s.io/apiserver `pkg/cel/common/schemas.go`; k8s.io/apiextensions-apiserver
+//! `pkg/apiserver/schema/cel/model/schemas.go`.
 
 use keelson_cel::{Age, Declared, Environment, Identity};
 use keelson_schema::Text;

@@ -1,7 +1,8 @@
 //! Who may what, and who says who they are.
 //!
-//! Owns: the columns of role bindings and of the group `certificates.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of role bindings and of the group `certificates.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,8 @@
 //! Who is asked before an object is stored.
 //!
-//! Owns: the columns of the group `admissionregistration.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of the group `admissionregistration.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::Object;
 

@@ -1,7 +1,11 @@
 //! How long ago, in words that people read at a glance.
 //!
-//! Owns: [`Now`] and the text of a duration. Called by: the cells of all kinds. Invariants: two or three digits that
-//! matter, as upstream. Source: k8s.io/apimachinery `util/duration`.
+//! Owns [`Now`] and the text of a duration.
+//!
+//! # Invariants
+//! - Two or three digits that matter, as upstream.
+//!
+//! Source: k8s.io/apimachinery `util/duration`.
 
 use keelson_schema::special::time::{self, Instant, Precision};
 

@@ -1,7 +1,8 @@
 //! How many pods there are to be, and how many there must be.
 //!
-//! Owns: the columns of HorizontalPodAutoscaler, Scale and PodDisruptionBudget. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of HorizontalPodAutoscaler, Scale and PodDisruptionBudget.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

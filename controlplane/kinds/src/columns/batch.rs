@@ -1,6 +1,8 @@
 //! Work that ends.
 //!
-//! Owns: the columns of Job and CronJob. Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of Job and CronJob.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

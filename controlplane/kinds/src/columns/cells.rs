@@ -1,7 +1,11 @@
 //! The vocabulary of cells: what is read from an object, and what stands there where nothing is.
 //!
-//! Owns: small functions from an object and a path to a [`Value`]. Called by: the kinds. Invariants: a missing field is
-//! Go's zero value, since upstream reads structs. Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
+//! Owns small functions from an object and a path to a [`Value`].
+//!
+//! # Invariants
+//! - A missing field is Go's zero value, since upstream reads structs.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,8 @@
 //! Namespaces and what is kept in them for others to read.
 //!
-//! Owns: the columns of small kinds of the core group. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of small kinds of the core group.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,8 @@
 //! Devices and who claims them.
 //!
-//! Owns: the columns of the group `resource.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of the group `resource.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,6 +1,8 @@
 //! Events: what happened, to what, and how often.
 //!
-//! Owns: the columns of Event. Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of Event.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

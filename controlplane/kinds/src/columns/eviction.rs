@@ -1,7 +1,8 @@
 //! Pods that are asked to go.
 //!
-//! Owns: the columns of the group `lifecycle.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of the group `lifecycle.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

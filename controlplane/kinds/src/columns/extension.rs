@@ -1,7 +1,8 @@
 //! What the API itself consists of.
 //!
-//! Owns: the columns of custom resource definitions, API services and the versions of what is stored. Source:
-//! k8s.io/apiextensions-apiserver `pkg/registry/customresourcedefinition/tableconvertor`, k8s.io/kube-aggregator
+//! Owns the columns of custom resource definitions, API services and the versions of what is stored.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresourcedefinition/tableconvertor`, k8s.io/kube-aggregator
 //! `pkg/registry/apiservice/etcd`, k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};

@@ -1,7 +1,8 @@
 //! Which requests wait for which others.
 //!
-//! Owns: the columns of the group `flowcontrol.apiserver.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`, `pkg/apis/flowcontrol/util`.
+//! Owns the columns of the group `flowcontrol.apiserver.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, `pkg/apis/flowcontrol/util`.
 
 use keelson_schema::Object;
 

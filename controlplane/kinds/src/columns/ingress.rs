@@ -1,7 +1,8 @@
 //! Ways into the cluster, and rules between its pods.
 //!
-//! Owns: the columns of the group `networking.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of the group `networking.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::Object;
 

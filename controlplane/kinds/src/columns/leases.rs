@@ -1,7 +1,8 @@
 //! Who holds what for a while.
 //!
-//! Owns: the columns of the group `coordination.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of the group `coordination.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use super::About::{Field, Words};
 use super::cells::*;

@@ -1,9 +1,12 @@
 //! What people see of objects: the columns of a table, and the cells of a row.
 //!
-//! Owns: [`Columns`], what a table is made with, and [`of`], the columns of each built-in kind. Called by: the API
-//! server, where a client asks for a table. Invariants: names, types, texts and cells are upstream's to the letter;
-//! `tests/recorded/columns.jsonl` holds what upstream prints of generated objects. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion`, and the few resources that print themselves.
+//! Owns [`Columns`], what a table is made with, and [`of`], the columns of each built-in kind.
+//!
+//! # Invariants
+//! - Names, types, texts and cells are upstream's to the letter.
+//! - `tests/recorded/columns.jsonl` holds what upstream prints of generated objects.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion`, and the few resources that print themselves.
 
 mod access;
 mod admission;

@@ -1,6 +1,8 @@
 //! Nodes.
 //!
-//! Owns: the columns of Node. Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of Node.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,8 @@
 //! Kinds without columns of their own.
 //!
-//! Owns: the two columns that upstream gives to everything else. Called by: [`super::of`]. Source: k8s.io/apiserver
-//! `registry/rest/table.go`.
+//! Owns the two columns that upstream gives to everything else.
+//!
+//! Source: k8s.io/apiserver `registry/rest/table.go`.
 
 use super::cells::{created, name};
 use super::{CREATED, Maker, NAME, Printed};

@@ -1,6 +1,8 @@
 //! Pods: what they do in one word, made of what their containers do.
 //!
-//! Owns: the columns of Pod. Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, `printPod`.
+//! Owns the columns of Pod.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, `printPod`.
 
 use keelson_schema::special::time::Instant;
 use keelson_schema::{Object, Value};

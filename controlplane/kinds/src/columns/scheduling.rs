@@ -1,7 +1,8 @@
 //! Which pods come first, and which come together.
 //!
-//! Owns: the columns of the groups `scheduling.k8s.io` and `node.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of the groups `scheduling.k8s.io` and `node.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::Object;
 

@@ -1,7 +1,8 @@
 //! Label selectors in words.
 //!
-//! Owns: the text of a `LabelSelector`. Called by: kinds that select pods. Source: k8s.io/apimachinery
-//! `apis/meta/v1/helpers.go`, `labels/selector.go`.
+//! Owns the text of a `LabelSelector`.
+//!
+//! Source: k8s.io/apimachinery `apis/meta/v1/helpers.go`, `labels/selector.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,8 @@
 //! How pods are reached: services and what is behind them.
 //!
-//! Owns: the columns of Service, Endpoints and EndpointSlice. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of Service, Endpoints and EndpointSlice.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,8 @@
 //! Storage: volumes, claims to them, and who provides them.
 //!
-//! Owns: the columns of volumes and of the group `storage.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`, `pkg/apis/core/helper`.
+//! Owns the columns of volumes and of the group `storage.k8s.io`.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, `pkg/apis/core/helper`.
 
 use std::cmp::Reverse;
 

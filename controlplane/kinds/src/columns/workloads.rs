@@ -1,7 +1,8 @@
 //! What runs pods from a template: deployments and those beside them.
 //!
-//! Owns: the columns of the group `apps`, of replication controllers and of templates. Source: k8s.io/kubernetes
-//! `pkg/printers/internalversion/printers.go`.
+//! Owns the columns of the group `apps`, of replication controllers and of templates.
+//!
+//! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
 use keelson_schema::{Object, Value};
 

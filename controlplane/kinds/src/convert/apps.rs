@@ -1,7 +1,8 @@
 //! Workloads: what old versions had fields for and newer ones keep in annotations.
 //!
-//! Owns: rollbacks of deployments, generations of daemons' templates, the kind inside templates of claims. Called by:
-//! [`convert`](super::convert). Source: k8s.io/kubernetes `pkg/apis/apps/v1/conversion.go`.
+//! Owns rollbacks of deployments, generations of daemons' templates, the kind inside templates of claims.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/v1/conversion.go`.
 
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value};

@@ -1,8 +1,11 @@
 //! Autoscalers: what their first version cannot say stands in annotations.
 //!
-//! Owns: v1 and v2beta1, whose metrics have one form, and the annotations of both. Called by:
-//! [`convert`](super::convert). Invariants: an annotation that cannot be read counts for nothing. Source:
-//! k8s.io/kubernetes `pkg/apis/autoscaling/v1/conversion.go`, `pkg/apis/autoscaling/annotations.go`.
+//! Owns v1 and v2beta1, whose metrics have one form, and the annotations of both.
+//!
+//! # Invariants
+//! - An annotation that cannot be read counts for nothing.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/autoscaling/v1/conversion.go`, `pkg/apis/autoscaling/annotations.go`.
 
 use bytes::Bytes;
 use keelson_schema::special::quantity;

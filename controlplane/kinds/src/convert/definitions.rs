@@ -1,6 +1,7 @@
 //! Definitions of custom resources in their first stable version. They are held and kept in the beta one, which says more.
 //!
-//! Owns: what stands once for all versions in the beta one, and in each version since. Called by: [`convert`](super::convert).
+//! Owns what stands once for all versions in the beta one, and in each version since.
+//!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/v1/conversion.go`.
 
 use keelson_schema::{Object, Text, Value};

@@ -1,8 +1,10 @@
 //! Fields of equal names in two versions.
 //!
-//! Owns: [`fit`]. Called by: [`convert`](super::convert), after the steps of a version. Invariants: what the new version
-//! does not know goes; a zero that only a pointer can say appears and disappears with the pointer. Source: what
-//! conversion-gen writes for such fields.
+//! # Invariants
+//! - What the new version does not know goes.
+//! - A zero that only a pointer can say appears and disappears with the pointer.
+//!
+//! Source: what conversion-gen writes for such fields.
 
 use keelson_schema::table::{Shape, ShapeId, TypeId};
 use keelson_schema::{Object, Schema, Text, Value};

@@ -1,10 +1,13 @@
 //! Conversions between the versions of a kind.
 //!
-//! Owns: [`convert`]. Called by: the API server, for bodies, stored objects and answers. Invariants: every version of a
-//! kind is turned into the one form objects are held in, and from that into any other, so that a version needs two ways
-//! and not one to each; fields with one name in both versions need no code; what a version cannot say stands in the
-//! annotations upstream puts it in, and comes back. An object that is converted to its own version takes the same way:
-//! upstream settles some fields there. Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
+//! # Invariants
+//! - Every version of a kind is turned into the one form objects are held in, and from that into any other, so that a version
+//!   needs two ways and not one to each.
+//! - Fields with one name in both versions need no code.
+//! - What a version cannot say stands in the annotations upstream puts it in, and comes back. An object that is converted to its
+//!   own version takes the same way: upstream settles some fields there.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
 
 mod apps;
 mod autoscaling;

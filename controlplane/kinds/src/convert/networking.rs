@@ -1,7 +1,8 @@
 //! Ingresses and endpoint slices of beta versions.
 //!
-//! Owns: backends of ingresses, places of endpoints. Called by: [`convert`](super::convert). Source: k8s.io/kubernetes
-//! `pkg/apis/networking/v1beta1/conversion.go`, `pkg/apis/discovery/v1beta1/conversion.go`.
+//! Owns backends of ingresses, places of endpoints.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/networking/v1beta1/conversion.go`, `pkg/apis/discovery/v1beta1/conversion.go`.
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,7 +1,8 @@
 //! Kinds of which a version differs in a field or two.
 //!
-//! Owns: events, priority levels, runtime classes, budgets, subjects, nodes, secrets. Called by:
-//! [`convert`](super::convert). Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
+//! Owns events, priority levels, runtime classes, budgets, subjects, nodes, secrets.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
 
 use bytes::Bytes;
 use keelson_schema::{Object, Text, Value};

@@ -1,7 +1,8 @@
 //! Devices of resource.k8s.io/v1beta1, which stand one level deeper or higher than since.
 //!
-//! Owns: requests of claims, devices of slices. Called by: [`convert`](super::convert). Source: k8s.io/kubernetes
-//! `pkg/apis/resource/v1beta1/conversion.go`.
+//! Owns requests of claims, devices of slices.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/resource/v1beta1/conversion.go`.
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,6 +1,8 @@
 //! The tag of an image's name.
 //!
-//! Owns: [`is_latest`]. Called by: the defaults of containers and volumes. Invariants: a name that is none has no tag.
+//! # Invariants
+//! - A name that is none has no tag.
+//!
 //! Source: github.com/distribution/reference, `normalize.go`, `regexp.go`; k8s.io/kubernetes `pkg/util/parsers`.
 
 const NAME_BYTES_MAX: usize = 255;

@@ -1,9 +1,13 @@
 //! Defaults: what the fields are that an author leaves out.
 //!
-//! Owns: [`Defaults`], the rules of every type in the order in which they hold. Called by: the API server, for each
-//! object it reads from a body or from its store. Invariants: a type is defaulted the same way wherever it stands, so
-//! every template of pods agrees; the rules are those of the version in which the object is written; defaulting twice
-//! changes nothing. Source: k8s.io/kubernetes `pkg/apis/*/*/defaults.go` and the markers of k8s.io/api.
+//! Owns [`Defaults`], the rules of every type in the order in which they hold.
+//!
+//! # Invariants
+//! - A type is defaulted the same way wherever it stands, so every template of pods agrees.
+//! - The rules are those of the version in which the object is written.
+//! - Defaulting twice changes nothing.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/*/*/defaults.go` and the markers of k8s.io/api.
 
 mod image;
 mod pods;

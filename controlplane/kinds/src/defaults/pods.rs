@@ -1,6 +1,7 @@
 //! Defaults of pods and of what they are made of.
 //!
-//! Owns: the steps of pods, containers, volumes and quantities. Called by: `steps.rs`, for every template alike.
+//! Owns the steps of pods, containers, volumes and quantities.
+//!
 //! Source: k8s.io/kubernetes `pkg/apis/core/v1/defaults.go`.
 
 use keelson_schema::special::quantity;

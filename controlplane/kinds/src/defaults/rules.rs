@@ -1,7 +1,8 @@
 //! Reads `rules.txt`, and fills objects by it.
 //!
-//! Owns: [`Rule`]. Called by: [`Defaults`](super::Defaults). Invariants: the values of a rule were decoded as the type
-//! they belong to, so that they look like an author's; a rule never changes what is there.
+//! # Invariants
+//! - The values of a rule were decoded as the type they belong to, so that they look like an author's.
+//! - A rule never changes what is there.
 
 use std::collections::HashMap;
 

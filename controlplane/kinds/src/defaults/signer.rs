@@ -1,8 +1,9 @@
 //! The signer of requests for certificates from before they named one.
 //!
-//! Owns: [`name`]. Called by: the defaults of certificates.k8s.io/v1beta1. Invariants: a request that cannot be read, or
-//! that asks for more than a node's certificate, has the signer that signs nothing by itself. Source: k8s.io/kubernetes
-//! `pkg/apis/certificates/v1beta1/defaults.go`.
+//! # Invariants
+//! - A request that cannot be read, or that asks for more than a node's certificate, has the signer that signs nothing by itself.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/certificates/v1beta1/defaults.go`.
 
 use keelson_schema::{Object, Text, Value};
 

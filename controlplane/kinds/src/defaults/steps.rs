@@ -1,6 +1,7 @@
 //! Defaults that follow from other fields.
 //!
-//! Owns: the steps that `rules.txt` names with `do=`, but for those of pods. Called by: [`Rule`](super::rules::Rule).
+//! Owns the steps that `rules.txt` names with `do=`, but for those of pods.
+//!
 //! Source: k8s.io/kubernetes `pkg/apis/*/*/defaults.go`.
 
 use keelson_schema::{Object, Text, Value};

@@ -1,7 +1,12 @@
 //! Amounts of several resources, by their names.
 //!
-//! Owns: [`Amounts`], a ResourceList that can be computed with. Called by: the evaluators, admission and the controller of
-//! quotas. Invariants: exact; the form of a sum is that of its first part. Source: k8s.io/apiserver `pkg/quota/v1/resources.go`.
+//! Owns [`Amounts`], a ResourceList that can be computed with.
+//!
+//! # Invariants
+//! - Exact.
+//! - The form of a sum is that of its first part.
+//!
+//! Source: k8s.io/apiserver `pkg/quota/v1/resources.go`.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +14,7 @@ use keelson_schema::{Object, Value};
 
 use super::Amount;
 
-/// See the module. Equal are those with the same names and numbers, however they are written.
+/// Equal are those with the same names and numbers, however they are written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amounts(BTreeMap<String, Amount>);
 

@@ -1,7 +1,8 @@
 //! What claims for volumes count for: themselves and the storage they ask for, in all and by class.
 //!
-//! Owns: their usage and its names. Called by: [`Evaluator`](super::Evaluator). Source: k8s.io/kubernetes
-//! `pkg/quota/v1/evaluator/core/persistent_volume_claims.go`.
+//! Owns their usage and its names.
+//!
+//! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/persistent_volume_claims.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,8 +1,12 @@
 //! What claims for devices count for: themselves and, by class, the most devices that they can get.
 //!
-//! Owns: [`Around`], what is known beside the claim, and their usage. Called by: [`Evaluator`](super::Evaluator). Invariants:
-//! what a pod has paid for already, the claim that was made for it does not pay again. Source: k8s.io/kubernetes
-//! `pkg/quota/v1/evaluator/core/resource_claims.go`; k8s.io/dynamic-resource-allocation `deviceclass/extendedresourcecache`.
+//! Owns [`Around`], what is known beside the claim, and their usage.
+//!
+//! # Invariants
+//! - What a pod has paid for already, the claim that was made for it does not pay again.
+//!
+//! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/resource_claims.go`; k8s.io/dynamic-resource-allocation
+//! `deviceclass/extendedresourcecache`.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,13 @@
 //! What a pod takes of a node: the sum of what runs at once, or the most that one container needs while the pod begins.
 //!
-//! Owns: [`requests`], [`limits`], [`has_own`], and the sums below them. Called by: the evaluator of pods, and the strategy that
-//! completes new ones. Invariants: what a container was given counts beside what it asks for, whichever is more, so that a
-//! change of its size is paid for before it is made; where the pod as a whole says how much, that holds. Source:
-//! k8s.io/component-helpers `resource/helpers.go`.
+//! Owns [`requests`], [`limits`], [`has_own`], and the sums below them.
+//!
+//! # Invariants
+//! - What a container was given counts beside what it asks for, whichever is more, so that a change of its size is paid for
+//!   before it is made.
+//! - Where the pod as a whole says how much, that holds.
+//!
+//! Source: k8s.io/component-helpers `resource/helpers.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,8 +1,12 @@
 //! How much of a quota an object takes.
 //!
-//! Owns: [`Evaluator`], one for each resource, and what it computes with. Called by: admission, which charges an object when it
-//! comes, and the controller of quotas, which counts all that is there. Invariants: both count alike; pure functions of objects
-//! in the version that is stored. Source: k8s.io/kubernetes `pkg/quota/v1`, k8s.io/apiserver `pkg/quota/v1`.
+//! Owns [`Evaluator`], one for each resource, and what it computes with.
+//!
+//! # Invariants
+//! - Both count alike.
+//! - Pure functions of objects in the version that is stored.
+//!
+//! Source: k8s.io/kubernetes `pkg/quota/v1`, k8s.io/apiserver `pkg/quota/v1`.
 
 mod amounts;
 mod claims;

@@ -1,8 +1,11 @@
 //! What pods count for.
 //!
-//! Owns: their usage, the names it has, and what a pod has to say where a quota limits processors or memory. Called by:
-//! [`Evaluator`](super::Evaluator). Invariants: a pod that has ended, or that should have gone long ago, counts as an object
-//! and takes nothing else. Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/pods.go`.
+//! Owns their usage, the names it has, and what a pod has to say where a quota limits processors or memory.
+//!
+//! # Invariants
+//! - A pod that has ended, or that should have gone long ago, counts as an object and takes nothing else.
+//!
+//! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/pods.go`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

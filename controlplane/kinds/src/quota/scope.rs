@@ -1,8 +1,12 @@
 //! Which objects a quota is for.
 //!
-//! Owns: [`Scope`], one condition, and whether a pod or a claim meets it. Called by: the evaluators and admission.
-//! Invariants: objects of other resources meet none. Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core`
-//! (`podMatchesScopeFunc`, `pvcMatchesScopeFunc`), k8s.io/apiserver `pkg/quota/v1/generic/evaluator.go`.
+//! Owns [`Scope`], one condition, and whether a pod or a claim meets it.
+//!
+//! # Invariants
+//! - Objects of other resources meet none.
+//!
+//! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core` (`podMatchesScopeFunc`, `pvcMatchesScopeFunc`), k8s.io/apiserver
+//! `pkg/quota/v1/generic/evaluator.go`.
 
 use keelson_schema::{Object, Value};
 

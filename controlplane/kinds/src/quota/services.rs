@@ -1,7 +1,11 @@
 //! What services count for: themselves, load balancers and ports of nodes.
 //!
-//! Owns: their usage and its names. Called by: [`Evaluator`](super::Evaluator). Invariants: the ports of a node count before
-//! they are given out. Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/services.go`.
+//! Owns their usage and its names.
+//!
+//! # Invariants
+//! - The ports of a node count before they are given out.
+//!
+//! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/services.go`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,8 +1,12 @@
 //! Field selectors: `metadata.name=a,status.phase!=Running`.
 //!
-//! Owns: [`Selector`], its parser and what it matches. Called by: list, watch and deletecollection. Invariants: which
-//! fields a kind has is the caller's; a field that an object lacks has the empty value. Source: k8s.io/apimachinery
-//! `fields`.
+//! Owns [`Selector`], its parser and what it matches.
+//!
+//! # Invariants
+//! - Which fields a kind has is the caller's.
+//! - A field that an object lacks has the empty value.
+//!
+//! Source: k8s.io/apimachinery `fields`.
 
 /// One condition.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,11 @@
 //! Label selectors: `app=web,tier in (a,b),!canary`.
 //!
-//! Owns: [`Selector`], its parser and what it matches. Called by: list, watch and deletecollection; the controllers.
-//! Invariants: requirements are sorted by key, the values of one by themselves; errors have upstream's words.
+//! Owns [`Selector`], its parser and what it matches.
+//!
+//! # Invariants
+//! - Requirements are sorted by key, the values of one by themselves.
+//! - Errors have upstream's words.
+//!
 //! Source: k8s.io/apimachinery `labels`.
 
 use keelson_schema::Object;

@@ -1,7 +1,10 @@
 //! The words of a label selector.
 //!
-//! Owns: [`tokens`]. Called by: the parser in `labels`. Invariants: the last token is [`Token::End`]; a zero byte ends a
-//! word as the end of the text does, which is upstream's. Source: k8s.io/apimachinery `labels.Lexer`.
+//! # Invariants
+//! - The last token is [`Token::End`].
+//! - A zero byte ends a word as the end of the text does, which is upstream's.
+//!
+//! Source: k8s.io/apimachinery `labels.Lexer`.
 
 /// A word.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Label selectors as objects have them, and as texts.
 //!
-//! Owns: [`of_object`] and the text of a selector. Called by: scales, which show the selector of what they scale; evictions,
-//! which look for budgets, and the controller of these. Source: k8s.io/apimachinery `apis/meta/v1/helpers.go` (`LabelSelectorAsSelector`), `labels`.
+//! Owns [`of_object`] and the text of a selector.
+//!
+//! Source: k8s.io/apimachinery `apis/meta/v1/helpers.go` (`LabelSelectorAsSelector`), `labels`.
 
 use std::fmt;
 

@@ -1,8 +1,8 @@
 //! What a client leaves out of a service that has addresses and ports already.
 //!
-//! Owns: the fields that say one thing twice, and what an update keeps of what was given. Called by: the API server,
-//! before it gives what is missing. Source: k8s.io/kubernetes `pkg/registry/core/service/storage` (`normalizeClusterIPs`,
-//! `patchAllocatedValues`).
+//! Owns the fields that say one thing twice, and what an update keeps of what was given.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/storage` (`normalizeClusterIPs`, `patchAllocatedValues`).
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
 //! Devices that a claim gives back.
 //!
-//! Owns: [`forget`]. Called by: writes of a claim's status. Source: k8s.io/kubernetes
-//! `pkg/registry/resource/resourceclaim/strategy.go` (`dropDeallocatedStatusDevices`).
+//! Source: k8s.io/kubernetes `pkg/registry/resource/resourceclaim/strategy.go` (`dropDeallocatedStatusDevices`).
 
 use keelson_schema::{Object, Value};
 

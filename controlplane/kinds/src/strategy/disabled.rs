@@ -1,7 +1,9 @@
 //! Fields of features that are off.
 //!
-//! Owns: [`drop_disabled`]. Called by: every creation and update. Invariants: what an object uses already stays usable,
-//! so that a server with fewer features takes nothing away. Source: k8s.io/kubernetes `pkg/api/pod/util.go`.
+//! # Invariants
+//! - What an object uses already stays usable, so that a server with fewer features takes nothing away.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/pod/util.go`.
 
 use std::sync::OnceLock;
 

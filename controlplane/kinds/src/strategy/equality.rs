@@ -1,9 +1,12 @@
 //! Whether two fields of objects are equal to upstream, which decides what counts as a change.
 //!
-//! Owns: [`Equality`], which knows the types, and [`same`], which does not. Called by: the count of an object's generations,
-//! and what asks whether a field was touched. Invariants: a struct behind a pointer is something
-//! even if it is empty, a struct in its place is not; quantities are numbers. Source: k8s.io/apimachinery `api/equality`,
-//! `third_party/forked/golang/reflect`.
+//! Owns [`Equality`], which knows the types, and [`same`], which does not.
+//!
+//! # Invariants
+//! - A struct behind a pointer is something even if it is empty, a struct in its place is not.
+//! - Quantities are numbers.
+//!
+//! Source: k8s.io/apimachinery `api/equality`, `third_party/forked/golang/reflect`.
 
 use std::sync::LazyLock;
 

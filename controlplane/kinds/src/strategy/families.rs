@@ -1,8 +1,10 @@
 //! Of which families the addresses of a service are.
 //!
-//! Owns: [`settle`]. Called by: the API server, before it gives addresses. Invariants: pure; a service changes between one
-//! family and two only where its author says so, whatever became of the cluster since. Source: k8s.io/kubernetes
-//! `pkg/registry/core/service/storage/alloc.go` (`initIPFamilyFields`).
+//! # Invariants
+//! - Pure.
+//! - A service changes between one family and two only where its author says so, whatever became of the cluster since.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/storage/alloc.go` (`initIPFamilyFields`).
 
 use std::net::IpAddr;
 

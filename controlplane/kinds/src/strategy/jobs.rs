@@ -1,7 +1,6 @@
 //! How jobs know their pods.
 //!
-//! Owns: [`select`]. Called by: the creation of jobs. Source: k8s.io/kubernetes `pkg/registry/batch/job/strategy.go`
-//! (`generateSelector`).
+//! Source: k8s.io/kubernetes `pkg/registry/batch/job/strategy.go` (`generateSelector`).
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,9 +1,12 @@
 //! Strategies: what creation and update of an object set, keep and drop.
 //!
-//! Owns: [`Strategy`], a row of `kinds.txt` per kind with code for what no row can say. Called by: the API server,
-//! between the defaults of an object and its validation. Invariants: what the system says of an object is never taken
-//! from a client; a write of the status changes nothing else, and a write of the rest leaves the status. Source:
-//! k8s.io/kubernetes `pkg/registry/*/*/strategy.go`.
+//! Owns [`Strategy`], a row of `kinds.txt` per kind with code for what no row can say.
+//!
+//! # Invariants
+//! - What the system says of an object is never taken from a client.
+//! - A write of the status changes nothing else, and a write of the rest leaves the status.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/*/*/strategy.go`.
 
 pub mod addresses;
 mod devices;

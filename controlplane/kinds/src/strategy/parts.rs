@@ -1,7 +1,8 @@
 //! The part of an object that a request writes: its status, what another subresource names, or the rest.
 //!
-//! Owns: [`Part`], and what a write of the smaller parts leaves as it is. Called by: the strategies. Source:
-//! k8s.io/kubernetes `pkg/registry`, the strategies of subresources.
+//! Owns [`Part`], and what a write of the smaller parts leaves as it is.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry`, the strategies of subresources.
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,8 +1,8 @@
 //! Pods: how they begin, and what a change of them keeps.
 //!
-//! Owns: the first status with its quality of service, label keys that become selectors. Called by:
-//! [`Strategy`](super::Strategy). Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go`,
-//! `pkg/apis/core/helper/qos`.
+//! Owns the first status with its quality of service, label keys that become selectors.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go`, `pkg/apis/core/helper/qos`.
 
 use keelson_schema::{Object, Text, Value};
 

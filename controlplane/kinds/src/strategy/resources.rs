@@ -1,7 +1,10 @@
 //! What a pod as a whole asks for, where it says a part of that and its containers the rest.
 //!
-//! Owns: [`complete`]. Called by: the creation of pods. Invariants: nothing the author wrote changes; a pod that says nothing
-//! of itself as a whole stays so. Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`DefaultPodLevelResources`).
+//! # Invariants
+//! - Nothing the author wrote changes.
+//! - A pod that says nothing of itself as a whole stays so.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`DefaultPodLevelResources`).
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,7 +1,8 @@
 //! Fields of a service that its type has no use for.
 //!
-//! Owns: [`drop_unneeded`], and what a service needs. Called by: updates, and the API server, which gives addresses and ports
-//! of nodes. Source: k8s.io/kubernetes `pkg/registry/core/service/strategy.go`.
+//! Owns [`drop_unneeded`], and what a service needs.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/strategy.go`.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! What rows of `kinds.txt` cannot say.
 //!
-//! Owns: the code of kinds that need little; pods and services have files of their own. Called by:
-//! [`Strategy`](super::Strategy). Source: k8s.io/kubernetes `pkg/registry/*/*/strategy.go`.
+//! Owns the code of kinds that need little; pods and services have files of their own.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/*/*/strategy.go`.
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,7 +1,8 @@
 //! Groups that other servers serve.
 //!
-//! Owns: the kind APIService. Called by: [`super::rules`]. Source: k8s.io/kube-aggregator
-//! `pkg/apis/apiregistration/validation`.
+//! Owns the kind APIService.
+//!
+//! Source: k8s.io/kube-aggregator `pkg/apis/apiregistration/validation`.
 
 use super::faults::{Faults, range};
 use super::metadata;

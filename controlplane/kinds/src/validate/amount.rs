@@ -1,7 +1,12 @@
 //! The number a quantity stands for.
 //!
-//! Owns: [`Amount`], quantities that can be compared and added. Called by: rules about resources. Invariants: exact; the
-//! texts are canonical, as the codecs leave them. Source: k8s.io/apimachinery `api/resource/quantity.go`.
+//! Owns [`Amount`], quantities that can be compared and added.
+//!
+//! # Invariants
+//! - Exact.
+//! - The texts are canonical, as the codecs leave them.
+//!
+//! Source: k8s.io/apimachinery `api/resource/quantity.go`.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,8 @@
 //! Autoscalers: how many pods a workload has, by what is measured.
 //!
-//! Owns: the kind HorizontalPodAutoscaler. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/autoscaling/validation`, `pkg/registry/autoscaling/horizontalpodautoscaler`.
+//! Owns the kind HorizontalPodAutoscaler.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/autoscaling/validation`, `pkg/registry/autoscaling/horizontalpodautoscaler`.
 
 use super::amount::Amount;
 use super::faults::Faults;

@@ -1,8 +1,8 @@
 //! Claims for volumes.
 //!
-//! Owns: the kind PersistentVolumeClaim, and templates of claims. Called by: [`super::rules`], pods, stateful sets.
-//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePersistentVolumeClaim`),
-//! `pkg/api/persistentvolumeclaim`.
+//! Owns the kind PersistentVolumeClaim, and templates of claims.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePersistentVolumeClaim`), `pkg/api/persistentvolumeclaim`.
 
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value};

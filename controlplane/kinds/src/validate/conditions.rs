@@ -1,7 +1,8 @@
 //! Conditions: what is true of an object, and since when.
 //!
-//! Owns: the rules of conditions of the common type. Called by: rules of statuses. Source: k8s.io/apimachinery
-//! `apis/meta/v1/validation` (`ValidateConditions`).
+//! Owns the rules of conditions of the common type.
+//!
+//! Source: k8s.io/apimachinery `apis/meta/v1/validation` (`ValidateConditions`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! Kinds that hold little more than data: ConfigMap, Secret, ServiceAccount, Namespace.
 //!
-//! Owns: their rules. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidateConfigMap`, `ValidateSecret`, `ValidateNamespace`).
+//! Owns their rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateConfigMap`, `ValidateSecret`, `ValidateNamespace`).
 
 use keelson_schema::{Value, json};
 

@@ -1,8 +1,11 @@
 //! Schedules of cron, and the time zones they are in.
 //!
-//! Owns: what is wrong with either, in the words of upstream's parser. Called by: [`super::jobs`]. Invariants: the zones
-//! are those Go knows, by name alone. Source: github.com/robfig/cron `parser.go`;
-//! k8s.io/kubernetes `pkg/apis/batch/validation` (`validateTimeZone`).
+//! Owns what is wrong with either, in the words of upstream's parser.
+//!
+//! # Invariants
+//! - The zones are those Go knows, by name alone.
+//!
+//! Source: github.com/robfig/cron `parser.go`; k8s.io/kubernetes `pkg/apis/batch/validation` (`validateTimeZone`).
 
 use std::sync::LazyLock;
 

@@ -1,8 +1,11 @@
 //! Rules that are data: what upstream declares beside the fields of its types.
 //!
-//! Owns: `data/declared.txt` and how it is read. Called by: rules of `resource.k8s.io`, last. Invariants: errors have the
-//! words of upstream's generated code, which differ from those of rules written by hand. Source: k8s.io/apimachinery
-//! `api/validate`.
+//! Owns `data/declared.txt` and how it is read.
+//!
+//! # Invariants
+//! - Errors have the words of upstream's generated code, which differ from those of rules written by hand.
+//!
+//! Source: k8s.io/apimachinery `api/validate`.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -1,8 +1,10 @@
 //! The lines in which two texts differ, in the unified form.
 //!
-//! Owns: [`unified`]. Called by: errors about objects of which most must not change. Invariants: the pairs of lines are
-//! those Python's difflib finds, as upstream uses a port of it; the work is bounded by [`LINES_MAX`]. Source: Python
-//! `difflib.SequenceMatcher`; github.com/pmezard/go-difflib.
+//! # Invariants
+//! - The pairs of lines are those Python's difflib finds, as upstream uses a port of it.
+//! - The work is bounded by [`LINES_MAX`].
+//!
+//! Source: Python `difflib.SequenceMatcher`; github.com/pmezard/go-difflib.
 
 use std::collections::HashMap;
 use std::fmt::Write;

@@ -1,7 +1,11 @@
 //! Disruption budgets: how many pods may be missing on purpose.
 //!
-//! Owns: the kind PodDisruptionBudget. Called by: [`super::rules`]. Invariants: no rule of metadata but those that hold
-//! for all kinds. Source: k8s.io/kubernetes `pkg/apis/policy/validation`.
+//! Owns the kind PodDisruptionBudget.
+//!
+//! # Invariants
+//! - No rule of metadata but those that hold for all kinds.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/policy/validation`.
 
 use super::conditions;
 use super::faults::Faults;

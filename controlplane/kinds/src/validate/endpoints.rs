@@ -1,7 +1,8 @@
 //! Endpoints: the addresses behind a service, in the old form.
 //!
-//! Owns: the kind Endpoints. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidateEndpoints`), `pkg/registry/core/endpoint`.
+//! Owns the kind Endpoints.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateEndpoints`), `pkg/registry/core/endpoint`.
 
 use super::faults::Faults;
 use super::internal;

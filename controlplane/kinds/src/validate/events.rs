@@ -1,8 +1,11 @@
 //! Events: what happened to an object.
 //!
-//! Owns: the kind Event, whose rules depend on the version in which it is written. Called by: [`super::rules`].
-//! Invariants: fields have the names of the core group, as the event is kept. Source: k8s.io/kubernetes
-//! `pkg/apis/core/validation/events.go`.
+//! Owns the kind Event, whose rules depend on the version in which it is written.
+//!
+//! # Invariants
+//! - Fields have the names of the core group, as the event is kept.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation/events.go`.
 
 use super::faults::Faults;
 use super::metadata::{self, subdomain_name};

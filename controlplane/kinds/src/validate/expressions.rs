@@ -1,8 +1,10 @@
 //! Expressions in objects: whether they compile, and to what.
 //!
-//! Owns: [`Compiler`]. Called by: rules of policies and webhooks. Invariants: what an object held before is read as it was
-//! accepted then; what is new must be understood by the minor before, too. Source: k8s.io/kubernetes
-//! `pkg/apis/admissionregistration/validation` (`validateCELCondition`).
+//! # Invariants
+//! - What an object held before is read as it was accepted then.
+//! - What is new must be understood by the minor before, too.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateCELCondition`).
 
 use keelson_cel::admission::{Options, environment};
 use keelson_cel::{Age, Refusal, Type};

@@ -1,8 +1,11 @@
 //! What rules are made of: checks of a field that tell what is wrong with it.
 //!
-//! Owns: [`Faults`], the list of errors with a method for each usual check. Called by: every rule. Invariants: errors
-//! stand in the order of upstream's checks, since a client sees them all. Source:
-//! k8s.io/apimachinery `util/validation`, k8s.io/kubernetes `pkg/apis/core/validation`.
+//! Owns [`Faults`], the list of errors with a method for each usual check.
+//!
+//! # Invariants
+//! - Errors stand in the order of upstream's checks, since a client sees them all.
+//!
+//! Source: k8s.io/apimachinery `util/validation`, k8s.io/kubernetes `pkg/apis/core/validation`.
 
 use std::collections::HashSet;
 use std::fmt::Display;

@@ -1,9 +1,12 @@
 //! Values as upstream's errors show them: JSON of the internal types, with Go's names and all fields.
 //!
-//! Owns: [`json`], what a field looks like in an error; [`same`], whether two fields are equal to upstream; [`changes`],
-//! the lines that differ. Called by: [`super::faults`] and the rules of updates. Invariants: the types are data, written
-//! by `record/validate`. Source: k8s.io/kubernetes `pkg/apis/*/types.go`; k8s.io/apimachinery `api/equality`,
-//! `util/diff`.
+//! Owns [`json`], what a field looks like in an error; [`same`], whether two fields are equal to upstream; [`changes`], the lines
+//! that differ.
+//!
+//! # Invariants
+//! - The types are data, written by `record/validate`.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/*/types.go`; k8s.io/apimachinery `api/equality`, `util/diff`.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -1,8 +1,8 @@
 //! Addresses and ranges of IP.
 //!
-//! Owns: what upstream accepts in fields that are older than its strict rules, and the warnings about what it accepts.
-//! Called by: rules of services, nodes, endpoints and pods. Source: k8s.io/apimachinery `util/validation/ip.go`;
-//! k8s.io/utils `net`.
+//! Owns what upstream accepts in fields that are older than its strict rules, and the warnings about what it accepts.
+//!
+//! Source: k8s.io/apimachinery `util/validation/ip.go`; k8s.io/utils `net`.
 
 use std::net::IpAddr;
 

@@ -1,7 +1,6 @@
 //! When a job has failed, and when it is done.
 //!
-//! Owns: `podFailurePolicy` and `successPolicy`. Called by: [`super::jobs`]. Source: k8s.io/kubernetes
-//! `pkg/apis/batch/validation` (`validatePodFailurePolicy`, `validateSuccessPolicy`).
+//! Source: k8s.io/kubernetes `pkg/apis/batch/validation` (`validatePodFailurePolicy`, `validateSuccessPolicy`).
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,10 @@
 //! What may be said of how far a job is.
 //!
-//! Owns: [`updated`]. Called by: [`super::rules`]. Invariants: a job that has ended stays so, and what was wrong before is
-//! refused only where it changes, since a status may lag behind the spec. Source: k8s.io/kubernetes
-//! `pkg/apis/batch/validation` (`ValidateJobUpdateStatus`), `pkg/registry/batch/job/strategy.go`
+//! # Invariants
+//! - A job that has ended stays so, and what was wrong before is refused only where it changes, since a status may lag behind the
+//!   spec.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/batch/validation` (`ValidateJobUpdateStatus`), `pkg/registry/batch/job/strategy.go`
 //! (`getStatusValidationOptions`).
 
 use std::collections::BTreeSet;

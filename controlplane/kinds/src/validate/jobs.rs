@@ -1,7 +1,8 @@
 //! Jobs, whose pods end.
 //!
-//! Owns: the kind Job. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/batch/validation`,
-//! `pkg/registry/batch`, `pkg/api/job`.
+//! Owns the kind Job.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/batch/validation`, `pkg/registry/batch`, `pkg/api/job`.
 
 use keelson_schema::{Text, Value};
 

@@ -1,6 +1,8 @@
 //! Leases: who is at work, and until when.
 //!
-//! Owns: the kind Lease. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/coordination/validation`.
+//! Owns the kind Lease.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/coordination/validation`.
 
 use super::faults::Faults;
 use super::metadata::{self, subdomain_name};

@@ -1,7 +1,8 @@
 //! What is wrong with the metadata that every object has.
 //!
-//! Owns: the rules of creation and update for all kinds, and the forms of names. Called by: the rules of each kind,
-//! mostly first. Source: k8s.io/apimachinery `api/validation/objectmeta.go`, `apis/meta/v1/validation`.
+//! Owns the rules of creation and update for all kinds, and the forms of names.
+//!
+//! Source: k8s.io/apimachinery `api/validation/objectmeta.go`, `apis/meta/v1/validation`.
 
 use keelson_schema::Value;
 use keelson_schema::go::quoted;

@@ -1,7 +1,8 @@
 //! Migrations: objects are written again, in the version that is stored now.
 //!
-//! Owns: the kind StorageVersionMigration. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/storagemigration/validation`.
+//! Owns the kind StorageVersionMigration.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/storagemigration/validation`.
 
 use super::conditions;
 use super::faults::{Faults, Form, IMMUTABLE};

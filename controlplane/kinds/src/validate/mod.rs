@@ -1,9 +1,12 @@
 //! Validation: whether an object may be kept, and what is to be told about it.
 //!
-//! Owns: [`Rules`], the rules of a kind, and the order in which they run. Called by: the API server, after defaults and
-//! before the store. Invariants: objects are in the version that is stored; errors have upstream's paths, codes, words
-//! and order, since clients compare them and people search for them. Source: k8s.io/apiserver `registry/rest`
-//! (`BeforeCreate`, `BeforeUpdate`); k8s.io/kubernetes `pkg/registry/*/strategy.go`.
+//! Owns [`Rules`], the rules of a kind, and the order in which they run.
+//!
+//! # Invariants
+//! - Objects are in the version that is stored.
+//! - Errors have upstream's paths, codes, words and order, since clients compare them and people search for them.
+//!
+//! Source: k8s.io/apiserver `registry/rest` (`BeforeCreate`, `BeforeUpdate`); k8s.io/kubernetes `pkg/registry/*/strategy.go`.
 
 mod admission;
 mod aggregation;

@@ -1,7 +1,8 @@
 //! Nodes.
 //!
-//! Owns: the kind Node. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidateNode`, `ValidateNodeUpdate`), `pkg/registry/core/node`.
+//! Owns the kind Node.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateNode`, `ValidateNodeUpdate`), `pkg/registry/core/node`.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

@@ -1,7 +1,9 @@
 //! Volumes that outlive pods.
 //!
-//! Owns: the kind PersistentVolume. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidatePersistentVolumeSpec`), `pkg/volume/validation`, `pkg/api/persistentvolume`.
+//! Owns the kind PersistentVolume.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePersistentVolumeSpec`), `pkg/volume/validation`,
+//! `pkg/api/persistentvolume`.
 
 use keelson_schema::{Text, Value};
 

@@ -1,8 +1,10 @@
 //! A field, where it stands and what it holds.
 //!
-//! Owns: [`Place`] and [`Path`]. Called by: every rule. Invariants: a path is a chain of references on the stack, which
-//! is written only when there is an error to tell; a field that is absent reads as Go's zero value. Source:
-//! k8s.io/apimachinery `util/validation/field/path.go`.
+//! # Invariants
+//! - A path is a chain of references on the stack, which is written only when there is an error to tell.
+//! - A field that is absent reads as Go's zero value.
+//!
+//! Source: k8s.io/apimachinery `util/validation/field/path.go`.
 
 use std::fmt;
 

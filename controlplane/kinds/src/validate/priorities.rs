@@ -1,7 +1,8 @@
 //! Priorities of pods.
 //!
-//! Owns: the kind PriorityClass. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/scheduling/validation`,
-//! `pkg/apis/scheduling/v1/helpers.go`.
+//! Owns the kind PriorityClass.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/scheduling/validation`, `pkg/apis/scheduling/v1/helpers.go`.
 
 use super::faults::Faults;
 use super::metadata::{self, subdomain_name};

@@ -1,7 +1,8 @@
 //! How much a namespace may have: LimitRange and ResourceQuota.
 //!
-//! Owns: their rules. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidateLimitRange`, `ValidateResourceQuota`).
+//! Owns their rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateLimitRange`, `ValidateResourceQuota`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! The group `rbac.authorization.k8s.io`: who may do what.
 //!
-//! Owns: roles, bindings, and both for the whole cluster. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/rbac/validation`.
+//! Owns roles, bindings, and both for the whole cluster.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/rbac/validation`.
 
 use super::faults::Faults;
 use super::metadata::{self, segment_name};

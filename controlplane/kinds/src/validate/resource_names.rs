@@ -1,7 +1,8 @@
 //! The names of what can be counted: CPUs, memory, devices, objects.
 //!
-//! Owns: the standard names and their kinds. Called by: rules of containers, quotas, limits and nodes. Source:
-//! k8s.io/kubernetes `pkg/apis/core/helper`.
+//! Owns the standard names and their kinds.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/helper`.
 
 use super::amount::Amount;
 use super::faults::Faults;

@@ -1,7 +1,11 @@
 //! Which rules a kind has.
 //!
-//! Owns: the table. Called by: [`super::created`], [`super::updated`]. Invariants: a kind that is not in it has the
-//! rules of metadata alone. Source: k8s.io/kubernetes `pkg/registry/*/strategy.go`.
+//! Owns the table.
+//!
+//! # Invariants
+//! - A kind that is not in it has the rules of metadata alone.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/*/strategy.go`.
 
 use super::faults::Faults;
 use super::place::Place;

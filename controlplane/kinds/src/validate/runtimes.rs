@@ -1,7 +1,8 @@
 //! Runtimes: what runs containers.
 //!
-//! Owns: the kind RuntimeClass. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/node/validation`,
-//! `pkg/api/node`.
+//! Owns the kind RuntimeClass.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/node/validation`, `pkg/api/node`.
 
 use super::faults::Faults;
 use super::internal;

@@ -1,7 +1,8 @@
 //! CronJob: jobs that begin at set times.
 //!
-//! Owns: the kind CronJob. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/batch/validation`
-//! (`validateCronJobSpec`).
+//! Owns the kind CronJob.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/batch/validation` (`validateCronJobSpec`).
 
 use super::cron;
 use super::faults::Faults;

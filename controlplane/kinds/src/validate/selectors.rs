@@ -1,8 +1,9 @@
 //! Labels, and what selects by them.
 //!
-//! Owns: rules of labels, label selectors and node selectors, and whether a selector matches. Called by: rules of pods,
-//! workloads and volumes. Source: k8s.io/apimachinery `apis/meta/v1/validation`, `labels`; k8s.io/kubernetes
-//! `pkg/apis/core/validation` (`ValidateNodeSelector`).
+//! Owns rules of labels, label selectors and node selectors, and whether a selector matches.
+//!
+//! Source: k8s.io/apimachinery `apis/meta/v1/validation`, `labels`; k8s.io/kubernetes `pkg/apis/core/validation`
+//! (`ValidateNodeSelector`).
 
 use super::faults::Faults;
 use super::place::Place;

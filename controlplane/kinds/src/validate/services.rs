@@ -1,7 +1,9 @@
 //! Services.
 //!
-//! Owns: the kind Service. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`validateService`, `ValidateServiceClusterIPsRelatedFields`, `ValidateEndpoints`), `pkg/api/service`.
+//! Owns the kind Service.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateService`, `ValidateServiceClusterIPsRelatedFields`,
+//! `ValidateEndpoints`), `pkg/api/service`.
 
 use std::collections::BTreeSet;
 

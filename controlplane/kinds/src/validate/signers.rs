@@ -1,8 +1,8 @@
 //! The names of signers, and of the bundles of trust that follow them.
 //!
-//! Owns: both forms, and that of what is told to a signer besides. Called by: projected volumes, the kinds of
-//! `certificates.k8s.io`. Source: k8s.io/kubernetes
-//! `pkg/apis/core/validation/names.go`.
+//! Owns both forms, and that of what is told to a signer besides.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation/names.go`.
 
 use keelson_schema::go::quoted;
 

@@ -1,8 +1,11 @@
 //! Slices of endpoints: the addresses behind a service.
 //!
-//! Owns: the kind EndpointSlice. Called by: [`super::rules`]. Invariants: `deprecatedTopology` needs no rule, since
-//! requests of this version cannot write it. Source: k8s.io/kubernetes `pkg/apis/discovery/validation`,
-//! `pkg/registry/discovery/endpointslice`.
+//! Owns the kind EndpointSlice.
+//!
+//! # Invariants
+//! - `deprecatedTopology` needs no rule, since requests of this version cannot write it.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/discovery/validation`, `pkg/registry/discovery/endpointslice`.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,11 @@
 //! Storage that volumes of pods and persistent volumes have in common.
 //!
-//! Owns: [`Source`], one kind of storage, and the rules that need more than fields to be there. Called by: the tables of
-//! [`super::pods`] and [`super::persistent`]. Invariants: the names in errors are upstream's, slips included. Source:
-//! k8s.io/kubernetes `pkg/apis/core/validation` (`validate*VolumeSource`).
+//! Owns [`Source`], one kind of storage, and the rules that need more than fields to be there.
+//!
+//! # Invariants
+//! - The names in errors are upstream's, slips included.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validate*VolumeSource`).
 
 use keelson_schema::Value;
 

@@ -1,6 +1,8 @@
 //! Where a webhook is: the URL or the service that answers.
 //!
-//! Owns: the rules of both. Called by: rules of webhooks. Source: k8s.io/apiserver `util/webhook/validation.go`.
+//! Owns the rules of both.
+//!
+//! Source: k8s.io/apiserver `util/webhook/validation.go`.
 
 use keelson_schema::go::url::Url;
 

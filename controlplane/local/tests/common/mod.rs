@@ -1,7 +1,7 @@
 //! The three stores of the API server: a member's own, the same member by etcd's protocol, and memory.
 //!
-//! Owns: [`Kit`]. The member is that of the tests of its services, with the memory engine and a clock that moves when it is
-//! told to. `KEELSON_TEST_ETCD` names another etcd, a real one say, to be asked as well.
+//! The member is that of the tests of its services, with the memory engine and a clock that moves when it is told to.
+//! `KEELSON_TEST_ETCD` names another etcd, a real one say, to be asked as well.
 #![allow(dead_code, unreachable_pub)]
 
 #[path = "../../../../api/tests/services/kit.rs"]

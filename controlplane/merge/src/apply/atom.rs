@@ -1,8 +1,9 @@
 //! How values of a place in an object merge: as a whole, or part by part.
 //!
-//! Owns: [`Place`] and [`Atom`]. Called by: every walk over objects. Invariants: what the schema's table says of a field is
-//! what upstream's OpenAPI document says. Source: k8s.io/kube-openapi `pkg/schemaconv`; sigs.k8s.io/structured-merge-diff
-//! `schema/elements.go`, `typed/helpers.go`.
+//! # Invariants
+//! - What the schema's table says of a field is what upstream's OpenAPI document says.
+//!
+//! Source: k8s.io/kube-openapi `pkg/schemaconv`; sigs.k8s.io/structured-merge-diff `schema/elements.go`, `typed/helpers.go`.
 
 use keelson_schema::special::Special;
 use keelson_schema::table::{Field, Shape, ShapeId, TypeId};

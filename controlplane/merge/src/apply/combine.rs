@@ -1,7 +1,10 @@
 //! One object with what another says: an apply's fields over those that are there.
 //!
-//! Owns: [`combined`] and [`without`]. Called by: applies. Invariants: nothing is removed by combining; shared elements of
-//! a list stand in the order of the apply. Source: sigs.k8s.io/structured-merge-diff `typed/merge.go`, `typed/remove.go`.
+//! # Invariants
+//! - Nothing is removed by combining.
+//! - Shared elements of a list stand in the order of the apply.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `typed/merge.go`, `typed/remove.go`.
 
 use keelson_schema::{Object, Schema, Text, Value};
 

@@ -1,7 +1,9 @@
 //! What changed between two objects.
 //!
-//! Owns: [`Changes`]. Called by: every write. Invariants: a field is in one of the three sets at most. Source:
-//! sigs.k8s.io/structured-merge-diff `typed/compare.go`.
+//! # Invariants
+//! - A field is in one of the three sets at most.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `typed/compare.go`.
 
 use keelson_schema::{Object, Schema, Value};
 

@@ -1,7 +1,8 @@
 //! Fields that an apply wants and others own.
 //!
-//! Owns: [`Conflicts`] and its texts. Called by: applies without force. Source: k8s.io/apimachinery
-//! `util/managedfields/internal/conflict.go`.
+//! Owns [`Conflicts`] and its texts.
+//!
+//! Source: k8s.io/apimachinery `util/managedfields/internal/conflict.go`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +13,6 @@ use super::element::Element;
 use super::owners::Owner;
 use super::set::Set;
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Conflicts(pub(super) Vec<Conflict>);
 

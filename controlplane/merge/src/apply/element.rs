@@ -1,7 +1,11 @@
 //! One step of the path to a field.
 //!
-//! Owns: [`Element`], its order and its name in conflicts. Called by: sets of fields. Invariants: the order is upstream's,
-//! since stored sets are written in it. Source: sigs.k8s.io/structured-merge-diff `fieldpath/element.go`.
+//! Owns [`Element`], its order and its name in conflicts.
+//!
+//! # Invariants
+//! - The order is upstream's, since stored sets are written in it.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `fieldpath/element.go`.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -11,7 +15,6 @@ use keelson_schema::{Text, Value};
 
 use super::value::compare;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub enum Element {
     /// A field of a struct, or an entry of a map.

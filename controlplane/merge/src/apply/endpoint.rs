@@ -1,7 +1,9 @@
 //! Follows the writes of one path of the API: whose fields are they now?
 //!
-//! Owns: [`Endpoint`]. Called by: the API server, with an object as a client sent it and defaults completed it, before
-//! anything else is done with it. Invariants: an update never fails for its owners' sake; an apply gives the whole object.
+//! # Invariants
+//! - An update never fails for its owners' sake.
+//! - An apply gives the whole object.
+//!
 //! Source: k8s.io/apimachinery `util/managedfields/internal` (`fieldmanager.go` and the managers it stacks).
 
 use std::sync::{Arc, LazyLock};
@@ -26,7 +28,6 @@ const FIRST: &str = "before-first-apply";
 /// Bytes of a manager's name at most.
 const MANAGER_BYTES_MAX: usize = 128;
 
-/// See the module.
 pub struct Endpoint<'a> {
     /// The schema behind the types.
     pub schema: Schema,

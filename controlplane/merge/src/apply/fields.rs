@@ -1,8 +1,10 @@
 //! The fields an object says something about.
 //!
-//! Owns: [`fields_of`]; [`with_parents`], which adds the structs above fields; [`reconciled`], which follows changes of the
-//! schema. Called by: applies. Source: sigs.k8s.io/structured-merge-diff `typed/tofieldset.go`, `fieldpath/set.go`
-//! (`EnsureNamedFieldsAreMembers`), `typed/reconcile_schema.go`.
+//! Owns [`fields_of`]; [`with_parents`], which adds the structs above fields; [`reconciled`], which follows changes of the
+//! schema.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `typed/tofieldset.go`, `fieldpath/set.go` (`EnsureNamedFieldsAreMembers`),
+//! `typed/reconcile_schema.go`.
 
 use keelson_schema::{Schema, Text, Value};
 

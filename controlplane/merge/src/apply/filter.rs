@@ -1,11 +1,9 @@
 //! Which fields a path of the API can write: what it resets belongs to nobody.
 //!
-//! Owns: [`Filter`]. Called by: every write; the API server says which filter is for which path. Source:
-//! sigs.k8s.io/structured-merge-diff `fieldpath/set.go` (`Filter`).
+//! Source: sigs.k8s.io/structured-merge-diff `fieldpath/set.go` (`Filter`).
 
 use super::set::Set;
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub enum Filter {
     /// All fields can be written.

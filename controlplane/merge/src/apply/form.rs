@@ -1,7 +1,11 @@
 //! Kinds whose schema is their own: custom resources.
 //!
-//! Owns: [`Form`], what such a schema says of merging. Called by: whoever reads the schema makes it, [`super::atom`] reads it.
-//! Invariants: fields are sorted by name. Source: k8s.io/kube-openapi `pkg/schemaconv/openapi.go`.
+//! Owns [`Form`], what such a schema says of merging.
+//!
+//! # Invariants
+//! - Fields are sorted by name.
+//!
+//! Source: k8s.io/kube-openapi `pkg/schemaconv/openapi.go`.
 
 use keelson_schema::table::TypeId;
 use keelson_schema::{Text, Value};

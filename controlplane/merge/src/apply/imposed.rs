@@ -1,8 +1,10 @@
 //! What a policy wants an object to say.
 //!
-//! Owns: [`imposed`]. Called by: policies that change objects. Invariants: nobody becomes an owner of anything; what has one owner
-//! as a whole, such as most lists, cannot be set in part, and so not at all. Source: k8s.io/apiserver
-//! `admission/plugin/policy/mutating/patch/smd.go`.
+//! # Invariants
+//! - Nobody becomes an owner of anything.
+//! - What has one owner as a whole, such as most lists, cannot be set in part, and so not at all.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/policy/mutating/patch/smd.go`.
 
 use keelson_schema::json::{self, Decoded};
 use keelson_schema::table::TypeId;

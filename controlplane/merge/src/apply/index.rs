@@ -1,14 +1,15 @@
 //! The elements of a list by what they are known by.
 //!
-//! Owns: [`Index`]. Called by: comparing and combining lists. Invariants: elements that cannot be known are left out; such
-//! lists do not pass validation.
+//! # Invariants
+//! - Elements that cannot be known are left out.
+//! - Such lists do not pass validation.
 
 use keelson_schema::{Schema, Value};
 
 use super::atom::List;
 use super::element::Element;
 
-/// See the module. Each element once, sorted, with the values that have it.
+/// Each element once, sorted, with the values that have it.
 pub(super) struct Index<'a>(Vec<(Element, Vec<&'a Value>)>);
 
 impl<'a> Index<'a> {

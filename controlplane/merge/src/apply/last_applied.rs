@@ -1,7 +1,11 @@
 //! The annotation in which kubectl keeps what it applied on the client's side.
 //!
-//! Owns: which conflicts it allows, and its new text. Called by: applies of the manager `kubectl`. Invariants: an object
-//! that was applied on the client's side can be applied on the server's without force, if it was not changed meanwhile.
+//! Owns which conflicts it allows, and its new text.
+//!
+//! # Invariants
+//! - An object that was applied on the client's side can be applied on the server's without force, if it was not changed
+//!   meanwhile.
+//!
 //! Source: k8s.io/apimachinery `util/managedfields/internal/lastapplied*.go`.
 
 use bytes::Bytes;

@@ -1,9 +1,13 @@
 //! Server-side apply, and who owns which field.
 //!
-//! Owns: [`Endpoint`], which follows every write; the parts below, each one idea. Called by: the API server. Invariants: a
-//! field that changes belongs to who changed it; an apply takes nothing from others unless it is forced; what its manager
-//! no longer says and nobody else owns goes. Source: k8s.io/apimachinery `util/managedfields`;
-//! sigs.k8s.io/structured-merge-diff.
+//! Owns [`Endpoint`], which follows every write; the parts below, each one idea.
+//!
+//! # Invariants
+//! - A field that changes belongs to who changed it.
+//! - An apply takes nothing from others unless it is forced.
+//! - What its manager no longer says and nobody else owns goes.
+//!
+//! Source: k8s.io/apimachinery `util/managedfields`; sigs.k8s.io/structured-merge-diff.
 
 mod atom;
 mod combine;

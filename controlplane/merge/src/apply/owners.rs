@@ -1,8 +1,12 @@
 //! Who owns which fields of an object: the list `managedFields` of its metadata.
 //!
-//! Owns: [`Owners`], reading and writing it. Called by: every write. Invariants: an owner is known by name, operation and
-//! subresource, and where it updates by version; entries stand in upstream's order. Source: k8s.io/apimachinery
-//! `util/managedfields/internal/managedfields.go`, `capmanagers.go`.
+//! Owns [`Owners`], reading and writing it.
+//!
+//! # Invariants
+//! - An owner is known by name, operation and subresource, and where it updates by version.
+//! - Entries stand in upstream's order.
+//!
+//! Source: k8s.io/apimachinery `util/managedfields/internal/managedfields.go`, `capmanagers.go`.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +61,6 @@ impl Owner {
     }
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Owners {
     pub(super) all: BTreeMap<String, Owner>,

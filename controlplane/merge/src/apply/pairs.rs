@@ -1,7 +1,7 @@
 //! Two values side by side.
 //!
-//! Owns: [`pairs`]. Called by: comparing and combining objects. Invariants: the fields of plain objects are sorted, so one
-//! walk finds all that belong together.
+//! # Invariants
+//! - The fields of plain objects are sorted, so one walk finds all that belong together.
 
 use std::cmp::Ordering;
 use std::iter;

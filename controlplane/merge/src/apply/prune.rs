@@ -1,8 +1,12 @@
 //! What an apply no longer says goes, if nobody else owns it.
 //!
-//! Owns: [`Merger`], which updates sets of owners and merges applies. Called by: [`super::endpoint`]. Invariants: objects
-//! are compared and sets kept in the version in which each owner wrote; an owner whose version is gone is forgotten. Source:
-//! sigs.k8s.io/structured-merge-diff `merge/update.go`.
+//! Owns [`Merger`], which updates sets of owners and merges applies.
+//!
+//! # Invariants
+//! - Objects are compared and sets kept in the version in which each owner wrote.
+//! - An owner whose version is gone is forgotten.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `merge/update.go`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +22,6 @@ use super::set::Set;
 use super::typed::{Typed, Versions};
 use super::value::equal;
 
-/// See the module.
 pub(super) struct Merger<'a> {
     pub(super) schema: Schema,
     pub(super) versions: &'a dyn Versions,

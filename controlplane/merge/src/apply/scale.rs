@@ -1,7 +1,9 @@
 //! The owners of an object's replicas, as its scale shows them.
 //!
-//! Owns: [`Scale`]. Called by: the API server's scale. Invariants: who scales owns the replicas of the object, and takes
-//! them from whoever had them. Source: k8s.io/apimachinery `util/managedfields/scalehandler.go`.
+//! # Invariants
+//! - Who scales owns the replicas of the object, and takes them from whoever had them.
+//!
+//! Source: k8s.io/apimachinery `util/managedfields/scalehandler.go`.
 
 use keelson_schema::{Text, Value};
 

@@ -1,13 +1,16 @@
 //! Sets of fields, as trees.
 //!
-//! Owns: [`Set`] and its operations. Called by: everything about owners. Invariants: the nodes of a level are sorted and
-//! each once; a node is a member or has nodes below it. What many small sets have in common with a large one costs what
-//! the small ones hold, and many sets are joined at once: an object can have thousands of owners. Source:
-//! sigs.k8s.io/structured-merge-diff `fieldpath/set.go`.
+//! Owns [`Set`] and its operations.
+//!
+//! # Invariants
+//! - The nodes of a level are sorted and each once.
+//! - A node is a member or has nodes below it. What many small sets have in common with a large one costs what the small ones
+//!   hold, and many sets are joined at once: an object can have thousands of owners.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `fieldpath/set.go`.
 
 use super::element::Element;
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Set {
     nodes: Vec<Node>,

@@ -1,8 +1,10 @@
 //! Sets of fields as `managedFields` hold them: `{"f:spec":{"f:replicas":{}}}`.
 //!
-//! Owns: [`read`] and [`write`]. Called by: the lists of owners. Invariants: the bytes are upstream's, since stored objects
-//! of both must be equal; an element of a form that is not known is left out. Source: sigs.k8s.io/structured-merge-diff
-//! `fieldpath/serialize.go`, `fieldpath/serialize-pe.go`.
+//! # Invariants
+//! - The bytes are upstream's, since stored objects of both must be equal.
+//! - An element of a form that is not known is left out.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `fieldpath/serialize.go`, `fieldpath/serialize-pe.go`.
 
 use bytes::Bytes;
 use keelson_schema::json::{decode_any, encode_any};

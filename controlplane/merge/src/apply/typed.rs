@@ -1,6 +1,6 @@
 //! Objects as applies see them.
 //!
-//! Owns: [`Typed`] and the port [`Versions`]. Called by: the API server, which knows how versions convert.
+//! Owns [`Typed`] and the port [`Versions`].
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
 //! Whether an object is one that can be merged.
 //!
-//! Owns: [`check`]. Called by: every write, before anything else is done with an object. Invariants: the words are
-//! upstream's. Source: sigs.k8s.io/structured-merge-diff `typed/validate.go`, `typed/helpers.go`.
+//! # Invariants
+//! - The words are upstream's.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `typed/validate.go`, `typed/helpers.go`.
 
 use keelson_schema::{Schema, Value};
 

@@ -1,7 +1,10 @@
 //! Equality and order of plain values.
 //!
-//! Owns: [`equal`] and [`compare`]. Called by: comparisons of objects, sets of fields. Invariants: numbers are compared
-//! by size, whole or not; a list or map is what it holds. Source: sigs.k8s.io/structured-merge-diff `value/value.go`.
+//! # Invariants
+//! - Numbers are compared by size, whole or not.
+//! - A list or map is what it holds.
+//!
+//! Source: sigs.k8s.io/structured-merge-diff `value/value.go`.
 
 use std::cmp::Ordering;
 

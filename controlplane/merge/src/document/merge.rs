@@ -1,6 +1,6 @@
 //! Merge patches: what is null goes, objects merge, all else is replaced.
 //!
-//! Owns: [`merge`]. Called by: the API server's patch. Source: gopkg.in/evanphx/json-patch.v4, merge.go.
+//! Source: gopkg.in/evanphx/json-patch.v4, merge.go.
 
 use bytes::Bytes;
 

@@ -1,8 +1,9 @@
 //! A JSON document that is read only as deep as a patch goes.
 //!
-//! Owns: [`Node`]. Called by: both kinds of patches. Invariants: the syntax of the whole text was checked before; a node
-//! that was opened prints its fields sorted, any other what it was read from. Functions here call themselves once per
-//! open level, of which there are at most some more than [`DEPTH_MAX`].
+//! # Invariants
+//! - The syntax of the whole text was checked before.
+//! - A node that was opened prints its fields sorted, any other what it was read from. Functions here call themselves once per
+//!   open level, of which there are at most some more than [`DEPTH_MAX`].
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,9 @@
 //! JSON patches: a list of operations at paths.
 //!
-//! Owns: [`JsonPatch`]. Called by: the API server's patch. Invariants: an index may count from the end, and `replace` may
-//! add a field, since upstream's library allows both. Source: gopkg.in/evanphx/json-patch.v4, patch.go.
+//! # Invariants
+//! - An index may count from the end, and `replace` may add a field, since upstream's library allows both.
+//!
+//! Source: gopkg.in/evanphx/json-patch.v4, patch.go.
 
 use std::collections::BTreeMap;
 

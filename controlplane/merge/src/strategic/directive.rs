@@ -1,7 +1,8 @@
 //! The names in a patch that are no fields but say how to merge.
 //!
-//! Owns: their spelling and what each may hold. Called by: the merge of maps and lists. Source:
-//! k8s.io/apimachinery `util/strategicpatch/patch.go`, `util/mergepatch/errors.go`.
+//! Owns their spelling and what each may hold.
+//!
+//! Source: k8s.io/apimachinery `util/strategicpatch/patch.go`, `util/mergepatch/errors.go`.
 
 use hashbrown::HashSet;
 use keelson_schema::{Object, Text, Value};

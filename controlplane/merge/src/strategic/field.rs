@@ -1,7 +1,6 @@
 //! How the fields of a type merge.
 //!
-//! Owns: [`Target`] and [`Strategy`]. Called by: the merge, for fields that hold something on both sides. Source:
-//! k8s.io/apimachinery `util/strategicpatch/meta.go`, `third_party/forked/golang/json/fields.go`.
+//! Source: k8s.io/apimachinery `util/strategicpatch/meta.go`, `third_party/forked/golang/json/fields.go`.
 
 use std::cell::Cell;
 

@@ -1,7 +1,11 @@
 //! The merge of lists: by key, by value, or not at all.
 //!
-//! Owns: what becomes of the elements. Called by: the merge of maps. Invariants: every list is walked a fixed number of
-//! times. Source: k8s.io/apimachinery `util/strategicpatch/patch.go` (`mergeSlice`, `mergePatchIntoOriginal`).
+//! Owns what becomes of the elements.
+//!
+//! # Invariants
+//! - Every list is walked a fixed number of times.
+//!
+//! Source: k8s.io/apimachinery `util/strategicpatch/patch.go` (`mergeSlice`, `mergePatchIntoOriginal`).
 
 use std::mem::discriminant;
 

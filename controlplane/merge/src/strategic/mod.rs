@@ -1,8 +1,12 @@
 //! Strategic merge patches: merge patches that know which lists merge, and by which key.
 //!
-//! Owns: [`patch`], the merge of maps. Called by: the API server's patch. Invariants: object and patch are plain trees,
-//! whose maps are sorted; lists are looked up by hash. Where upstream's result depends on the order of a Go map, ours is
-//! that of sorted names. Source: k8s.io/apimachinery `util/strategicpatch/patch.go`.
+//! Owns [`patch`], the merge of maps.
+//!
+//! # Invariants
+//! - Object and patch are plain trees, whose maps are sorted.
+//! - Lists are looked up by hash. Where upstream's result depends on the order of a Go map, ours is that of sorted names.
+//!
+//! Source: k8s.io/apimachinery `util/strategicpatch/patch.go`.
 
 mod directive;
 mod field;

@@ -1,7 +1,6 @@
 //! The order of a merged list: elements of the patch as it orders them, others where they stood among them.
 //!
-//! Owns: [`Places`] and [`settle`]. Called by: the merge of lists. Source: k8s.io/apimachinery
-//! `util/strategicpatch/patch.go` (`normalizeElementOrder`, `mergeSortedSlice`).
+//! Source: k8s.io/apimachinery `util/strategicpatch/patch.go` (`normalizeElementOrder`, `mergeSortedSlice`).
 
 use hashbrown::HashMap;
 use keelson_schema::Value;

@@ -1,6 +1,7 @@
 //! Plain values as keys: what elements of lists are known by.
 //!
-//! Owns: [`Scalar`]. Called by: the merge of lists. Invariants: a whole number and a float are never equal, as in Go.
+//! # Invariants
+//! - A whole number and a float are never equal, as in Go.
 
 use keelson_schema::{Text, Value};
 

@@ -1,8 +1,11 @@
 //! What nodes tell people of their pods and of themselves.
 //!
-//! Owns: [`Events`]. Invariants: what is told again is counted in the Event that told it first; what cannot be told keeps nothing from
-//! being done. It is not client's `EventRecorder`, since here each Event is written by the node that it comes from, names it, and may
-//! be about one container. Source: client-go `tools/record`.
+//! # Invariants
+//! - What is told again is counted in the Event that told it first.
+//! - What cannot be told keeps nothing from being done. It is not client's `EventRecorder`, since here each Event is written by
+//!   the node that it comes from, names it, and may be about one container.
+//!
+//! Source: client-go `tools/record`.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -14,7 +17,6 @@ use serde_json::{Value, json};
 /// As many Events are remembered; then all are forgotten.
 const REMEMBERED_MAX: usize = 16_384;
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Events {
     /// By all that was said: the end of the Event's name, and how often.

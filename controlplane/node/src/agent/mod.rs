@@ -1,7 +1,9 @@
 //! The agents of this process: the hands of the machines in [`crate::core`].
 //!
-//! Owns: [`Agents`]. Invariants: all pods are watched once and given out by node; one queue knows when each pod and each node has its
-//! next turn, so a pod to which nothing happens costs its state and nothing else.
+//! # Invariants
+//! - All pods are watched once and given out by node.
+//! - One queue knows when each pod and each node has its next turn, so a pod to which nothing happens costs its state and nothing
+//!   else.
 
 mod events;
 mod nodes;
@@ -29,7 +31,6 @@ const WORKERS: usize = 64;
 /// The same for the nodes themselves: that they live is said in time however much their pods have to do.
 const NODE_WORKERS: usize = 16;
 
-/// See the module.
 pub(crate) struct Agents {
     /// For what the runtime tells later.
     own: Weak<Agents>,

@@ -1,7 +1,11 @@
 //! Secrets and ConfigMaps that a pod needs before it can start.
 //!
-//! Owns: [`unmet`]. Invariants: they are read as the node, once for each start; a pod that needs none costs no request. Source:
-//! k8s.io/kubernetes `pkg/kubelet/kubelet_pods.go` (`makeEnvironmentVariables`), `pkg/volume/{secret,configmap,projected}`.
+//! # Invariants
+//! - They are read as the node, once for each start.
+//! - A pod that needs none costs no request.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_pods.go` (`makeEnvironmentVariables`),
+//! `pkg/volume/{secret,configmap,projected}`.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Addresses that nobody can reach, for nodes and pods that are simulated.
 //!
-//! Owns: [`node_address`], [`pod_range`], [`Range`]. Invariants: nodes have those of 198.18.0.0/15, which are set aside for measuring
-//! networks (RFC 2544); pods those of their node's podCIDR, or of 100.64.0.0/10 (RFC 6598) as long as it has none.
+//! # Invariants
+//! - Nodes have those of 198.18.0.0/15, which are set aside for measuring networks (RFC 2544).
+//! - Pods those of their node's podCIDR, or of 100.64.0.0/10 (RFC 6598) as long as it has none.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

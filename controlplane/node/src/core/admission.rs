@@ -1,7 +1,10 @@
 //! Whether a pod that was bound to a node fits on it.
 //!
-//! Owns: [`admit`], [`Rejection`]. Invariants: a node looks for itself, whoever bound the pod; what it says first is what the kubelet
-//! says first. Source: k8s.io/kubernetes `pkg/kubelet/lifecycle/predicate.go`, `pkg/scheduler/eventhandlers.go` (`AdmissionCheck`);
+//! # Invariants
+//! - A node looks for itself, whoever bound the pod.
+//! - What it says first is what the kubelet says first.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/lifecycle/predicate.go`, `pkg/scheduler/eventhandlers.go` (`AdmissionCheck`);
 //! k8s.io/component-helpers `scheduling/corev1`.
 
 use std::collections::BTreeMap;

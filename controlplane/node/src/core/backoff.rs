@@ -1,8 +1,10 @@
 //! How long a container that keeps failing waits.
 //!
-//! Owns: [`Backoff`]. Invariants: the first failure costs no time, the next 10 s, then twice as much each time up to 300 s; after 10
-//! minutes without a failure all is forgotten. Source: client-go `util/flowcontrol/backoff.go`, as k8s.io/kubernetes
-//! `pkg/kubelet/kubelet.go` uses it.
+//! # Invariants
+//! - The first failure costs no time, the next 10 s, then twice as much each time up to 300 s.
+//! - After 10 minutes without a failure all is forgotten.
+//!
+//! Source: client-go `util/flowcontrol/backoff.go`, as k8s.io/kubernetes `pkg/kubelet/kubelet.go` uses it.
 
 use std::time::Duration;
 
@@ -12,7 +14,6 @@ const FIRST: Duration = Duration::from_secs(10);
 const LONGEST: Duration = Duration::from_secs(300);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
-/// See the module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Backoff(Option<(Duration, Timestamp)>);
 

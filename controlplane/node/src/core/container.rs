@@ -1,8 +1,10 @@
 //! What is known of a container.
 //!
-//! Owns: [`Container`], [`Image`], [`ContainerId`], [`Exit`]. Invariants: a restart keeps the end of the run before, and how many
-//! there were. What the API shows of a container is enough to go on with it ([`Container::restore`]). Source: k8s.io/kubernetes
-//! `pkg/kubelet/container/runtime.go`.
+//! # Invariants
+//! - A restart keeps the end of the run before, and how many there were. What the API shows of a container is enough to go on
+//!   with it ([`Container::restore`]).
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/container/runtime.go`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -71,7 +73,6 @@ impl fmt::Display for ContainerId {
     }
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Container {
     pub(super) state: State,

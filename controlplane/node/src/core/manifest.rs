@@ -1,7 +1,9 @@
 //! A pod as its machine reads it.
 //!
-//! Owns: [`Manifest`]. Invariants: it is read from the whole object for each turn and never kept, so an idle pod costs no memory for
-//! it. Source: k8s.io/api `core/v1`; k8s.io/kubernetes `pkg/api/v1/pod/util.go`.
+//! # Invariants
+//! - It is read from the whole object for each turn and never kept, so an idle pod costs no memory for it.
+//!
+//! Source: k8s.io/api `core/v1`; k8s.io/kubernetes `pkg/api/v1/pod/util.go`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +13,6 @@ use keelson_client::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// See the module.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Manifest {

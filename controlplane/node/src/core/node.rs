@@ -1,8 +1,11 @@
 //! The machine of a node: what it registers as, what it shows, and its Lease.
 //!
-//! Owns: [`Description`], [`Heartbeat`], [`lease`]. Invariants: a node shows itself when it has changed and every 5 minutes; that it
-//! lives is said by its Lease, every 10 seconds. Source: k8s.io/kubernetes `pkg/kubelet/kubelet_node_status.go`,
-//! `pkg/kubelet/nodestatus/setters.go`; k8s.io/component-helpers `apimachinery/lease`.
+//! # Invariants
+//! - A node shows itself when it has changed and every 5 minutes.
+//! - That it lives is said by its Lease, every 10 seconds.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_node_status.go`, `pkg/kubelet/nodestatus/setters.go`; k8s.io/component-helpers
+//! `apimachinery/lease`.
 
 use std::net::IpAddr;
 use std::sync::Arc;

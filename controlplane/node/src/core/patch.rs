@@ -1,8 +1,13 @@
 //! What changes from one status to another.
 //!
-//! Owns: [`between`], a strategic merge patch. Invariants: applied to the old status it gives the new one; what is equal is not in
-//! it; whoever else writes entries of the same lists meanwhile is not undone. Source: k8s.io/apimachinery
-//! `pkg/util/strategicpatch/patch.go` (`CreateTwoWayMergePatch`).
+//! Owns [`between`], a strategic merge patch.
+//!
+//! # Invariants
+//! - Applied to the old status it gives the new one.
+//! - What is equal is not in it.
+//! - Whoever else writes entries of the same lists meanwhile is not undone.
+//!
+//! Source: k8s.io/apimachinery `pkg/util/strategicpatch/patch.go` (`CreateTwoWayMergePatch`).
 
 use serde_json::{Map, Value, json};
 

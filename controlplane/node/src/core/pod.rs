@@ -1,9 +1,12 @@
 //! The machine of a pod: what happened and the time go in, what is to be done comes out.
 //!
-//! Owns: [`Pod`], [`Turn`], [`PodEvent`]. Invariants: each turn decides by the whole state, so whoever loses an action or a report
-//! loses no more than time; a phase never goes back; a pod that is deleted ends first and shows that, then it goes. Source:
-//! k8s.io/kubernetes `pkg/kubelet/kuberuntime/kuberuntime_manager.go` (`computePodActions`), `pkg/kubelet/kubelet.go` (`SyncPod`,
-//! `SyncTerminatingPod`, `SyncTerminatedPod`).
+//! # Invariants
+//! - Each turn decides by the whole state, so whoever loses an action or a report loses no more than time.
+//! - A phase never goes back.
+//! - A pod that is deleted ends first and shows that, then it goes.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/kuberuntime/kuberuntime_manager.go` (`computePodActions`), `pkg/kubelet/kubelet.go`
+//! (`SyncPod`, `SyncTerminatingPod`, `SyncTerminatedPod`).
 
 use std::time::Duration;
 
@@ -20,7 +23,6 @@ use crate::runtime::{Action, Addresses, Report};
 /// Even whoever has no time left gets so much to stop.
 const GRACE_PERIOD_MIN: Duration = Duration::from_secs(2);
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pod {
     pub(super) sandbox: Sandbox,

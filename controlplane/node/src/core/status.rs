@@ -1,8 +1,12 @@
 //! What the API shows of a pod.
 //!
-//! Owns: [`Pod::status`]. Invariants: the order of conditions and containers, and each reason and message, are the kubelet's; a time of
-//! transition moves with its status alone; what others write stays; a final phase stays. Source: k8s.io/kubernetes
-//! `pkg/kubelet/kubelet_pods.go` (`generateAPIPodStatus`, `getPhase`), `pkg/kubelet/status`.
+//! # Invariants
+//! - The order of conditions and containers, and each reason and message, are the kubelet's.
+//! - A time of transition moves with its status alone.
+//! - What others write stays.
+//! - A final phase stays.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_pods.go` (`generateAPIPodStatus`, `getPhase`), `pkg/kubelet/status`.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

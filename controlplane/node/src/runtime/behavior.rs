@@ -1,7 +1,5 @@
 //! What simulated containers do.
 //!
-//! Owns: [`Behavior`]. Invariants: it follows from the pod alone, so whoever looks again, after a restart too, finds the same.
-//!
 //! A container does what its command says, as far as that is `sleep N`, `exit N`, `true`, `false` or `echo`, alone or in a row in a
 //! shell (`sh -c "sleep 5; exit 3"`). Every other one runs until it is deleted. Annotations of the pod say otherwise, for all its
 //! containers or, with the name of one in front (`web.simulation.keelson.dev/exit-code`), for that one:
@@ -15,6 +13,9 @@
 //! | `stop-duration` | `10s` | how long it takes to stop when it is asked to; beyond the grace period it is killed (137) |
 //! | `pull-error` | a text | why its image cannot be fetched |
 //! | `ready` | `false` | its readiness probe never succeeds; a container without one is ready as soon as it runs |
+//!
+//! # Invariants
+//! - It follows from the pod alone, so whoever looks again, after a restart too, finds the same.
 
 use std::time::Duration;
 
@@ -25,7 +26,6 @@ use crate::core::manifest::{ContainerSpec, Manifest};
 /// The domain of annotations and labels of the simulation.
 pub const DOMAIN: &str = "simulation.keelson.dev";
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Behavior {
     /// How long it takes to start.

@@ -1,8 +1,13 @@
 //! What runs containers, as the agent sees it.
 //!
-//! Owns: [`Runtime`], a port, with what it is asked to do ([`Action`]) and what it tells ([`Report`]). Invariants: asking never
-//! waits; what comes of it is reported, in the order in which it happens for one pod. Containers are named by their places in
-//! [`Manifest::containers`]. Source: k8s.io/cri-api `runtime/v1`.
+//! Owns [`Runtime`], a port, with what it is asked to do ([`Action`]) and what it tells ([`Report`]).
+//!
+//! # Invariants
+//! - Asking never waits.
+//! - What comes of it is reported, in the order in which it happens for one pod. Containers are named by their places in
+//!   [`Manifest::containers`].
+//!
+//! Source: k8s.io/cri-api `runtime/v1`.
 
 mod behavior;
 mod simulated;
@@ -23,7 +28,6 @@ use crate::core::manifest::Manifest;
 /// Addresses of a pod, one of each family; mostly there is one.
 pub type Addresses = SmallVec<[IpAddr; 1]>;
 
-/// See the module.
 pub trait Runtime: Send + Sync {
     /// Begins an action for a pod on a node. What comes of it goes to `reports`, at once or later.
     fn begin(&self, node: &str, pod: &Manifest, action: Action, reports: &Arc<dyn Reports>);

@@ -1,7 +1,9 @@
 //! A runtime that runs nothing: it tells what containers would do.
 //!
-//! Owns: [`Simulated`]. Invariants: nothing is kept of a container, so an idle one costs nothing; what ends by itself has a report
-//! that lies ready for its time. Addresses, images and ids look like those of containerd and its network.
+//! # Invariants
+//! - Nothing is kept of a container, so an idle one costs nothing.
+//! - What ends by itself has a report that lies ready for its time. Addresses, images and ids look like those of containerd and
+//!   its network.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -19,7 +21,6 @@ use crate::core::addresses::{Range, pod_range};
 use crate::core::container::{ContainerId, Image};
 use crate::core::manifest::{ContainerSpec, Manifest, Probe};
 
-/// See the module.
 pub struct Simulated {
     clock: Arc<dyn Clock>,
     pods: Cache<Pod>,

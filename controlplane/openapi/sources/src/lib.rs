@@ -1,3 +1,3 @@
 //! Nothing: this package exists for what its manifest makes cargo fetch.
 //!
-//! Owns: the versions of the packages that `controlplane/openapi/build` reads. Called by: nobody.
+//! Owns the versions of the packages that `controlplane/openapi/build` reads.

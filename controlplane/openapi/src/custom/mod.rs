@@ -1,9 +1,13 @@
 //! The documents of what users define: the routes of any other resource, and the schemas that users wrote.
 //!
-//! Owns: [`Defined`], what they say; [`v2`], what a document of all kinds has more because of it; and [`custom`], the documents of
-//! version 3. Called by: the API server, and the publisher. Invariants: a definition says in its document what it says in its schema, as
-//! far as the version of OpenAPI, and the clients that read it, have words for it. Source: k8s.io/apiextensions-apiserver
-//! `pkg/controller/openapi/builder`.
+//! Owns [`Defined`], what they say; [`v2`], what a document of all kinds has more because of it; and [`custom`], the documents of
+//! version 3.
+//!
+//! # Invariants
+//! - A definition says in its document what it says in its schema, as far as the version of OpenAPI, and the clients that read
+//!   it, have words for it.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder`.
 
 mod routes;
 mod schema;

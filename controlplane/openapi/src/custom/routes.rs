@@ -1,8 +1,11 @@
 //! What there is to ask for of a resource that users define.
 //!
-//! Owns: [`of`]. Called by: the documents. Invariants: the routes are those of other resources; only what a custom resource cannot do is
-//! different: there is no protobuf, no strategic merge patch, no path for watches alone. Source: k8s.io/apiextensions-apiserver
-//! `pkg/controller/openapi/builder/builder.go` (`generateBuilder`, `buildRoute`).
+//! # Invariants
+//! - The routes are those of other resources.
+//! - Only what a custom resource cannot do is different: there is no protobuf, no strategic merge patch, no path for watches
+//!   alone.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder/builder.go` (`generateBuilder`, `buildRoute`).
 
 use crate::custom::Defined;
 use crate::parameters::Parameter;

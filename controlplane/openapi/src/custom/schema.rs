@@ -1,8 +1,11 @@
 //! The schemas of custom objects and of their lists, as documents show them.
 //!
-//! Owns: [`write`]. Called by: the documents. Invariants: version 2 says less, since kubectl takes what it says for all there can be:
-//! where a value may be null, or have fields that nobody knows, it says nothing. Source: k8s.io/apiextensions-apiserver
-//! `pkg/controller/openapi/builder/builder.go` (`buildKubeNative`), `pkg/controller/openapi/v2`, `pkg/apiserver/schema/unfold.go`.
+//! # Invariants
+//! - Version 2 says less, since kubectl takes what it says for all there can be: where a value may be null, or have fields that
+//!   nobody knows, it says nothing.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder/builder.go` (`buildKubeNative`),
+//! `pkg/controller/openapi/v2`, `pkg/apiserver/schema/unfold.go`.
 
 use serde_json::{Map, Value, json};
 

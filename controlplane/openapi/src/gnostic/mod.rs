@@ -1,9 +1,12 @@
 //! The protobuf form of OpenAPI documents: gnostic's messages.
 //!
-//! Owns: [`Message`], a description of a message by which JSON becomes protobuf, and the two outlines ([`v2`], [`v3`]).
-//! Called by: [`Publisher`](crate::Publisher), when a client asks for it, as kubectl 1.28 and older do. Invariants: a
-//! document is a row of fragments, each a whole message with one path or definition in it; protobuf's readers merge them,
-//! so nothing has to be held until its length is known. Source: github.com/google/gnostic-models.
+//! Owns [`Message`], a description of a message by which JSON becomes protobuf, and the two outlines ([`v2`], [`v3`]).
+//!
+//! # Invariants
+//! - A document is a row of fragments, each a whole message with one path or definition in it.
+//! - Protobuf's readers merge them, so nothing has to be held until its length is known.
+//!
+//! Source: github.com/google/gnostic-models.
 
 pub(crate) mod v2;
 pub(crate) mod v3;

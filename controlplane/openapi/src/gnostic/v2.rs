@@ -1,7 +1,10 @@
 //! The messages of version 2, as far as documents of API servers have them.
 //!
-//! Owns: [`DOCUMENT`]. Called by: the encoder. Invariants: whatever extension servers say of paths, parameters and types has its place;
-//! what a document says of itself is ours. Source: gnostic-models `openapiv2/OpenAPIv2.proto`.
+//! # Invariants
+//! - Whatever extension servers say of paths, parameters and types has its place.
+//! - What a document says of itself is ours.
+//!
+//! Source: gnostic-models `openapiv2/OpenAPIv2.proto`.
 
 use super::Kind::{Any, Flag, Message as One, Number, Text, Whole};
 use super::Message::{Choice, List, Members, OrFlag};

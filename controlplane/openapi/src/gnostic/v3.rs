@@ -1,6 +1,6 @@
 //! The messages of version 3, as far as our documents have them.
 //!
-//! Owns: [`DOCUMENT`]. Called by: the encoder. Source: gnostic-models `openapiv3/OpenAPIv3.proto`.
+//! Source: gnostic-models `openapiv3/OpenAPIv3.proto`.
 
 use super::Kind::{Any, Flag, Message as One, Number, Scalar, Text, Whole};
 use super::Message::{Choice, List, Members, OrFlag};

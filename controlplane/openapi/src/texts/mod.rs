@@ -1,7 +1,11 @@
 //! What Kubernetes says about its types and fields.
 //!
-//! Owns: [`describe`] for one text, [`Reader`] for many. Called by: the documents, the columns of tables. Invariants: the
-//! texts are packed in blocks, in the order of types, and are unpacked one block at a time; nothing stays.
+//! Owns [`describe`] for one text, [`Reader`] for many.
+//!
+//! # Invariants
+//! - The texts are packed in blocks, in the order of types, and are unpacked one block at a time.
+//! - Nothing stays.
+//!
 //! Source: the build script takes the texts out of packages, see `build/main.rs`.
 
 mod key;

@@ -1,6 +1,6 @@
 //! ImageLocality: prefers nodes that have the pod's images, large ones above all.
 //!
-//! Owns: [`Images`], the nodes of each image. An image that few nodes have counts for less, so that pods do not gather there.
+//! Owns [`Images`], the nodes of each image. An image that few nodes have counts for less, so that pods do not gather there.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -19,7 +19,6 @@ const SIZE_MIN: i64 = 23 * MIB;
 /// For each container, size beyond this counts for nothing.
 const SIZE_MAX: i64 = 1000 * MIB;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Images {
     by_name: HashMap<Box<str>, Image>,

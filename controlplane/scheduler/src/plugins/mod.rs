@@ -1,7 +1,10 @@
 //! Plugins, a module for each under upstream's name.
 //!
-//! Owns: [`Plugin`]. Invariants: pure functions of a pod and a node; texts are upstream's. Source: k8s.io/kubernetes
-//! `pkg/scheduler/framework/plugins`.
+//! # Invariants
+//! - Pure functions of a pod and a node.
+//! - Texts are upstream's.
+//!
+//! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins`.
 
 pub(crate) mod image_locality;
 pub(crate) mod node_affinity;

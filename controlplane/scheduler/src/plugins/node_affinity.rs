@@ -1,7 +1,8 @@
 //! NodeAffinity: `nodeSelector`, required and preferred node affinity.
 //!
-//! Owns: [`NodeAffinity`], the terms of a pod as they are matched, and [`NodeSelectorTerms`]. Source: also k8s.io/component-helpers
-//! `scheduling/corev1/nodeaffinity`.
+//! Owns [`NodeAffinity`], the terms of a pod as they are matched, and [`NodeSelectorTerms`].
+//!
+//! Source: also k8s.io/component-helpers `scheduling/corev1/nodeaffinity`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +22,6 @@ pub(crate) const WEIGHT: i64 = 2;
 
 const NAME: &str = "metadata.name";
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct NodeAffinity {
     selector: Labels,

@@ -1,6 +1,6 @@
 //! NodePorts: a host port belongs to one pod of a node.
 //!
-//! Owns: [`HostPort`]. Source: also k8s.io/kube-scheduler `framework` (`HostPortInfo`).
+//! Source: also k8s.io/kube-scheduler `framework` (`HostPortInfo`).
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
 //! Clusters from a seed.
 //!
-//! Owns: [`cluster`]. Invariants: the same seed gives the same cluster; objects are such as an API server accepts and completes. A pod
-//! names one node at most, since upstream searches several in random order.
+//! # Invariants
+//! - The same seed gives the same cluster.
+//! - Objects are such as an API server accepts and completes. A pod names one node at most, since upstream searches several in
+//!   random order.
 
 use serde_json::{Value, json};
 

@@ -1,8 +1,12 @@
 //! JSON without a type: what custom resources, patches and the cells of tables hold.
 //!
-//! Owns: decoding and encoding of such values. Called by: the walk in `decode.rs` for Go's empty interface, YAML,
-//! later custom resources. Invariants: whole numbers that fit 64 bits stay whole, others are floats; entries of
-//! objects are sorted by key, as Go prints its maps. Source: sigs.k8s.io/json, `UnmarshalCaseSensitivePreserveInts`.
+//! Owns decoding and encoding of such values.
+//!
+//! # Invariants
+//! - Whole numbers that fit 64 bits stay whole, others are floats.
+//! - Entries of objects are sorted by key, as Go prints its maps.
+//!
+//! Source: sigs.k8s.io/json, `UnmarshalCaseSensitivePreserveInts`.
 
 use bytes::Bytes;
 

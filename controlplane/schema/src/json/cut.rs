@@ -1,7 +1,8 @@
 //! JSON taken apart one level deep, the parts as they were written.
 //!
-//! Owns: [`Cut`]. Called by: patches of a document's text. Invariants: the syntax was checked; of equal names the last
-//! counts, once the fields are in a map.
+//! # Invariants
+//! - The syntax was checked.
+//! - Of equal names the last counts, once the fields are in a map.
 
 use bytes::Bytes;
 

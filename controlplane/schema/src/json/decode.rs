@@ -1,9 +1,13 @@
 //! Decodes JSON into the tree of a type, as sigs.k8s.io/json decodes into a Go struct.
 //!
-//! Owns: the walk, the errors of wrong types and the strict errors. Called by: the request path, YAML, tests.
-//! Invariants: the syntax was checked, so the walk cannot run past the end; a duplicate field is decoded into the
-//! value the first one left, as Go does; the first wrong type is the error of the whole, strict errors count only
-//! where there is none. Source: sigs.k8s.io/json, internal/golang/encoding/json/decode.go.
+//! Owns the walk, the errors of wrong types and the strict errors.
+//!
+//! # Invariants
+//! - The syntax was checked, so the walk cannot run past the end.
+//! - A duplicate field is decoded into the value the first one left, as Go does.
+//! - The first wrong type is the error of the whole, strict errors count only where there is none.
+//!
+//! Source: sigs.k8s.io/json, internal/golang/encoding/json/decode.go.
 
 use std::borrow::Cow;
 

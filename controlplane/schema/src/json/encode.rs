@@ -1,8 +1,12 @@
 //! Encodes a tree to JSON, as Go's encoding/json prints the struct of its type.
 //!
-//! Owns: the walk and the rules of omission. Called by: the request path, YAML, tests.
-//! Invariants: fields come in Go's order, entries of maps sorted by key; a missing field prints Go's zero value unless
-//! its tag omits it. Source: Go, encoding/json, encode.go; apimachinery's MarshalJSON methods.
+//! Owns the walk and the rules of omission.
+//!
+//! # Invariants
+//! - Fields come in Go's order, entries of maps sorted by key.
+//! - A missing field prints Go's zero value unless its tag omits it.
+//!
+//! Source: Go, encoding/json, encode.go; apimachinery's MarshalJSON methods.
 
 use super::{compact, write_any, write_float, write_string};
 use crate::special::Special;

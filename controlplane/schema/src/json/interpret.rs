@@ -1,8 +1,11 @@
 //! Reads which kind a JSON body says it is, before anything else is decoded.
 //!
-//! Owns: kind and apiVersion of a body. Called by: the request path, to choose the type to decode.
-//! Invariants: the syntax is checked first; names are compared without regard to case here, and only here, because
-//! upstream uses Go's own decoder for this step.
+//! Owns kind and apiVersion of a body.
+//!
+//! # Invariants
+//! - The syntax is checked first.
+//! - Names are compared without regard to case here, and only here, because upstream uses Go's own decoder for this step.
+//!
 //! Source: apimachinery, pkg/runtime/serializer/json/meta.go.
 
 use super::scan::Scan;

@@ -1,8 +1,11 @@
 //! JSON as the API server reads and writes it.
 //!
-//! Owns: the codec and the text of its errors. Called by: [`crate::codec`], the YAML codec, the transcoder.
-//! Invariants: decoding is case-sensitive and keeps integers exact; what Go's encoding/json prints for the struct is
-//! what the encoder prints.
+//! Owns the codec and the text of its errors.
+//!
+//! # Invariants
+//! - Decoding is case-sensitive and keeps integers exact.
+//! - What Go's encoding/json prints for the struct is what the encoder prints.
+//!
 //! Source: sigs.k8s.io/json; Go, encoding/json; apimachinery, pkg/runtime/serializer/json.
 
 mod any;

@@ -1,7 +1,11 @@
 //! Numbers in JSON, as Go writes them.
 //!
-//! Owns: the text of floats. Called by: the JSON codec and the transcoder.
-//! Invariants: the shortest digits that read back as the same number. Source: Go, encoding/json, `floatEncoder`.
+//! Owns the text of floats.
+//!
+//! # Invariants
+//! - The shortest digits that read back as the same number.
+//!
+//! Source: Go, encoding/json, `floatEncoder`.
 
 /// Writes a float: plain between 1e-6 and 1e21, with an exponent outside.
 pub(crate) fn write_float(number: f64, out: &mut Vec<u8>) {

@@ -1,8 +1,11 @@
 //! Objects that have types for some of their fields, and any JSON in the others: those of custom resources.
 //!
-//! Owns: their decoding and encoding. Called by: the walks over structs, in `decode.rs` and `encode.rs`. Invariants: all fields
-//! are sorted by name, those of metadata too, since to Go such an object is a map. Source: apiextensions-apiserver,
-//! `pkg/apiserver/schema/objectmeta/coerce.go`.
+//! Owns their decoding and encoding.
+//!
+//! # Invariants
+//! - All fields are sorted by name, those of metadata too, since to Go such an object is a map.
+//!
+//! Source: apiextensions-apiserver, `pkg/apiserver/schema/objectmeta/coerce.go`.
 
 use hashbrown::HashSet;
 

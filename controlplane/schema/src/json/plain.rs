@@ -1,7 +1,11 @@
 //! The tree of an object as its JSON shows it, without a type: what patches and owners of fields are about.
 //!
-//! Owns: the way from a typed tree to a plain one. Called by: `controlplane/merge`. Invariants: what the encoder prints
-//! of an object is what it prints of the plain tree, but for the order of fields; the entries of every object are sorted.
+//! Owns the way from a typed tree to a plain one.
+//!
+//! # Invariants
+//! - What the encoder prints of an object is what it prints of the plain tree, but for the order of fields.
+//! - The entries of every object are sorted.
+//!
 //! Source: apimachinery, pkg/runtime/converter.go, `ToUnstructured`; structured-merge-diff, `value/structreflect.go`,
 //! `value/listreflect.go`.
 

@@ -1,7 +1,11 @@
 //! Strings in JSON and in error texts: Go's way to quote, to unquote and to compact.
 //!
-//! Owns: escapes. Called by: the JSON codec and the transcoder. Invariants: `<`, `>`, `&`, U+2028 and U+2029 are always
-//! escaped, as Go's encoder does by default. Source: Go, encoding/json and strconv.
+//! Owns escapes.
+//!
+//! # Invariants
+//! - `<`, `>`, `&`, U+2028 and U+2029 are always escaped, as Go's encoder does by default.
+//!
+//! Source: Go, encoding/json and strconv.
 
 use std::borrow::Cow;
 

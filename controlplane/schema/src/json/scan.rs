@@ -1,7 +1,10 @@
 //! Moves through JSON whose syntax was checked, token by token.
 //!
-//! Owns: the position. Called by: the decoders, the reading of kinds, the writer of YAML.
-//! Invariants: the syntax was checked, so nothing is checked here; past the end there is nothing, and every loop ends.
+//! Owns the position.
+//!
+//! # Invariants
+//! - The syntax was checked, so nothing is checked here.
+//! - Past the end there is nothing, and every loop ends.
 
 use std::borrow::Cow;
 

@@ -1,8 +1,12 @@
 //! Decodes the shapes that are not structs: lists, maps, bytes, numbers and the special types.
 //!
-//! Owns: their rules of null, of duplicates and of wrong types. Called by: the walk in `decode.rs`.
-//! Invariants: a list keeps nil apart from empty; an error of a special type ends the decoding at once, as an error
-//! of UnmarshalJSON does in Go. Source: sigs.k8s.io/json; apimachinery's UnmarshalJSON methods.
+//! Owns their rules of null, of duplicates and of wrong types.
+//!
+//! # Invariants
+//! - A list keeps nil apart from empty.
+//! - An error of a special type ends the decoding at once, as an error of UnmarshalJSON does in Go.
+//!
+//! Source: sigs.k8s.io/json; apimachinery's UnmarshalJSON methods.
 
 use base64::Engine;
 use base64::alphabet::STANDARD;

@@ -1,7 +1,11 @@
 //! Checks that bytes are one JSON value, with the error texts of Go's scanner.
 //!
-//! Owns: the grammar and the limit of nesting. Called by: every decoder first, which can then read without checks.
-//! Invariants: no recursion. Source: Go, encoding/json, scanner.go.
+//! Owns the grammar and the limit of nesting.
+//!
+//! # Invariants
+//! - No recursion.
+//!
+//! Source: Go, encoding/json, scanner.go.
 
 use crate::go::quoted;
 

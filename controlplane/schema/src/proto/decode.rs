@@ -1,8 +1,12 @@
 //! Decodes the message of a type into a tree.
 //!
-//! Owns: the walk. Called by: the envelope, the transcoder when a message is not in the form it expects.
-//! Invariants: as in the generated Go code an embedded message that comes twice is merged, any other field that comes
-//! twice is replaced, and unknown fields are skipped. Source: k8s.io/api, generated.pb.go, `Unmarshal`.
+//! Owns the walk.
+//!
+//! # Invariants
+//! - As in the generated Go code an embedded message that comes twice is merged, any other field that comes twice is replaced,
+//!   and unknown fields are skipped.
+//!
+//! Source: k8s.io/api, generated.pb.go, `Unmarshal`.
 
 use bytes::Bytes;
 

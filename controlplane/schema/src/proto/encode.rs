@@ -1,7 +1,11 @@
 //! Encodes a tree to the message of its type.
 //!
-//! Owns: the walk. Called by: the envelope, lists. Invariants: byte for byte what the generated Go code writes; fields
-//! are visited from the last to the first because the buffer fills from its end.
+//! Owns the walk.
+//!
+//! # Invariants
+//! - Byte for byte what the generated Go code writes.
+//! - Fields are visited from the last to the first because the buffer fills from its end.
+//!
 //! Source: k8s.io/api, generated.pb.go, `MarshalToSizedBuffer`.
 
 use super::reverse::Reverse;

@@ -1,7 +1,8 @@
 //! The envelope around a stored or sent message: four bytes, then the kind, the message and two content fields.
 //!
-//! Owns: `k8s\0` and `runtime.Unknown`. Called by: [`crate::codec`], the store's read path.
-//! Invariants: what [`seal`] wrote, [`open`] reads.
+//! # Invariants
+//! - What [`seal`] wrote, [`open`] reads.
+//!
 //! Source: apimachinery, pkg/runtime/types_proto.go and pkg/runtime/serializer/protobuf.
 
 use bytes::Bytes;

@@ -1,8 +1,11 @@
 //! Protobuf as Kubernetes stores and sends it.
 //!
-//! Owns: the messages, driven by the table, and the envelope around them. Called by: [`crate::codec`], the
-//! transcoder. Invariants: what the generated Go code writes for a struct is what the encoder writes: numbers
-//! ascend, a field that is no pointer is always there, entries of maps are sorted.
+//! Owns the messages, driven by the table, and the envelope around them.
+//!
+//! # Invariants
+//! - What the generated Go code writes for a struct is what the encoder writes: numbers ascend, a field that is no pointer is
+//!   always there, entries of maps are sorted.
+//!
 //! Source: k8s.io/api, generated.pb.go; apimachinery, pkg/runtime/serializer/protobuf.
 
 mod decode;

@@ -1,7 +1,12 @@
 //! A buffer that is filled from its end, so that the length of a message is known when its tag is written.
 //!
-//! Owns: the buffer. Called by: the encoder. Invariants: `len` counts what was written; nothing already written moves
-//! except when the buffer grows. Source: the idea of gogo protobuf's `MarshalToSizedBuffer`.
+//! Owns the buffer.
+//!
+//! # Invariants
+//! - `len` counts what was written.
+//! - Nothing already written moves except when the buffer grows.
+//!
+//! Source: the idea of gogo protobuf's `MarshalToSizedBuffer`.
 
 /// The buffer.
 pub(super) struct Reverse {

@@ -1,6 +1,10 @@
 //! The messages of the small types whose codec is written by hand: times, durations, quantities, int-or-string.
 //!
-//! Owns: their bytes. Called by: the encoder, the decoder, the transcoder. Invariants: a zero time is an empty message.
+//! Owns their bytes.
+//!
+//! # Invariants
+//! - A zero time is an empty message.
+//!
 //! Source: apimachinery, time_proto.go, micro_time_proto.go, quantity_proto.go, intstr/generated.pb.go.
 
 use bytes::Bytes;

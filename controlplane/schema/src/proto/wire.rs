@@ -1,6 +1,10 @@
 //! The wire form of protobuf: tags, varints and lengths, with the error texts of the generated Go code.
 //!
-//! Owns: reading. Called by: the decoder, the envelope, the transcoder. Invariants: never reads past its slice.
+//! Owns reading.
+//!
+//! # Invariants
+//! - Never reads past its slice.
+//!
 //! Source: k8s.io/api, generated.pb.go, `Unmarshal` and `skipGenerated`.
 
 /// Why bytes are no message.

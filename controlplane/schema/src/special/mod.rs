@@ -1,7 +1,9 @@
 //! The types whose codec is written by hand upstream, and so here.
 //!
-//! Owns: their list and one module for each that has rules of its own. Called by: the JSON and protobuf codecs.
-//! Invariants: a module is pure: text in, canonical text out, or upstream's error text.
+//! Owns their list and one module for each that has rules of its own.
+//!
+//! # Invariants
+//! - A module is pure: text in, canonical text out, or upstream's error text.
 
 pub mod quantity;
 pub mod time;

@@ -1,8 +1,12 @@
 //! Quantities: `100m`, `1Gi`, `12e6`, kept in the format they were given and written in canonical form.
 //!
-//! Owns: parsing and the canonical text, upstream's peculiarities included. Called by: the codecs.
-//! Invariants: exact; no float decides anything. The work is linear in the length of the text: an exponent beyond
-//! what a number can mean is refused rather than computed.
+//! Owns parsing and the canonical text, upstream's peculiarities included.
+//!
+//! # Invariants
+//! - Exact.
+//! - No float decides anything. The work is linear in the length of the text: an exponent beyond what a number can mean is
+//!   refused rather than computed.
+//!
 //! Source: apimachinery, pkg/api/resource: quantity.go, suffix.go, amount.go.
 
 use std::borrow::Cow;

@@ -1,8 +1,11 @@
 //! Points in time as the API writes them: RFC 3339 in UTC, to the second or to the microsecond.
 //!
-//! Owns: parsing with Go's leniency and Go's error texts, and the canonical text. Called by: the codecs.
-//! Invariants: the canonical text of a parsed time parses to the same time; the zero time is
-//! 0001-01-01T00:00:00Z, which JSON shows as null.
+//! Owns parsing with Go's leniency and Go's error texts, and the canonical text.
+//!
+//! # Invariants
+//! - The canonical text of a parsed time parses to the same time.
+//! - The zero time is 0001-01-01T00:00:00Z, which JSON shows as null.
+//!
 //! Source: Go, package time, `Parse`; apimachinery, pkg/apis/meta/v1, time.go and micro_time.go.
 
 use crate::go::quoted_ascii;

@@ -1,7 +1,10 @@
 //! The text of the schema, taken into the program when it is built.
 //!
-//! Owns: the list of files. Called by: [`Table::read`](super::Table::read).
-//! Invariants: every file of `data/types` is in the list; a test compares it with the folder.
+//! Owns the list of files.
+//!
+//! # Invariants
+//! - Every file of `data/types` is in the list.
+//! - A test compares it with the folder.
 
 macro_rules! types {
     ($($name:literal),* $(,)?) => {

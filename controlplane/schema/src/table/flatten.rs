@@ -1,7 +1,11 @@
 //! Puts the fields of embedded structs where JSON shows them: in the parent, at the place of the embedded one.
 //!
-//! Owns: the lists of members and of numbered fields of each type. Called by: the reading of the table, once.
-//! Invariants: members keep Go's order; a name nearer to the struct hides one that is deeper, as Go does.
+//! Owns the lists of members and of numbered fields of each type.
+//!
+//! # Invariants
+//! - Members keep Go's order.
+//! - A name nearer to the struct hides one that is deeper, as Go does.
+//!
 //! Source: Go, encoding/json, `typeFields`.
 
 use super::{Field, Member, Numbered, Shape, Table, TypeId};

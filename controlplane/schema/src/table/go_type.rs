@@ -1,7 +1,10 @@
 //! Prints a shape the way Go's reflection does, for the texts of errors: `[]v1.Container`, `map[string]string`.
 //!
-//! Owns: that text. Called by: the JSON decoder when a value has the wrong type.
-//! Invariants: a package is named by its last element (`core.v1` is `v1`), as Go names it.
+//! Owns that text.
+//!
+//! # Invariants
+//! - A package is named by its last element (`core.v1` is `v1`), as Go names it.
+//!
 //! Source: Go, reflect, `Type.String`.
 
 use super::{Named, ShapeId, Table, TypeId};

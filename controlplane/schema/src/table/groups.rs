@@ -1,7 +1,11 @@
 //! How groups and versions are ordered where they are listed.
 //!
-//! Owns: the grammar of `data/groups.txt`. Called by: the API server's catalog. Invariants: a group or version without
-//! a line comes after all that have one. Source: the APIService objects of a recorded kube-apiserver.
+//! Owns the grammar of `data/groups.txt`.
+//!
+//! # Invariants
+//! - A group or version without a line comes after all that have one.
+//!
+//! Source: the APIService objects of a recorded kube-apiserver.
 
 const TEXT: &str = include_str!("../../data/groups.txt");
 

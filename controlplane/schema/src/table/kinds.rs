@@ -1,7 +1,9 @@
 //! The resources and subresources of each group and version.
 //!
-//! Owns: the grammar of `data/kinds.txt`. Called by: the reading of the table.
-//! Invariants: order of the text, which is sorted by group, version and name.
+//! Owns the grammar of `data/kinds.txt`.
+//!
+//! # Invariants
+//! - Order of the text, which is sorted by group, version and name.
 
 use super::parse::{ParseError, since};
 use super::{Since, Table};

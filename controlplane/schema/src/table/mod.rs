@@ -1,8 +1,12 @@
 //! The table of Kubernetes types, fields and resources, read once from the text beside this crate.
 //!
-//! Owns: the compact arrays and their lookups. Called by: every codec of this crate, later discovery and validation.
-//! Invariants: immutable after the first use; a name is a slice of the embedded text, never a copy; what a minor
-//! version lacks is filtered by [`Since`], so the three minors share one table.
+//! Owns the compact arrays and their lookups.
+//!
+//! # Invariants
+//! - Immutable after the first use.
+//! - A name is a slice of the embedded text, never a copy.
+//! - What a minor version lacks is filtered by [`Since`], so the three minors share one table.
+//!
 //! Source: the struct tags of k8s.io/api, written as text by `controlplane/schema/generate`.
 
 mod embedded;

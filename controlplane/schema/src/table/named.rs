@@ -1,7 +1,11 @@
 //! The names of types in OpenAPI, and the values that a named string may have.
 //!
-//! Owns: both. Called by: the makers of OpenAPI documents. Invariants: a name is that of the package that declares the
-//! type, wherever it is used. Source: apimachinery `runtime.Scheme.ToOpenAPIDefinitionName`.
+//! Owns both.
+//!
+//! # Invariants
+//! - A name is that of the package that declares the type, wherever it is used.
+//!
+//! Source: apimachinery `runtime.Scheme.ToOpenAPIDefinitionName`.
 
 use super::parse::since;
 use super::{Schema, ShapeId, Table, TypeId};

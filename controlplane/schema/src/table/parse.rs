@@ -1,7 +1,10 @@
 //! Reads the text of the schema into the table's arrays.
 //!
-//! Owns: the grammar of `data/types/*.txt`. Called by: [`Table::read`](super::Table::read).
-//! Invariants: every name a field uses is declared, or the whole text is refused with the line at fault.
+//! Owns the grammar of `data/types/*.txt`.
+//!
+//! # Invariants
+//! - Every name a field uses is declared, or the whole text is refused with the line at fault.
+//!
 //! Source: the format is described in `controlplane/schema/generate`.
 
 use hashbrown::HashMap;

@@ -1,7 +1,10 @@
 //! The table as one minor version of Kubernetes sees it.
 //!
-//! Owns: what a minor has and what it lacks, and the kinds every group shares. Called by: every codec.
-//! Invariants: a line of the table that a minor lacks is never shown.
+//! Owns what a minor has and what it lacks, and the kinds every group shares.
+//!
+//! # Invariants
+//! - A line of the table that a minor lacks is never shown.
+//!
 //! Source: apimachinery, pkg/apis/meta/v1/register.go.
 
 use super::{Field, Member, Minor, Resource, Table, TypeId};

@@ -1,7 +1,9 @@
 //! Lists put together from stored objects, one after the other.
 //!
-//! Owns: the frame of a list in JSON and in protobuf. Called by: the read path.
-//! Invariants: the bytes are those of the encoded list with all items in it.
+//! Owns the frame of a list in JSON and in protobuf.
+//!
+//! # Invariants
+//! - The bytes are those of the encoded list with all items in it.
 
 use bytes::Bytes;
 

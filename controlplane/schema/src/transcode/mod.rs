@@ -1,9 +1,11 @@
 //! From stored protobuf to what a client reads, without a tree between them.
 //!
-//! Owns: JSON of one stored object or of its metadata alone, the resource version put in on the way, and lists made of
-//! such objects. Called by: lists.
-//! Invariants: the answer is byte for byte what decoding to a tree and encoding it gives; a message in a form that our
-//! encoder never writes goes that longer way.
+//! Owns JSON of one stored object or of its metadata alone, the resource version put in on the way, and lists made of such
+//! objects.
+//!
+//! # Invariants
+//! - The answer is byte for byte what decoding to a tree and encoding it gives.
+//! - A message in a form that our encoder never writes goes that longer way.
 
 mod list;
 mod part;

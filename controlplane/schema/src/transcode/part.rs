@@ -1,7 +1,8 @@
 //! Single fields of a stored message, read without decoding the rest.
 //!
-//! Owns: [`Part`]. Called by: selectors, which look at one or two fields of thousands of objects. Invariants: a field that
-//! is there twice, which no encoder of Kubernetes writes, is an error, so that the caller decodes the whole object.
+//! # Invariants
+//! - A field that is there twice, which no encoder of Kubernetes writes, is an error, so that the caller decodes the whole
+//!   object.
 
 use super::walk::Unusual;
 use crate::proto::Wire;

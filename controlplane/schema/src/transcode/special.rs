@@ -1,6 +1,9 @@
 //! The types whose codec is written by hand, from their messages to JSON.
 //!
-//! Owns: that. Called by: the walk. Invariants: the same text as by way of a tree.
+//! Owns that.
+//!
+//! # Invariants
+//! - The same text as by way of a tree.
 
 use super::walk::{Done, Unusual, Walk};
 use crate::json::{compact, write_int, write_string};

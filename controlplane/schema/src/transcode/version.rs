@@ -1,7 +1,8 @@
 //! Puts the resource version into a stored object: the store keeps it beside the object, not in it.
 //!
-//! Owns: [`Changed`]. Called by: the read path for clients that read protobuf. Invariants: everything but the resource
-//! version and the lengths around it stays as it is, byte for byte; what is held is copied once.
+//! # Invariants
+//! - Everything but the resource version and the lengths around it stays as it is, byte for byte.
+//! - What is held is copied once.
 
 use bytes::Bytes;
 

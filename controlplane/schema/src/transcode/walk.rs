@@ -1,9 +1,11 @@
 //! The walk over a stored message that writes its JSON.
 //!
-//! Owns: two passes a message: the first notes where each field is, since the numbers of fields are not in the order
-//! of the Go struct; the second writes them. Called by: [`super::to_json`].
-//! Invariants: anything unusual (a field twice, a run of a list that is broken, keys out of order, a type whose text
-//! needs a tree) ends the walk, and the caller takes the longer way.
+//! Owns two passes a message: the first notes where each field is, since the numbers of fields are not in the order of the Go
+//! struct; the second writes them.
+//!
+//! # Invariants
+//! - Anything unusual (a field twice, a run of a list that is broken, keys out of order, a type whose text needs a tree) ends the
+//!   walk, and the caller takes the longer way.
 
 use crate::json::{TREE_DEPTH_MAX, is_empty, write_bytes, write_float, write_int, write_string, zero};
 use crate::proto::{Wire, read_time, wire_of};

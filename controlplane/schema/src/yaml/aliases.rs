@@ -1,8 +1,12 @@
 //! What the aliases of a document would cost, found without following them.
 //!
-//! Owns: the bound on aliases. Called by: reading, once before anything is built and once for every node it builds.
-//! Invariants: looking ahead takes as long as the text, whatever its aliases would make of it; what is refused ahead would be
-//! refused by the building too. Source: go.yaml.in/yaml/v2, decode.go, `allowedAliasRatio`.
+//! Owns the bound on aliases.
+//!
+//! # Invariants
+//! - Looking ahead takes as long as the text, whatever its aliases would make of it.
+//! - What is refused ahead would be refused by the building too.
+//!
+//! Source: go.yaml.in/yaml/v2, decode.go, `allowedAliasRatio`.
 
 use super::node::{Kind, Node};
 

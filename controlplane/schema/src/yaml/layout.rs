@@ -1,7 +1,11 @@
 //! The line a YAML text is written on: column, indentation, and what stands before the next character.
 //!
-//! Owns: the output. Called by: the writer of scalars and that of trees. Invariants: `column` counts characters since
-//! the last line end. Source: go.yaml.in/yaml/v2, emitterc.go, as far as trees of JSON need it.
+//! Owns the output.
+//!
+//! # Invariants
+//! - `column` counts characters since the last line end.
+//!
+//! Source: go.yaml.in/yaml/v2, emitterc.go, as far as trees of JSON need it.
 
 /// The column behind which a line is folded at the next space.
 const WIDTH: usize = 80;

@@ -1,7 +1,12 @@
 //! The nodes of a YAML document, before anything is known of their meaning.
 //!
-//! Owns: the tree of nodes and its anchors. Called by: reading. Invariants: an alias points at a complete node, or at
-//! nothing if it stands inside its own anchor; no more nesting than a tree may have; chains of aliases cost no stack.
+//! Owns the tree of nodes and its anchors.
+//!
+//! # Invariants
+//! - An alias points at a complete node, or at nothing if it stands inside its own anchor.
+//! - No more nesting than a tree may have.
+//! - Chains of aliases cost no stack.
+//!
 //! Source: go.yaml.in/yaml/v2, decode.go, `parser`; the events are those of the crate granit-parser.
 
 use std::rc::Rc;

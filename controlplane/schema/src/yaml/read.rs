@@ -1,9 +1,14 @@
 //! Reads YAML as JSON.
 //!
-//! Owns: anchors and the bound on aliases, merge keys, tags, keys that are no strings, duplicate keys.
-//! Called by: [`crate::codec::decode`]. Invariants: only the first document counts; the work is bounded by the size of
-//! the text, aliases included. Differences from upstream: the words of syntax errors, and the characters U+0085,
-//! U+2028 and U+2029, which end a line in YAML 1.1 but not in YAML 1.2, whose parser is used here. Source: go.yaml.in/yaml/v2, decode.go; sigs.k8s.io/yaml, `convertToJSONableObject`.
+//! Owns anchors and the bound on aliases, merge keys, tags, keys that are no strings, duplicate keys. Differences from upstream:
+//! the words of syntax errors, and the characters U+0085, U+2028 and U+2029, which end a line in YAML 1.1 but not in YAML 1.2,
+//! whose parser is used here.
+//!
+//! # Invariants
+//! - Only the first document counts.
+//! - The work is bounded by the size of the text, aliases included.
+//!
+//! Source: go.yaml.in/yaml/v2, decode.go; sigs.k8s.io/yaml, `convertToJSONableObject`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

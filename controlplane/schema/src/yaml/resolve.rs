@@ -1,7 +1,10 @@
 //! What a plain scalar means in YAML 1.1 as Go's library reads it.
 //!
-//! Owns: the implicit types, and when a string must be quoted. Called by: reading and writing.
-//! Invariants: a text that resolves to anything but a string is quoted when it is written as one.
+//! Owns the implicit types, and when a string must be quoted.
+//!
+//! # Invariants
+//! - A text that resolves to anything but a string is quoted when it is written as one.
+//!
 //! Source: go.yaml.in/yaml/v2, resolve.go; Go, strconv, `ParseInt` with base 0.
 
 /// The meaning of a plain scalar.

@@ -1,7 +1,10 @@
 //! One string in the style Go's library would choose: plain, quoted or literal.
 //!
-//! Owns: the choice of the style and the writing of each. Called by: the writer of trees.
-//! Invariants: what is written is read back as the same string.
+//! Owns the choice of the style and the writing of each.
+//!
+//! # Invariants
+//! - What is written is read back as the same string.
+//!
 //! Source: go.yaml.in/yaml/v2, encode.go (`stringv`) and emitterc.go (`yaml_emitter_analyze_scalar` and the writers).
 
 use super::layout::Layout;

@@ -1,7 +1,12 @@
 //! Writes JSON as YAML, with the keys in the order Go's library gives them.
 //!
-//! Owns: blocks and keys. Called by: [`crate::codec::encode`]. Invariants: lists in a struct are not indented; an empty
-//! list or map is written in one line. Source: go.yaml.in/yaml/v2, encode.go, sorter.go, emitterc.go.
+//! Owns blocks and keys.
+//!
+//! # Invariants
+//! - Lists in a struct are not indented.
+//! - An empty list or map is written in one line.
+//!
+//! Source: go.yaml.in/yaml/v2, encode.go, sorter.go, emitterc.go.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

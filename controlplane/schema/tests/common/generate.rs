@@ -1,6 +1,9 @@
 //! Makes objects of a type: most fields sensible, some of them missing, empty, too large, unknown, twice or wrong.
 //!
-//! Owns: the choices. Called by: the differential suite. Invariants: one seed makes one text.
+//! Owns the choices.
+//!
+//! # Invariants
+//! - One seed makes one text.
 
 use keelson_schema::special::Special;
 use keelson_schema::table::{Schema, Shape, ShapeId, TypeId};

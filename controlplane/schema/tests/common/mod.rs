@@ -1,7 +1,9 @@
 //! What the suites against upstream's data share: where the data and the oracle are.
 //!
-//! Owns: the lookup in the cache that `tests/peers/build.sh` fills. Called by: the suites beside it.
-//! Invariants: a missing peer fails the test with the command that builds it.
+//! Owns the lookup in the cache that `tests/peers/build.sh` fills.
+//!
+//! # Invariants
+//! - A missing peer fails the test with the command that builds it.
 
 use std::path::PathBuf;
 

@@ -1,7 +1,9 @@
 //! Asks the real serializers of Kubernetes, many cases at once.
 //!
-//! Owns: the conversation with `tests/peers/codec`. Called by: the differential suite.
-//! Invariants: one answer for each case, in order.
+//! Owns the conversation with `tests/peers/codec`.
+//!
+//! # Invariants
+//! - One answer for each case, in order.
 
 use std::io::{BufWriter, Read, Write};
 use std::process::{Command, Stdio};

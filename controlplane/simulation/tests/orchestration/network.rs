@@ -1,7 +1,10 @@
 //! The way to an API server, on which requests and answers are lost, late or refused.
 //!
-//! Owns: [`Faults`], which are drawn from the seed and end at some time, and [`Network`], a client's way to the API. Invariants: what is
-//! sent arrives even if its sender is gone by then; a watch tells everything in its order until it breaks.
+//! Owns [`Faults`], which are drawn from the seed and end at some time, and [`Network`], a client's way to the API.
+//!
+//! # Invariants
+//! - What is sent arrives even if its sender is gone by then.
+//! - A watch tells everything in its order until it breaks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +28,6 @@ use crate::random::Random;
 /// No request is longer under way, and no watch is further behind.
 pub(crate) const LATE_MAX: Duration = Duration::from_secs(30);
 
-/// See the module.
 pub(crate) struct Faults {
     pub(crate) world: Arc<World>,
     pub(crate) random: Random,
@@ -145,7 +147,6 @@ impl Faults {
     }
 }
 
-/// See the module.
 pub(crate) struct Network {
     pub(crate) faults: Arc<Faults>,
     pub(crate) api: Arc<dyn Api>,

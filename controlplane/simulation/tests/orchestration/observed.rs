@@ -1,7 +1,9 @@
 //! The cluster as its store has it, at each revision.
 //!
-//! Owns: [`Observed`], and what invariants need of each kind. Invariants: it is read from the store itself, with none of the product's caches or
-//! views in between.
+//! Owns [`Observed`], and what invariants need of each kind.
+//!
+//! # Invariants
+//! - It is read from the store itself, with none of the product's caches or views in between.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -114,7 +116,6 @@ pub(crate) struct Change {
     pub(crate) after: Option<Object>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) revision: u64,

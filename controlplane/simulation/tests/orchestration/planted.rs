@@ -1,6 +1,8 @@
 //! Bugs that are planted, to see that each invariant finds the one that breaks it.
 //!
-//! Owns: [`Bug`]. Invariants: the product stays as it is; a bug changes what is under way between its parts, or an object in the store.
+//! # Invariants
+//! - The product stays as it is.
+//! - A bug changes what is under way between its parts, or an object in the store.
 
 use std::time::Duration;
 
@@ -13,7 +15,6 @@ use keelson_schema::{Schema, proto};
 use keelson_simulation::Cluster;
 use serde_json::{Value, json};
 
-/// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
     /// A pod moves to another node.

@@ -1,7 +1,8 @@
 //! The processes of the cluster: two servers, each with controllers and a scheduler, and one that plays the nodes.
 //!
-//! Invariants: what runs in one process shares its caches, as in the program; a process that dies takes them with it and begins anew under its old
-//! name.
+//! # Invariants
+//! - What runs in one process shares its caches, as in the program.
+//! - A process that dies takes them with it and begins anew under its old name.
 
 use std::sync::Arc;
 

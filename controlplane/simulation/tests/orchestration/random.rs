@@ -1,13 +1,16 @@
 //! Choices that follow from a seed.
 //!
-//! Owns: [`Random`] (splitmix64). Invariants: the same seed gives the same choices.
+//! Owns [`Random`] (splitmix64).
+//!
+//! # Invariants
+//! - The same seed gives the same choices.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// See the module. Clones go on from one state.
+/// Clones go on from one state.
 #[derive(Clone)]
 pub(crate) struct Random(Arc<Mutex<u64>>);
 

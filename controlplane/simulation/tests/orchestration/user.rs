@@ -1,6 +1,6 @@
 //! A user who asks for this and that.
 //!
-//! Owns: [`User`], and [`Wishes`], what they asked for last.
+//! Owns [`User`], and [`Wishes`], what they asked for last.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,6 @@ pub(crate) struct Wishes {
     pub(crate) services: BTreeMap<String, String>,
 }
 
-/// See the module.
 pub(crate) struct User {
     pub(crate) cluster: Cluster,
     pub(crate) faults: Arc<Faults>,

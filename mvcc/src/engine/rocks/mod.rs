@@ -1,9 +1,12 @@
 //! The engine on RocksDB.
 //!
-//! Owns: a directory with `current`, a file naming the database directory in use, and that directory `db-N`.
-//! Called by: the store of a real node. Invariants: RocksDB's own WAL is off, so a crash goes back to the last
-//! atomic flush; the database named by `current` is complete and flushed when the name is written; a database no
-//! longer named is removed with its last reader. Errors of background threads surface at [`KvEngine::check_background`].
+//! Owns a directory with `current`, a file naming the database directory in use, and that directory `db-N`.
+//!
+//! # Invariants
+//! - RocksDB's own WAL is off, so a crash goes back to the last atomic flush.
+//! - The database named by `current` is complete and flushed when the name is written.
+//! - A database no longer named is removed with its last reader. Errors of background threads surface at
+//!   [`KvEngine::check_background`].
 
 mod db;
 mod dir;
@@ -24,7 +27,7 @@ use crate::layout::log_key;
 pub use options::RocksOptions;
 pub use snapshot::{RocksCursor, RocksSnapshot};
 
-/// See the module. Clones share the database.
+/// Clones share the database.
 #[derive(Clone)]
 pub struct RocksEngine {
     db: Arc<Db>,

@@ -1,8 +1,11 @@
 //! Connects to other members over gRPC.
 //!
-//! Owns: one connection per peer and purpose, made when first needed. Called by: `net::client`.
-//! Invariants: connections live on the runtime the transport was made on, whoever calls; a dead connection is found by
-//! pings within [`PING`] + [`PONG`] and replaced, because TCP alone would retry for minutes after a partition heals.
+//! Owns one connection per peer and purpose, made when first needed.
+//!
+//! # Invariants
+//! - Connections live on the runtime the transport was made on, whoever calls.
+//! - A dead connection is found by pings within [`PING`] + [`PONG`] and replaced, because TCP alone would retry for minutes after
+//!   a partition heals.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -72,7 +75,6 @@ impl Dial for TcpDial {
     }
 }
 
-/// See the module.
 pub struct GrpcTransport {
     dial: Arc<dyn Dial>,
     runtime: Handle,

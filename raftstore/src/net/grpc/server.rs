@@ -1,6 +1,6 @@
 //! Serves a member's [`PeerService`] over gRPC.
 //!
-//! Owns: the mapping of three paths. Called by: the peer listener, as a tower service on its router.
+//! Owns the mapping of three paths.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -15,7 +15,6 @@ use super::store::Driver;
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "auth-rules",
     rule: "a request is allowed exactly if every key of every part of it is",

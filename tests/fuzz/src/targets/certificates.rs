@@ -15,7 +15,6 @@ use rcgen::{
 use crate::input::{Input, noises, patch};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "certificates",
     rule: "a damaged file of TLS is refused by its name, without a piece of the key",

@@ -10,7 +10,6 @@ use keelson_proto::etcdserverpb::compare::TargetUnion;
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "ctl-lines",
     rule: "a line of the client is read as it was meant, or refused with a reason",

@@ -17,7 +17,6 @@ use crate::input::{Input, noises, patch};
 use crate::scratch::Scratch;
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "database-import",
     rule: "a database of etcd becomes a store that answers, or an error that names the place",

@@ -17,7 +17,6 @@ use super::member_snapshot::{answers, small};
 use crate::input::{Input, noises, patch};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "etcd-log",
     rule: "of a damaged log the beginning is taken, or nothing; hostile entries are refused or applied",

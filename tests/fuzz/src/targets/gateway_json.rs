@@ -10,7 +10,6 @@ use prost_reflect::{DynamicMessage, MessageDescriptor};
 use crate::input::noises;
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "gateway-json",
     rule: "JSON is refused as the client's fault, or means one message, however it is cut",

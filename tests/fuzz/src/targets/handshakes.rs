@@ -13,7 +13,6 @@ use super::certificates::files;
 use crate::input::{Input, noises, patch};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "handshakes",
     rule: "a changed handshake fails; who connects holds the certificate it showed",

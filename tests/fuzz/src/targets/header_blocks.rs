@@ -8,7 +8,6 @@ use keelson_api::seams::edge::{PREFACE, Repaired, classify};
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "header-blocks",
     rule: "how a connection's bytes are cut changes neither the verdict about them nor their repair",

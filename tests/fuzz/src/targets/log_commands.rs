@@ -16,7 +16,6 @@ use keelson_raftstore::types::Payload;
 use crate::input::noises;
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "log-commands",
     rule: "an entry of the log is refused, or means exactly what its bytes say",

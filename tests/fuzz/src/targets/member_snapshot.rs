@@ -15,7 +15,6 @@ use super::store::{Driver, delete, everything, put};
 use crate::input::{Input, noises, patch};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "member-snapshot",
     rule: "a snapshot of a member is taken whole, or refused and nothing is changed",

@@ -17,7 +17,6 @@ use crate::{MEMORY_BYTES_MAX, Target};
 
 type C = Types<TokioRuntime>;
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "peer-messages",
     rule: "a message between members is refused, or means exactly what its bytes say",

@@ -8,7 +8,6 @@ use serde_json::json;
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "redaction",
     rule: "a secret announced by its name is in no text that leaves the machine",

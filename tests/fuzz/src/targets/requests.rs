@@ -13,7 +13,6 @@ use prost_reflect::DynamicMessage;
 use crate::input::noises;
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "requests",
     rule: "a request is understood as the schema says, or refused as the schema does",

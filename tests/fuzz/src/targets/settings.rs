@@ -12,7 +12,6 @@ use crate::input::{Input, noises};
 use crate::scratch::Scratch;
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "settings",
     rule: "settings are refused with a remedy, or survive being printed and read again",

@@ -12,7 +12,6 @@ use keelson_api::seams;
 use crate::input::{Input, noises, patch};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "tokens",
     rule: "only a token signed with the key names a user, and only with sound claims",

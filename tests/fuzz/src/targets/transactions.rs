@@ -19,7 +19,6 @@ use super::store::{Driver, Model, everything};
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "transactions",
     rule: "a request is refused by the rules, or has the effect and the answer of the naive model",

@@ -13,7 +13,6 @@ use super::log::{IDENTITY, Model, blob, dir, entries, observe, open, segments};
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "wal-damage",
     rule: "a damaged log is refused, or holds what it held after one of its writes",

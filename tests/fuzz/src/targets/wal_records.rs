@@ -12,7 +12,6 @@ use super::log::{IDENTITY, blob, dir, entries, open, segments, stamped_sectors};
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};
 
-/// See the module.
 pub const TARGET: Target = Target {
     name: "wal-records",
     rule: "records of a block that verifies are understood or reported, never trusted",

@@ -1,6 +1,9 @@
 //! Bodies that are not quite what a method takes: wrong types, odd numbers, bad base64, unknown and repeated fields, cut text.
 //!
-//! Owns: the ways of damage. Invariant: a function of its input and the random numbers. Called by: [`super::request`].
+//! Owns the ways of damage.
+//!
+//! # Invariants
+//! - A function of its input and the random numbers.
 
 use serde_json::{Map, Value};
 

@@ -1,9 +1,11 @@
 //! The JSON gateways of two servers side by side: the same random requests, good and bad, answers compared field by field.
 //!
-//! Owns: the lockstep run and what is masked of an answer; the requests are made in [`request`] and damaged in [`damage`].
-//! Called by: `tests/differential`. Invariant: status, the headers a gateway sets and the JSON are equal, except for what
-//! belongs to one server and for the words of the JSON reader after `proto:`, which change from build to build of etcd on
-//! purpose (the protobuf library inserts spaces by a hash of the program).
+//! Owns the lockstep run and what is masked of an answer; the requests are made in [`request`] and damaged in [`damage`].
+//!
+//! # Invariants
+//! - Status, the headers a gateway sets and the JSON are equal, except for what belongs to one server and for the words of the
+//!   JSON reader after `proto:`, which change from build to build of etcd on purpose (the protobuf library inserts spaces by a
+//!   hash of the program).
 
 pub mod damage;
 pub mod request;

@@ -1,6 +1,6 @@
 //! Work under alarms: what is refused, what goes on, and what the alarms themselves answer.
 //!
-//! Owns: the choice of operations between an alarm and its end. Called by: the generator, for [`super::Profile::Alarms`].
+//! Owns the choice of operations between an alarm and its end.
 
 use super::{Generator, Request};
 use crate::differential::op::{Auth, Op, Whose};

@@ -1,9 +1,11 @@
 //! One server's sessions: sends a step, waits until the server is at rest, and tells what it looks like then.
 //!
-//! Owns: the waiting calls, the observers and the masking of what a server chose. Invariant: [`Side::take`] returns only at
-//! rest, see [`super`]; rest is recognised from the keys, so the rule who may go on is stated here a second time.
-//! Called by: the lockstep run. Source of the rule: etcd client/v3/concurrency, `waitDeletes`: a call goes on when no key
-//! below the name was created before its own.
+//! Owns the waiting calls, the observers and the masking of what a server chose. Source of the rule: etcd client/v3/concurrency,
+//! `waitDeletes`: a call goes on when no key below the name was created before its own.
+//!
+//! # Invariants
+//! - [`Side::take`] returns only at rest, see [`super`].
+//! - Rest is recognised from the keys, so the rule who may go on is stated here a second time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

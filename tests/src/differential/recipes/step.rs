@@ -1,8 +1,9 @@
 //! The steps of a run with locks and elections, and their random choice.
 //!
-//! Owns: [`Step`] and [`generate`]. Invariant: the list is a function of seed and length alone; a step that has no meaning in
-//! the state it meets (a second wait of the same session, giving up what does not wait) does nothing, on both sides alike.
-//! Called by: the lockstep run.
+//! # Invariants
+//! - The list is a function of seed and length alone.
+//! - A step that has no meaning in the state it meets (a second wait of the same session, giving up what does not wait) does
+//!   nothing, on both sides alike.
 
 use crate::random::Random;
 
@@ -44,7 +45,6 @@ pub enum Leader {
 
 /// One step.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // Indexes into the tables above, and values.
 pub enum Step {
     Grant {
         session: usize,

@@ -1,6 +1,6 @@
 //! The simulated disk as a plain value: names, files, faults, and the image a crash leaves.
 //!
-//! Owns: every decision of `SimDisk`; no locks, no hooks. Called by: `SimDisk` under its lock.
+//! Owns every decision of `SimDisk`; no locks, no hooks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

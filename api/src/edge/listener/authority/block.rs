@@ -1,7 +1,10 @@
 //! The fields of one header block, as far as their lengths.
 //!
-//! Owns: [`Block`]. Invariants: no table is kept, because the length of a representation never depends on one; every
-//! byte belongs to exactly one part. Called by: [`super::Repair`]. Source: RFC 7541 sections 5 and 6.
+//! # Invariants
+//! - No table is kept, because the length of a representation never depends on one.
+//! - Every byte belongs to exactly one part.
+//!
+//! Source: RFC 7541 sections 5 and 6.
 
 use super::text::Text;
 

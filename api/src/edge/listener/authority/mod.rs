@@ -5,12 +5,16 @@
 //! its maintainers decline one (hyperium/h2#442, #487, #525). A patched copy of the library would have to follow each of
 //! its security releases; this needs no more than HPACK's framing.
 //!
-//! Owns: [`Repair`], one for each HTTP/2 connection. Invariants: only literal values of `:authority` are touched, and in
-//! them only characters that the library would refuse the request for (the exception: the colon of a host called like
-//! a scheme). Lengths stay the same, encoded and decoded, so both ends keep equal dynamic tables. Total on any byte
-//! stream, however it is cut: each replacement differs from its original in the last bit of the code, so nothing that
-//! was passed on has to change. A connection whose first request is in order is not looked at any more.
-//! Called by: [`super::stream::EdgeIo`] with every chunk read. Source: RFC 7541 sections 5, 6 and B; RFC 9113 4.1, 6.2.
+//! Owns [`Repair`], one for each HTTP/2 connection.
+//!
+//! # Invariants
+//! - Only literal values of `:authority` are touched, and in them only characters that the library would refuse the request for
+//!   (the exception: the colon of a host called like a scheme). Lengths stay the same, encoded and decoded, so both ends keep
+//!   equal dynamic tables. Total on any byte stream, however it is cut: each replacement differs from its original in the last
+//!   bit of the code, so nothing that was passed on has to change. A connection whose first request is in order is not looked at
+//!   any more.
+//!
+//! Source: RFC 7541 sections 5, 6 and B; RFC 9113 4.1, 6.2.
 
 mod block;
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! The characters of an authority, and what takes the place of those that the library refuses.
 //!
-//! Owns: [`Text`] and HPACK's short codes. Called by: [`super::block`]. Source: RFC 7541 appendix B.
+//! Owns [`Text`] and HPACK's short codes.
+//!
+//! Source: RFC 7541 appendix B.
 
 /// The characters of an authority, one byte of its code at a time.
 #[derive(Debug)]

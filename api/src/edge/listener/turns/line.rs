@@ -1,7 +1,8 @@
 //! Who waits, who is called, and what everybody has had. Pure: it is told the time.
 //!
-//! Owns: [`Line`]. Called by: [`super`]. Invariants: where somebody waits, somebody has been called; an account lives as long as a
-//! connection pays with it.
+//! # Invariants
+//! - Where somebody waits, somebody has been called.
+//! - An account lives as long as a connection pays with it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -50,7 +51,6 @@ pub(super) struct Ticket {
     number: u32,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Line {
     accounts: Slab<Account>,

@@ -4,14 +4,15 @@
 //! wait for all that others have to do; here whoever has taken least of the thread's time goes first, as in the kernel's
 //! scheduler, and sockets are looked at often enough to notice.
 //!
-//! Owns: [`Turns`] (one for each runtime), [`Payer`] (one for each connection) and [`InTurn`] (a task that waits for its turn).
-//! Called by: [`super::server`] and [`super::connection`]; the API server says which user a connection is ([`Payer::is`]).
+//! Owns [`Turns`] (one for each runtime), [`Payer`] (one for each connection) and [`InTurn`] (a task that waits for its turn).
 //! While one user is alone on a thread, their tasks do not ask: it costs them one comparison. Connections that have not said
-//! whose they are count as one user together.
-//! Invariants: a user who takes less than a fiftieth of the thread never waits for a turn, however many connections others have, but
-//! for the first one, for which nothing is saved yet;
-//! whoever is called and leaves instead has the next one called.
-//! Source of the idea: start-time fair queueing (Goyal, Vin, Cheng, "Start-time Fair Queuing", 1996).
+//! whose they are count as one user together. Source of the idea: start-time fair queueing (Goyal, Vin, Cheng, "Start-time Fair
+//! Queuing", 1996).
+//!
+//! # Invariants
+//! - A user who takes less than a fiftieth of the thread never waits for a turn, however many connections others have, but for
+//!   the first one, for which nothing is saved yet.
+//! - Whoever is called and leaves instead has the next one called.
 
 mod line;
 
@@ -34,7 +35,6 @@ use crate::edge::clock;
 /// How old what is known of the sockets may be when a turn begins.
 const LOOK_EVERY: Duration = Duration::from_micros(200);
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Turns {
     /// Index of the runtime.
@@ -117,7 +117,6 @@ impl Drop for Payer {
 }
 
 pin_project! {
-    /// See the module.
     pub(crate) struct InTurn<F> {
         #[pin]
         task: F,

@@ -1,9 +1,12 @@
 //! Tokens of service accounts: signed by the cluster, worth something only while their account is there.
 //!
-//! Owns: where the keys are, and the checks of signature, issuer and audience. Called by: [`Tokens`], and whoever makes a
-//! token. Invariants: without files the servers of a cluster share one value of the store; the first that needs it makes it,
-//! and a key that is taken out of it is worth nothing on any server from then on. Source: k8s.io/kubernetes
-//! `pkg/serviceaccount/jwt.go`.
+//! Owns where the keys are, and the checks of signature, issuer and audience.
+//!
+//! # Invariants
+//! - Without files the servers of a cluster share one value of the store.
+//! - The first that needs it makes it, and a key that is taken out of it is worth nothing on any server from then on.
+//!
+//! Source: k8s.io/kubernetes `pkg/serviceaccount/jwt.go`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,12 @@
 //! The tokens with which nodes join.
 //!
-//! Owns: what such a token is. Called by: [`super::Tokens`]. Invariants: each is a Secret of `kube-system` that says what the
-//! token is good for and until when. Source: k8s.io/kubernetes `plugin/pkg/auth/authenticator/token/bootstrap`;
-//! k8s.io/cluster-bootstrap `token/util`, `util/secrets`.
+//! Owns what such a token is.
+//!
+//! # Invariants
+//! - Each is a Secret of `kube-system` that says what the token is good for and until when.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/auth/authenticator/token/bootstrap`; k8s.io/cluster-bootstrap `token/util`,
+//! `util/secrets`.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,10 @@
 //! What a service account token says, and whether it still holds.
 //!
-//! Owns: [`Claims`]. Called by: `accounts`. Invariants: a token is worth nothing once its account, or what it is bound to, is
-//! gone or another of the same name; that is looked up anew each time. Source: k8s.io/kubernetes
-//! `pkg/serviceaccount/claims.go`.
+//! # Invariants
+//! - A token is worth nothing once its account, or what it is bound to, is gone or another of the same name.
+//! - That is looked up anew each time.
+//!
+//! Source: k8s.io/kubernetes `pkg/serviceaccount/claims.go`.
 
 use std::collections::BTreeMap;
 

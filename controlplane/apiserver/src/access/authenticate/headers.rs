@@ -1,9 +1,12 @@
 //! What headers say of who sends a request.
 //!
-//! Owns: where tokens stand, and the headers of those who vouch for others. Called by: the authentication, and the handshake
-//! of WebSockets, which must not answer with a token. Invariants: browsers cannot set `Authorization` for a WebSocket, so
-//! there a token may be one of the sub-protocols; it is none itself. Source: k8s.io/apiserver `authentication/request`
-//! (`bearertoken`, `websocket/protocol.go`, `headerrequest`).
+//! Owns where tokens stand, and the headers of those who vouch for others.
+//!
+//! # Invariants
+//! - Browsers cannot set `Authorization` for a WebSocket, so there a token may be one of the sub-protocols.
+//! - It is none itself.
+//!
+//! Source: k8s.io/apiserver `authentication/request` (`bearertoken`, `websocket/protocol.go`, `headerrequest`).
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;

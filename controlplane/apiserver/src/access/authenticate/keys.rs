@@ -1,9 +1,12 @@
 //! The keys of service account tokens.
 //!
-//! Owns: [`Keys`]: reading them, making the first one, signing and verifying, and their public form. Called by: `accounts`,
-//! and the documents by which others check our tokens. Invariants: the first key signs, all verify, so a key is changed by
-//! putting a new one before it; an id follows from the public key alone. Source: k8s.io/kubernetes `pkg/serviceaccount`
-//! (`jwt.go`, `openidmetadata.go`); RFC 7517 and 7518.
+//! Owns [`Keys`]: reading them, making the first one, signing and verifying, and their public form.
+//!
+//! # Invariants
+//! - The first key signs, all verify, so a key is changed by putting a new one before it.
+//! - An id follows from the public key alone.
+//!
+//! Source: k8s.io/kubernetes `pkg/serviceaccount` (`jwt.go`, `openidmetadata.go`); RFC 7517 and 7518.
 
 use std::fmt;
 
@@ -26,7 +29,6 @@ use super::proven::Proven;
 #[error("a key of service account tokens: {0}")]
 pub struct KeyError(String);
 
-/// See the module.
 #[derive(Default)]
 pub struct Keys {
     signer: Option<Signer>,

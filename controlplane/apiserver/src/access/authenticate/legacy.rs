@@ -1,8 +1,12 @@
 //! Tokens that stand in Secrets, as clusters before 1.24 made one for each service account.
 //!
-//! Owns: what such a token says, and whether it still holds. Called by: `accounts`. Invariants: it is good for ever, and only
-//! as long as its Secret holds this very token; none are made any more. Source: k8s.io/kubernetes
-//! `pkg/serviceaccount/legacy.go`.
+//! Owns what such a token says, and whether it still holds.
+//!
+//! # Invariants
+//! - It is good for ever, and only as long as its Secret holds this very token.
+//! - None are made any more.
+//!
+//! Source: k8s.io/kubernetes `pkg/serviceaccount/legacy.go`.
 
 use keelson_schema::{Object, Value as Field};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Objects by their names, read for the server's own use.
 //!
-//! Owns: [`object`]. Called by: whoever checks or makes a token. Invariants: what is read is the newest there is, since an
-//! account that was deleted must not be found anywhere.
+//! # Invariants
+//! - What is read is the newest there is, since an account that was deleted must not be found anywhere.
 
 use keelson_schema::{Object, Value};
 

@@ -1,9 +1,13 @@
 //! Who sends a request.
 //!
-//! Owns: [`Settings`], [`Tokens`] and the order in which people are recognised: by their certificate, by whoever vouches for
-//! them, by a token, as nobody in particular. Called by: the server for every request, and reviews of tokens. Invariants:
-//! who shows a token that is wrong is refused, also where nobody in particular may ask; tokens stand in no log. Source:
-//! k8s.io/apiserver `authentication/request`; k8s.io/kubernetes `pkg/kubeapiserver/authenticator/config.go`.
+//! Owns [`Settings`], [`Tokens`] and the order in which people are recognised: by their certificate, by whoever vouches for them,
+//! by a token, as nobody in particular.
+//!
+//! # Invariants
+//! - Who shows a token that is wrong is refused, also where nobody in particular may ask.
+//! - Tokens stand in no log.
+//!
+//! Source: k8s.io/apiserver `authentication/request`; k8s.io/kubernetes `pkg/kubeapiserver/authenticator/config.go`.
 
 mod accounts;
 mod bootstrap;

@@ -2,8 +2,9 @@
 //!
 //! An agent or a controller shows the same token with each request, and to check its signature costs more than to answer it.
 //!
-//! Owns: [`Proven`]. Called by: [`super::keys`], which forgets it together with the keys. Invariants: only what was signed is
-//! remembered, by its digest; how much that is has a bound. That the holder of a token still exists is looked at each time.
+//! # Invariants
+//! - Only what was signed is remembered, by its digest.
+//! - How much that is has a bound. That the holder of a token still exists is looked at each time.
 
 use std::collections::HashSet;
 use std::mem;
@@ -16,7 +17,6 @@ const GENERATION_MAX: usize = 4096;
 
 type Sum = [u8; 32];
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Proven(Mutex<(HashSet<Sum>, HashSet<Sum>)>);
 

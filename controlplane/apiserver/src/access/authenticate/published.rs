@@ -1,8 +1,13 @@
 //! How others check the tokens of service accounts.
 //!
-//! Owns: the two documents of OpenID Connect discovery. Called by: the routes. Invariants: they say only what is public;
-//! clouds and service meshes read them to trust a cluster's accounts. Source: k8s.io/kubernetes `pkg/routes/openidmetadata.go`,
-//! `pkg/serviceaccount/openidmetadata.go`; OpenID Connect Discovery 1.0.
+//! Owns the two documents of OpenID Connect discovery.
+//!
+//! # Invariants
+//! - They say only what is public.
+//! - Clouds and service meshes read them to trust a cluster's accounts.
+//!
+//! Source: k8s.io/kubernetes `pkg/routes/openidmetadata.go`, `pkg/serviceaccount/openidmetadata.go`; OpenID Connect Discovery
+//! 1.0.
 
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde_json::json;

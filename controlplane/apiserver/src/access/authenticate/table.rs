@@ -1,7 +1,8 @@
 //! A file of users with their tokens.
 //!
-//! Owns: its form: a line has a token, a user, a uid and, in quotes, groups with commas between them. Called by: whoever
-//! reads `--token-auth-file`. Source: k8s.io/apiserver `authentication/token/tokenfile`.
+//! Owns its form: a line has a token, a user, a uid and, in quotes, groups with commas between them.
+//!
+//! Source: k8s.io/apiserver `authentication/token/tokenfile`.
 
 use std::collections::HashMap;
 

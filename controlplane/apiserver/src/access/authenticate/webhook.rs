@@ -1,8 +1,11 @@
 //! Somebody else who knows people by their tokens.
 //!
-//! Owns: [`TokenWebhook`]. Called by: [`super::Tokens`], last, since it costs a request. Invariants: an answer is remembered for the
-//! time that the configuration gives it, by the digest of the token and a secret of this process; a webhook that cannot be
-//! reached knows nobody. Source: k8s.io/apiserver `plugin/pkg/authenticator/token/webhook`, `authentication/token/cache`.
+//! # Invariants
+//! - An answer is remembered for the time that the configuration gives it, by the digest of the token and a secret of this
+//!   process.
+//! - A webhook that cannot be reached knows nobody.
+//!
+//! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/webhook`, `authentication/token/cache`.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,7 +37,6 @@ pub struct TokenWebhookSettings {
 /// How long it may take.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
-/// See the module.
 pub struct TokenWebhook {
     settings: TokenWebhookSettings,
     known: Remembered<Option<Shown>>,

@@ -1,8 +1,11 @@
 //! Rights by the lines of a file.
 //!
-//! Owns: [`Policies`]. Called by: the judgement, where `ABAC` is one of the modes. Invariants: a line allows or says nothing; a
-//! line without a version is of the first form, in which what is left out stands for everything, so nothing else is read in
-//! that form. Source: k8s.io/kubernetes `pkg/auth/authorizer/abac`, `pkg/apis/abac`.
+//! # Invariants
+//! - A line allows or says nothing.
+//! - A line without a version is of the first form, in which what is left out stands for everything, so nothing else is read in
+//!   that form.
+//!
+//! Source: k8s.io/kubernetes `pkg/auth/authorizer/abac`, `pkg/apis/abac`.
 
 use bytes::Bytes;
 use keelson_schema::json;
@@ -30,7 +33,6 @@ pub struct PolicyError {
     pub why: String,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policies(Vec<Policy>);
 

@@ -1,7 +1,11 @@
 //! Which requests a webhook is asked about.
 //!
-//! Owns: [`Conditions`], and a request as they see it. Called by: [`super::Webhook`], before it looks for an answer. Invariants:
-//! a condition that is false decides, whatever is wrong with the others; what a request says nothing of is empty, not missing.
+//! Owns [`Conditions`], and a request as they see it.
+//!
+//! # Invariants
+//! - A condition that is false decides, whatever is wrong with the others.
+//! - What a request says nothing of is empty, not missing.
+//!
 //! Source: k8s.io/apiserver `authorization/cel/matcher.go`, `convertObjectToUnstructured` of `compile.go`.
 
 use keelson_cel::{Map, Value};
@@ -13,7 +17,6 @@ use crate::access::expression::{Expression, Variable, texts};
 use crate::access::review::listed;
 use crate::field::aggregate;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Conditions {
     all: Vec<Expression>,

@@ -1,9 +1,13 @@
 //! Whether somebody who has some rules may grant others.
 //!
-//! Owns: the comparison of rules. Called by: the checks of roles and bindings that are written, and the roles every cluster
-//! has. Invariants: what is granted is taken apart into single permissions, and each must be held by one rule; a client
-//! that grants more of them than anybody could read is refused. Source: k8s.io/component-helpers
-//! `auth/rbac/validation/policy_comparator.go`; k8s.io/kubernetes `pkg/registry/rbac/validation/policy_compact.go`.
+//! Owns the comparison of rules.
+//!
+//! # Invariants
+//! - What is granted is taken apart into single permissions, and each must be held by one rule.
+//! - A client that grants more of them than anybody could read is refused.
+//!
+//! Source: k8s.io/component-helpers `auth/rbac/validation/policy_comparator.go`; k8s.io/kubernetes
+//! `pkg/registry/rbac/validation/policy_compact.go`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

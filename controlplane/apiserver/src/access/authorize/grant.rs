@@ -1,9 +1,13 @@
 //! Nobody gives what they do not have.
 //!
-//! Owns: the checks of roles and bindings that are written. Called by: create and update, before anything else is checked.
-//! Invariants: who writes a role has all its rules, or the verb `escalate`; who writes a binding has all rules of its role,
-//! or the verb `bind`; a role that collects others may give everything, so only who may everything writes one. Source:
-//! k8s.io/kubernetes `pkg/registry/rbac` (`escalation_check.go`, `*/policybased`), `validation/rule.go`.
+//! Owns the checks of roles and bindings that are written.
+//!
+//! # Invariants
+//! - Who writes a role has all its rules, or the verb `escalate`.
+//! - Who writes a binding has all rules of its role, or the verb `bind`.
+//! - A role that collects others may give everything, so only who may everything writes one.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/rbac` (`escalation_check.go`, `*/policybased`), `validation/rule.go`.
 
 use std::sync::Arc;
 

@@ -1,10 +1,13 @@
 //! The roles somebody has, through their bindings.
 //!
-//! Owns: [`Roles`], which reads roles and bindings from the store, and [`Held`], a role that somebody has. Called by: the
-//! judgement, the check of what somebody grants, and questions about rights. Invariants: every answer is that of one
-//! revision of the store, read after the question came, so what was taken from somebody on one server is gone on all;
-//! what is remembered is only how values read, and the store is asked each time whether they are still the same. Source:
-//! k8s.io/kubernetes `pkg/registry/rbac/validation/rule.go`.
+//! Owns [`Roles`], which reads roles and bindings from the store, and [`Held`], a role that somebody has.
+//!
+//! # Invariants
+//! - Every answer is that of one revision of the store, read after the question came, so what was taken from somebody on one
+//!   server is gone on all.
+//! - What is remembered is only how values read, and the store is asked each time whether they are still the same.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/rbac/validation/rule.go`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -32,7 +35,6 @@ const AT_ONCE: usize = 4;
 /// How often a read begins anew because its revision was compacted meanwhile.
 const ATTEMPTS: usize = 3;
 
-/// See the module.
 pub struct Roles {
     schema: Schema,
     store: Arc<dyn Store>,

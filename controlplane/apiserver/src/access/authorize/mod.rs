@@ -1,10 +1,14 @@
 //! Whether somebody may do something.
 //!
-//! Owns: [`Attributes`], what is asked for, and the judgement: masters may everything, the others what those allow who are
-//! asked in their order ([`Authorizer`]).
-//! Called by: the server, whoever acts as another, questions about rights. Invariants: what nobody allows is refused; a
-//! refusal says who, what and where. Source: k8s.io/apiserver `authorization`,
-//! `endpoints/handlers/responsewriters/errors.go`; k8s.io/kubernetes `plugin/pkg/auth/authorizer/rbac`.
+//! Owns [`Attributes`], what is asked for, and the judgement: masters may everything, the others what those allow who are asked
+//! in their order ([`Authorizer`]).
+//!
+//! # Invariants
+//! - What nobody allows is refused.
+//! - A refusal says who, what and where.
+//!
+//! Source: k8s.io/apiserver `authorization`, `endpoints/handlers/responsewriters/errors.go`; k8s.io/kubernetes
+//! `plugin/pkg/auth/authorizer/rbac`.
 
 mod abac;
 mod conditions;

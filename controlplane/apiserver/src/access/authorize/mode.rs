@@ -1,7 +1,10 @@
 //! Who is asked whether somebody may do something, and in which order.
 //!
-//! Owns: [`Authorizer`] and [`Mode`]. Called by: the judgement. Invariants: the first who has an opinion decides; masters are not
-//! judged at all. Source: k8s.io/kubernetes `pkg/kubeapiserver/authorizer`; k8s.io/apiserver `authorization/union`.
+//! # Invariants
+//! - The first who has an opinion decides.
+//! - Masters are not judged at all.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubeapiserver/authorizer`; k8s.io/apiserver `authorization/union`.
 
 use std::fmt;
 use std::sync::Arc;

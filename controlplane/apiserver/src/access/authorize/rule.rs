@@ -1,8 +1,12 @@
 //! One rule of a role: which verbs on which things.
 //!
-//! Owns: [`Rule`] and what it allows. Called by: the judgement, and the check of what somebody grants. Invariants: rules
-//! only allow; an empty list of names stands for all names, any other empty list for nothing. Source: k8s.io/kubernetes
-//! `pkg/apis/rbac/v1/evaluation_helpers.go`.
+//! Owns [`Rule`] and what it allows.
+//!
+//! # Invariants
+//! - Rules only allow.
+//! - An empty list of names stands for all names, any other empty list for nothing.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/rbac/v1/evaluation_helpers.go`.
 
 use std::fmt;
 
@@ -14,7 +18,6 @@ use super::Attributes;
 /// Stands for everything.
 pub(super) const ALL: &str = "*";
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
     /// What may be done.

@@ -1,9 +1,11 @@
 //! Somebody else who judges requests.
 //!
-//! Owns: [`Webhook`]. Called by: the judgement, where the configuration names one. Invariants: it is asked only about requests
-//! that fulfil its conditions, which count also where its answer is known; a SubjectAccessReview is sent and comes back with an
-//! answer, which holds for the time that the configuration gives it; who cannot be reached has no opinion, or refuses everything,
-//! as the configuration says. Source: k8s.io/apiserver `plugin/pkg/authorizer/webhook`.
+//! # Invariants
+//! - It is asked only about requests that fulfil its conditions, which count also where its answer is known.
+//! - A SubjectAccessReview is sent and comes back with an answer, which holds for the time that the configuration gives it.
+//! - Who cannot be reached has no opinion, or refuses everything, as the configuration says.
+//!
+//! Source: k8s.io/apiserver `plugin/pkg/authorizer/webhook`.
 
 use std::time::Duration;
 
@@ -41,7 +43,6 @@ pub struct WebhookSettings {
     pub must_answer: bool,
 }
 
-/// See the module.
 pub struct Webhook {
     settings: WebhookSettings,
     conditions: Conditions,

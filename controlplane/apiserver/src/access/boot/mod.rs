@@ -1,11 +1,15 @@
 //! The roles and bindings that every cluster has.
 //!
-//! Owns: [`run`], which makes what is missing of them and adds what was taken away, and `objects.jsonl`: roles and bindings
-//! as a new kube-apiserver made them (`tests/fixtures/kubernetes/boot.json`, without what differs between clusters). Called
-//! by: the program, before clients are served. Invariants: what people added stays; an object with the annotation
-//! `rbac.authorization.kubernetes.io/autoupdate: "false"` stays as it is; a binding to another role is made anew, since the
-//! role of a binding cannot change; a second run writes nothing. Source: k8s.io/component-helpers
-//! `auth/rbac/reconciliation`; k8s.io/kubernetes `pkg/registry/rbac/rest/storage_rbac.go`.
+//! Owns [`run`], which makes what is missing of them and adds what was taken away, and `objects.jsonl`: roles and bindings as a
+//! new kube-apiserver made them (`tests/fixtures/kubernetes/boot.json`, without what differs between clusters).
+//!
+//! # Invariants
+//! - What people added stays.
+//! - An object with the annotation `rbac.authorization.kubernetes.io/autoupdate: "false"` stays as it is.
+//! - A binding to another role is made anew, since the role of a binding cannot change.
+//! - A second run writes nothing.
+//!
+//! Source: k8s.io/component-helpers `auth/rbac/reconciliation`; k8s.io/kubernetes `pkg/registry/rbac/rest/storage_rbac.go`.
 
 mod reconcile;
 

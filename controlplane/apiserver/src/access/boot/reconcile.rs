@@ -1,7 +1,10 @@
 //! What is to be done for a role or binding to give at least what it should.
 //!
-//! Owns: [`step`]. Called by: [`super::run`]. Invariants: pure; nothing that is there is taken away, but a collecting rule
-//! of a role that should have none. Source: k8s.io/component-helpers `auth/rbac/reconciliation`.
+//! # Invariants
+//! - Pure.
+//! - Nothing that is there is taken away, but a collecting rule of a role that should have none.
+//!
+//! Source: k8s.io/component-helpers `auth/rbac/reconciliation`.
 
 use keelson_schema::{Object, Text, Value};
 
@@ -9,7 +12,6 @@ use crate::access::authorize::{Rule, missing};
 
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
     Keep,

@@ -1,7 +1,6 @@
 //! The file that names issuers of tokens, and who may ask without any.
 //!
-//! Owns: [`authentication`]. Called by: whoever reads `--authentication-config`, at the start and when it changes. Source:
-//! k8s.io/apiserver `apis/apiserver/v1/types.go` (`AuthenticationConfiguration`), `apis/apiserver/validation`.
+//! Source: k8s.io/apiserver `apis/apiserver/v1/types.go` (`AuthenticationConfiguration`), `apis/apiserver/validation`.
 
 use std::collections::HashSet;
 use std::sync::Arc;

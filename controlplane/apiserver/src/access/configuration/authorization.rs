@@ -1,7 +1,6 @@
 //! The file that names who judges requests, in their order.
 //!
-//! Owns: [`authorization`]. Called by: whoever reads `--authorization-config`, at the start and when it changes. Source:
-//! k8s.io/apiserver `apis/apiserver/v1/types.go` (`AuthorizationConfiguration`), `apis/apiserver/validation`;
+//! Source: k8s.io/apiserver `apis/apiserver/v1/types.go` (`AuthorizationConfiguration`), `apis/apiserver/validation`;
 //! k8s.io/kubernetes `pkg/kubeapiserver/authorizer/config.go`.
 
 use std::collections::HashSet;

@@ -1,9 +1,13 @@
 //! What the file that names issuers says of the claims of their tokens.
 //!
-//! Owns: how claims name people ([`Mappings`]) and what must be true of them ([`Rule`], [`UserRule`]). Called by:
-//! [`super::authentication`]. Invariants: every expression is compiled, or the file is refused; a name that is an address is taken
-//! only where the file asks whether the issuer has verified it. Source: k8s.io/apiserver `apis/apiserver/validation/validation.go`
-//! (`validateClaimMappings`, `validateClaimValidationRules`, `validateUserValidationRules`).
+//! Owns how claims name people ([`Mappings`]) and what must be true of them ([`Rule`], [`UserRule`]).
+//!
+//! # Invariants
+//! - Every expression is compiled, or the file is refused.
+//! - A name that is an address is taken only where the file asks whether the issuer has verified it.
+//!
+//! Source: k8s.io/apiserver `apis/apiserver/validation/validation.go` (`validateClaimMappings`, `validateClaimValidationRules`,
+//! `validateUserValidationRules`).
 
 use std::collections::HashSet;
 

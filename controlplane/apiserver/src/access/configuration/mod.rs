@@ -1,9 +1,13 @@
 //! Files that say who recognises people, and who judges what they may.
 //!
-//! Owns: the two kinds of files, [`authentication`] and [`authorization`]. Called by: whoever reads `--authentication-config` and
-//! `--authorization-config`. Invariants: a field that nobody knows is an error, since it was meant to protect something; files
-//! that a file names are read by whoever has them; what is wrong is told all at once, in upstream's words. Source:
-//! k8s.io/apiserver `apis/apiserver` (`v1`, `load`, `validation`).
+//! Owns the two kinds of files, [`authentication`] and [`authorization`].
+//!
+//! # Invariants
+//! - A field that nobody knows is an error, since it was meant to protect something.
+//! - Files that a file names are read by whoever has them.
+//! - What is wrong is told all at once, in upstream's words.
+//!
+//! Source: k8s.io/apiserver `apis/apiserver` (`v1`, `load`, `validation`).
 
 mod authentication;
 mod authorization;

@@ -1,8 +1,12 @@
 //! Questions about people and rights: objects that are created, answered and never kept.
 //!
-//! Owns: which kinds these are, and [`answered`]. Called by: `rest`, in the place of storing. Invariants: an answer is that of
-//! the moment; who may ask about others is for the roles to say. Source: k8s.io/kubernetes `pkg/registry/authentication`,
-//! `pkg/registry/authorization`.
+//! Owns which kinds these are, and [`answered`].
+//!
+//! # Invariants
+//! - An answer is that of the moment.
+//! - Who may ask about others is for the roles to say.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/authentication`, `pkg/registry/authorization`.
 
 mod rules;
 mod selectors;

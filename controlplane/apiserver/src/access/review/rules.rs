@@ -1,8 +1,12 @@
 //! What somebody may do in a namespace, as a list.
 //!
-//! Owns: the answer to a `SelfSubjectRulesReview`; `kubectl auth can-i --list` prints it. Called by: [`super::answered`].
-//! Invariants: the list is that of everybody who judges and can name rules; where one cannot, it says so. Source:
-//! k8s.io/kubernetes `pkg/registry/authorization/selfsubjectrulesreview`.
+//! Owns the answer to a `SelfSubjectRulesReview`; `kubectl auth can-i --list` prints it.
+//!
+//! # Invariants
+//! - The list is that of everybody who judges and can name rules.
+//! - Where one cannot, it says so.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/authorization/selfsubjectrulesreview`.
 
 use keelson_schema::{Object, Text, Value};
 

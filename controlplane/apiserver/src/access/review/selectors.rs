@@ -1,8 +1,12 @@
 //! The selectors of a question about rights.
 //!
-//! Owns: what is wrong with them, and what is said of those that cannot be read. Called by: `subject`. Invariants: roles know
-//! no selectors, so they change no answer; a webhook that is asked may look at them. Source: k8s.io/kubernetes
-//! `pkg/apis/authorization/validation`, `pkg/registry/authorization/util`.
+//! Owns what is wrong with them, and what is said of those that cannot be read.
+//!
+//! # Invariants
+//! - Roles know no selectors, so they change no answer.
+//! - A webhook that is asked may look at them.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/authorization/validation`, `pkg/registry/authorization/util`.
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,7 +1,11 @@
 //! Whether somebody may do something, asked beforehand.
 //!
-//! Owns: the answers to the three kinds of `SubjectAccessReview`; `kubectl auth can-i` and every service that leaves its
-//! rights to the cluster ask them. Called by: [`super::answered`]. Invariants: the judgement is the one that requests get.
+//! Owns the answers to the three kinds of `SubjectAccessReview`; `kubectl auth can-i` and every service that leaves its rights to
+//! the cluster ask them.
+//!
+//! # Invariants
+//! - The judgement is the one that requests get.
+//!
 //! Source: k8s.io/kubernetes `pkg/registry/authorization`, `pkg/apis/authorization/validation`.
 
 use keelson_schema::go::quoted;

@@ -1,8 +1,11 @@
 //! Whom a token speaks for.
 //!
-//! Owns: the answer to a `TokenReview`; services ask it that take the cluster's tokens. Called by: [`super::answered`].
-//! Invariants: the check is the one that requests get, for the audiences that are asked about. Source: k8s.io/kubernetes
-//! `pkg/registry/authentication/tokenreview`.
+//! Owns the answer to a `TokenReview`; services ask it that take the cluster's tokens.
+//!
+//! # Invariants
+//! - The check is the one that requests get, for the audiences that are asked about.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/authentication/tokenreview`.
 
 use keelson_schema::{Object, Text, Value};
 

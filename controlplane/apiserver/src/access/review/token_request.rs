@@ -1,9 +1,13 @@
 //! A new token for a service account.
 //!
-//! Owns: the answer to a `TokenRequest` on `serviceaccounts/token`; nodes ask it for their pods, people with `kubectl create
-//! token`. Called by: [`super::answered`]. Invariants: a token is bound to the account as it is now, and to at most one other
-//! object; whatever it is bound to takes it along. Source: k8s.io/kubernetes `pkg/registry/core/serviceaccount/storage`
-//! (`token.go`), `pkg/apis/authentication/validation`.
+//! Owns the answer to a `TokenRequest` on `serviceaccounts/token`; nodes ask it for their pods, people with
+//! `kubectl create token`.
+//!
+//! # Invariants
+//! - A token is bound to the account as it is now, and to at most one other object.
+//! - Whatever it is bound to takes it along.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/serviceaccount/storage` (`token.go`), `pkg/apis/authentication/validation`.
 
 use std::collections::BTreeMap;
 

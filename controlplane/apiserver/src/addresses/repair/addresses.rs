@@ -1,9 +1,11 @@
 //! Addresses and the services that say they have them.
 //!
-//! Owns: [`judge`]. Called by: the repair. Invariants: an address is the service's that its object names; of two services with
-//! one address the other must be made anew, which only its author can do; an address is released only while its service is as it
-//! was seen, so none loses one that it has just been given. Source: k8s.io/kubernetes
-//! `pkg/registry/core/service/ipallocator/controller/repairip.go`.
+//! # Invariants
+//! - An address is the service's that its object names.
+//! - Of two services with one address the other must be made anew, which only its author can do.
+//! - An address is released only while its service is as it was seen, so none loses one that it has just been given.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator/controller/repairip.go`.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

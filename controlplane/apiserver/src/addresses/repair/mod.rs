@@ -1,9 +1,13 @@
 //! Puts right what others left: services whose addresses are nobody's or somebody else's, addresses and ports without a service.
 //!
-//! Owns: [`Repair`]: one look at everything of one revision, then a transaction for each thing that is wrong. Called by: the
-//! program, again and again on every server. Invariants: an address is reserved before its service is written, so one that is
-//! younger than a request can last is left alone, and a port must be unused for several looks; what changed since the look is not
-//! touched. Source: k8s.io/kubernetes `pkg/registry/core/service/{ipallocator,portallocator}/controller`.
+//! Owns [`Repair`]: one look at everything of one revision, then a transaction for each thing that is wrong.
+//!
+//! # Invariants
+//! - An address is reserved before its service is written, so one that is younger than a request can last is left alone, and a
+//!   port must be unused for several looks.
+//! - What changed since the look is not touched.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/{ipallocator,portallocator}/controller`.
 
 mod addresses;
 mod ports;
@@ -55,7 +59,7 @@ struct Seen {
     object: Object,
 }
 
-/// See the module. What is kept is how often ports were found without a service.
+/// What is kept is how often ports were found without a service.
 #[derive(Debug, Default)]
 pub struct Repair {
     unused: BTreeMap<i64, u32>,

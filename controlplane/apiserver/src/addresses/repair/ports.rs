@@ -1,7 +1,10 @@
 //! Ports of nodes and the services that say they have them.
 //!
-//! Owns: [`judge`]. Called by: the repair. Invariants: a port that a service has is never given again; one that none has is
-//! free after several looks. Source: k8s.io/kubernetes `pkg/registry/core/service/portallocator/controller/repair.go`.
+//! # Invariants
+//! - A port that a service has is never given again.
+//! - One that none has is free after several looks.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/service/portallocator/controller/repair.go`.
 
 use std::collections::BTreeMap;
 

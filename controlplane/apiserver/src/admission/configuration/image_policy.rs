@@ -1,6 +1,6 @@
 //! What the file says of `ImagePolicyWebhook`.
 //!
-//! Owns: [`read`]. Called by: the reading of the file. Source: k8s.io/kubernetes `plugin/pkg/admission/imagepolicy/config.go`.
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/imagepolicy/config.go`.
 
 use std::time::Duration;
 

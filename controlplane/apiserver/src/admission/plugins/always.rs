@@ -1,7 +1,8 @@
 //! `AlwaysAdmit` and `AlwaysDeny`: what upstream keeps for tests.
 //!
-//! Owns: both plugins. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/admit`,
-//! `plugin/pkg/admission/deny`.
+//! Owns both plugins.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/admit`, `plugin/pkg/admission/deny`.
 
 use async_trait::async_trait;
 use keelson_schema::Object;

@@ -1,6 +1,8 @@
 //! `AlwaysPullImages`: nobody runs an image that only others may fetch, because it is on the node already.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/alwayspullimages`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/alwayspullimages`.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +18,6 @@ const ALWAYS: &str = "Always";
 /// In the order in which upstream looks at them.
 const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
-/// See the module.
 pub(super) struct AlwaysPullImages;
 
 #[async_trait]

@@ -1,6 +1,8 @@
 //! `LimitPodHardAntiAffinityTopology`: no pod keeps others out of more than its own node.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/antiaffinity`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/antiaffinity`.
 
 use async_trait::async_trait;
 use keelson_schema::Object;
@@ -13,7 +15,6 @@ const HOST: &str = "kubernetes.io/hostname";
 const TERMS: [&str; 4] =
     ["spec", "affinity", "podAntiAffinity", "requiredDuringSchedulingIgnoredDuringExecution"];
 
-/// See the module.
 pub(super) struct AntiAffinity;
 
 #[async_trait]

@@ -1,7 +1,9 @@
 //! `CertificateApproval`, `CertificateSigning`, `CertificateSubjectRestriction`, `ClusterTrustBundleAttest`: who may act for a
 //! signer, and what no signer of clients signs.
 //!
-//! Owns: the plugins. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/certificates`.
+//! Owns the plugins.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/certificates`.
 
 use async_trait::async_trait;
 use keelson_kinds::requests::Request;

@@ -1,7 +1,8 @@
 //! `PersistentVolumeClaimResize`: a claim grows only if its class can make volumes larger.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/storage/persistentvolume/resize`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/persistentvolume/resize`.
 
 use async_trait::async_trait;
 use keelson_kinds::quota::Amount;
@@ -14,7 +15,6 @@ use crate::refusal::Qualified;
 
 const CLASSES: Qualified<'_> = Qualified { group: "storage.k8s.io", name: "storageclasses" };
 
-/// See the module.
 pub(super) struct ClaimResize;
 
 #[async_trait]

@@ -1,7 +1,12 @@
 //! `DefaultStorageClass` and `DefaultIngressClass`: who names no class gets the default one, if there is one.
 //!
-//! Owns: both plugins. Called by: [`crate::admission::Admission`]. Invariants: of several default classes the newest counts.
-//! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/storageclass/setdefault`, `plugin/pkg/admission/network/defaultingressclass`.
+//! Owns both plugins.
+//!
+//! # Invariants
+//! - Of several default classes the newest counts.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/storageclass/setdefault`,
+//! `plugin/pkg/admission/network/defaultingressclass`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

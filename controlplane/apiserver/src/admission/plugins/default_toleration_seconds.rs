@@ -1,7 +1,8 @@
 //! `DefaultTolerationSeconds`: pods leave a node that is gone after some minutes, unless they say something else.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/defaulttolerationseconds`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/defaulttolerationseconds`.
 
 use async_trait::async_trait;
 use keelson_schema::Object;
@@ -11,7 +12,6 @@ use crate::Refusal;
 use crate::admission::tree::{push, structs, text};
 use crate::admission::{Attempt, Operation, Plugin};
 
-/// See the module.
 pub(super) struct DefaultTolerationSeconds {
     /// On a node that is not ready.
     pub(super) not_ready: i64,

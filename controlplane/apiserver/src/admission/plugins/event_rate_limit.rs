@@ -1,6 +1,10 @@
 //! `EventRateLimit`: who reports too much is told to wait.
 //!
-//! Owns: the plugin and its settings. Called by: [`crate::admission::Admission`]. Invariants: what is kept of each key is bounded.
+//! Owns the plugin and its settings.
+//!
+//! # Invariants
+//! - What is kept of each key is bounded.
+//!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/eventratelimit`.
 
 use std::collections::HashMap;
@@ -44,7 +48,6 @@ pub struct Limit {
     pub kept: usize,
 }
 
-/// See the module.
 pub(super) struct EventRateLimit(Vec<(Limit, Mutex<Buckets>)>);
 
 impl EventRateLimit {

@@ -1,7 +1,8 @@
 //! `ExtendedResourceToleration`: who asks for a device tolerates the taint that keeps its nodes free for such pods.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/extendedresourcetoleration`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/extendedresourcetoleration`.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,6 @@ use crate::Refusal;
 use crate::admission::tree::{push, structs, text};
 use crate::admission::{Attempt, Operation, Plugin};
 
-/// See the module.
 pub(super) struct ExtendedResources;
 
 #[async_trait]

@@ -1,7 +1,11 @@
 //! `DenyServiceExternalIPs`: no service takes traffic that was meant for somebody else.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Invariants: what a service has, it may keep. Source:
-//! k8s.io/kubernetes `plugin/pkg/admission/network/denyserviceexternalips`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - What a service has, it may keep.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/network/denyserviceexternalips`.
 
 use async_trait::async_trait;
 use keelson_schema::Object;
@@ -10,7 +14,6 @@ use crate::Refusal;
 use crate::admission::tree::list;
 use crate::admission::{Attempt, Operation, Plugin};
 
-/// See the module.
 pub(super) struct DenyExternalAddresses;
 
 #[async_trait]

@@ -1,8 +1,13 @@
 //! `ImagePolicyWebhook`: somebody else says which images may run.
 //!
-//! Owns: the plugin and its settings. Called by: [`crate::admission::Admission`]. Invariants: images of every kind of container are
-//! asked about, those of ephemeral ones as well (CVE-2023-2727); the same question is asked once for as long as its answer holds;
-//! where nobody answers, the settings say what that means. Source: k8s.io/kubernetes `plugin/pkg/admission/imagepolicy`.
+//! Owns the plugin and its settings.
+//!
+//! # Invariants
+//! - Images of every kind of container are asked about, those of ephemeral ones as well (CVE-2023-2727).
+//! - The same question is asked once for as long as its answer holds.
+//! - Where nobody answers, the settings say what that means.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/imagepolicy`.
 
 use std::time::Duration;
 
@@ -38,7 +43,6 @@ pub struct ImagePolicy {
     pub allows_unjudged: bool,
 }
 
-/// See the module.
 pub(super) struct ImagePolicyWebhook {
     settings: ImagePolicy,
     known: Remembered<Judgement>,

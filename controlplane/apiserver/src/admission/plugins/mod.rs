@@ -1,7 +1,10 @@
 //! The plugins there are.
 //!
-//! Owns: their names, their order, and which are on where nothing is said. Called by: [`super::Admission`]. Invariants: the
-//! order is upstream's, since the first refusal is what a client is told, and later plugins see what earlier ones changed.
+//! Owns their names, their order, and which are on where nothing is said.
+//!
+//! # Invariants
+//! - The order is upstream's, since the first refusal is what a client is told, and later plugins see what earlier ones changed.
+//!
 //! Source: k8s.io/kubernetes `pkg/kubeapiserver/options/plugins.go` (`AllOrderedPlugins`).
 
 mod always;

@@ -1,7 +1,11 @@
 //! `NamespaceLifecycle`: nothing is made where there is no namespace, or one that goes; some namespaces stay.
 //!
-//! Owns: the plugin. Called by: [`super::Admission`], first of all. Invariants: the namespace that was seen is the one that is
-//! there when the object is written. Source: k8s.io/apiserver `admission/plugin/namespace/lifecycle`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - The namespace that was seen is the one that is there when the object is written.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/namespace/lifecycle`.
 
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
@@ -17,7 +21,6 @@ const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 /// What no namespace that is decoded in vain lacks.
 const TERMINATING: &str = "Terminating";
 
-/// See the module.
 pub(super) struct NamespaceLifecycle;
 
 #[async_trait]

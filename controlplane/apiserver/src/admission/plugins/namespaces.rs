@@ -1,6 +1,8 @@
 //! `NamespaceExists` and `NamespaceAutoProvision`: what was there before [`super::namespace_lifecycle`].
 //!
-//! Owns: both plugins. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/namespace`.
+//! Owns both plugins.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/namespace`.
 
 use async_trait::async_trait;
 use bytes::Bytes;

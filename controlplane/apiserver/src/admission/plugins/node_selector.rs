@@ -1,7 +1,8 @@
 //! `PodNodeSelector`: the pods of a namespace run on its nodes.
 //!
-//! Owns: the plugin and its settings. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/podnodeselector`.
+//! Owns the plugin and its settings.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/podnodeselector`.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,9 @@
 //! `OwnerReferencesPermissionEnforcement`: who ties the end of an object to that of another may delete the one, and hold up the
 //! other.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/gc`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/gc`.
 
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
@@ -13,7 +15,6 @@ use crate::admission::{Attempt, Operation, Plugin};
 
 const OWNERS: [&str; 2] = ["metadata", "ownerReferences"];
 
-/// See the module.
 pub(super) struct OwnerReferences;
 
 #[async_trait]

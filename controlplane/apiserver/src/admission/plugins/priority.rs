@@ -1,7 +1,12 @@
 //! `Priority`: what a pod's priority class says stands in the pod itself.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Invariants: nobody chooses a priority without its class; no two
-//! classes are the default. Source: k8s.io/kubernetes `plugin/pkg/admission/priority`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - Nobody chooses a priority without its class.
+//! - No two classes are the default.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/priority`.
 
 use std::sync::Arc;
 
@@ -15,7 +20,6 @@ use crate::refusal::Qualified;
 
 const CLASSES: Qualified<'_> = Qualified { group: "scheduling.k8s.io", name: "priorityclasses" };
 
-/// See the module.
 pub(super) struct Priority;
 
 #[async_trait]

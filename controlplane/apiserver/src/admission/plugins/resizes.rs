@@ -1,7 +1,9 @@
 //! `PodResizeValidator` and `NodeDeclaredFeatureValidator`: a pod changes its size only if its node can do that.
 //!
-//! Owns: both plugins. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/podresize`,
-//! `plugin/pkg/admission/nodedeclaredfeatures`; k8s.io/component-helpers `nodedeclaredfeatures/features`.
+//! Owns both plugins.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/podresize`, `plugin/pkg/admission/nodedeclaredfeatures`;
+//! k8s.io/component-helpers `nodedeclaredfeatures/features`.
 
 use std::sync::Arc;
 

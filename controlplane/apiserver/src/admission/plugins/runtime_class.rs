@@ -1,6 +1,10 @@
 //! `RuntimeClass`: what a pod's runtime needs besides its containers, and where it can run, stands in the pod itself.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Invariants: only the class says how much its runtime needs.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - Only the class says how much its runtime needs.
+//!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/runtimeclass`.
 
 use std::sync::Arc;
@@ -19,7 +23,6 @@ use crate::refusal::Qualified;
 const CLASSES: Qualified<'_> = Qualified { group: "node.k8s.io", name: "runtimeclasses" };
 const OTHER: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
 
-/// See the module.
 pub(super) struct RuntimeClass;
 
 #[async_trait]

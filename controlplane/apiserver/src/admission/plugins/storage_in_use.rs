@@ -1,6 +1,7 @@
 //! `StorageObjectInUseProtection`: volumes, claims and their classes wait with their end until nobody uses them.
 //!
-//! Owns: the plugin, which gives them the finalizer that a controller takes away. Called by: [`crate::admission::Admission`].
+//! Owns the plugin, which gives them the finalizer that a controller takes away.
+//!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/storageobjectinuseprotection`.
 
 use async_trait::async_trait;
@@ -11,7 +12,6 @@ use crate::admission::tree::{list, push};
 use crate::admission::{Attempt, Operation, Plugin};
 use crate::metadata;
 
-/// See the module.
 pub(super) struct StorageInUse;
 
 fn finalizer(attempt: &Attempt<'_>) -> Option<&'static str> {

@@ -1,8 +1,9 @@
 //! What a pod asks for and may take at most, as its author says.
 //!
-//! Owns: [`of_pod`]. Called by: plugins that hold it against limits. Invariants: containers that begin one after the other
-//! count by the largest, with those that stay. Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`podRequests`,
-//! `podLimits`).
+//! # Invariants
+//! - Containers that begin one after the other count by the largest, with those that stay.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`podRequests`, `podLimits`).
 
 use keelson_kinds::quota::Amounts;
 use keelson_schema::Object;

@@ -1,6 +1,8 @@
 //! `TaintNodesByCondition`: nothing is sent to a new node before it is known to be ready.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes `plugin/pkg/admission/nodetaint`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/nodetaint`.
 
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
@@ -12,7 +14,6 @@ use crate::admission::{Attempt, Operation, Plugin};
 const KEY: &str = "node.kubernetes.io/not-ready";
 const EFFECT: &str = "NoSchedule";
 
-/// See the module.
 pub(super) struct TaintNodes;
 
 #[async_trait]

@@ -1,7 +1,8 @@
 //! `PodTolerationRestriction`: a namespace says which taints its pods tolerate, and which they may.
 //!
-//! Owns: the plugin and its settings. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/podtolerationrestriction`.
+//! Owns the plugin and its settings.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/podtolerationrestriction`.
 
 use async_trait::async_trait;
 use keelson_kinds::strategy::quality;
@@ -30,7 +31,6 @@ pub struct TolerationSettings {
 /// JSON has no number that differs from itself.
 impl Eq for TolerationSettings {}
 
-/// See the module.
 pub(super) struct TolerationRestriction(pub(super) TolerationSettings);
 
 #[async_trait]

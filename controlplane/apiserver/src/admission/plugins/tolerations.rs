@@ -1,7 +1,9 @@
 //! Taints that pods tolerate.
 //!
-//! Owns: [`merged`], [`are_all_in`]. Called by: plugins that add tolerations or restrict them. Invariants: of two tolerations of
-//! which one covers the other, one is left. Source: k8s.io/kubernetes `pkg/util/tolerations`.
+//! # Invariants
+//! - Of two tolerations of which one covers the other, one is left.
+//!
+//! Source: k8s.io/kubernetes `pkg/util/tolerations`.
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,8 @@
 //! `PodTopologyLabels`: a pod has its node's zone and region among its labels.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/podtopologylabels`.
+//! Owns the plugin.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/podtopologylabels`.
 
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
@@ -15,7 +16,6 @@ use crate::refusal::Qualified;
 const NODES: Qualified<'_> = Qualified { group: "", name: "nodes" };
 const LABELS: [&str; 2] = ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"];
 
-/// See the module.
 pub(super) struct TopologyLabels;
 
 #[async_trait]

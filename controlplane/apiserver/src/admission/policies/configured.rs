@@ -1,9 +1,13 @@
 //! Which policies there are, and where they are bound.
 //!
-//! Owns: [`Policy`], [`Binding`], and [`Configured`], which remembers how they read and compile. Called by: the plugin, for every
-//! write. Invariants: the list is that of the store when the write came, in the order of the names; what is remembered counts
-//! only for as long as its key has the same revision. Source: k8s.io/apiserver `admission/plugin/policy/generic/policy_source.go`,
-//! `admission/plugin/policy/validating/plugin.go` (`compilePolicy`).
+//! Owns [`Policy`], [`Binding`], and [`Configured`], which remembers how they read and compile.
+//!
+//! # Invariants
+//! - The list is that of the store when the write came, in the order of the names.
+//! - What is remembered counts only for as long as its key has the same revision.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/policy/generic/policy_source.go`, `admission/plugin/policy/validating/plugin.go`
+//! (`compilePolicy`).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,7 +37,6 @@ pub(super) struct Validation {
     pub(super) reason: String,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Policy {
     pub(super) name: String,
@@ -79,7 +82,6 @@ impl Action {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Binding {
     pub(super) name: String,
@@ -90,7 +92,6 @@ pub(super) struct Binding {
     pub(super) actions: Vec<Action>,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Configured {
     /// What the keys of policies begin with, and those of their bindings.

@@ -1,8 +1,11 @@
 //! Which policies have a say about a request.
 //!
-//! Owns: [`invocations`]: every policy with each of its bindings and each of their parameters. Called by: the plugins. Invariants:
-//! what is wrong with a policy or a binding refuses a request only if the policy must pass, and is told in its turn. Source:
-//! k8s.io/apiserver `admission/plugin/policy/generic/policy_dispatcher.go` (`Dispatch`).
+//! Owns [`invocations`]: every policy with each of its bindings and each of their parameters.
+//!
+//! # Invariants
+//! - What is wrong with a policy or a binding refuses a request only if the policy must pass, and is told in its turn.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/policy/generic/policy_dispatcher.go` (`Dispatch`).
 
 use std::sync::Arc;
 
@@ -15,7 +18,6 @@ use crate::admission::Attempt;
 use crate::admission::matching::{Known, Pair, namespace};
 use crate::catalog::Served;
 
-/// See the module.
 pub(super) struct Invocation<'a> {
     pub(super) policy: Arc<Policy>,
     pub(super) binding: Arc<Binding>,
@@ -32,7 +34,6 @@ pub(super) struct Misfit {
     pub(super) why: String,
 }
 
-/// See the module.
 pub(super) async fn invocations<'a>(
     attempt: &Attempt<'a>,
     configured: &Configured,

@@ -1,8 +1,10 @@
 //! What a policy says of an object.
 //!
-//! Owns: [`judge`]. Called by: the plugin, for every binding and its parameters. Invariants: an expression that cannot be evaluated
-//! refuses the request only if the policy must pass; messages are found out whether they are needed or not, since they share the
-//! budget. Source: k8s.io/apiserver `admission/plugin/policy/validating/validator.go`.
+//! # Invariants
+//! - An expression that cannot be evaluated refuses the request only if the policy must pass.
+//! - Messages are found out whether they are needed or not, since they share the budget.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/policy/validating/validator.go`.
 
 use keelson_cel::Value;
 
@@ -19,7 +21,6 @@ pub(super) struct Denial {
     pub(super) reason: String,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Judged {
     /// With the position of the rule.

@@ -1,8 +1,12 @@
 //! `ValidatingAdmissionPolicy`: expressions that requests must fulfil.
 //!
-//! Owns: the plugin [`Validating`] and what follows from its policies' judgements. Called by: [`super::Admission`]. Invariants:
-//! policies and their bindings are shown to no policy, so that a wrong one can always be taken away; policies, bindings and
-//! parameters are those of the store when the write came. Source: k8s.io/apiserver `admission/plugin/policy`.
+//! Owns the plugin [`Validating`] and what follows from its policies' judgements.
+//!
+//! # Invariants
+//! - Policies and their bindings are shown to no policy, so that a wrong one can always be taken away.
+//! - Policies, bindings and parameters are those of the store when the write came.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/policy`.
 
 mod configured;
 mod invocations;
@@ -29,7 +33,6 @@ use crate::refusal::Cause;
 const FAILURES_TOLD_MOST: usize = 50;
 const VALUE_BYTES_MOST: usize = 10 << 10;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Validating {
     configured: Configured,

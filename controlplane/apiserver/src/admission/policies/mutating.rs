@@ -1,8 +1,10 @@
 //! MutatingAdmissionPolicies: users' rules that change objects.
 //!
-//! Owns: [`Mutating`]. Called by: admission, before the rules of the object's kind. Invariants: each mutation sees what those before
-//! it made, with defaults; one that fails changes nothing, and refuses the request if its policy must pass. Source: k8s.io/apiserver
-//! `admission/plugin/policy/mutating`.
+//! # Invariants
+//! - Each mutation sees what those before it made, with defaults.
+//! - One that fails changes nothing, and refuses the request if its policy must pass.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/policy/mutating`.
 
 use std::borrow::Cow;
 
@@ -31,7 +33,6 @@ use crate::refusal::Cause;
 /// Bytes that the copies of a JSON patch add at most.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
-/// See the module.
 #[derive(Debug)]
 pub(in crate::admission) struct Mutating {
     configured: Configured,

@@ -1,8 +1,10 @@
 //! The parameters of a policy: objects that its bindings name or select.
 //!
-//! Owns: [`source`], [`find`]. Called by: the plugin. Invariants: a policy without parameters is judged once; one whose parameters are
-//! not there is judged not at all, or refuses, as its binding says. Source: k8s.io/apiserver
-//! `admission/plugin/policy/generic/policy_dispatcher.go` (`CollectParams`).
+//! # Invariants
+//! - A policy without parameters is judged once.
+//! - One whose parameters are not there is judged not at all, or refuses, as its binding says.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/policy/generic/policy_dispatcher.go` (`CollectParams`).
 
 use keelson_schema::Object;
 

@@ -1,8 +1,11 @@
 //! One webhook is asked about one object.
 //!
-//! Owns: [`call`], where it is found and how long it may take. Called by: the plugins. Invariants: whatever comes back, it is either
-//! an answer, a refusal or the reason why there is none. Source: k8s.io/apiserver
-//! `admission/plugin/webhook/{mutating,validating}/dispatcher.go`, `util/webhook/client.go`.
+//! Owns [`call`], where it is found and how long it may take.
+//!
+//! # Invariants
+//! - Whatever comes back, it is either an answer, a refusal or the reason why there is none.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/webhook/{mutating,validating}/dispatcher.go`, `util/webhook/client.go`.
 
 use std::borrow::Cow;
 

@@ -1,9 +1,12 @@
 //! Which webhooks there are.
 //!
-//! Owns: [`Hook`], read from the objects that configure webhooks, and [`Configured`], which remembers how they read. Called by: the
-//! plugins, for every write. Invariants: the list is that of the store when the write came, in the order of the names; what is
-//! remembered counts only for as long as its key has the same revision. Source: k8s.io/apiserver
-//! `admission/configuration` (`mutating_webhook_manager.go`), `admission/plugin/webhook/accessors.go`.
+//! Owns [`Hook`], read from the objects that configure webhooks, and [`Configured`], which remembers how they read.
+//!
+//! # Invariants
+//! - The list is that of the store when the write came, in the order of the names.
+//! - What is remembered counts only for as long as its key has the same revision.
+//!
+//! Source: k8s.io/apiserver `admission/configuration` (`mutating_webhook_manager.go`), `admission/plugin/webhook/accessors.go`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -55,7 +58,6 @@ pub(super) struct Hook {
     pub(super) comes_again: bool,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Configured {
     side: Side,

@@ -1,7 +1,6 @@
 //! Whether a webhook is to be asked.
 //!
-//! Owns: [`wanted`]. Called by: the plugins, for each webhook. Source: k8s.io/apiserver
-//! `admission/plugin/webhook/generic/webhook.go` (`ShouldCallHook`).
+//! Source: k8s.io/apiserver `admission/plugin/webhook/generic/webhook.go` (`ShouldCallHook`).
 
 use super::configured::Hook;
 use crate::Refusal;

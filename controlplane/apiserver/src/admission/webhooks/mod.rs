@@ -1,9 +1,14 @@
 //! Webhooks: others who change and judge what is written.
 //!
-//! Owns: the plugins [`Mutating`] and [`Validating`]. Called by: [`crate::admission`]. Invariants: webhooks that change are asked one
-//! after the other, each with what the one before made of the object; those that judge all at once; what a webhook does or
-//! fails to do concerns the request it was asked about and no other; objects that configure webhooks are shown to none, so that
-//! a broken one can always be taken away. Source: k8s.io/apiserver `admission/plugin/webhook`.
+//! Owns the plugins [`Mutating`] and [`Validating`].
+//!
+//! # Invariants
+//! - Webhooks that change are asked one after the other, each with what the one before made of the object.
+//! - Those that judge all at once.
+//! - What a webhook does or fails to do concerns the request it was asked about and no other.
+//! - Objects that configure webhooks are shown to none, so that a broken one can always be taken away.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/webhook`.
 
 mod call;
 mod configured;
@@ -25,11 +30,9 @@ use crate::kept;
 use call::{Failure, Said};
 use configured::{Configured, Hook, Side};
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Mutating(Configured);
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Validating(Configured);
 

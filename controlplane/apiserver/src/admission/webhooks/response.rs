@@ -1,8 +1,12 @@
 //! What a webhook answers.
 //!
-//! Owns: [`Answer`], the checks of it, refusals in a webhook's own words, and [`Patch`]. Called by: `call`, and the plugin that changes
-//! objects. Invariants: an answer about another request, or one that says half of something, is none. Source: k8s.io/apiserver
-//! `admission/plugin/webhook/request/admissionreview.go` (`VerifyAdmissionResponse`), `errors/statuserror.go`.
+//! Owns [`Answer`], the checks of it, refusals in a webhook's own words, and [`Patch`].
+//!
+//! # Invariants
+//! - An answer about another request, or one that says half of something, is none.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/webhook/request/admissionreview.go` (`VerifyAdmissionResponse`),
+//! `errors/statuserror.go`.
 
 use bytes::Bytes;
 use keelson_merge::document::JsonPatch;
@@ -21,7 +25,6 @@ use crate::metadata;
 /// How much a patch may copy: as much as a request may carry.
 const COPIED_BYTES_MAX: usize = 3 << 20;
 
-/// See the module.
 pub(super) struct Answer {
     pub(super) allowed: bool,
     pub(super) status: Object,

@@ -1,8 +1,12 @@
 //! What a webhook is asked.
 //!
-//! Owns: the review that is sent. Called by: `call`. Invariants: object, old object and options are written as upstream writes them,
-//! byte for byte; the user is the one the request is done for. Source: k8s.io/apiserver
-//! `admission/plugin/webhook/request/admissionreview.go`.
+//! Owns the review that is sent.
+//!
+//! # Invariants
+//! - Object, old object and options are written as upstream writes them, byte for byte.
+//! - The user is the one the request is done for.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/webhook/request/admissionreview.go`.
 
 use bytes::Bytes;
 use keelson_schema::codec::{self, Format};

@@ -1,8 +1,11 @@
 //! What is said of a definition.
 //!
-//! Owns: [`Condition`], [`set`]; which group needs an approval. Called by: the steps of a definition. Invariants: a condition has the
-//! time at which its status changed last. Source: k8s.io/apiextensions-apiserver `pkg/apihelpers`, `pkg/controller/apiapproval`,
-//! `pkg/controller/establish`.
+//! Owns [`Condition`], [`set`]; which group needs an approval.
+//!
+//! # Invariants
+//! - A condition has the time at which its status changed last.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apihelpers`, `pkg/controller/apiapproval`, `pkg/controller/establish`.
 
 use keelson_kinds::validate::unstructural;
 use keelson_schema::go::quoted;

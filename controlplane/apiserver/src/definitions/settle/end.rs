@@ -1,9 +1,12 @@
 //! The end of a definition: first its objects go, then itself.
 //!
-//! Owns: the steps there, and the mark that a deletion begins with. Called by: the steps of a definition, deletions. Invariants: objects
-//! that have finalizers hold their definition up until these are done; no webhook is asked, since the one that would answer is often
-//! what is being removed. Source: k8s.io/apiextensions-apiserver `pkg/controller/finalizer`,
-//! `pkg/registry/customresourcedefinition/etcd.go`.
+//! Owns the steps there, and the mark that a deletion begins with.
+//!
+//! # Invariants
+//! - Objects that have finalizers hold their definition up until these are done.
+//! - No webhook is asked, since the one that would answer is often what is being removed.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/controller/finalizer`, `pkg/registry/customresourcedefinition/etcd.go`.
 
 use std::collections::BTreeSet;
 

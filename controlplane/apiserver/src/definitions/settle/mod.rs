@@ -1,11 +1,16 @@
 //! What becomes of a definition once it is written: its names are granted, it is established, and in the end its objects go
 //! before it.
 //!
-//! Owns: [`run`], which sees to all definitions, and [`settle`], one look at them. Called by: the program, on every server.
-//! Invariants: a definition is written as any client would write its status, after the revision that was looked at, so several
-//! servers may do it at once; conditions have upstream's types, reasons and messages, and come in its order; nothing is written
-//! that is as it should be. Source: k8s.io/apiextensions-apiserver `pkg/controller` (`status`, `establish`, `apiapproval`,
-//! `nonstructuralschema`, `finalizer`).
+//! Owns [`run`], which sees to all definitions, and [`settle`], one look at them.
+//!
+//! # Invariants
+//! - A definition is written as any client would write its status, after the revision that was looked at, so several servers may
+//!   do it at once.
+//! - Conditions have upstream's types, reasons and messages, and come in its order.
+//! - Nothing is written that is as it should be.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/controller` (`status`, `establish`, `apiapproval`, `nonstructuralschema`,
+//! `finalizer`).
 
 mod conditions;
 mod end;

@@ -1,8 +1,10 @@
 //! Who may use a name: within a group, a resource and a kind have one definition.
 //!
-//! Owns: [`grant`]. Called by: the steps of a definition. Invariants: a name that was granted stays with its definition until that
-//! gives it up; as many names as can be are granted, whatever becomes of the others. Source: k8s.io/apiextensions-apiserver
-//! `pkg/controller/status/naming_controller.go`.
+//! # Invariants
+//! - A name that was granted stays with its definition until that gives it up.
+//! - As many names as can be are granted, whatever becomes of the others.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/controller/status/naming_controller.go`.
 
 use std::collections::BTreeSet;
 

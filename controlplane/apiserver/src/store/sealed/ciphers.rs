@@ -1,7 +1,10 @@
 //! The ciphers of upstream's providers.
 //!
-//! Owns: [`Cipher`]. Called by: providers. Invariants: a nonce is drawn anew for every value; what was changed is not opened,
-//! except by CBC, which cannot tell. Source: k8s.io/apiserver `storage/value/encrypt/{aes,secretbox}`.
+//! # Invariants
+//! - A nonce is drawn anew for every value.
+//! - What was changed is not opened, except by CBC, which cannot tell.
+//!
+//! Source: k8s.io/apiserver `storage/value/encrypt/{aes,secretbox}`.
 
 use aws_lc_rs::aead::{AES_128_GCM, AES_192_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::cipher::{
@@ -21,7 +24,6 @@ const TAG: usize = 16;
 /// What a key for one value is derived from, beside the seed.
 const INFO: usize = 32;
 
-/// See the module.
 pub(super) enum Cipher {
     /// AES-GCM; the key of the store is authenticated, so that a value opens nowhere else.
     Gcm(Box<LessSafeKey>),

@@ -1,8 +1,12 @@
 //! Upstream's EncryptionConfiguration: which resources are sealed by whom.
 //!
-//! Owns: its form and its checks. Called by: [`super::Rules`]. Invariants: keys are in no error and in no text made for
-//! debugging; what upstream refuses is refused, in its words. Source: k8s.io/apiserver `apis/apiserver/v1/types_encryption.go`,
-//! `apis/apiserver/validation/validation_encryption.go`.
+//! Owns its form and its checks.
+//!
+//! # Invariants
+//! - Keys are in no error and in no text made for debugging.
+//! - What upstream refuses is refused, in its words.
+//!
+//! Source: k8s.io/apiserver `apis/apiserver/v1/types_encryption.go`, `apis/apiserver/validation/validation_encryption.go`.
 
 use std::fmt;
 
@@ -15,7 +19,6 @@ use crate::field::{Fault, FieldError, aggregate};
 use crate::files::or_default;
 use crate::request::duration;
 
-/// See the module.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct Configuration {

@@ -1,14 +1,17 @@
 //! A store whose values are sealed where they lie: encryption at rest.
 //!
-//! Owns: [`Sealed`]. Called by: the program, around the store that has the values. Invariants: above it nobody sees a sealed
-//! value, below it nobody sees an open one; ranges of keys whose values are kept as they are pass through untouched; filters
-//! judge what was opened; a value that cannot be opened is an error, never left out. Source: k8s.io/apiserver
-//! `storage/etcd3/store.go`, `storage/value`.
-//!
 //! ```text
 //! server ── Sealed ── seal ──> store        who seals which keys: Rules, from a configuration
 //!                  <── open ──              who is asked when a value names an unknown key: KeySource
 //! ```
+//!
+//! # Invariants
+//! - Above it nobody sees a sealed value, below it nobody sees an open one.
+//! - Ranges of keys whose values are kept as they are pass through untouched.
+//! - Filters judge what was opened.
+//! - A value that cannot be opened is an error, never left out.
+//!
+//! Source: k8s.io/apiserver `storage/etcd3/store.go`, `storage/value`.
 
 mod ciphers;
 mod configuration;
@@ -45,7 +48,7 @@ pub trait KeySource: Send + Sync {
     async fn newest(&self, store: &dyn Store) -> Result<Rules, StoreError>;
 }
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct Sealed {
     inner: Arc<dyn Store>,

@@ -1,7 +1,10 @@
 //! A program beside the server that keeps the keys: version 2 of upstream's key management service.
 //!
-//! Owns: [`Plugin`]. Called by: the chain of providers. Invariants: the program seals seeds, never values; a seed lives as
-//! long as the program names the same key; where it does not answer, values are read on and written for three minutes more.
+//! # Invariants
+//! - The program seals seeds, never values.
+//! - A seed lives as long as the program names the same key.
+//! - Where it does not answer, values are read on and written for three minutes more.
+//!
 //! Source: k8s.io/apiserver `storage/value/encrypt/envelope/kmsv2`; k8s.io/kms `apis/v2/api.proto`.
 
 use std::collections::{BTreeMap, HashMap};
@@ -100,7 +103,6 @@ struct EncryptResponse {
     annotations: BTreeMap<String, Vec<u8>>,
 }
 
-/// See the module.
 pub(super) struct Plugin {
     name: String,
     prefix: Vec<u8>,

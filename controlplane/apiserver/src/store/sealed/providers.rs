@@ -1,7 +1,9 @@
 //! What seals and opens values: providers in an order, as a configuration lists them.
 //!
-//! Owns: [`Chain`]. Called by: [`super::Sealed`], once for each value. Invariants: the first provider writes, all of them read;
-//! a value says by its first bytes who wrote it, in upstream's words, so that a real kube-apiserver reads it.
+//! # Invariants
+//! - The first provider writes, all of them read.
+//! - A value says by its first bytes who wrote it, in upstream's words, so that a real kube-apiserver reads it.
+//!
 //! Source: k8s.io/apiserver `storage/value/transformer.go`, `server/options/encryptionconfig/config.go`.
 
 use std::sync::Arc;
@@ -15,7 +17,6 @@ use crate::field::aggregate;
 /// What every sealed value begins with.
 const SEALED: &[u8] = b"k8s:enc:";
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Chain(Vec<Provider>);
 

@@ -1,8 +1,11 @@
 //! Which keys of the store hold sealed values, and who seals them.
 //!
-//! Owns: [`Rules`]. Called by: [`super::Sealed`], for every key. Invariants: never changed, only replaced; a key whose values
-//! are not sealed costs one look into a small table. Source: k8s.io/apiserver `server/options/encryptionconfig/config.go`
-//! (`transformerFromOverrides`), `server/storage/storage_factory.go`.
+//! # Invariants
+//! - Never changed, only replaced.
+//! - A key whose values are not sealed costs one look into a small table.
+//!
+//! Source: k8s.io/apiserver `server/options/encryptionconfig/config.go` (`transformerFromOverrides`),
+//! `server/storage/storage_factory.go`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -30,7 +33,6 @@ const HIDDEN: [(&str, &str); 3] = [
     ("ranges/servicenodeports", "servicenodeportallocations"),
 ];
 
-/// See the module.
 #[derive(Default)]
 pub struct Rules {
     /// What the keys of all objects begin with, with a slash at the end.

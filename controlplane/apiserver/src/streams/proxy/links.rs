@@ -1,8 +1,10 @@
 //! Pages whose links are to lead through a proxy.
 //!
-//! Owns: [`rewrite`]. Called by: the proxy, for answers that are HTML. Invariants: only the values of links change, everything
-//! else stays byte for byte, also what is no proper HTML; the text of scripts has no tags. Source: k8s.io/apimachinery
-//! `util/proxy/transport.go` (`rewriteHTML`, `atomsToAttrs`).
+//! # Invariants
+//! - Only the values of links change, everything else stays byte for byte, also what is no proper HTML.
+//! - The text of scripts has no tags.
+//!
+//! Source: k8s.io/apimachinery `util/proxy/transport.go` (`rewriteHTML`, `atomsToAttrs`).
 
 use std::borrow::Cow;
 use std::io::{self, Read, Write};

@@ -1,8 +1,12 @@
 //! Proxies: requests that a node, a pod or whoever stands behind a service answers as if it were here.
 //!
-//! Owns: the way there and back. Called by: `streams`. Invariants: only addresses of the cluster are asked, never this machine's
-//! own or those of one link; links in pages lead back through the proxy. Source: k8s.io/apimachinery `util/proxy`
-//! (`upgradeaware.go`, `transport.go`); Go, `net/http/httputil` (`ReverseProxy`).
+//! Owns the way there and back.
+//!
+//! # Invariants
+//! - Only addresses of the cluster are asked, never this machine's own or those of one link.
+//! - Links in pages lead back through the proxy.
+//!
+//! Source: k8s.io/apimachinery `util/proxy` (`upgradeaware.go`, `transport.go`); Go, `net/http/httputil` (`ReverseProxy`).
 
 mod links;
 mod places;

@@ -1,9 +1,12 @@
 //! Who answers behind a proxy.
 //!
-//! Owns: the way from the name in a path, `scheme:name:port`, to an address. Called by: the proxy. Invariants: behind a service
-//! only those are asked who are pods of its namespace with the address they have. Source: k8s.io/kubernetes
-//! `pkg/registry/core/pod/strategy.go`, `node/strategy.go`, `service/storage/storage.go` (`ResourceLocation`); k8s.io/apiserver
-//! `util/proxy/proxy.go` (`RandomEndpoint`).
+//! Owns the way from the name in a path, `scheme:name:port`, to an address.
+//!
+//! # Invariants
+//! - Behind a service only those are asked who are pods of its namespace with the address they have.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go`, `node/strategy.go`, `service/storage/storage.go`
+//! (`ResourceLocation`); k8s.io/apiserver `util/proxy/proxy.go` (`RandomEndpoint`).
 
 use std::net::IpAddr;
 

@@ -1,9 +1,7 @@
 //! Where links lead that somebody behind a proxy writes.
 //!
-//! Owns: [`Urls`] and [`join`]. Called by: the proxy for redirections, `links` for pages. Source: k8s.io/apimachinery
-//! `util/proxy/transport.go` (`rewriteURL`); Go, `path` (`Join`).
+//! Source: k8s.io/apimachinery `util/proxy/transport.go` (`rewriteURL`); Go, `path` (`Join`).
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Urls {
     /// The path up to the proxy.

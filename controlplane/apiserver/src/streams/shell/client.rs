@@ -1,8 +1,11 @@
 //! From a client to a kubelet.
 //!
-//! Owns: [`Client`], what a client sends. Called by: `shell`. Invariants: nothing is sent on a stream that the kubelet has not
-//! taken, where it would be lost. Source: client-go `tools/remotecommand` (`v2.go`, `v3.go`); k8s.io/streaming
-//! `pkg/httpstream/wsstream/conn.go`.
+//! Owns [`Client`], what a client sends.
+//!
+//! # Invariants
+//! - Nothing is sent on a stream that the kubelet has not taken, where it would be lost.
+//!
+//! Source: client-go `tools/remotecommand` (`v2.go`, `v3.go`); k8s.io/streaming `pkg/httpstream/wsstream/conn.go`.
 
 use futures::future::{self, Either};
 use futures::{Stream as Messages, StreamExt};
@@ -14,7 +17,6 @@ use super::{CLOSE, PING_EVERY, RESIZE, STDIN, STREAMS_TIME};
 use crate::server::Ambient;
 use crate::streams::spdy;
 
-/// See the module.
 pub(super) struct Client<'a> {
     pub(super) ambient: &'a dyn Ambient,
     /// What each stream of the kubelet is for.

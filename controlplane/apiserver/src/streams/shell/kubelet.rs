@@ -1,7 +1,12 @@
 //! From a kubelet to a client.
 //!
-//! Owns: [`Kubelet`], what a kubelet sends. Called by: `shell`. Invariants: it ends when everything that the command says has
-//! come, and how it ended; a connection that is lost before is no success. Source: client-go `tools/remotecommand` (`v2.go`).
+//! Owns [`Kubelet`], what a kubelet sends.
+//!
+//! # Invariants
+//! - It ends when everything that the command says has come, and how it ended.
+//! - A connection that is lost before is no success.
+//!
+//! Source: client-go `tools/remotecommand` (`v2.go`).
 
 use bytes::{BufMut, BytesMut};
 use futures::{Sink, SinkExt};
@@ -14,7 +19,6 @@ use super::{ERROR, STATUS_BYTES_MAX, STDERR, STDOUT, message};
 use crate::Refusal;
 use crate::streams::spdy::{Frame, Frames};
 
-/// See the module.
 pub(super) struct Kubelet<'a, R> {
     frames: Frames<R>,
     /// What each of its streams is for.

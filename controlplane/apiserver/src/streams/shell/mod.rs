@@ -1,9 +1,12 @@
 //! Commands in containers over WebSockets, for kubelets that speak only SPDY.
 //!
-//! Owns: [`translate`]. Called by: `pods`. Invariants: a message is a channel's number and its bytes, a channel of the client
-//! is a stream of the kubelet; the client is told how it ended on the channel of errors, always, as a Status. What comes and
-//! what goes do not wait for each other, since a command may write while it reads. Source: k8s.io/apiserver
-//! `util/proxy/streamtranslator.go`, `websocket.go`; client-go `tools/remotecommand` (`v2.go` to `v5.go`).
+//! # Invariants
+//! - A message is a channel's number and its bytes, a channel of the client is a stream of the kubelet.
+//! - The client is told how it ended on the channel of errors, always, as a Status. What comes and what goes do not wait for each
+//!   other, since a command may write while it reads.
+//!
+//! Source: k8s.io/apiserver `util/proxy/streamtranslator.go`, `websocket.go`; client-go `tools/remotecommand` (`v2.go` to
+//! `v5.go`).
 
 mod client;
 mod kubelet;

@@ -1,7 +1,7 @@
 //! How a command ended.
 //!
-//! Owns: [`outcome`] and [`reason`]. Called by: `shell`. Source: client-go `tools/remotecommand/v4.go`; k8s.io/apiserver
-//! `util/proxy/streamtranslator.go` (`codeExitToStatusError`); k8s.io/streaming `pkg/httpstream/spdy/roundtripper.go`.
+//! Source: client-go `tools/remotecommand/v4.go`; k8s.io/apiserver `util/proxy/streamtranslator.go` (`codeExitToStatusError`);
+//! k8s.io/streaming `pkg/httpstream/spdy/roundtripper.go`.
 
 use bytes::Bytes;
 use keelson_schema::go::quoted;

@@ -1,6 +1,4 @@
 //! Subresources: `status` and `scale` of every kind that has them, and those that one kind alone has.
-//!
-//! Owns: [`of`]. Called by: the life of objects, while they are there.
 
 use serde_json::{Value, json};
 

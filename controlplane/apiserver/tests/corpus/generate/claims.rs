@@ -1,6 +1,7 @@
 //! Claims for devices: who shares them out, and who speaks for them.
 //!
-//! Owns: [`shared`]. Called by: the subresources of claims. Invariants: what is made here goes at the end.
+//! # Invariants
+//! - What is made here goes at the end.
 
 use serde_json::{Value, json};
 

@@ -1,7 +1,8 @@
 //! Creations that are tried and not kept: every field of a kind, there and not there, good and bad.
 //!
-//! Owns: [`each_field`]. Called by: each scene. Invariants: what the real server accepts stays in the object, so that
-//! fields deep inside others are reached; where there are more fields than requests, the seed chooses.
+//! # Invariants
+//! - What the real server accepts stays in the object, so that fields deep inside others are reached.
+//! - Where there are more fields than requests, the seed chooses.
 
 use keelson_schema::codec::Format;
 use serde_json::Value;

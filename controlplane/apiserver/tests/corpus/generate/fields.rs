@@ -1,7 +1,7 @@
 //! The fields of an object, those it has and those it could have, and what can be put in their places.
 //!
-//! Owns: [`places`], [`plausible`] and [`wrong`]. Called by: the requests of every kind. Invariants: fields and their types
-//! come from the schema's data, so a new field is covered without a line here.
+//! # Invariants
+//! - Fields and their types come from the schema's data, so a new field is covered without a line here.
 
 use keelson_schema::Schema;
 use keelson_schema::special::Special;

@@ -1,7 +1,8 @@
 //! Objects that are kept: created, read in every way, watched, changed, deleted.
 //!
-//! Owns: [`from_birth_to_death`]. Called by: the scene of each resource whose objects are kept. Invariants: what is listed
-//! in all namespaces or without one is narrowed by a label, since a server has objects of its own; nothing is left.
+//! # Invariants
+//! - What is listed in all namespaces or without one is narrowed by a label, since a server has objects of its own.
+//! - Nothing is left.
 
 use keelson_schema::codec::Format;
 use serde_json::{Value, json};

@@ -1,9 +1,12 @@
 //! Makes the requests of the corpus and has them answered by a real server.
 //!
-//! Owns: [`Scene`], the requests for one resource; their order is that of the modules below: `create.rs` (each field, in
-//! many ways), `life.rs` (objects that are kept, read, changed and deleted), `below.rs` (subresources). Called by:
-//! recording and the live mode. Invariants: requests follow from the objects in `bases.json`, the schema's data, the seed
-//! and the answers of the real server, which decides what an object may hold; a scene leaves no object behind.
+//! Owns [`Scene`], the requests for one resource; their order is that of the modules below: `create.rs` (each field, in many
+//! ways), `life.rs` (objects that are kept, read, changed and deleted), `below.rs` (subresources).
+//!
+//! # Invariants
+//! - Requests follow from the objects in `bases.json`, the schema's data, the seed and the answers of the real server, which
+//!   decides what an object may hold.
+//! - A scene leaves no object behind.
 
 mod below;
 mod claims;

@@ -1,7 +1,10 @@
-//! Numbers that follow from a seed. Invariant: one seed makes one corpus, on every machine.
+//! Numbers that follow from a seed.
+//!
+//! # Invariants
+//! - One seed makes one corpus, on every machine.
+//!
 //! Source: Steele, Lea, Flood: Fast splittable pseudorandom number generators (`SplitMix64`).
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 

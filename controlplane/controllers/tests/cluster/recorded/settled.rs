@@ -1,6 +1,7 @@
 //! What two runs of the same story have in common.
 //!
-//! Owns: [`settled`]. Invariants: a state of a recording and one of ours are changed alike.
+//! # Invariants
+//! - A state of a recording and one of ours are changed alike.
 
 use std::collections::BTreeSet;
 

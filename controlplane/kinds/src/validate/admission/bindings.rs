@@ -1,6 +1,7 @@
 //! Bindings: where a policy holds, and with which parameters.
 //!
-//! Owns: the kinds ValidatingAdmissionPolicyBinding and MutatingAdmissionPolicyBinding. Called by: [`super::rules`].
+//! Owns the kinds ValidatingAdmissionPolicyBinding and MutatingAdmissionPolicyBinding.
+//!
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateValidatingAdmissionPolicyBinding`).
 
 use std::collections::BTreeSet;

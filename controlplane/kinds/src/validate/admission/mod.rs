@@ -1,7 +1,8 @@
 //! The group `admissionregistration.k8s.io`: who else is asked before an object is kept.
 //!
-//! Owns: webhooks, policies and their bindings, and the rules that say for which requests they are. Called by:
-//! [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation`.
+//! Owns webhooks, policies and their bindings, and the rules that say for which requests they are.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation`.
 
 mod bindings;
 mod policies;

@@ -1,7 +1,8 @@
 //! Policies: expressions that requests must fulfil, or that change objects.
 //!
-//! Owns: the kinds ValidatingAdmissionPolicy and MutatingAdmissionPolicy. Called by: [`super::rules`]. Source:
-//! k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateValidatingAdmissionPolicySpec`,
+//! Owns the kinds ValidatingAdmissionPolicy and MutatingAdmissionPolicy.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateValidatingAdmissionPolicySpec`,
 //! `validateMutatingAdmissionPolicySpec`).
 
 use std::collections::BTreeSet;

@@ -1,7 +1,8 @@
 //! Which requests a webhook or a policy is for.
 //!
-//! Owns: rules by operation, group, version and resource, and what selects objects besides. Called by: webhooks, policies
-//! and bindings. Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateRuleWithOperations`,
+//! Owns rules by operation, group, version and resource, and what selects objects besides.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateRuleWithOperations`,
 //! `validateMatchResources`).
 
 use std::collections::BTreeSet;

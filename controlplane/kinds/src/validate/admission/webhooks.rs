@@ -1,7 +1,8 @@
 //! Webhooks: who is asked over HTTP.
 //!
-//! Owns: the kinds MutatingWebhookConfiguration and ValidatingWebhookConfiguration. Called by: [`super::rules`]. Source:
-//! k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateMutatingWebhook`).
+//! Owns the kinds MutatingWebhookConfiguration and ValidatingWebhookConfiguration.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateMutatingWebhook`).
 
 use super::super::faults::Faults;
 use super::super::place::Place;

@@ -1,7 +1,8 @@
 //! Bundles of trust: the authorities a signer's certificates go back to.
 //!
-//! Owns: the kind ClusterTrustBundle. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/certificates/validation` (`ValidateClusterTrustBundle`).
+//! Owns the kind ClusterTrustBundle.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`ValidateClusterTrustBundle`).
 
 use x509_parser::parse_x509_certificate;
 

@@ -1,8 +1,11 @@
 //! What becomes of a pod's request for a certificate: it is issued, denied or failed, once.
 //!
-//! Owns: the status of PodCertificateRequest. Called by: [`super::rules`]. Invariants: a certificate is for the key that was
-//! asked for, and the status says when it begins and ends. Source: k8s.io/kubernetes `pkg/apis/certificates/validation`
-//! (`ValidatePodCertificateRequestStatusUpdate`).
+//! Owns the status of PodCertificateRequest.
+//!
+//! # Invariants
+//! - A certificate is for the key that was asked for, and the status says when it begins and ends.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`ValidatePodCertificateRequestStatusUpdate`).
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

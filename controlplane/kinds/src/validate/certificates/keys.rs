@@ -1,6 +1,7 @@
 //! Public keys, and what is signed with them.
 //!
-//! Owns: [`Key`], the kinds of keys as Go tells them apart, and the signatures of requests. Called by: the rules of requests.
+//! Owns [`Key`], the kinds of keys as Go tells them apart, and the signatures of requests.
+//!
 //! Source: Go's `crypto/x509` (`parsePublicKey`, `CheckSignature`).
 
 use aws_lc_rs::signature::{

@@ -1,6 +1,6 @@
 //! Addresses of mail, as Go reads them.
 //!
-//! Owns: [`is_address`]. Called by: the rules of issued certificates. Source: Go's `net/mail` (`ParseAddress`), RFC 5322.
+//! Source: Go's `net/mail` (`ParseAddress`), RFC 5322.
 
 /// Whether a text is an address, with or without a name before it.
 pub(super) fn is_address(text: &str) -> bool {

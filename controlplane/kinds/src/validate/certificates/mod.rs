@@ -1,7 +1,8 @@
 //! The group `certificates.k8s.io`.
 //!
-//! Owns: requests for certificates, bundles of trust, and what is read of their PEM. Called by: [`super::rules`]. Source:
-//! k8s.io/kubernetes `pkg/apis/certificates/validation`.
+//! Owns requests for certificates, bundles of trust, and what is read of their PEM.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/certificates/validation`.
 
 mod bundles;
 mod issued;

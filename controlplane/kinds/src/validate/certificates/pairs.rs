@@ -1,6 +1,6 @@
 //! A certificate and its private key, as a Secret keeps them for servers.
 //!
-//! Owns: [`fault`]. Called by: the warnings of Secrets. Source: Go's `crypto/tls` (`X509KeyPair`).
+//! Source: Go's `crypto/tls` (`X509KeyPair`).
 
 use aws_lc_rs::signature::{
     self as algorithm, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair as _,

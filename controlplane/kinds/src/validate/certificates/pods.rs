@@ -1,8 +1,12 @@
 //! Requests for certificates of pods: the agent of a node asks, for one pod and one key.
 //!
-//! Owns: the kind PodCertificateRequest, without its status. Called by: [`super::rules`]. Invariants: a request never
-//! changes; who asks has shown to have the private key. Source: k8s.io/kubernetes `pkg/apis/certificates/validation`
-//! (`ValidatePodCertificateRequestCreate`).
+//! Owns the kind PodCertificateRequest, without its status.
+//!
+//! # Invariants
+//! - A request never changes.
+//! - Who asks has shown to have the private key.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`ValidatePodCertificateRequestCreate`).
 
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::SubjectPublicKeyInfo;

@@ -1,8 +1,11 @@
 //! Requests for certificates: who asks, for what, and who has said yes or no.
 //!
-//! Owns: the kind CertificateSigningRequest, its status and its approval. Called by: [`super::rules`]. Invariants: only
-//! an approval decides, only the status has a certificate, and neither is taken back. Source: k8s.io/kubernetes
-//! `pkg/apis/certificates/validation` (`validateCertificateSigningRequestUpdate`).
+//! Owns the kind CertificateSigningRequest, its status and its approval.
+//!
+//! # Invariants
+//! - Only an approval decides, only the status has a certificate, and neither is taken back.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`validateCertificateSigningRequestUpdate`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,11 @@
 //! Rules of custom resources, in CEL.
 //!
-//! Owns: the forms of rules. Called by: [`super::schema`]. Invariants: whether a rule compiles is said by keelson-custom, which knows the
-//! types of its schema. Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
+//! Owns the forms of rules.
+//!
+//! # Invariants
+//! - Whether a rule compiles is said by keelson-custom, which knows the types of its schema.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
 
 use super::super::faults::Faults;
 use super::super::place::Place;

@@ -1,9 +1,12 @@
 //! Definitions of custom resources.
 //!
-//! Owns: the kind CustomResourceDefinition. Called by: [`super::rules`]. Invariants: a definition is in its beta version,
-//! in which it is kept: what is the same for all versions stands once, and errors name it there. Whether defaults fit
-//! their schema, and whether its rules can be used, is said by keelson-custom. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apis/apiextensions/validation`.
+//! Owns the kind CustomResourceDefinition.
+//!
+//! # Invariants
+//! - A definition is in its beta version, in which it is kept: what is the same for all versions stands once, and errors name it
+//!   there. Whether defaults fit their schema, and whether its rules can be used, is said by keelson-custom.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
 
 mod expressions;
 mod schema;

@@ -1,7 +1,8 @@
 //! Schemas of custom resources.
 //!
-//! Owns: which parts of OpenAPI a schema may use, and the extensions of Kubernetes. Called by: [`super::versions`]. Source:
-//! k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`validateCustomResourceDefinitionValidation`).
+//! Owns which parts of OpenAPI a schema may use, and the extensions of Kubernetes.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`validateCustomResourceDefinitionValidation`).
 
 use keelson_schema::Value;
 

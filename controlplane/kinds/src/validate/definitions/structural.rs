@@ -1,7 +1,11 @@
 //! Structural schemas: each field has one type, which nothing nested changes.
 //!
-//! Owns: the rules that make a schema structural. Called by: [`super::schema`]. Invariants: errors are sorted by their
-//! text, as upstream sorts them. Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema`.
+//! Owns the rules that make a schema structural.
+//!
+//! # Invariants
+//! - Errors are sorted by their text, as upstream sorts them.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema`.
 
 use keelson_schema::Value;
 

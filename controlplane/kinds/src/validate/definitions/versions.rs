@@ -1,7 +1,8 @@
 //! The versions of a custom resource: schemas, subresources, columns, fields to select by.
 //!
-//! Owns: what can stand in each version or once for all. Called by: [`super`]. Source: k8s.io/apiextensions-apiserver
-//! `pkg/apis/apiextensions/validation` (`validateCustomResourceDefinitionVersion`).
+//! Owns what can stand in each version or once for all.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`validateCustomResourceDefinitionVersion`).
 
 use super::super::faults::Faults;
 use super::super::place::Place;

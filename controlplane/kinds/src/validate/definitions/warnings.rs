@@ -1,7 +1,10 @@
 //! What authors of schemas are told that is no error.
 //!
-//! Owns: [`all`]. Called by: [`super::rules`]. Invariants: nobody is told again what the old definition had. Source:
-//! k8s.io/apiextensions-apiserver `pkg/registry/customresourcedefinition/strategy.go`, `pkg/apiserver/validation/formats.go`.
+//! # Invariants
+//! - Nobody is told again what the old definition had.
+//!
+//! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresourcedefinition/strategy.go`,
+//! `pkg/apiserver/validation/formats.go`.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! How a device that several share is divided.
 //!
-//! Owns: policies of capacities. Called by: slices. Source: k8s.io/kubernetes `pkg/apis/resource/validation`
-//! (`validateRequestPolicy`).
+//! Owns policies of capacities.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`validateRequestPolicy`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! Claims for devices, and templates of them.
 //!
-//! Owns: the kinds ResourceClaim and ResourceClaimTemplate. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/resource/validation` (`validateDeviceClaim`).
+//! Owns the kinds ResourceClaim and ResourceClaimTemplate.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`validateDeviceClaim`).
 
 use keelson_cel::{Refusal, devices};
 use keelson_schema::Value;

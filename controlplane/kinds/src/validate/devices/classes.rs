@@ -1,7 +1,8 @@
 //! Classes of devices, and taints that are given to many at once.
 //!
-//! Owns: the kinds DeviceClass and DeviceTaintRule. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/resource/validation` (`ValidateDeviceClass`, `ValidateDeviceTaintRule`).
+//! Owns the kinds DeviceClass and DeviceTaintRule.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`ValidateDeviceClass`, `ValidateDeviceTaintRule`).
 
 use super::super::faults::Faults;
 use super::super::metadata::{self, subdomain_name};

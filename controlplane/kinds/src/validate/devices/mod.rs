@@ -1,7 +1,11 @@
 //! The group `resource.k8s.io`: devices, and who uses them.
 //!
-//! Owns: claims, their templates, classes, taints and slices. Called by: [`super::rules`]. Invariants: what upstream
-//! declares beside its types is in `data/declared.txt` and checked last. Source: k8s.io/kubernetes `pkg/apis/resource/validation`.
+//! Owns claims, their templates, classes, taints and slices.
+//!
+//! # Invariants
+//! - What upstream declares beside its types is in `data/declared.txt` and checked last.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/resource/validation`.
 
 mod capacity;
 mod claims;

@@ -1,7 +1,8 @@
 //! Slices: the devices a driver offers.
 //!
-//! Owns: the kind ResourceSlice. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/resource/validation`
-//! (`validateResourceSliceSpec`).
+//! Owns the kind ResourceSlice.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`validateResourceSliceSpec`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,11 @@
 //! What became of a claim: its devices, and who uses them.
 //!
-//! Owns: the status of the kind ResourceClaim. Called by: [`super::rules`]. Invariants: what is allocated stays until it is
-//! given back as a whole. Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`ValidateResourceClaimStatusUpdate`).
+//! Owns the status of the kind ResourceClaim.
+//!
+//! # Invariants
+//! - What is allocated stays until it is given back as a whole.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`ValidateResourceClaimStatusUpdate`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! Priority levels: how many requests of a flow are served at once, and which wait.
 //!
-//! Owns: the kind PriorityLevelConfiguration. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/flowcontrol/validation` (`ValidatePriorityLevelConfiguration`).
+//! Owns the kind PriorityLevelConfiguration.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation` (`ValidatePriorityLevelConfiguration`).
 
 use keelson_schema::Value;
 

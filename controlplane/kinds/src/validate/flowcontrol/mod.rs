@@ -1,6 +1,7 @@
 //! The group `flowcontrol.apiserver.k8s.io`: which requests wait for which.
 //!
-//! Owns: flow schemas and priority levels, and those of them that nobody may change. Called by: [`super::rules`].
+//! Owns flow schemas and priority levels, and those of them that nobody may change.
+//!
 //! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation`.
 
 mod levels;

@@ -1,7 +1,8 @@
 //! Flow schemas: which requests belong together, and to which priority level.
 //!
-//! Owns: the kind FlowSchema. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation`
-//! (`ValidateFlowSchema`).
+//! Owns the kind FlowSchema.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation` (`ValidateFlowSchema`).
 
 use super::super::faults::Faults;
 use super::super::internal;

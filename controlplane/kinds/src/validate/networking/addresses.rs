@@ -1,7 +1,8 @@
 //! Addresses of services: those that are taken, and the ranges they are from.
 //!
-//! Owns: the kinds IPAddress and ServiceCIDR. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/networking/validation` (`ValidateIPAddress`, `ValidateServiceCIDR`).
+//! Owns the kinds IPAddress and ServiceCIDR.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateIPAddress`, `ValidateServiceCIDR`).
 
 use super::super::faults::{Faults, Form, IMMUTABLE};
 use super::super::ip;

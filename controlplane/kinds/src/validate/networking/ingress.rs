@@ -1,7 +1,8 @@
 //! Ingresses: which requests from outside reach which service.
 //!
-//! Owns: the kind Ingress. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/networking/validation`
-//! (`ValidateIngressCreate`, `ValidateIngressUpdate`).
+//! Owns the kind Ingress.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateIngressCreate`, `ValidateIngressUpdate`).
 
 use super::super::faults::Faults;
 use super::super::ip;

@@ -1,7 +1,8 @@
 //! Ingress classes: who serves ingresses.
 //!
-//! Owns: the kind IngressClass. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/networking/validation`
-//! (`ValidateIngressClass`, `ValidateIngressClassUpdate`).
+//! Owns the kind IngressClass.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateIngressClass`, `ValidateIngressClassUpdate`).
 
 use super::super::faults::Faults;
 use super::super::metadata::{self, subdomain_name};

@@ -1,6 +1,7 @@
 //! The group `networking.k8s.io`.
 //!
-//! Owns: ingresses and their classes, network policies, addresses and ranges of services. Called by: [`super::rules`].
+//! Owns ingresses and their classes, network policies, addresses and ranges of services.
+//!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/validation`, `pkg/registry/networking`.
 
 mod addresses;

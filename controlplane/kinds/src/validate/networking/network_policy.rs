@@ -1,7 +1,8 @@
 //! Network policies: which pods talk to whom.
 //!
-//! Owns: the kind NetworkPolicy. Called by: [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/networking/validation`
-//! (`ValidateNetworkPolicy`), `pkg/registry/networking/networkpolicy`.
+//! Owns the kind NetworkPolicy.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateNetworkPolicy`), `pkg/registry/networking/networkpolicy`.
 
 use keelson_schema::Value;
 

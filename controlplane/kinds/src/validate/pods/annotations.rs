@@ -1,7 +1,8 @@
 //! Annotations of pods that mean something.
 //!
-//! Owns: their rules, and that profiles in fields agree with those in annotations. Called by: [`super::pod`],
-//! [`super::template`]. Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodSpecificAnnotations`).
+//! Owns their rules, and that profiles in fields agree with those in annotations.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodSpecificAnnotations`).
 
 use super::super::faults::Faults;
 use super::super::place::Place;

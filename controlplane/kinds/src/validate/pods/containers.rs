@@ -1,8 +1,9 @@
 //! Containers of all three sorts.
 //!
-//! Owns: what all containers have in common, and what only regular, initial and ephemeral ones may have. Called by:
-//! [`super::spec`]. Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateContainers`,
-//! `validateInitContainers`, `validateEphemeralContainers`).
+//! Owns what all containers have in common, and what only regular, initial and ephemeral ones may have.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateContainers`, `validateInitContainers`,
+//! `validateEphemeralContainers`).
 
 use std::collections::BTreeSet;
 

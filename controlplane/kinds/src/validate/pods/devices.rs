@@ -1,7 +1,8 @@
 //! Claims for devices that a pod makes or uses.
 //!
-//! Owns: `resourceClaims`, and what the status says of them. Called by: [`super::spec`], [`super::pod`]. Source:
-//! k8s.io/kubernetes `pkg/apis/core/validation` (`validatePodResourceClaims`, `validatePodResourceClaimStatuses`,
+//! Owns `resourceClaims`, and what the status says of them.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validatePodResourceClaims`, `validatePodResourceClaimStatuses`,
 //! `validatePodExtendedResourceClaimStatus`).
 
 use std::collections::BTreeSet;

@@ -1,6 +1,7 @@
 //! The environment of a container: variables and where they come from.
 //!
-//! Owns: `env`, `envFrom` and references to fields of the pod. Called by: [`super::containers`], [`super::volumes`].
+//! Owns `env`, `envFrom` and references to fields of the pod.
+//!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateEnv`, `validateObjectFieldSelector`).
 
 use super::super::amount::Amount;

@@ -1,8 +1,9 @@
 //! Pods, and the templates they are made of.
 //!
-//! Owns: the rules of a PodSpec as a whole, in upstream's order; the parts have a file each. Called by: [`pod`], the
-//! kind itself, and every kind with a template. Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go`
-//! (`ValidatePodSpec`), with the feature gates of 1.37 as they are by default.
+//! Owns the rules of a PodSpec as a whole, in upstream's order; the parts have a file each.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go` (`ValidatePodSpec`), with the feature gates of 1.37 as they
+//! are by default.
 
 mod annotations;
 mod containers;

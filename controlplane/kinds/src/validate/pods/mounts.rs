@@ -1,7 +1,8 @@
 //! Where the volumes of a pod are in a container.
 //!
-//! Owns: mounts and devices. Called by: [`super::containers`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidateVolumeMounts`, `ValidateVolumeDevices`).
+//! Owns mounts and devices.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateVolumeMounts`, `ValidateVolumeDevices`).
 
 use std::collections::BTreeSet;
 

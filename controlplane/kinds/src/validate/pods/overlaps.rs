@@ -1,7 +1,8 @@
 //! Files of one volume that are in each other's way.
 //!
-//! Owns: the warnings about their paths. Called by: [`super::warnings`]. Source: k8s.io/kubernetes
-//! `pkg/api/pod/warnings.go` (`warningsForOverlappingVirtualPaths`).
+//! Owns the warnings about their paths.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/pod/warnings.go` (`warningsForOverlappingVirtualPaths`).
 
 use keelson_schema::go::quoted;
 

@@ -1,7 +1,9 @@
 //! Pods themselves: what a new one may be, and what of one can change.
 //!
-//! Owns: the rules of the kind. Called by: [`super::super::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidatePodCreate`, `ValidatePodUpdate`, `ValidatePodStatusUpdate`), `pkg/registry/core/pod`.
+//! Owns the rules of the kind.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodCreate`, `ValidatePodUpdate`, `ValidatePodStatusUpdate`),
+//! `pkg/registry/core/pod`.
 
 use keelson_schema::{Object, Text, Value};
 

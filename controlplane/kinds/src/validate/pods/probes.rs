@@ -1,7 +1,8 @@
 //! Probes, and what runs when a container starts and stops.
 //!
-//! Owns: handlers and their numbers. Called by: [`super::containers`]. Source: k8s.io/kubernetes
-//! `pkg/apis/core/validation` (`validateProbe`, `validateHandler`, `validateLifecycle`).
+//! Owns handlers and their numbers.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateProbe`, `validateHandler`, `validateLifecycle`).
 
 use super::super::faults::Faults;
 use super::super::place::Place;

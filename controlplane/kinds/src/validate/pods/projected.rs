@@ -1,7 +1,8 @@
 //! Volumes whose files come from several places.
 //!
-//! Owns: projected volumes. Called by: [`super::volumes`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`validateProjectionSources`), `names.go`.
+//! Owns projected volumes.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateProjectionSources`), `names.go`.
 
 use std::collections::BTreeSet;
 

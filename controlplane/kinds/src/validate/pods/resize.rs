@@ -1,7 +1,11 @@
 //! Giving a pod more or less to use while it runs.
 //!
-//! Owns: the rules of the subresource `resize`. Called by: [`super::super::rules`]. Invariants: what the subresource does
-//! not write is the old pod's already. Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodResize`).
+//! Owns the rules of the subresource `resize`.
+//!
+//! # Invariants
+//! - What the subresource does not write is the old pod's already.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodResize`).
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,8 +1,9 @@
 //! What containers and pods ask for and may use.
 //!
-//! Owns: requests, limits and claims; what is changed without a restart. Called by: [`super::spec`],
-//! [`super::containers`]. Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateResourceRequirements`,
-//! `validatePodResources`); k8s.io/component-helpers `resource`.
+//! Owns requests, limits and claims; what is changed without a restart.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateResourceRequirements`, `validatePodResources`);
+//! k8s.io/component-helpers `resource`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

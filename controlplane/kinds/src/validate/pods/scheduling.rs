@@ -1,7 +1,8 @@
 //! Where a pod may run.
 //!
-//! Owns: affinity, tolerations, taints, spreading and gates. Called by: [`super::spec`], nodes. Source:
-//! k8s.io/kubernetes `pkg/apis/core/validation` (`validateAffinity`, `ValidateTolerations`,
+//! Owns affinity, tolerations, taints, spreading and gates.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateAffinity`, `ValidateTolerations`,
 //! `validateTopologySpreadConstraints`).
 
 use std::collections::{BTreeMap, BTreeSet};

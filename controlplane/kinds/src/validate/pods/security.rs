@@ -1,8 +1,11 @@
 //! What a pod and its containers may do to their node.
 //!
-//! Owns: security contexts of pods and containers, for Linux and Windows. Called by: [`super::spec`],
-//! [`super::containers`]. Invariants: privileged containers are allowed, as every cluster's API server does it. Source:
-//! k8s.io/kubernetes `pkg/apis/core/validation` (`validatePodSpecSecurityContext`, `ValidateSecurityContext`).
+//! Owns security contexts of pods and containers, for Linux and Windows.
+//!
+//! # Invariants
+//! - Privileged containers are allowed, as every cluster's API server does it.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validatePodSpecSecurityContext`, `ValidateSecurityContext`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,9 @@
 //! What is let through because an object had it already when the rule came.
 //!
-//! Owns: [`Spared`]. Called by: updates. Invariants: nothing is spared in a new object. Source: k8s.io/kubernetes
-//! `pkg/api/pod/util.go` (`GetValidationOptionsFromPodSpecAndMeta`).
+//! # Invariants
+//! - Nothing is spared in a new object.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`GetValidationOptionsFromPodSpecAndMeta`).
 
 use super::super::amount::Amount;
 use super::super::faults::Faults;

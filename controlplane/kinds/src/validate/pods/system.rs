@@ -1,7 +1,8 @@
 //! What depends on the operating system of a pod's node.
 //!
-//! Owns: fields that only Linux or only Windows has, and namespaces of users. Called by: [`super::spec`]. Source:
-//! k8s.io/kubernetes `pkg/apis/core/validation` (`validateOS`, `validateWindows`, `validateHostUsers`).
+//! Owns fields that only Linux or only Windows has, and namespaces of users.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateOS`, `validateWindows`, `validateHostUsers`).
 
 use super::super::faults::Faults;
 use super::super::place::Place;

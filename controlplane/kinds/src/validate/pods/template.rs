@@ -1,7 +1,8 @@
 //! Templates of pods, as workloads have them.
 //!
-//! Owns: the rules of a template, and of the kind PodTemplate. Called by: every kind with a template. Source:
-//! k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodTemplateSpec`).
+//! Owns the rules of a template, and of the kind PodTemplate.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodTemplateSpec`).
 
 use super::super::faults::Faults;
 use super::super::metadata::{self, subdomain_name};

@@ -1,7 +1,8 @@
 //! The volumes of a pod.
 //!
-//! Owns: the kinds of storage a pod can have, and their names. Called by: [`super::spec`]. Source: k8s.io/kubernetes
-//! `pkg/apis/core/validation` (`ValidateVolumes`, `validateVolumeSource`).
+//! Owns the kinds of storage a pod can have, and their names.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateVolumes`, `validateVolumeSource`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

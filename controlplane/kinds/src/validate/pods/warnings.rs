@@ -1,7 +1,8 @@
 //! What is allowed in a pod and likely not meant.
 //!
-//! Owns: the warnings about pods and templates. Called by: the kinds, after their rules found nothing. Source:
-//! k8s.io/kubernetes `pkg/api/pod/warnings.go`, `pkg/api/node/util.go`.
+//! Owns the warnings about pods and templates.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/pod/warnings.go`, `pkg/api/node/util.go`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

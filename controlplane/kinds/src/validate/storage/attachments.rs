@@ -1,7 +1,8 @@
 //! Attachments: which volume is to be at which node.
 //!
-//! Owns: the kind VolumeAttachment. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/storage/validation` (`ValidateVolumeAttachment`).
+//! Owns the kind VolumeAttachment.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateVolumeAttachment`).
 
 use super::super::faults::Faults;
 use super::super::internal;

@@ -1,7 +1,8 @@
 //! Capacity: how much storage of a class there is for some nodes.
 //!
-//! Owns: the kind CSIStorageCapacity. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/storage/validation` (`ValidateCSIStorageCapacity`), `pkg/api/node`.
+//! Owns the kind CSIStorageCapacity.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateCSIStorageCapacity`), `pkg/api/node`.
 
 use super::super::faults::Faults;
 use super::super::metadata::{self, subdomain_name};

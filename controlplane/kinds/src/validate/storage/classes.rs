@@ -1,7 +1,8 @@
 //! Classes: how volumes are made, and what they are like.
 //!
-//! Owns: the kinds StorageClass and VolumeAttributesClass. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/storage/validation` (`ValidateStorageClass`, `ValidateVolumeAttributesClass`).
+//! Owns the kinds StorageClass and VolumeAttributesClass.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateStorageClass`, `ValidateVolumeAttributesClass`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,9 @@
 //! Drivers of storage, and what they say of nodes.
 //!
-//! Owns: the kinds CSIDriver and CSINode. Called by: [`super::rules`]. Source: k8s.io/kubernetes
-//! `pkg/apis/storage/validation` (`ValidateCSIDriver`, `ValidateCSINode`), `pkg/registry/storage/csidriver`.
+//! Owns the kinds CSIDriver and CSINode.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateCSIDriver`, `ValidateCSINode`),
+//! `pkg/registry/storage/csidriver`.
 
 use std::collections::BTreeSet;
 

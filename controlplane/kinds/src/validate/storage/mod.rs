@@ -1,7 +1,8 @@
 //! The group `storage.k8s.io`.
 //!
-//! Owns: classes of storage and of attributes, attachments, drivers, their nodes and their capacity. Called by:
-//! [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/storage/validation`, `pkg/registry/storage`, `pkg/api/storage`.
+//! Owns classes of storage and of attributes, attachments, drivers, their nodes and their capacity.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/storage/validation`, `pkg/registry/storage`, `pkg/api/storage`.
 
 mod attachments;
 mod capacity;

@@ -1,7 +1,8 @@
 //! ReplicationController: the oldest of the workloads, which selects by a plain map.
 //!
-//! Owns: its rules. Called by: [`crate::validate::rules`]. Source: k8s.io/kubernetes `pkg/apis/core/validation`
-//! (`ValidateReplicationController`).
+//! Owns its rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateReplicationController`).
 
 use super::{runs_always, unmatched};
 use crate::names;

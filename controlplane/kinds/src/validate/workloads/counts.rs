@@ -1,8 +1,12 @@
 //! How many pods a workload has, as its status says.
 //!
-//! Owns: the rules of that status for each kind. Called by: [`crate::validate::rules`]. Invariants: no number is negative,
-//! and parts are not more than the whole; faults come in the order of the kind's own rules. Source: k8s.io/kubernetes
-//! `pkg/apis/apps/validation`, `pkg/apis/core/validation` (`ValidateReplicationControllerStatus`).
+//! Owns the rules of that status for each kind.
+//!
+//! # Invariants
+//! - No number is negative, and parts are not more than the whole.
+//! - Faults come in the order of the kind's own rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/validation`, `pkg/apis/core/validation` (`ValidateReplicationControllerStatus`).
 
 use crate::validate::faults::Faults;
 use crate::validate::metadata;

@@ -1,7 +1,8 @@
 //! DaemonSet.
 //!
-//! Owns: its rules. Called by: [`crate::validate::rules`]. Source: k8s.io/kubernetes `pkg/apis/apps/validation`
-//! (`ValidateDaemonSet`).
+//! Owns its rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateDaemonSet`).
 
 use super::{amount, at_most_all, has_odd_values, number_or_percent, refuse, runs_always, unmatched};
 use crate::validate::faults::Faults;

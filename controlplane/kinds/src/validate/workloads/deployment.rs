@@ -1,7 +1,8 @@
 //! Deployment.
 //!
-//! Owns: its rules. Called by: [`crate::validate::rules`]. Source: k8s.io/kubernetes `pkg/apis/apps/validation`
-//! (`ValidateDeployment`).
+//! Owns its rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateDeployment`).
 
 use super::{amount, at_most_all, number_or_percent, refuse, replicas};
 use crate::validate::faults::Faults;

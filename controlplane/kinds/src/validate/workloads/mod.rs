@@ -1,8 +1,8 @@
 //! Kinds that keep pods running.
 //!
-//! Owns: ReplicationController, ReplicaSet, Deployment, StatefulSet, DaemonSet and ControllerRevision. Called by:
-//! [`super::rules`]. Source: k8s.io/kubernetes `pkg/apis/apps/validation`, `pkg/apis/core/validation`
-//! (`ValidateReplicationController`).
+//! Owns ReplicationController, ReplicaSet, Deployment, StatefulSet, DaemonSet and ControllerRevision.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/validation`, `pkg/apis/core/validation` (`ValidateReplicationController`).
 
 pub(crate) mod controller;
 pub(crate) mod counts;

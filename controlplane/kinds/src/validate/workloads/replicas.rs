@@ -1,7 +1,8 @@
 //! ReplicaSet, and the rules it shares with Deployment.
 //!
-//! Owns: its rules. Called by: [`crate::validate::rules`]. Source: k8s.io/kubernetes `pkg/apis/apps/validation`
-//! (`ValidateReplicaSet`).
+//! Owns its rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateReplicaSet`).
 
 use super::{runs_always, selector, selects};
 use crate::validate::faults::Faults;

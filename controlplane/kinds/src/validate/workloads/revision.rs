@@ -1,7 +1,8 @@
 //! ControllerRevision: a state of a workload that others go back to.
 //!
-//! Owns: its rules. Called by: [`crate::validate::rules`]. Source: k8s.io/kubernetes `pkg/apis/apps/validation`
-//! (`ValidateControllerRevisionCreate`).
+//! Owns its rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateControllerRevisionCreate`).
 
 use keelson_schema::Value;
 

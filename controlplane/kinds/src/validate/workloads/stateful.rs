@@ -1,7 +1,8 @@
 //! StatefulSet: pods with names and volumes of their own.
 //!
-//! Owns: its rules. Called by: [`crate::validate::rules`]. Source: k8s.io/kubernetes `pkg/apis/apps/validation`
-//! (`ValidateStatefulSet`).
+//! Owns its rules.
+//!
+//! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateStatefulSet`).
 
 use keelson_schema::{Object, Text, Value};
 

@@ -3,7 +3,7 @@
 use super::Invariant;
 use crate::observed::{Change, Object, Observed};
 
-/// See the module. Judged when a pod gets its node; a node may shrink later.
+/// Judged when a pod gets its node; a node may shrink later.
 pub(super) struct WithinCapacity;
 
 impl Invariant for WithinCapacity {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::{Invariant, OLD};
 use crate::observed::{Change, Object, Observed};
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct EndpointsArePods {
     /// Address of each pod that is gone, and since when, by uid.

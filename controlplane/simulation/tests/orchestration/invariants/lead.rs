@@ -7,7 +7,6 @@ use super::Invariant;
 use crate::network::{Faults, Led};
 use crate::observed::{Change, Object, Observed};
 
-/// See the module.
 pub(super) struct OneLeads {
     faults: Arc<Faults>,
     /// Who held each Lease from which revision on.

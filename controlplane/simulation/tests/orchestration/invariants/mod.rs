@@ -1,6 +1,6 @@
 //! What holds at every revision of the store, whatever fails.
 //!
-//! Owns: [`Invariant`], and [`Recent`], what was so a while ago. Who acts by a cache may act by what was so; nobody by more.
+//! Owns [`Invariant`], and [`Recent`], what was so a while ago. Who acts by a cache may act by what was so; nobody by more.
 
 mod addresses;
 mod binding;
@@ -22,7 +22,6 @@ use crate::observed::{Change, Observed};
 /// Nobody acts by anything older: a watch can be late, and then the request, and some time passes between the two.
 const OLD: Duration = Duration::from_secs(2 * LATE_MAX.as_secs() + 30);
 
-/// See the module.
 pub(crate) trait Invariant: Send {
     /// What a test calls it.
     fn name(&self) -> &'static str;

@@ -3,7 +3,6 @@
 use super::Invariant;
 use crate::observed::{Change, Object, Observed};
 
-/// See the module.
 pub(super) struct PhasesGoOn;
 
 impl Invariant for PhasesGoOn {

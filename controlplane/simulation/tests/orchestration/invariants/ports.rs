@@ -4,7 +4,6 @@ use super::Invariant;
 use super::capacity::bound;
 use crate::observed::{Change, Object, Observed};
 
-/// See the module.
 pub(super) struct PortsAreSingle;
 
 impl Invariant for PortsAreSingle {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::{Invariant, Recent};
 use crate::observed::{Change, Object, Observed};
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct NoPodTooMany {
     /// How many each has wanted lately, by uid.

@@ -1,7 +1,8 @@
 //! Whom a token of an issuer speaks for.
 //!
-//! Owns: [`Claims`], the way from the claims of a token to a user. Called by: [`super::Issuer`], for tokens that are good. Source:
-//! k8s.io/apiserver `plugin/pkg/authenticator/token/oidc/oidc.go` (`getUsername`, `getGroups`, `getUID`).
+//! Owns [`Claims`], the way from the claims of a token to a user.
+//!
+//! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc/oidc.go` (`getUsername`, `getGroups`, `getUID`).
 
 use keelson_schema::go::quoted;
 use serde_json::Value;
@@ -19,7 +20,6 @@ pub struct Mapping {
     pub prefix: String,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
     /// The name of the user.

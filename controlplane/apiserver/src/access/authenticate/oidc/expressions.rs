@@ -1,8 +1,12 @@
 //! What a configuration says of claims in the language for rules.
 //!
-//! Owns: [`Expressions`]: how claims name a user, and what must be true of both. Called by: [`super::Claims`], for tokens that are
-//! good. Invariants: a rule that has no value refuses the token. Source: k8s.io/apiserver
-//! `plugin/pkg/authenticator/token/oidc/oidc.go` (`newClaimsValue`, `getExtra`, `checkValidationRulesEvaluation`).
+//! Owns [`Expressions`]: how claims name a user, and what must be true of both.
+//!
+//! # Invariants
+//! - A rule that has no value refuses the token.
+//!
+//! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc/oidc.go` (`newClaimsValue`, `getExtra`,
+//! `checkValidationRulesEvaluation`).
 
 use keelson_cel::{Map, Value};
 use serde_json::Value as Json;
@@ -10,7 +14,6 @@ use serde_json::Value as Json;
 use crate::access::Identity;
 use crate::access::expression::{Expression, Variable, texts};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(in crate::access) struct Expressions {
     pub(in crate::access) username: Option<Expression>,

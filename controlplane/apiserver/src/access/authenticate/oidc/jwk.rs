@@ -1,7 +1,11 @@
 //! Public keys as issuers publish them.
 //!
-//! Owns: [`Key`]: reading a JSON Web Key, and what it says of a signature. Called by: `keys`. Invariants: a key is used only in the
-//! way of its kind, whatever a token says of itself. Source: RFC 7517, RFC 7518.
+//! Owns [`Key`]: reading a JSON Web Key, and what it says of a signature.
+//!
+//! # Invariants
+//! - A key is used only in the way of its kind, whatever a token says of itself.
+//!
+//! Source: RFC 7517, RFC 7518.
 
 use aws_lc_rs::signature::{
     self, EcdsaVerificationAlgorithm, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
@@ -10,7 +14,6 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-/// See the module.
 pub(super) struct Key {
     /// By which tokens name it; may be empty.
     pub(super) id: String,

@@ -1,8 +1,12 @@
 //! The keys of an issuer, as it publishes them.
 //!
-//! Owns: [`Keys`]: where they are, fetching them, and when to do so again. Called by: [`super::Issuer`]. Invariants: they are fetched
-//! when a token comes that none of the known ones signed, since issuers change their keys; a token that is forged costs no more
-//! than one request in some seconds, whoever sends how many. Source: go-oidc `jwks.go`; OpenID Connect Discovery 1.0.
+//! Owns [`Keys`]: where they are, fetching them, and when to do so again.
+//!
+//! # Invariants
+//! - They are fetched when a token comes that none of the known ones signed, since issuers change their keys.
+//! - A token that is forged costs no more than one request in some seconds, whoever sends how many.
+//!
+//! Source: go-oidc `jwks.go`; OpenID Connect Discovery 1.0.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +29,6 @@ const FRESH: Duration = Duration::from_secs(5);
 /// How long an issuer may take to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Keys {
     known: Mutex<Known>,

@@ -1,8 +1,13 @@
 //! Tokens of others who know people: OpenID Connect.
 //!
-//! Owns: [`Issuer`]: which tokens of it count, and for whom they speak. Called by: [`super::Tokens`]. Invariants: a token counts only
-//! with a signature by a key of its issuer, for one of the audiences, within its time, and with all claims that are required;
-//! whoever else's it is, is not looked at. Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc`; go-oidc `verify.go`.
+//! Owns [`Issuer`]: which tokens of it count, and for whom they speak.
+//!
+//! # Invariants
+//! - A token counts only with a signature by a key of its issuer, for one of the audiences, within its time, and with all claims
+//!   that are required.
+//! - Whoever else's it is, is not looked at.
+//!
+//! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc`; go-oidc `verify.go`.
 
 mod claims;
 mod expressions;
@@ -45,7 +50,6 @@ pub struct IssuerSettings {
     pub claims: ClaimMappings,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct Issuer {
     settings: IssuerSettings,

@@ -1,8 +1,11 @@
 //! What a node may do: read what its pods need, and say how it is.
 //!
-//! Owns: [`judge`]. Called by: the judgement, for users of the group `system:nodes`. Invariants: a node reads exactly the
-//! Secrets, ConfigMaps, claims, volumes and accounts that pods on it name, as the store shows them when it asks; nothing is
-//! remembered, so what leaves a node is out of its reach at once. Source: k8s.io/kubernetes `plugin/pkg/auth/authorizer/node`.
+//! # Invariants
+//! - A node reads exactly the Secrets, ConfigMaps, claims, volumes and accounts that pods on it name, as the store shows them
+//!   when it asks.
+//! - Nothing is remembered, so what leaves a node is out of its reach at once.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/auth/authorizer/node`.
 
 mod named;
 mod related;

@@ -1,8 +1,12 @@
 //! What pods and volumes name.
 //!
-//! Owns: the names of each kind that a pod needs, and the Secrets of a volume that a node uses. Called by: `related`. Invariants:
-//! a pod that a node made by itself needs nothing: a node gives itself no rights. Source: k8s.io/kubernetes `pkg/api/v1/pod`
-//! (`VisitPodSecretNames`, `VisitPodConfigmapNames`), `pkg/api/v1/persistentvolume` (`VisitPVSecretNames`).
+//! Owns the names of each kind that a pod needs, and the Secrets of a volume that a node uses.
+//!
+//! # Invariants
+//! - A pod that a node made by itself needs nothing: a node gives itself no rights.
+//!
+//! Source: k8s.io/kubernetes `pkg/api/v1/pod` (`VisitPodSecretNames`, `VisitPodConfigmapNames`), `pkg/api/v1/persistentvolume`
+//! (`VisitPVSecretNames`).
 
 use keelson_schema::{Object, Value};
 

@@ -1,7 +1,10 @@
 //! What an object is to a node.
 //!
-//! Owns: [`Relations`]. Called by: the judgement of nodes. Invariants: all reads of one question show one revision; only those
-//! values are decoded that have the names in question somewhere in their bytes, since a namespace may have thousands of pods.
+//! # Invariants
+//! - All reads of one question show one revision.
+//! - Only those values are decoded that have the names in question somewhere in their bytes, since a namespace may have thousands
+//!   of pods.
+//!
 //! Source: k8s.io/kubernetes `plugin/pkg/auth/authorizer/node/graph.go`.
 
 use futures::StreamExt;
@@ -30,7 +33,6 @@ pub(super) enum Thing {
     Certificate,
 }
 
-/// See the module.
 #[derive(Clone, Copy)]
 pub struct Relations<'a> {
     schema: Schema,

@@ -1,7 +1,9 @@
 //! One limit of a LimitRange, held against what is asked for.
 //!
-//! Owns: [`Constraint`]. Called by: the plugin. Invariants: numbers are compared in thousandths, or as whole ones where
-//! thousandths have no room. Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`minConstraint` and its siblings).
+//! # Invariants
+//! - Numbers are compared in thousandths, or as whole ones where thousandths have no room.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`minConstraint` and its siblings).
 
 use keelson_kinds::quota::{Amount, Amounts};
 use keelson_schema::Object;
@@ -26,7 +28,6 @@ enum Rule {
     Ratio,
 }
 
-/// See the module.
 pub(super) struct Constraint<'a> {
     rule: Rule,
     resource: &'a str,

@@ -1,6 +1,9 @@
 //! What containers ask for that say nothing.
 //!
-//! Owns: [`set`]. Called by: the plugin. Invariants: what a container says stays; what was set is told in an annotation.
+//! # Invariants
+//! - What a container says stays.
+//! - What was set is told in an annotation.
+//!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`mergePodResourceRequirements`).
 
 use keelson_schema::{Object, Value};

@@ -1,7 +1,11 @@
 //! `LimitRanger`: containers, pods and claims ask for neither too little nor too much, and for something where they are silent.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Invariants: every LimitRange of the namespace holds. Source:
-//! k8s.io/kubernetes `plugin/pkg/admission/limitranger`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - Every LimitRange of the namespace holds.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger`.
 
 mod constraint;
 mod defaults;
@@ -22,7 +26,6 @@ use constraint::{Asked, Constraint};
 
 const RANGES: Qualified<'_> = Qualified { group: "", name: "limitranges" };
 
-/// See the module.
 pub(super) struct LimitRanger;
 
 #[async_trait]

@@ -1,7 +1,8 @@
 //! Which certificates an agent may ask for: its own, and those of the pods on its node.
 //!
-//! Owns: the rules for requests. Called by: the plugin. Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction`
-//! (`admitCSR`, `admitPodCertificateRequest`).
+//! Owns the rules for requests.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitCSR`, `admitPodCertificateRequest`).
 
 use std::sync::Arc;
 

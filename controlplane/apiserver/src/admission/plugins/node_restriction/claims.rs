@@ -1,7 +1,8 @@
 //! What an agent may say of a claim for a volume: how large the volume is.
 //!
-//! Owns: the rule for claims. Called by: the plugin. Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction`
-//! (`admitPVCStatus`).
+//! Owns the rule for claims.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitPVCStatus`).
 
 use keelson_kinds::strategy::same;
 use keelson_schema::go::quoted;

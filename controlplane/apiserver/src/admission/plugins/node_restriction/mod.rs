@@ -1,7 +1,12 @@
 //! `NodeRestriction`: a node's agent changes its own node, and what runs there.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Invariants: roles say which kinds an agent may write; this says
-//! which objects. Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction`, `pkg/auth/nodeidentifier`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - Roles say which kinds an agent may write.
+//! - This says which objects.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction`, `pkg/auth/nodeidentifier`.
 
 mod certificates;
 mod claims;
@@ -22,7 +27,6 @@ use crate::admission::{Attempt, Companions, Operation, Plugin};
 const AGENT: &str = "system:node:";
 const AGENTS: &str = "system:nodes";
 
-/// See the module.
 pub(super) struct NodeRestriction;
 
 /// What an agent tries, and for which node it speaks.

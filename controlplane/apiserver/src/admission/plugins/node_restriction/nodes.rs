@@ -1,8 +1,13 @@
 //! What an agent may say of its node.
 //!
-//! Owns: the rules for nodes. Called by: the plugin. Invariants: an agent takes its node out of use, and not into another one:
-//! labels that pods are placed by, and taints, are not its own to choose. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/noderestriction` (`admitNode`); k8s.io/kubelet `pkg/apis/well_known_labels.go`.
+//! Owns the rules for nodes.
+//!
+//! # Invariants
+//! - An agent takes its node out of use, and not into another one: labels that pods are placed by, and taints, are not its own to
+//!   choose.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitNode`); k8s.io/kubelet
+//! `pkg/apis/well_known_labels.go`.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,11 @@
 //! Which pods an agent may write.
 //!
-//! Owns: the rules for pods. Called by: the plugin. Invariants: a pod that an agent makes shows what its node runs anyway, and
-//! reaches nothing of the API. Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitPod`), `pkg/api/pod/util.go`
+//! Owns the rules for pods.
+//!
+//! # Invariants
+//! - A pod that an agent makes shows what its node runs anyway, and reaches nothing of the API.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitPod`), `pkg/api/pod/util.go`
 //! (`HasAPIObjectReference`).
 
 use keelson_schema::go::quoted;

@@ -1,7 +1,9 @@
 //! Which tokens an agent may ask for: those of pods on its node, for those whom the pods speak to.
 //!
-//! Owns: the rule for tokens. Called by: the plugin. Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction`
-//! (`admitServiceAccount`, `podReferencesAudience`); k8s.io/csi-translation-lib `plugins`.
+//! Owns the rule for tokens.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitServiceAccount`, `podReferencesAudience`);
+//! k8s.io/csi-translation-lib `plugins`.
 
 use keelson_schema::Object;
 use keelson_schema::go::quoted;

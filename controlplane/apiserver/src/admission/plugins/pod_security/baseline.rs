@@ -1,6 +1,8 @@
 //! What no pod may have that is not to reach its node.
 //!
-//! Owns: the checks of the baseline. Called by: the table of checks. Source: k8s.io/pod-security-admission `policy/check_*.go`.
+//! Owns the checks of the baseline.
+//!
+//! Source: k8s.io/pod-security-admission `policy/check_*.go`.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,12 @@
 //! The checks there are, since which release, and what they find together.
 //!
-//! Owns: the table of checks and [`Verdict`]. Called by: the plugin. Invariants: checks of the baseline come before those of the
-//! restricted level, both in the order of upstream's names; a restricted check may stand for one of the baseline. Source:
-//! k8s.io/pod-security-admission `policy/registry.go`, `policy/checks.go`.
+//! Owns the table of checks and [`Verdict`].
+//!
+//! # Invariants
+//! - Checks of the baseline come before those of the restricted level, both in the order of upstream's names.
+//! - A restricted check may stand for one of the baseline.
+//!
+//! Source: k8s.io/pod-security-admission `policy/registry.go`, `policy/checks.go`.
 
 use super::policy::{Level, Target, Version};
 use super::subject::Subject;

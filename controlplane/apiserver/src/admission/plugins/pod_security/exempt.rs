@@ -1,7 +1,6 @@
 //! What holds where namespaces say nothing, and what is not looked at.
 //!
-//! Owns: [`PodSecuritySettings`]. Called by: the plugin; read from the configuration of admission. Source:
-//! k8s.io/pod-security-admission `admission/api`.
+//! Source: k8s.io/pod-security-admission `admission/api`.
 
 use keelson_schema::Object;
 use keelson_schema::go::quoted;
@@ -9,7 +8,7 @@ use keelson_schema::go::quoted;
 use super::policy::Policy;
 use crate::field::FieldError;
 
-/// See the module. The default allows everything and exempts nobody, as upstream's.
+/// The default allows everything and exempts nobody, as upstream's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodSecuritySettings {
     /// What holds where a namespace says nothing.

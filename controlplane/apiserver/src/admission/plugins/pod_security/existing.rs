@@ -1,8 +1,10 @@
 //! Pods that are there when their namespace becomes stricter.
 //!
-//! Owns: [`warnings`]. Called by: the plugin. Invariants: they stay, and whoever changes the namespace is told; of pods with one
-//! controller, one is looked at first. Source: k8s.io/pod-security-admission `admission/admission.go`
-//! (`EvaluatePodsInNamespace`).
+//! # Invariants
+//! - They stay, and whoever changes the namespace is told.
+//! - Of pods with one controller, one is looked at first.
+//!
+//! Source: k8s.io/pod-security-admission `admission/admission.go` (`EvaluatePodsInNamespace`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,8 +1,12 @@
 //! `PodSecurity`: pods keep to the level that their namespace asks for.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Invariants: pods are refused, what makes pods is warned of; what
-//! is exempt is not looked at. Source: k8s.io/pod-security-admission `admission`; k8s.io/kubernetes
-//! `plugin/pkg/admission/security/podsecurity`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - Pods are refused, what makes pods is warned of.
+//! - What is exempt is not looked at.
+//!
+//! Source: k8s.io/pod-security-admission `admission`; k8s.io/kubernetes `plugin/pkg/admission/security/podsecurity`.
 
 mod baseline;
 mod checks;
@@ -41,7 +45,6 @@ const TEMPLATES: [(&str, &str, &[&str]); 8] = [
 /// Below pods, what changes nothing that counts here.
 const IGNORED: [&str; 8] = ["exec", "attach", "binding", "eviction", "log", "portforward", "proxy", "status"];
 
-/// See the module.
 pub(super) struct PodSecurity(pub(super) PodSecuritySettings);
 
 #[async_trait]

@@ -1,8 +1,11 @@
 //! Which level a namespace asks for.
 //!
-//! Owns: [`Policy`], [`Target`], [`Level`], [`Version`], and how labels say them. Called by: the plugin, its settings. Invariants:
-//! labels that mean nothing make the policy stricter where it refuses, and silent where it only tells. Source:
-//! k8s.io/pod-security-admission `api/helpers.go`.
+//! Owns [`Policy`], [`Target`], [`Level`], [`Version`], and how labels say them.
+//!
+//! # Invariants
+//! - Labels that mean nothing make the policy stricter where it refuses, and silent where it only tells.
+//!
+//! Source: k8s.io/pod-security-admission `api/helpers.go`.
 
 use std::fmt;
 

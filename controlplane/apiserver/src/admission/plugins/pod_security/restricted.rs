@@ -1,7 +1,11 @@
 //! What a pod must say that is to do no harm even if its program is taken over.
 //!
-//! Owns: the checks of the restricted level. Called by: the table of checks. Invariants: rules about Linux do not hold for pods
-//! of Windows. Source: k8s.io/pod-security-admission `policy/check_*.go`.
+//! Owns the checks of the restricted level.
+//!
+//! # Invariants
+//! - Rules about Linux do not hold for pods of Windows.
+//!
+//! Source: k8s.io/pod-security-admission `policy/check_*.go`.
 
 use keelson_schema::{Object, Value};
 

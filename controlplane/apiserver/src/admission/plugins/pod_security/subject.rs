@@ -1,13 +1,13 @@
 //! A pod, or the description of one, as the checks look at it.
 //!
-//! Owns: [`Subject`] and the words in which checks name what is wrong. Called by: the checks. Source:
-//! k8s.io/pod-security-admission `policy/visitor.go`, `policy/helpers.go`.
+//! Owns [`Subject`] and the words in which checks name what is wrong.
+//!
+//! Source: k8s.io/pod-security-admission `policy/visitor.go`, `policy/helpers.go`.
 
 use keelson_schema::{Object, Value};
 
 use crate::admission::tree::{structs, text};
 
-/// See the module.
 #[derive(Clone, Copy)]
 pub(super) struct Subject<'a> {
     /// With its metadata.

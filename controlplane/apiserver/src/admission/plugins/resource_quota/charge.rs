@@ -1,8 +1,10 @@
 //! What an object takes of the quotas of its namespace.
 //!
-//! Owns: [`Subject::charge`]. Called by: the plugin. Invariants: a pure function; only what grows is charged, and what shrinks is
-//! given back by the controller that counts. Source: k8s.io/apiserver `admission/plugin/resourcequota/controller.go`
-//! (`CheckRequest`).
+//! # Invariants
+//! - A pure function.
+//! - Only what grows is charged, and what shrinks is given back by the controller that counts.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/resourcequota/controller.go` (`CheckRequest`).
 
 use keelson_kinds::quota::{Amount, Amounts, Around, Evaluator, Scope};
 use keelson_schema::Object;

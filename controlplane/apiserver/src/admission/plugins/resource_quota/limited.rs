@@ -1,7 +1,8 @@
 //! What may be had only where a quota counts it.
 //!
-//! Owns: [`Limited`], an entry of the plugin's configuration, and what follows from all of them for one object. Called by: the
-//! plugin. Source: k8s.io/apiserver `admission/plugin/resourcequota/apis`, `limitedByDefault`, `getMatchedLimitedScopes`.
+//! Owns [`Limited`], an entry of the plugin's configuration, and what follows from all of them for one object.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/resourcequota/apis`, `limitedByDefault`, `getMatchedLimitedScopes`.
 
 use keelson_kinds::quota::{Amount, Amounts, Evaluator, Scope};
 use keelson_schema::Object;

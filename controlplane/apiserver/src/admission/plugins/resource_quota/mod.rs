@@ -1,11 +1,14 @@
 //! `ResourceQuota`: a namespace holds no more than its quotas allow.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`], last, so that nothing is charged for what others refuse.
-//! Invariants: what an object counts for is charged in the transaction that writes it, against the very quota that was read: a
-//! quota of a hundred is full with the hundredth object, however many clients and servers there are, and a write that fails
-//! charges nothing. Of several quotas the first is charged there, the others before it, each at a revision of its own; one that
-//! another server charges in the meantime keeps the charge of a write that fails, until it is counted again. Source:
-//! k8s.io/apiserver `admission/plugin/resourcequota`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - What an object counts for is charged in the transaction that writes it, against the very quota that was read: a quota of a
+//!   hundred is full with the hundredth object, however many clients and servers there are, and a write that fails charges
+//!   nothing. Of several quotas the first is charged there, the others before it, each at a revision of its own; one that another
+//!   server charges in the meantime keeps the charge of a write that fails, until it is counted again.
+//!
+//! Source: k8s.io/apiserver `admission/plugin/resourcequota`.
 
 mod charge;
 mod limited;
@@ -30,7 +33,6 @@ use turns::Turns;
 const RESIZED: [&str; 4] = ["pods", "services", "persistentvolumeclaims", "resourceclaims"];
 const QUOTAS: Qualified<'_> = Qualified { group: "", name: "resourcequotas" };
 
-/// See the module.
 pub(super) struct ResourceQuota {
     /// What needs a quota to be there.
     limited: Vec<Limited>,

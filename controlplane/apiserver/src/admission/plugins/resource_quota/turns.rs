@@ -1,7 +1,9 @@
 //! Who writes to the quotas of a namespace, one after the other.
 //!
-//! Owns: [`Turns`]. Called by: the plugin. Invariants: a turn ends with the request that has it; they come in the order in which
-//! they were asked for. Exactness does not rest on this: it saves the work of writes that would not hold.
+//! # Invariants
+//! - A turn ends with the request that has it.
+//! - They come in the order in which they were asked for. Exactness does not rest on this: it saves the work of writes that would
+//!   not hold.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +14,6 @@ use tokio::sync::{Mutex as Queue, OwnedMutexGuard};
 /// More namespaces than this are looked through for those nobody waits in any more.
 const KEPT_MAX: usize = 64;
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Turns(Mutex<HashMap<String, Arc<Queue<()>>>>);
 

@@ -1,7 +1,6 @@
 //! Accounts that say which secrets their pods may use.
 //!
-//! Owns: [`check`], [`check_ephemeral`]. Called by: the plugin. Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount`
-//! (`limitSecretReferences`).
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount` (`limitSecretReferences`).
 
 use keelson_schema::Object;
 

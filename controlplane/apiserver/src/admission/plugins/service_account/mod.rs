@@ -1,8 +1,12 @@
 //! `ServiceAccount`: every pod runs as an account of its namespace, and has a token of it.
 //!
-//! Owns: the plugin. Called by: [`crate::admission::Admission`]. Invariants: no pod without an account that is there, but for
-//! those that mirror what a node runs by itself, which have none and reach no secrets. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/serviceaccount`.
+//! Owns the plugin.
+//!
+//! # Invariants
+//! - No pod without an account that is there, but for those that mirror what a node runs by itself, which have none and reach no
+//!   secrets.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount`.
 
 mod limits;
 mod mount;
@@ -29,7 +33,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// On pods that a node runs by itself.
 pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
 
-/// See the module.
 pub(super) struct ServiceAccount;
 
 #[async_trait]

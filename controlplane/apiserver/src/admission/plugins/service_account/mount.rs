@@ -1,7 +1,9 @@
 //! The volume with a token that containers find where clients of the API look for it.
 //!
-//! Owns: [`token`]. Called by: the plugin. Invariants: what a pod mounts at that place itself stays. Source: k8s.io/kubernetes
-//! `plugin/pkg/admission/serviceaccount` (`mountServiceAccountToken`, `TokenVolumeSource`).
+//! # Invariants
+//! - What a pod mounts at that place itself stays.
+//!
+//! Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount` (`mountServiceAccountToken`, `TokenVolumeSource`).
 
 use keelson_schema::{Object, Text, Value};
 

@@ -1,7 +1,6 @@
 //! Which secrets a pod names.
 //!
-//! Owns: [`has_any`], [`of_container`]. Called by: plugins. Source: k8s.io/kubernetes `pkg/api/pod/util.go`
-//! (`VisitPodSecretNames`).
+//! Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`VisitPodSecretNames`).
 
 use keelson_schema::Object;
 
