@@ -150,13 +150,17 @@ impl Default for MembershipOptions {
 
 pub(crate) fn raft_config(options: &NodeOptions) -> Result<Arc<Config>, openraft::ConfigError> {
     let timing = &options.timing;
+    let lease_ms = timing.election_ms * 7 / 10;
     let config = Config {
         cluster_name: format!("{:x}", options.cluster),
         heartbeat_interval: timing.heartbeat_ms,
         // openraft waits for the end of the leader's lease, whose length is the maximum here, and then for a time drawn
         // between the two: together 1 to 1.4 times what was asked for.
         election_timeout_min: timing.election_ms * 3 / 10,
-        election_timeout_max: timing.election_ms * 7 / 10,
+        election_timeout_max: lease_ms,
+        // A leader without a quorum pauses its heartbeats, or a follower that still hears them would refuse its vote to the
+        // others for ever. The shortest pause that openraft allows: that follower's lease and one election.
+        quorum_loss_probe_interval: Some(2 * lease_ms),
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
         // The keeper decides when to flush and what to purge.

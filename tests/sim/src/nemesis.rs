@@ -66,7 +66,7 @@ impl Nemesis {
             self.disturb(kind).await;
             self.restart_some().await;
             let mut pause_us = draw(self.world.plan.step_max.as_micros() as u64);
-            if kind == Kind::Partition && percent(50) {
+            if matches!(kind, Kind::Partition | Kind::Link) && percent(50) {
                 // Long enough for the others to elect another leader and serve clients beside the one that is cut off.
                 pause_us += 200_000 + draw(300_000);
             }
@@ -133,6 +133,7 @@ impl Nemesis {
             Kind::DiskError => self.inject(id, Fault::Io),
             Kind::Stall => self.stall(id),
             Kind::Partition => self.partition(id),
+            Kind::Link => self.cut_link(id, members[draw(members.len() as u64) as usize].id),
             Kind::Loss => {
                 let percent = if percent(50) { 0 } else { 1 + draw(4) as u32 };
                 self.world.trace(format_args!("{percent} percent of the messages get lost"));
@@ -203,6 +204,20 @@ impl Nemesis {
                 self.world.trace("the network is whole");
                 network.heal();
             }
+        }
+    }
+
+    fn cut_link(&self, from: MemberId, to: MemberId) {
+        let network = &self.world.network;
+        if from == to {
+            self.world.trace("the network is whole");
+            network.heal();
+        } else if percent(30) {
+            self.world.trace(format_args!("the link from member {from} to {to} is cut"));
+            network.cut(from, to);
+        } else {
+            self.world.trace(format_args!("the link between members {from} and {to} is cut"));
+            network.isolate(from, [to]);
         }
     }
 

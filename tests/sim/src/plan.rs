@@ -25,7 +25,7 @@ pub enum Kind {
     DiskError,
     /// Syncs take long.
     Stall,
-    /// Links are cut in one direction or both.
+    /// All links of a member are cut, in one direction or both.
     Partition,
     /// Messages and answers get lost.
     Loss,
@@ -37,11 +37,13 @@ pub enum Kind {
     Membership,
     /// Members stop in good order and come back.
     Stop,
+    /// Single links are cut, so that members disagree about who can be reached.
+    Link,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Kind; 10] = [
+    pub const ALL: [Kind; 11] = [
         Kind::Crash,
         Kind::TornWrite,
         Kind::DiskError,
@@ -52,6 +54,7 @@ impl Kind {
         Kind::Transfer,
         Kind::Membership,
         Kind::Stop,
+        Kind::Link,
     ];
 }
 
