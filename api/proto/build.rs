@@ -21,5 +21,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_client(true)
         .build_server(true)
         .compile_fds(descriptors)?;
+    // Outside the descriptor set: reflection and the JSON gateway show etcd's API and no more.
+    println!("cargo:rerun-if-changed=proto/upgrade.proto");
+    tonic_prost_build::configure().compile_fds(protox::compile(["upgrade.proto"], ["proto"])?)?;
     Ok(())
 }

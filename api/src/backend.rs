@@ -34,6 +34,8 @@ pub type VisitKeyValue<'a> = dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()> + 'a;
 pub trait View: Send + Sync + 'static {
     /// The newest revision.
     fn revision(&self) -> Revision;
+    /// The cluster's format level.
+    fn level(&self) -> keelson_mvcc::FormatLevel;
     /// The compaction mark; -1 while nothing was ever compacted.
     fn compacted(&self) -> Revision;
     /// The highest mark whose dead rows are all gone from this member's disk.

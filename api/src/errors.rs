@@ -208,6 +208,7 @@ pub fn from_propose(error: ProposeError) -> WireError {
         ProposeError::Timeout(cause) => from_timeout(cause),
         ProposeError::LeaderChanged => LEADER_CHANGED,
         ProposeError::TooLarge => REQUEST_TOO_LARGE,
+        ProposeError::FormatLevel => NOT_CAPABLE,
         ProposeError::Overloaded => TOO_MANY_REQUESTS,
         ProposeError::Stopped => STOPPED,
     }

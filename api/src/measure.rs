@@ -82,6 +82,6 @@ pub fn name_of(command: &Command) -> &'static str {
             AuthCommand::RoleGrant { .. } => "AuthRoleGrantPermission",
             AuthCommand::RoleRevoke { .. } => "AuthRoleRevokePermission",
         },
-        Command::As { command, .. } => name_of(command),
+        Command::As { command, .. } | Command::Annotated { command, .. } => name_of(command),
     }
 }

@@ -42,6 +42,7 @@ use crate::{
     measure::{self, Measures},
     options::ApiOptions,
     quota::Quota,
+    services::{KIND_FORMAT_LEVEL, handle_format_level},
 };
 
 /// How often a client that waits for the physical end of a compaction is looked after; the work itself takes longer.
@@ -51,6 +52,8 @@ const COMPACTION_POLL: Duration = Duration::from_millis(20);
 
 /// Are you there? The answer is empty.
 const KIND_PROBE: u8 = 4;
+/// The start of the response to a peer call that a release does not know. Later releases recognise earlier ones by it.
+pub(crate) const UNKNOWN_KIND: &str = "unknown kind of request";
 
 /// What the wiring hands in.
 pub struct Parts {
@@ -323,7 +326,8 @@ impl CallHandler for AppState {
                 KIND_LEASE_TIME_TO_LIVE => state.leases.handle_time_to_live(body).await,
                 KIND_HISTORY_HASH => state.handle_history_hash(body).await,
                 KIND_PROBE => Ok(Bytes::new()),
-                other => Err(format!("unknown kind of request: {other}")),
+                KIND_FORMAT_LEVEL => Ok(handle_format_level()),
+                other => Err(format!("{UNKNOWN_KIND}: {other}")),
             }
         })
     }

@@ -34,7 +34,8 @@ fn is_kept_from_damaged_data(command: &Command) -> bool {
         | Command::AlarmClear(_)
         | Command::MetaSet { .. }
         | Command::Auth(_)
-        | Command::As { .. } => false,
+        | Command::As { .. }
+        | Command::Annotated { .. } => false,
     }
 }
 

@@ -2,11 +2,11 @@
 //!
 //! Owns the encoding, which is one contiguous buffer per command.
 //!
-//! Layout: `version u8 | tag u8 | body`. Numbers are LEB128 varints (signed ones zig-zag), byte strings are a varint
+//! Layout: `level u8 | tag u8 | body`. Numbers are LEB128 varints (signed ones zig-zag), byte strings are a varint
 //! length followed by the bytes, lists a varint count followed by the items, flags one byte of bits.
 //!
 //! # Invariants
-//! - The first byte is the format version.
+//! - The first byte is the lowest format level that knows the command, whatever the cluster's level is.
 //! - Decoding any bytes either gives a command or an error, never a panic.
 //! - `decode(encode(c)) == c`.
 //! - A decoded command shares the input buffer.
@@ -17,13 +17,12 @@ use bytes::{Buf, BufMut, Bytes};
 
 use auth::get_text;
 
+use crate::annotation::{Annotation, NoteTooLong};
+use crate::level::FormatLevel;
 use crate::types::{
     Alarm, AlarmKind, Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Put,
     RangeOptions, SortOrder, SortTarget, Txn, TxnOp,
 };
-
-/// Version of the command format. A member refuses entries of a version it does not know.
-pub const FORMAT_VERSION: u8 = 1;
 
 /// Transactions nest at most this deep; the API's operation limit stops far earlier.
 const DEPTH_MAX: u32 = 130;
@@ -32,9 +31,14 @@ const DEPTH_MAX: u32 = 130;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error(
-        "command format version {0} is unknown to this build (it knows {FORMAT_VERSION}): upgrade this member"
+        "the command has format level {0}, this build speaks up to level {known}: upgrade this member",
+        known = FormatLevel::NEWEST
     )]
-    UnknownVersion(u8),
+    UnknownLevel(u8),
+    #[error("a command of format level {actual} is marked as level {marked}")]
+    WrongLevel { actual: FormatLevel, marked: FormatLevel },
+    #[error(transparent)]
+    Note(#[from] NoteTooLong),
     #[error("unknown tag {tag} of {what}")]
     UnknownTag { what: &'static str, tag: u8 },
     #[error("the command ends in the middle of {0}")]
@@ -61,10 +65,11 @@ const TAG_ALARM_CLEAR: u8 = 9;
 const TAG_META_SET: u8 = 10;
 const TAG_AUTH: u8 = 11;
 const TAG_AS: u8 = 12;
+const TAG_ANNOTATED: u8 = 13;
 
 /// Appends the encoded command to `out`.
 pub fn encode(command: &Command, out: &mut impl BufMut) {
-    out.put_u8(FORMAT_VERSION);
+    out.put_u8(command.level().number());
     put_command(command, out);
 }
 
@@ -125,10 +130,21 @@ fn put_command(command: &Command, out: &mut impl BufMut) {
             auth::put_auth(command, out);
         }
         Command::As { caller, command } => {
-            debug_assert!(!matches!(**command, Command::As { .. }), "a command has one caller");
+            // Asserted in every build: an entry that does not decode would stop all members.
+            assert!(
+                !matches!(**command, Command::As { .. } | Command::Annotated { .. }),
+                "a caller wraps a plain command"
+            );
             out.put_u8(TAG_AS);
             put_bytes(caller.user.as_bytes(), out);
             put_varint(caller.auth_revision, out);
+            put_command(command, out);
+        }
+        Command::Annotated { annotation, command } => {
+            assert!(!matches!(**command, Command::Annotated { .. }), "a command has one annotation");
+            out.put_u8(TAG_ANNOTATED);
+            out.put_u8(annotation.retention_class());
+            put_bytes(annotation.note(), out);
             put_command(command, out);
         }
     }
@@ -140,6 +156,9 @@ pub fn encoded_len_bound(command: &Command) -> usize {
     2 + match command {
         Command::Auth(command) => auth::auth_bound(command),
         Command::As { caller, command } => 2 * NUMBER + caller.user.len() + encoded_len_bound(command),
+        Command::Annotated { annotation, command } => {
+            NUMBER + annotation.note().len() + encoded_len_bound(command)
+        }
         Command::Put(put) => put_bound(put),
         Command::DeleteRange(delete) => range_bound(&delete.range) + 1,
         Command::Txn(txn) => txn_bound(txn),
@@ -154,21 +173,32 @@ pub fn encoded_len_bound(command: &Command) -> usize {
 /// Decodes exactly one command from `input`. Keys and values share `input`'s buffer.
 ///
 /// # Errors
-/// Anything but one whole command of a known version.
+/// Anything but one whole command of a known level.
 pub fn decode(mut input: Bytes) -> Result<Command, DecodeError> {
-    let version = get_u8(&mut input, "the format version")?;
-    if version != FORMAT_VERSION {
-        return Err(DecodeError::UnknownVersion(version));
-    }
+    let number = get_u8(&mut input, "the format level")?;
+    let marked = FormatLevel::new(number).ok_or(DecodeError::UnknownLevel(number))?;
     let command = match get_u8(&mut input, "the command tag")? {
-        TAG_AS => {
-            let caller = Caller { user: get_text(&mut input)?, auth_revision: get_varint(&mut input)? };
+        TAG_ANNOTATED => {
+            let retention_class = get_u8(&mut input, "the retention class")?;
+            let annotation = Annotation::new(get_bytes(&mut input)?, retention_class)?;
             let tag = get_u8(&mut input, "the command tag")?;
-            Command::As { caller, command: Box::new(get_command(tag, &mut input)?) }
+            Command::Annotated { annotation, command: Box::new(get_with_caller(tag, &mut input)?) }
         }
-        tag => get_command(tag, &mut input)?,
+        tag => get_with_caller(tag, &mut input)?,
     };
+    if command.level() != marked {
+        return Err(DecodeError::WrongLevel { actual: command.level(), marked });
+    }
     if input.is_empty() { Ok(command) } else { Err(DecodeError::TrailingBytes(input.len())) }
+}
+
+fn get_with_caller(tag: u8, input: &mut Bytes) -> Result<Command, DecodeError> {
+    if tag != TAG_AS {
+        return get_command(tag, input);
+    }
+    let caller = Caller { user: get_text(input)?, auth_revision: get_varint(input)? };
+    let tag = get_u8(input, "the command tag")?;
+    Ok(Command::As { caller, command: Box::new(get_command(tag, input)?) })
 }
 
 fn get_command(tag: u8, input: &mut Bytes) -> Result<Command, DecodeError> {
@@ -627,9 +657,20 @@ mod tests {
         })
     }
 
+    /// With and without an annotation.
+    fn annotated() -> impl Strategy<Value = Command> {
+        let note = prop::collection::vec(any::<u8>(), 0..=Annotation::NOTE_BYTES_MAX);
+        let annotation =
+            (note, any::<u8>()).prop_map(|(note, class)| Annotation::new(note.into(), class).unwrap());
+        (prop::option::of(annotation), called()).prop_map(|(annotation, command)| match annotation {
+            Some(annotation) => Command::Annotated { annotation, command: Box::new(command) },
+            None => command,
+        })
+    }
+
     proptest! {
         #[test]
-        fn what_is_encoded_is_decoded(command in called()) {
+        fn what_is_encoded_is_decoded(command in annotated()) {
             let mut buffer = Vec::new();
             encode(&command, &mut buffer);
             prop_assert!(buffer.len() <= encoded_len_bound(&command));
@@ -637,7 +678,7 @@ mod tests {
         }
 
         #[test]
-        fn every_proper_prefix_is_refused(command in called(), cut in any::<prop::sample::Index>()) {
+        fn every_proper_prefix_is_refused(command in annotated(), cut in any::<prop::sample::Index>()) {
             let mut buffer = Vec::new();
             encode(&command, &mut buffer);
             buffer.truncate(cut.index(buffer.len()));
@@ -648,7 +689,7 @@ mod tests {
     #[test]
     fn a_nest_without_end_is_refused() {
         // Tag of a transaction, no compares, one operation, which is again a transaction.
-        let mut bytes = vec![FORMAT_VERSION, TAG_TXN];
+        let mut bytes = vec![1, TAG_TXN];
         for _ in 0..100_000 {
             bytes.extend([0, 1, 3]);
         }
@@ -658,13 +699,13 @@ mod tests {
     #[test]
     fn a_command_has_one_caller() {
         let nobody = [TAG_AS, 0, 0];
-        let bytes = [&[FORMAT_VERSION][..], &nobody, &nobody, &[TAG_AUTH, 1]].concat();
+        let bytes = [&[1][..], &nobody, &nobody, &[TAG_AUTH, 1]].concat();
         let refused = DecodeError::UnknownTag { what: "a command", tag: TAG_AS };
         assert_eq!(decode(Bytes::from(bytes)), Err(refused));
     }
 
     #[test]
-    fn a_version_from_the_future_is_named() {
-        assert_eq!(decode(Bytes::from_static(&[9, 1])), Err(DecodeError::UnknownVersion(9)));
+    fn a_level_from_the_future_is_named() {
+        assert_eq!(decode(Bytes::from_static(&[9, 1])), Err(DecodeError::UnknownLevel(9)));
     }
 }

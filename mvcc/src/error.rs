@@ -10,6 +10,12 @@ pub enum StoreError {
     Engine(#[from] EngineError),
     #[error("the data has format {found}, this build knows up to {known}: upgrade this member")]
     UnknownFormat { found: u64, known: u64 },
+    #[error(
+        "the cluster is at format level {level}, which needs Keelson {release} or later (this build speaks up to level {known}): \
+         upgrade this member",
+        known = crate::FormatLevel::NEWEST
+    )]
+    NeedsUpgrade { level: u8, release: String },
     #[error("the data is damaged: {0}")]
     Damaged(String),
     #[error("an earlier error made this store unusable")]

@@ -3,7 +3,8 @@
 //! Owns the snapshot that a member sends to one that lags too far behind. Independent of the engine: rows, not files.
 //!
 //! Chunk: `number u32 | kind u8 | body | crc32c u32 of everything before`, big endian.
-//! Head (kind 1): `format u8 | layout format u8`. Rows (kind 2): `(family u8 | key | value)*`, byte strings behind a
+//! Head (kind 1): `format u8 | level u8`, above level 1 followed by the fact of the level (`level.rs`).
+//! Rows (kind 2): `(family u8 | key | value)*`, byte strings behind a
 //! varint length. End (kind 3): `rows u64 | state row`.
 //!
 //! # Invariants
@@ -22,7 +23,8 @@ use crate::engine::{
 use crate::error::StoreError;
 use crate::hash::is_replicated;
 use crate::layout::{Fields, put_varint};
-use crate::state::{self, State};
+use crate::level::FormatLevel;
+use crate::state::State;
 use crate::types::{LogPosition, ReadError, Revision};
 use crate::view::{Pin, ReadView};
 
@@ -123,7 +125,13 @@ impl<E: KvEngine> Iterator for Export<E> {
         match std::mem::replace(&mut self.next, Next::Nothing) {
             Next::Head => {
                 self.next = Next::Rows { family: 0, from: Vec::new() };
-                Some(Ok(self.chunk(HEAD, |chunk| chunk.extend_from_slice(&[FORMAT, state::FORMAT]))))
+                let level = self.view.level();
+                Some(Ok(self.chunk(HEAD, |chunk| {
+                    chunk.extend([FORMAT, level.number()]);
+                    if level > FormatLevel::FIRST {
+                        chunk.extend(level.fact().bytes());
+                    }
+                })))
             }
             Next::Rows { family, from } => Some(self.rows(family, from).map_err(ReadError::from)),
             Next::End => {
@@ -159,6 +167,15 @@ fn bad(reason: impl std::fmt::Display) -> StoreError {
     StoreError::BadSnapshot(reason.to_string())
 }
 
+fn check_head(body: &[u8]) -> Result<(), StoreError> {
+    match (body, body.get(2..).map(FormatLevel::from_fact)) {
+        ([FORMAT, 1], _) => Ok(()),
+        ([FORMAT, number, ..], Some(Ok(level))) if level.number() == *number => Ok(()),
+        (_, Some(Err(later @ StoreError::NeedsUpgrade { .. }))) => Err(later),
+        _ => Err(bad(format_args!("unknown format {body:?}: upgrade this member"))),
+    }
+}
+
 impl<E: KvEngine> Installer<E> {
     pub(crate) fn new(engine: E) -> Result<Self, StoreError> {
         let batch = engine.batch();
@@ -183,8 +200,7 @@ impl<E: KvEngine> Installer<E> {
         let kind = fields.byte().ok_or_else(|| bad("a chunk is too short"))?;
         let body = fields.rest();
         match (kind, self.number) {
-            (HEAD, 0) if body == [FORMAT, state::FORMAT] => {}
-            (HEAD, 0) => return Err(bad(format_args!("unknown format {body:?}: upgrade this member"))),
+            (HEAD, 0) => check_head(body)?,
             (ROWS, 1..) if self.end.is_none() => self.take_rows(body)?,
             (END, 1..) if self.end.is_none() && body.len() > 8 => {
                 let (rows, state) = body.split_at(8);
@@ -225,7 +241,8 @@ impl<E: KvEngine> Installer<E> {
         let state = State::load(&self.engine.snapshot())?;
         let mut found = Vec::new();
         state.encode(&mut found);
-        if found != expected {
+        // Without the first byte, see `State::load`.
+        if found[1..] != expected[1..] {
             return Err(bad("its state row is not the one announced"));
         }
         Ok(Received { engine: self.engine, applied: state.applied, revision: state.revision })

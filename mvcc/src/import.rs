@@ -173,7 +173,11 @@ impl<E: KvEngine> Import<E> {
         };
         if main >= self.mark {
             self.scratch.0.clear();
-            log_value(&LogRow { kind, previous: before, key: row.key }, main, &mut self.scratch.0);
+            log_value(
+                &LogRow { annotation: None, kind, previous: before, key: row.key },
+                main,
+                &mut self.scratch.0,
+            );
             self.batch.put(Family::Log, &log_key(main, sub), &self.scratch.0);
         }
         self.unwritten.insert(Bytes::copy_from_slice(row.key), newest);

@@ -7,6 +7,7 @@ pub mod lessor;
 pub mod types;
 
 mod alarms;
+mod annotation;
 mod apply;
 mod compaction;
 mod count_index;
@@ -21,6 +22,7 @@ mod history;
 mod import;
 mod kv_proto;
 mod layout;
+mod level;
 mod overlay;
 mod range;
 mod row_cache;
@@ -30,6 +32,7 @@ mod term_index;
 mod txn;
 mod view;
 
+pub use annotation::{Annotation, NoteTooLong};
 pub use apply::ApplyEntry;
 pub use compaction::{CompactionJob, CompactionProgress};
 #[cfg(feature = "rocks")]
@@ -41,6 +44,7 @@ pub use file_rows::file_key;
 pub use hash::KvHash;
 pub use import::{Import, ImportedPut, ImportedRow, RowError};
 pub use kv_proto::{KeyValueRef, encode_key_value, key_value_len};
+pub use level::FormatLevel;
 pub use state::DIGEST_STRIDE;
 pub use store::{Applied, FlushTicket, Flushed, Store, StoreOptions};
 pub use term_index::{Indexer, Term};

@@ -2,7 +2,8 @@
 //!
 //! Owns the state row of `meta`, and its parsed form.
 //!
-//! Value: `format u8 | flags u8 | term | leader | index | revision | mark signed | digest u64`, numbers as varints.
+//! Value: `level u8 | flags u8 | term | leader | index | revision | mark signed | digest u64`, numbers as varints.
+//! The first byte is what keeps release 0.1.0 from opening data of a higher format level.
 //!
 //! # Invariants
 //! - It is in the same engine batch as the rows it describes.
@@ -20,13 +21,14 @@ use crate::error::StoreError;
 use crate::layout::{
     ALARM_PREFIX, AUTH_KEY, Fields, MEMBERSHIP_KEY, ROLE_ROW_PREFIX, STATE_KEY, USER_ROW_PREFIX, malformed,
     parse_alarm_key, parse_auth, parse_name, parse_role_row, parse_user_row, prefix_end, put_signed,
-    put_varint,
+    put_varint, user_key,
 };
+use crate::level::FormatLevel;
 use crate::types::{Alarm, LogPosition, Revision};
 use crate::view::each;
 
-/// Version of the whole layout. An unknown one refuses to open.
-pub(crate) const FORMAT: u8 = 1;
+/// First byte of the membership row.
+const MEMBERSHIP_FORMAT: u8 = 1;
 
 /// Entries whose index is a multiple of this leave their digest behind for comparison.
 pub const DIGEST_STRIDE: u64 = 256;
@@ -35,6 +37,7 @@ const DIGESTS_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) struct State {
+    pub(crate) level: FormatLevel,
     pub(crate) applied: Option<LogPosition>,
     pub(crate) revision: Revision,
     /// Compaction mark, -1 before the first compaction.
@@ -53,6 +56,7 @@ impl Default for State {
     /// A fresh store.
     fn default() -> Self {
         State {
+            level: FormatLevel::FIRST,
             applied: None,
             revision: 1,
             mark: -1,
@@ -77,7 +81,7 @@ impl State {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(FORMAT);
+        out.push(self.level.number());
         out.push(self.applied.is_some() as u8);
         put_position(self.applied.unwrap_or_default(), out);
         put_varint(self.revision as u64, out);
@@ -87,10 +91,15 @@ impl State {
 
     /// Reads what a snapshot of the engine holds; a fresh state if it holds nothing.
     pub(crate) fn load<S: EngineSnapshot>(snapshot: &S) -> Result<Self, StoreError> {
+        // First, since it names the release that a later level needs. It decides, not the state row's first byte: release 0.1.0
+        // stores the fact and goes on writing 1 there.
+        let level =
+            snapshot.get(Family::Meta, &user_key(FormatLevel::FACT), FormatLevel::from_fact)?.transpose()?;
         let mut state = match snapshot.get(Family::Meta, STATE_KEY, Self::decode)? {
             Some(state) => state?,
             None => return Ok(State::default()),
         };
+        state.level = level.unwrap_or(FormatLevel::FIRST);
         state.membership = match snapshot.get(Family::Meta, MEMBERSHIP_KEY, decode_membership)? {
             Some(membership) => Some(membership?),
             None => None,
@@ -112,13 +121,16 @@ impl State {
 
     fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         if let Some(&format) = bytes.first()
-            && format != FORMAT
+            && FormatLevel::new(format).is_none()
         {
-            return Err(StoreError::UnknownFormat { found: u64::from(format), known: u64::from(FORMAT) });
+            return Err(StoreError::UnknownFormat {
+                found: u64::from(format),
+                known: FormatLevel::NEWEST.number().into(),
+            });
         }
         let parse = || {
             let mut fields = Fields(bytes);
-            fields.version(FORMAT)?;
+            fields.byte()?;
             let has_applied = fields.byte()? != 0;
             let applied = get_position(&mut fields)?;
             let revision = fields.positive()?;
@@ -146,7 +158,7 @@ impl State {
     /// Adds the membership row to a batch.
     pub(crate) fn write_membership<B: EngineBatch>(&self, batch: &mut B) {
         if let Some((position, bytes)) = &self.membership {
-            let mut value = vec![FORMAT];
+            let mut value = vec![MEMBERSHIP_FORMAT];
             put_position(*position, &mut value);
             value.extend_from_slice(bytes);
             batch.put(Family::Meta, MEMBERSHIP_KEY, &value);
@@ -183,7 +195,7 @@ fn load_auth<S: EngineSnapshot>(snapshot: &S) -> Result<Auth, StoreError> {
 fn decode_membership(bytes: &[u8]) -> Result<(LogPosition, Bytes), StoreError> {
     let parse = || {
         let mut fields = Fields(bytes);
-        fields.version(FORMAT)?;
+        fields.version(MEMBERSHIP_FORMAT)?;
         let position = get_position(&mut fields)?;
         Some((position, Bytes::copy_from_slice(fields.rest())))
     };
@@ -203,7 +215,7 @@ mod tests {
         batch.put(Family::Meta, STATE_KEY, &[9, 1, 2]);
         engine.write(batch).unwrap();
         let error = State::load(&engine.snapshot()).unwrap_err();
-        assert!(matches!(error, StoreError::UnknownFormat { found: 9, known: 1 }));
+        assert!(matches!(error, StoreError::UnknownFormat { found: 9, .. }));
     }
 
     #[test]

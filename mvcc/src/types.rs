@@ -10,6 +10,7 @@
 
 use bytes::Bytes;
 
+use crate::annotation::Annotation;
 pub use crate::auth::{AuthCommand, AuthError, Caller, Permission};
 
 /// A point in the history of the store: the number of the transaction that wrote it. A fresh store is at 1.
@@ -277,6 +278,11 @@ pub enum Command {
     /// that needs a right is nobody's. Never around another one.
     As {
         caller: Caller,
+        command: Box<Command>,
+    },
+    /// A command whose revision keeps an annotation. Always outermost.
+    Annotated {
+        annotation: Annotation,
         command: Box<Command>,
     },
 }

@@ -189,6 +189,9 @@ pub enum ProposeError {
     /// Not proposed: larger than one entry may be.
     #[error("too large")]
     TooLarge,
+    /// Not proposed: the command belongs to a format level above the cluster's.
+    #[error("the cluster's format level is too low: run keelson upgrade finish")]
+    FormatLevel,
     /// Not proposed: too much is queued, or applying lags too far behind.
     #[error("overloaded")]
     Overloaded,

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use keelson_mvcc::types::Command;
-use keelson_mvcc::{KvEngine, Reader};
+use keelson_mvcc::{FormatLevel, KvEngine, Reader};
 use keelson_watch::Hub;
 use openraft::async_runtime::AsyncRuntime;
 
 use crate::consensus::{
     ApplyObserver, CallError, CallHandler, Consensus, Diagnostics, MemberError, Members, NewMember, Proposal,
-    ReadIndexError, Status, Stopped, TimeoutCause, TransferError,
+    ProposeError, ReadIndexError, Status, Stopped, TimeoutCause, TransferError,
 };
 use crate::lane::Lane;
 use crate::net::PeerService;
@@ -45,12 +45,8 @@ impl<E: KvEngine> Clone for Handle<E> {
 }
 
 impl<E: KvEngine> Handle<E> {
-    pub(crate) fn new<RT: AsyncRuntime>(
-        core: Arc<Core<RT, E>>,
-        reader: Reader<E>,
-        peers: Arc<dyn PeerService>,
-    ) -> Self {
-        let hub = core.hub.clone();
+    pub(crate) fn new<RT: AsyncRuntime>(core: Arc<Core<RT, E>>, peers: Arc<dyn PeerService>) -> Self {
+        let (hub, reader) = (core.hub.clone(), core.reader.clone());
         Handle { consensus: Arc::new(Member(core)), reader, hub, peers }
     }
 
@@ -104,6 +100,11 @@ impl<RT: AsyncRuntime, E: KvEngine> Member<RT, E> {
 
 impl<RT: AsyncRuntime, E: KvEngine> Consensus for Member<RT, E> {
     fn propose(&self, command: &Command, timeout: Duration, lane: Option<&Lane>) -> Proposal {
+        // The raise that this view shows is committed, so the command follows it in the log. Level 1 needs no view.
+        let level = command.level();
+        if level > FormatLevel::FIRST && level > self.0.reader.view().level() {
+            return Proposal::refused(ProposeError::FormatLevel);
+        }
         self.0.proposals.propose(command, timeout, lane, self.0.apply_lag())
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use keelson_mvcc::{KvEngine, Store};
+use keelson_mvcc::{KvEngine, Reader, Store};
 use keelson_wal::Recovered;
 use keelson_watch::Hub;
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
@@ -115,6 +115,7 @@ pub struct Core<RT: AsyncRuntime, E: KvEngine> {
     pub(crate) applied: Progress,
     pub(crate) flush: Arc<FlushState>,
     machine_gone: Progress,
+    pub(crate) reader: Reader<E>,
     pub(crate) hub: Hub,
     pub(crate) call_handler: RwLock<Option<Arc<dyn CallHandler>>>,
     pub(crate) apply_observer: SharedApplyObserver,
@@ -188,6 +189,7 @@ pub async fn start<RT: AsyncRuntime, E: KvEngine>(parts: NodeParts<E>) -> Result
         applied,
         flush,
         machine_gone,
+        reader,
         hub: parts.hub,
         call_handler: RwLock::new(None),
         apply_observer,
@@ -200,7 +202,7 @@ pub async fn start<RT: AsyncRuntime, E: KvEngine>(parts: NodeParts<E>) -> Result
     drop(RT::spawn(keeper::run(core.clone())));
     drop(RT::spawn(keeper::watch_role(core.clone())));
     drop(RT::spawn(keeper::watch_readiness(core.clone())));
-    Ok(Handle::new(core.clone(), reader, Arc::new(PeerServer(core))))
+    Ok(Handle::new(core.clone(), Arc::new(PeerServer(core))))
 }
 
 impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {

@@ -323,13 +323,11 @@ impl<RT: AsyncRuntime> Group<RT> {
             Payload::Blank => ApplyEntry::Blank { position },
             Payload::Normal(batch) => {
                 let (id, encoded) = batch::decode(&batch.0).map_err(|error| undecodable(&log_id, error))?;
+                let commands = encoded.into_iter().map(decode_command).collect::<Result<_, _>>();
+                let commands = commands.map_err(|error| undecodable(&log_id, error))?;
                 self.bytes += batch.0.len();
                 self.batches.push((self.entries.len(), id));
-                let commands = encoded.into_iter().map(decode_command).collect::<Result<_, _>>();
-                ApplyEntry::Commands {
-                    position,
-                    commands: commands.map_err(|error| undecodable(&log_id, error))?,
-                }
+                ApplyEntry::Commands { position, commands }
             }
             Payload::Membership(membership) => {
                 *row = row.next(log_id, membership);
@@ -373,7 +371,13 @@ impl<RT: AsyncRuntime, E: KvEngine> RaftStateMachine<Types<RT>> for StateMachine
                     break;
                 };
                 let (entry, responder) = item?;
-                group.push(&mut self.row, entry.log_id, entry.payload)?;
+                if let Err(undecodable) = group.push(&mut self.row, entry.log_id, entry.payload) {
+                    // The entries before it first: one may raise the format level, and so name the release that is needed.
+                    if !group.entries.is_empty() {
+                        self.apply_group(group).await?;
+                    }
+                    return Err(undecodable);
+                }
                 group.responders.extend(responder);
             }
             if !group.entries.is_empty() {

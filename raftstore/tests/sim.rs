@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::*;
-use keelson_mvcc::{Store, StoreOptions};
-use keelson_raftstore::Begin;
+use futures::FutureExt;
+use keelson_mvcc::{Annotation, Command, FormatLevel, Put, Store, StoreOptions};
+use keelson_raftstore::{Begin, ProposeError};
 use keelson_wal::disk::Crash;
 use openraft::Instant;
 use openraft::async_runtime::AsyncRuntime;
@@ -130,4 +131,75 @@ fn a_leader_that_has_ended_is_followed_before_its_lease_is_over_and_a_silent_one
         let silent = without_leader(seed, |cluster, leader| cluster.network.isolate(leader, 1..=3));
         assert!(silent >= timeout, "seed {seed}: {silent:?}");
     }
+}
+
+/// The time until another leader has committed a write, and the number of terms that took, after the leader of `voters` has lost
+/// every link but that to one follower, whose vote the others need.
+fn behind_one_follower(seed: u64, voters: u64) -> (Duration, u64) {
+    SimRuntime::with_seed(seed).block_on(async {
+        let cluster = Cluster::<SimRuntime>::started(voters).await;
+        cluster.network.set_delay_max(Duration::from_millis(3));
+        let old = cluster.leader().await;
+        cluster.put(old, "k", "v").await.expect("applied");
+        let others: Vec<_> = (1..=voters).filter(|id| *id != old).collect();
+        cluster.network.isolate(old, others[1..].iter().copied());
+        // Three of five would be a quorum without that follower.
+        others[3..].iter().for_each(|id| cluster.network.isolate(*id, 1..=voters));
+        // Clients go on writing to the old leader, which replicates to its follower for as long as it accepts writes.
+        let stale = cluster.node(old).clone();
+        drop(SimRuntime::spawn(async move {
+            for _ in 0..100 {
+                drop(put(&stale, "stale", Bytes::new()).now_or_never());
+                SimRuntime::sleep(Duration::from_millis(50)).await;
+            }
+        }));
+        let node = cluster.node(others[1]);
+        let (begun, term) = (<SimRuntime as AsyncRuntime>::Instant::now(), node.term());
+        cluster.wait("a new leader", || node.status().leader.filter(|leader| *leader != old)).await;
+        cluster.put(others[1], "k", "w").await.expect("applied");
+        (begun.elapsed(), node.term() - term)
+    })
+}
+
+#[test]
+fn a_leader_that_keeps_one_follower_is_replaced_within_three_election_timeouts() {
+    let limit = 3 * options(1).timing.election();
+    for voters in [4, 5] {
+        let runs: Vec<_> = (1..=40).map(|seed| behind_one_follower(seed, voters)).collect();
+        let without_split_vote: Vec<_> = runs.iter().filter(|(_, terms)| *terms == 1).collect();
+        assert!(without_split_vote.len() >= 30, "{voters} voters: {runs:?}");
+        assert!(without_split_vote.iter().all(|(took, _)| *took < limit), "{voters} voters: {runs:?}");
+    }
+}
+
+#[test]
+fn a_command_of_a_higher_level_enters_the_log_only_after_the_raise() {
+    SimRuntime::with_seed(1).block_on(async {
+        let cluster = Cluster::<SimRuntime>::started(3).await;
+        let node = cluster.node(1 + cluster.leader().await % 3);
+        let annotation = Annotation::new("note".into(), 7).expect("short");
+        let put = Command::Put(Put { key: "k".into(), ..Put::default() });
+        let annotated = Command::Annotated { annotation: annotation.clone(), command: Box::new(put) };
+        assert_eq!(node.propose(&annotated, TIMEOUT, None).await, Err(ProposeError::FormatLevel));
+        node.propose(&FormatLevel::ANNOTATIONS.raise(), TIMEOUT, None).await.expect("applied");
+        let revision = node.propose(&annotated, TIMEOUT, None).await.expect("applied").revision;
+        for node in cluster.nodes.values() {
+            node.read_index(TIMEOUT).await.expect("confirmed");
+            assert_eq!(node.reader().view().annotation(revision), Ok(Some(annotation.clone())));
+        }
+    });
+}
+
+#[test]
+fn a_level_from_the_future_stops_a_member_before_it_is_applied() {
+    SimRuntime::with_seed(1).block_on(async {
+        let cluster = Cluster::<SimRuntime>::started(1).await;
+        cluster.put(1, "k", "v").await.expect("applied");
+        let before = cluster.node(1).reader().view().applied();
+        let raise = Command::MetaSet { key: FormatLevel::FACT.into(), value: "99 7.0.0".into() };
+        assert!(cluster.node(1).propose(&raise, TIMEOUT, None).await.is_err());
+        let (_, cause) = cluster.wait("the member's end", || cluster.fatal.lock().pop()).await;
+        assert!(cause.to_string().contains("format level 99, which needs Keelson 7.0.0 or later"), "{cause}");
+        assert_eq!(cluster.node(1).reader().view().applied(), before);
+    });
 }

@@ -2,7 +2,7 @@
 # Runs the stages of a test run: each into a log of its own, with a time limit and one line of result.
 #
 # Sourced by scripts/test after lib/common.sh. A stage is a name, a limit in minutes, whether failed tests are tried again
-# (lib/again.sh), and a command. The summary file has a line per stage, separated by tabs: name, ok or FAILED, seconds, tests
+# (lib/again.sh), and a command. The summary file has a line per stage, separated by tabs: name, ok, FAILED or "left out", seconds, tests
 # passed, tests failed, tests that passed the second time; .ci/run makes its table from it.
 
 # shellcheck source=scripts/lib/again.sh
@@ -77,6 +77,10 @@ stage() {
     # A stage without tests of its own, such as the format, is one test.
     [ "$stage_passed" -gt 0 ] || stage_passed=1
     stage_result=ok
+  elif [ "$stage_code" -eq 77 ]; then
+    # The conventional status of a test that cannot run on this machine; its last line says why.
+    stage_result="left out ($(tail -n 1 "$stage_log"))"
+    stage_code=0
   else
     [ "$stage_lost" -gt 0 ] || stage_lost=1
     stage_result=FAILED

@@ -45,6 +45,7 @@ pub(super) fn tree() -> Command {
             super::snapshot::tree(),
             super::recover::tree(),
             super::member::tree(),
+            upgrade(),
             secrets(),
             doctor(),
             controllers,
@@ -152,6 +153,22 @@ fn doctor() -> Command {
             "All flags of the command can be given: what it would start with is checked. Exit code 1 if something fails.\n\n\
              Example:\n  keelson doctor up\n  keelson doctor --config-file=/etc/keelson/keelson.yml",
         )
+}
+
+fn upgrade() -> Command {
+    let step = |name| client_flags(store_flags(Command::new(name))).arg(started());
+    let check = step("check").about("Show the format level of each member, and what stands in the way of raising the cluster's").after_help(
+        "Changes nothing. Exits with 1 if something stands in the way.\n\nExample:\n  keelson upgrade check \
+         --endpoints=http://10.0.0.1:2379\n  keelson upgrade check server --data-dir=/var/lib/keelson",
+    );
+    let finish = step("finish").about("Raise the cluster's format level, once every member runs the new release").after_help(
+        "Until then any member can be restarted with the previous release. Afterwards the only way back is to restore a \
+         snapshot.\n\nExample:\n  keelson upgrade finish --endpoints=http://10.0.0.1:2379",
+    );
+    Command::new("upgrade")
+        .about("Check and finish a rolling upgrade")
+        .subcommand_required(true)
+        .subcommands([check, finish])
 }
 
 fn secrets() -> Command {

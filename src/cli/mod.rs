@@ -22,6 +22,7 @@ mod secrets;
 mod shell;
 mod snapshot;
 mod store;
+mod upgrade;
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
@@ -74,6 +75,8 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
         ["bench", ..] => return keelson_bench::cli::run(rest),
         ["ctl", ..] => return ctl::run("keelson ctl", &rest[1..]),
         ["doctor", ..] => return look(&rest[1..], doctor::run),
+        ["upgrade", "check", ..] => return look(&rest[2..], upgrade::check),
+        ["upgrade", "finish", ..] => return look(&rest[2..], upgrade::finish),
         ["debug", "bundle", ..] => return look(&rest[2..], bundle::run),
         ["secrets", "rotate", ..] => {
             let up = Flavor::Up { terminal: has_terminal() };

@@ -128,7 +128,9 @@ impl Applied {
     /// Shows the alarms that a command raised or took back.
     fn alarm(&self, command: &Command, reply: &Reply) {
         let raised = match command {
-            Command::As { command, .. } => return self.alarm(command, reply),
+            Command::As { command, .. } | Command::Annotated { command, .. } => {
+                return self.alarm(command, reply);
+            }
             Command::AlarmRaise(_) => true,
             Command::AlarmClear(_) => false,
             _ => return,

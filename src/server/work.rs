@@ -35,7 +35,9 @@ impl Work {
 
     fn command(&mut self, command: &Command, outcome: &Outcome) {
         match (command, outcome) {
-            (Command::As { command, .. }, outcome) => self.command(command, outcome),
+            (Command::As { command, .. } | Command::Annotated { command, .. }, outcome) => {
+                self.command(command, outcome)
+            }
             (Command::Put(put), _) => self.put(put),
             (Command::DeleteRange(_), _) => self.deletes += 1,
             (Command::Compact { .. }, _) => self.compactions += 1,

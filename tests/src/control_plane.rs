@@ -59,6 +59,8 @@ pub enum Beside {
     /// Controllers, the scheduler, and so many simulated nodes; in a network without a way out ([`crate::network`]), to which the
     /// thread that starts them belongs from then on.
     All(u32),
+    /// The program's defaults, since earlier releases lack the flags of the others; in such a network, too.
+    Defaults,
 }
 
 impl Beside {
@@ -66,7 +68,7 @@ impl Beside {
     fn prepare(self) -> Option<()> {
         match self {
             Beside::Nobody => Some(()),
-            Beside::All(_) => network::isolate(),
+            Beside::All(_) | Beside::Defaults => network::isolate(),
         }
     }
 
@@ -82,6 +84,7 @@ impl Beside {
                 ];
                 flags.map(str::to_owned).into()
             }
+            Beside::Defaults => Vec::new(),
             Beside::All(nodes) => vec![format!("--nodes={nodes}")],
         }
     }
@@ -112,12 +115,21 @@ impl ControlPlane {
     pub fn start_with(beside: Beside) -> Option<Self> {
         let program = Program::Keelson.require()?;
         beside.prepare()?;
+        Some(Self::start_on(program, beside, |_| {}))
+    }
+
+    /// Starts `program` in this thread's network, on a data folder that `fill` may create.
+    ///
+    /// # Panics
+    /// If it does not become ready.
+    pub fn start_on(program: PathBuf, beside: Beside, fill: impl FnOnce(&Path)) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
+        fill(&folder.path().join("data"));
         let port = free_port();
         let process = begin(&program, folder.path(), port, beside);
         let mut started = Self { program, process, folder, port, beside };
         started.await_ready();
-        Some(started)
+        started
     }
 
     fn await_ready(&mut self) {
@@ -134,7 +146,19 @@ impl ControlPlane {
         self.await_ready();
     }
 
-    fn kill(&mut self) {
+    /// [`Self::restart`] with another program.
+    pub fn restart_as(&mut self, program: PathBuf) {
+        self.program = program;
+        self.restart();
+    }
+
+    /// Its data folder.
+    pub fn data(&self) -> PathBuf {
+        self.folder.path().join("data")
+    }
+
+    /// Ends it as a power cut would.
+    pub fn kill(&mut self) {
         // One that has ended by itself is found out by whoever waits for it.
         let _ = self.process.kill();
         let _ = self.process.wait();

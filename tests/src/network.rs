@@ -45,7 +45,10 @@ pub fn isolate() -> Option<()> {
     let thread = thread::current();
     // The harness names the threads of tests after them.
     let test = thread.name().filter(|name| *name != "main").expect("the thread of a test");
-    assert!(run_as_root(&[&program.to_string_lossy(), "--exact", test, "--nocapture"]), "failed, see above");
+    assert!(
+        run_as_root(&[&program.to_string_lossy(), "--exact", test, "--include-ignored", "--nocapture"]),
+        "failed, see above"
+    );
     None
 }
 

@@ -24,6 +24,7 @@ mod go;
 mod keys;
 mod net;
 mod print;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -32,6 +33,7 @@ pub use keys::Follow;
 pub use net::client::Client;
 pub use net::settings::{Auth, Settings};
 pub use net::srv;
+pub use upgrade::UpgradeStep;
 
 use line::parse::{Parsed, parse};
 

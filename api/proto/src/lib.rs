@@ -13,7 +13,7 @@
 //! Source: the tables in the etcd 3.7 API.
 
 // Generated code: documented by the `.proto` files, and not ours to lint.
-#![allow(missing_docs, unreachable_pub, clippy::all)]
+#![allow(unreachable_pub, clippy::all)]
 
 mod code;
 #[cfg(feature = "dynamic")]
@@ -48,3 +48,8 @@ pub mod v3electionpb {
 
 /// The encoded `FileDescriptorSet` of everything above, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// Keelson's own upgrade service.
+pub mod keelsonpb {
+    include!(concat!(env!("OUT_DIR"), "/keelsonpb.rs"));
+}

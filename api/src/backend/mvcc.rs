@@ -25,6 +25,10 @@ impl<E: KvEngine> ReadAccess for Reader<E> {
 }
 
 impl<E: KvEngine> View for ReadView<E> {
+    fn level(&self) -> keelson_mvcc::FormatLevel {
+        self.level()
+    }
+
     fn revision(&self) -> Revision {
         self.revision()
     }

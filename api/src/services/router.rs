@@ -21,6 +21,7 @@ use keelson_proto::etcdserverpb::{
     auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer, lease_server::LeaseServer,
     maintenance_server::MaintenanceServer,
 };
+use keelson_proto::keelsonpb::upgrade_server::UpgradeServer;
 use keelson_proto::v3electionpb::election_server::ElectionServer;
 use keelson_proto::v3lockpb::lock_server::LockServer;
 use prost::Message;
@@ -30,7 +31,8 @@ use tower::Service;
 
 use super::{
     auth::AuthService, cluster::ClusterService, election::ElectionService, keep_alive, kv::KvService,
-    lease::LeaseService, lock::LockService, maintenance::MaintenanceService, range, range_stream, watch,
+    lease::LeaseService, lock::LockService, maintenance::MaintenanceService, range, range_stream,
+    upgrade::UpgradeService, watch,
 };
 use crate::{
     state::AppState,
@@ -50,6 +52,7 @@ pub struct GrpcService {
     auth: AuthServer<AuthService>,
     lock: LockServer<LockService>,
     election: ElectionServer<ElectionService>,
+    upgrade: UpgradeServer<UpgradeService>,
     /// Health and reflection.
     others: axum::Router,
 }
@@ -79,6 +82,7 @@ pub fn routes(state: AppState) -> Result<GrpcService, tonic_reflection::server::
         auth: limited!(AuthServer, AuthService(state.clone())),
         lock: limited!(LockServer, LockService(state.clone())),
         election: limited!(ElectionServer, ElectionService(state.clone())),
+        upgrade: limited!(UpgradeServer, UpgradeService(state.clone())),
         others: others()?,
         state,
     })
@@ -136,6 +140,7 @@ where
             "etcdserverpb.Auth" => self.auth.call(request),
             "v3lockpb.Lock" => self.lock.call(request),
             "v3electionpb.Election" => self.election.call(request),
+            "keelsonpb.Upgrade" => self.upgrade.call(request),
             _ => {
                 let answer = self.others.call(request.map(Body::new));
                 Box::pin(async move { answer.await.map(|response| response.map(Body::new)) })

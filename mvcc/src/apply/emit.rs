@@ -27,6 +27,10 @@ impl<E: KvEngine> Group<'_, E> {
         let revision = pending.revision;
         assert_eq!(revision, self.state.revision + 1, "revisions follow each other");
         self.state.revision = revision;
+        if let Some(annotation) = &self.annotation {
+            self.state.digest.number(annotation.retention_class().into());
+            self.state.digest.bytes(annotation.note());
+        }
         let before = Before::of(&pending);
         let mut events = Vec::with_capacity(pending.changes.len());
         for (sub, change) in pending.changes.into_iter().enumerate() {
@@ -60,7 +64,9 @@ impl<E: KvEngine> Group<'_, E> {
             self.batch.put(Family::Hist, key, value);
         }
         value.clear();
+        let annotation = self.annotation.take();
         let row = LogRow {
+            annotation: annotation.as_ref().map(|found| (found.retention_class(), found.note())),
             kind: if change.new.is_some() { EventKind::Put } else { EventKind::Delete },
             previous: change.old.as_ref().map(|old| (old.modified, old.sub)),
             key: &change.key,

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::alarms;
+use crate::annotation::Annotation;
 use crate::auth::{AuthError, Login};
 use crate::count_index::CountIndex;
 use crate::engine::{EngineBatch, EngineError, Family, KvEngine};
@@ -29,6 +30,7 @@ use crate::error::StoreError;
 use crate::history::Source;
 use crate::layout::{alarm_key, user_key};
 use crate::lessor::LeaseChange;
+use crate::level::FormatLevel;
 use crate::overlay::Overlay;
 use crate::state::State;
 use crate::types::{
@@ -75,16 +77,16 @@ impl ApplyEntry {
     }
 }
 
-/// Why a command ended: its own fault, which is an answer, or the engine's, which is the end.
+/// Why a command ended: its own fault, which is an answer, or the store's, which is the end.
 #[derive(Debug)]
 enum Fail {
     Command(ApplyError),
-    Engine(EngineError),
+    Store(StoreError),
 }
 
 impl From<EngineError> for Fail {
     fn from(error: EngineError) -> Self {
-        Fail::Engine(error)
+        Fail::Store(error.into())
     }
 }
 
@@ -109,7 +111,7 @@ impl From<ReadError> for Fail {
             ReadError::FutureRevision { requested, current } => {
                 Fail::Command(ApplyError::FutureRevision { requested, current })
             }
-            ReadError::Engine(message) => Fail::Engine(EngineError::new("read while applying", message)),
+            ReadError::Engine(message) => EngineError::new("read while applying", message).into(),
         }
     }
 }
@@ -128,6 +130,8 @@ pub(crate) struct Group<'a, E: KvEngine> {
     leases: BTreeMap<LeaseId, Option<Lease>>,
     /// Attachments made (true) or undone by the group.
     attachments: BTreeMap<(LeaseId, Bytes), bool>,
+    /// The annotation of the command being applied, until the first row of its revision takes it.
+    annotation: Option<Annotation>,
     batch: E::Batch,
     scratch: Scratch,
     replies: Vec<Vec<Reply>>,
@@ -160,6 +164,7 @@ impl<'a, E: KvEngine> Group<'a, E> {
             oversize: Vec::new(),
             leases: BTreeMap::new(),
             attachments: BTreeMap::new(),
+            annotation: None,
             batch: engine.batch(),
             scratch: Scratch::default(),
             replies: Vec::new(),
@@ -215,11 +220,21 @@ impl<'a, E: KvEngine> Group<'a, E> {
     }
 
     fn command(&mut self, command: &Command, position: LogPosition) -> Result<Reply, StoreError> {
+        if command.level() > self.state.level {
+            let (index, needed, level) = (position.index, command.level(), self.state.level);
+            let problem = format!("entry {index} has format level {needed}, the cluster is at level {level}");
+            return Err(StoreError::Damaged(problem));
+        }
+        let (annotation, command) = match command {
+            Command::Annotated { annotation, command } => (Some(annotation.clone()), &**command),
+            command => (None, command),
+        };
+        self.annotation = annotation;
         let before = self.state.revision;
         let outcome = match self.dispatch(command, position) {
             Ok(outcome) => Ok(outcome),
             Err(Fail::Command(error)) => Err(error),
-            Err(Fail::Engine(error)) => return Err(error.into()),
+            Err(Fail::Store(error)) => return Err(error),
         };
         let revision = self.state.revision;
         assert!(revision == before || revision == before + 1, "a command takes one revision or none");
@@ -252,10 +267,11 @@ impl<'a, E: KvEngine> Group<'a, E> {
             Command::LeaseCheckpoint { remaining, term } => self.checkpoint(remaining, *term, position),
             Command::AlarmRaise(alarm) => Ok(self.raise(*alarm)),
             Command::AlarmClear(alarm) => Ok(self.clear(*alarm)),
+            Command::MetaSet { key, value } if key == FormatLevel::FACT => self.raise_level(value),
             Command::MetaSet { key, value } => Ok(self.meta_set(key, value)),
             Command::Auth(command) => self.change_auth(command, position),
             // Refused by the decoder, and never proposed.
-            Command::As { .. } => Err(AuthError::InvalidManagement.into()),
+            Command::As { .. } | Command::Annotated { .. } => Err(AuthError::InvalidManagement.into()),
         }
     }
 
@@ -325,6 +341,16 @@ impl<'a, E: KvEngine> Group<'a, E> {
         self.batch.delete(Family::Meta, &alarm_key(&alarm));
         self.state.digest.bytes(&alarm_key(&alarm));
         Outcome::Alarm(vec![alarm])
+    }
+
+    /// Row and digest are those of any other fact, because that is how level 1 applies it.
+    fn raise_level(&mut self, value: &[u8]) -> Result<Outcome, Fail> {
+        let level = FormatLevel::from_fact(value).map_err(Fail::Store)?;
+        if level < self.state.level {
+            return Ok(Outcome::MetaSet);
+        }
+        self.state.level = level;
+        Ok(self.meta_set(FormatLevel::FACT, value))
     }
 
     fn meta_set(&mut self, key: &[u8], value: &[u8]) -> Outcome {

@@ -38,7 +38,8 @@ pub(crate) fn check_command<F: From<AuthError>>(
         | Command::AlarmRaise(_)
         | Command::AlarmClear(_)
         | Command::MetaSet { .. }
-        | Command::As { .. } => Ok(()),
+        | Command::As { .. }
+        | Command::Annotated { .. } => Ok(()),
     }
 }
 

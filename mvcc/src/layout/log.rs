@@ -2,19 +2,23 @@
 //!
 //! Key: `revision u64 | sub u32`, big endian.
 //! Value: `format u8 | flags u8 | revision - previous revision varint | previous sub varint | key`, where the two
-//! numbers are there only if the key existed before. The values themselves stand in `latest` or `hist`.
+//! numbers are there only if the key existed before. The values themselves stand in `latest` or `hist`. The first row of
+//! an annotated revision has format 2 (level 2), followed by `retention class u8 | note length varint | note` before the flags.
 
 use super::{Fields, malformed, put_varint};
 use crate::engine::EngineError;
 use crate::types::{EventKind, Revision};
 
 const FORMAT: u8 = 1;
+const FORMAT_ANNOTATED: u8 = 2;
 const DELETE: u8 = 1;
 const HAD_PREVIOUS: u8 = 2;
 
 /// One change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogRow<'a> {
+    /// Retention class and note of the revision.
+    pub(crate) annotation: Option<(u8, &'a [u8])>,
     pub(crate) kind: EventKind,
     /// Revision and sub of the version the change replaced; `None` for the creation of the key.
     pub(crate) previous: Option<(Revision, u32)>,
@@ -41,7 +45,14 @@ pub(crate) fn parse_log_key(bytes: &[u8]) -> Result<(Revision, u32), EngineError
 
 /// Appends the `log` value of a change made in `revision`.
 pub(crate) fn log_value(row: &LogRow<'_>, revision: Revision, out: &mut Vec<u8>) {
-    out.push(FORMAT);
+    match row.annotation {
+        None => out.push(FORMAT),
+        Some((retention_class, note)) => {
+            out.extend([FORMAT_ANNOTATED, retention_class]);
+            put_varint(note.len() as u64, out);
+            out.extend_from_slice(note);
+        }
+    }
     let delete = if row.kind == EventKind::Delete { DELETE } else { 0 };
     match row.previous {
         Some((modified, sub)) => {
@@ -58,7 +69,11 @@ pub(crate) fn log_value(row: &LogRow<'_>, revision: Revision, out: &mut Vec<u8>)
 pub(crate) fn parse_log_value(revision: Revision, bytes: &[u8]) -> Result<LogRow<'_>, EngineError> {
     let parse = || {
         let mut fields = Fields(bytes);
-        fields.version(FORMAT)?;
+        let annotation = match fields.byte()? {
+            FORMAT => None,
+            FORMAT_ANNOTATED => Some((fields.byte()?, fields.bytes()?)),
+            _ => return None,
+        };
         let flags = fields.byte().filter(|flags| flags & !(DELETE | HAD_PREVIOUS) == 0)?;
         let previous = if flags & HAD_PREVIOUS != 0 {
             let modified = revision.checked_sub(fields.positive()?)?;
@@ -67,7 +82,7 @@ pub(crate) fn parse_log_value(revision: Revision, bytes: &[u8]) -> Result<LogRow
             None
         };
         let kind = if flags & DELETE != 0 { EventKind::Delete } else { EventKind::Put };
-        Some(LogRow { kind, previous, key: fields.rest() })
+        Some(LogRow { annotation, kind, previous, key: fields.rest() })
     };
     parse().ok_or_else(|| malformed("row of log", bytes))
 }

@@ -8,9 +8,15 @@ use crate::layout::{
     USER_PREFIX, attachment_prefix, lease_key, lease_prefix, parse_attachment_key, parse_lease_key,
     parse_lease_value, prefix_end, user_key,
 };
+use crate::level::FormatLevel;
 use crate::types::{Alarm, Lease, LeaseId, ReadError};
 
 impl<E: KvEngine> ReadView<E> {
+    /// The cluster's format level.
+    pub fn level(&self) -> FormatLevel {
+        self.state.level
+    }
+
     /// A lease.
     ///
     /// # Errors

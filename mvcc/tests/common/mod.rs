@@ -154,7 +154,9 @@ impl Model {
                 };
                 Ok(Outcome::MetaSet)
             }
-            Command::Auth(_) | Command::As { .. } => panic!("authentication is tested apart"),
+            Command::Auth(_) | Command::As { .. } | Command::Annotated { .. } => {
+                panic!("authentication and annotations are tested apart")
+            }
         }
     }
 

@@ -30,7 +30,8 @@ use crate::consensus::{MemberError, NewMember, TimeoutCause};
 use crate::types::{Entry, LogId, MemberId, Vote};
 use crate::wire::{Reader, WireError, len_u32, put_bytes};
 
-/// Version of the protocol between members.
+/// Version of the protocol between members, which is the format level of these messages. Heartbeats, appends and the head of a
+/// snapshot stay at level 1 in every release: they tell a member that is too old which release it needs.
 pub const PROTOCOL_VERSION: u8 = 1;
 
 /// Received messages up to this size are copied into a buffer of their own before their entries are kept, because a

@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use keelson_mvcc::KvEngine;
+use keelson_mvcc::{KvEngine, StoreError};
 use openraft::Snapshot;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::errors::ClientWriteError;
@@ -26,7 +26,7 @@ use super::message::{self, Envelope, Forwarded, Kind, MemberChange, Refusal};
 use super::{Incoming, PeerService};
 use crate::batch;
 use crate::codec::{get_vote, put_vote};
-use crate::node::Core;
+use crate::node::{Core, FatalCause};
 use crate::snapshot::SnapshotData;
 use crate::types::{Batch, Callback, MemberId, SnapshotMeta, Types};
 use crate::wire::Reader;
@@ -235,7 +235,11 @@ async fn install<RT: AsyncRuntime, E: KvEngine>(
     let installer = core.raft.with_state_machine(|machine| Box::pin(async { machine.begin_install() })).await;
     let mut installer = installer.map_err(unavailable)?.map_err(unavailable)?;
     while let Some(chunk) = chunks.next().await {
-        installer.chunk(&chunk.map_err(unavailable)?).map_err(unavailable)?;
+        let taken = installer.chunk(&chunk.map_err(unavailable)?);
+        if let Err(later @ StoreError::NeedsUpgrade { .. }) = &taken {
+            core.fatal(FatalCause::Raft(later.to_string()));
+        }
+        taken.map_err(unavailable)?;
     }
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: row.stored };
     let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(Box::new(installer)) };

@@ -205,7 +205,9 @@ impl Client {
                 Ok(outcome) => Outcome::Ok { revision: reply.revision, response: convert::response(outcome) },
                 Err(_) => Outcome::Rejected,
             },
-            Some(Err(ProposeError::TooLarge | ProposeError::Overloaded)) => Outcome::Rejected,
+            Some(Err(ProposeError::TooLarge | ProposeError::FormatLevel | ProposeError::Overloaded)) => {
+                Outcome::Rejected
+            }
             Some(Err(_)) | None => Outcome::Unknown,
         };
         let acknowledged = matches!(outcome, Outcome::Ok { .. });

@@ -121,6 +121,11 @@ impl Member {
         self.variables.push((name.to_owned(), value.to_owned()));
     }
 
+    /// Runs another program from the next start on.
+    pub fn set_program(&mut self, program: PathBuf) {
+        self.program = program;
+    }
+
     /// Its data directory.
     pub fn data(&self) -> &Path {
         &self.data

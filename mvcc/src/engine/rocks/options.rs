@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, CompactionDecision as Decision, DBCompressionType,
-    LogLevel, Options,
+    BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, CompactionDecision as Decision,
+    DBCompressionType, LogLevel, Options,
 };
 
 use super::failed;
@@ -91,7 +91,9 @@ impl Shared {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&self.cache);
         table.set_block_size(16 << 10);
+        // Table format, checksum and compression belong to the format level: never RocksDB's defaults, which move with its releases.
         table.set_format_version(6);
+        table.set_checksum_type(ChecksumType::XXH3);
         table.set_cache_index_and_filter_blocks(true);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         let mut options = Options::default();

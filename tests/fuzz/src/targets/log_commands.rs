@@ -6,8 +6,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use keelson_mvcc::codec::{decode, encode, encoded_len_bound};
 use keelson_mvcc::{
-    AuthCommand, Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Permission,
-    Put, RangeOptions, Txn, TxnOp,
+    Annotation, AuthCommand, Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange,
+    Permission, Put, RangeOptions, Txn, TxnOp,
 };
 use keelson_raftstore::batch::{self, BatchBuilder};
 use keelson_raftstore::codec::{decode_payload, encode_payload};
@@ -53,6 +53,10 @@ fn commands() -> Vec<Command> {
         Command::LeaseCheckpoint { remaining: vec![(1, 2), (3, 4)], term: Some(9) },
         Command::Auth(grant),
         Command::Auth(AuthCommand::UserAdd { name: "u".into(), password: Some("hash".into()) }),
+        Command::Annotated {
+            annotation: Annotation::new("note".into(), 1).expect("a short note"),
+            command: Box::new(Command::Txn(txn.clone())),
+        },
         Command::As { caller, command: Box::new(Command::Txn(txn)) },
     ]
 }
