@@ -1,6 +1,6 @@
 //! What this member does about its own alarms, beside what every member does about all of them at apply.
 //!
-//! Owns raising NOSPACE for this member and taking it back; standing aside while CORRUPT names this member.
+//! Raising NOSPACE for this member and taking it back; standing aside while CORRUPT names this member.
 //!
 //! Who raised an alarm is kept in a row of its own, `alarm/nospace/<member>`, which is set before the alarm and removed
 //! after it: after a restart, too, this member knows which alarm it may take back.

@@ -1,6 +1,6 @@
 //! What the services need from the rest of the node: consensus and a view to read from.
 //!
-//! Owns the object-safe view and its implementation on `mvcc`; consensus is `raftstore`'s own trait.
+//! The object-safe view and its implementation on `mvcc`; consensus is `raftstore`'s own trait.
 //!
 //! # Invariants
 //! - Both speak `mvcc` types only, so no service can depend on openraft or on an engine. They are objects, not type parameters:

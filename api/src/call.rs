@@ -1,6 +1,6 @@
 //! What is decided about a request before its handler looks at the message.
 //!
-//! Owns refusal on learners, the client's version header, `hasleader`, the deadline.
+//! Refusal on learners, the client's version header, `hasleader`, the deadline.
 //!
 //! # Invariants
 //! - Same order as etcd's interceptors: learner, version, leader.

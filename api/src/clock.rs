@@ -1,7 +1,5 @@
 //! The port for time: the only module of this crate that reads a clock or sleeps.
 //!
-//! Owns [`Clock`] and the real one.
-//!
 //! # Invariants
 //! - `now` is monotonic and never derived from wall time.
 //! - Leases are timed by it alone.

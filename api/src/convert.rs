@@ -1,11 +1,9 @@
 //! Between protobuf and the store's own words.
 //!
-//! Owns both directions.
-//!
 //! # Invariants
 //! - Total on validated requests.
 //! - No key or value is copied here, a command holds slices of the request buffer until the proposer encodes it, which is the one
-//!   copy a write makes (design decision D9). Whatever is kept longer is copied by [`owned`].
+//!   copy a write makes. Whatever is kept longer is copied by [`owned`].
 //!
 //! Source: rust-analyzer's `to_proto.rs` for the shape: one place that knows both sides.
 

@@ -1,6 +1,6 @@
 //! Finds members whose data differ from the others'.
 //!
-//! Owns the question one member asks the others ([`AppState::compare_history`]), its answer, and the verdict ([`judge`], pure).
+//! The question one member asks the others ([`AppState::compare_history`]), its answer, and the verdict ([`judge`], pure).
 //!
 //! # Invariants
 //! - Only histories at one revision and one compaction mark are compared.

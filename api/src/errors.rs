@@ -1,7 +1,5 @@
 //! Every error a client can see: its gRPC code and its exact text.
 //!
-//! Owns the table, and the mapping of the lower crates' errors onto it.
-//!
 //! # Invariants
 //! - The official clients recognise an error by its text alone, so a text is never changed, and no other module of this crate
 //!   writes a status text that begins with `etcdserver:`.

@@ -1,6 +1,6 @@
 //! The JSON gateway: every method of the services as a POST under `/v3/`.
 //!
-//! Owns the way from an HTTP request to a call of the gRPC services in this process, and back.
+//! The way from an HTTP request to a call of the gRPC services in this process, and back.
 //!
 //! # Invariants
 //! - A request goes through the same services as any client's, so rules and rights are theirs.

@@ -1,7 +1,5 @@
 //! The store for who runs in the same process: the steps a client's request takes, without messages.
 //!
-//! Owns reads, transactions and leases of the control plane.
-//!
 //! # Invariants
 //! - What a client of the wire is told, this caller is told too, in the same words.
 //! - Users and passwords are not asked, since whoever is in the process is the store: its writes are those of the user root,

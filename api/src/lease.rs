@@ -1,7 +1,7 @@
 //! Leases as clients use them: who times them, who renews them, who ends them.
 //!
-//! Owns [`LeaseManager`]: the lessor's clock while this member leads, keep-alives (forwarded to the leader from elsewhere),
-//! expiry through the log.
+//! [`LeaseManager`]: the lessor's clock while this member leads, keep-alives (forwarded to the leader from elsewhere), expiry
+//! through the log.
 //!
 //! Why answering with a recent quorum acknowledgement is enough: a deposed leader stops answering one election
 //! timeout after its last acknowledgement, and its successor gives every lease its whole time plus one election

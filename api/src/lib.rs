@@ -1,7 +1,7 @@
 //! The client API: etcd's gRPC services over a replicated log and a view of the state.
 //!
-//! Owns the one place that knows protobuf ([`convert`], [`validate`], [`services`]), the error texts ([`errors`]), lease timing
-//! on the leader ([`lease`]), and the edge that listens.
+//! The one place that knows protobuf ([`convert`], [`validate`], [`services`]), the error texts ([`errors`]), lease timing on the
+//! leader ([`lease`]), and the edge that listens.
 //!
 //! A Put, seen from here: the edge counts it → `services::router` picks the service → tonic decodes into slices of the
 //! request buffer → `services::kv` admits (`call`), checks quota (`quota`) and rules (`validate`) → `convert` moves the slices into a

@@ -1,7 +1,5 @@
 //! What the services measure as they work: durations and counts that nobody else sees.
 //!
-//! Owns the way from a service to etcd's instruments.
-//!
 //! # Invariants
 //! - A member without metrics works the same.
 //! - On the hot paths no lock is taken and no label is written.

@@ -1,6 +1,6 @@
 //! Members as clients see them: the replicated membership joined with what each member publishes about itself.
 //!
-//! Owns the rows `member/<id>` (name and client URLs), new member ids.
+//! The rows `member/<id>` (name and client URLs), new member ids.
 //!
 //! # Invariants
 //! - A row never decides who votes.

@@ -1,6 +1,6 @@
 //! What the services can be told at start.
 //!
-//! Owns [`ApiOptions`] with etcd's defaults and the figures derived from them.
+//! [`ApiOptions`] with etcd's defaults and the figures derived from them.
 //!
 //! Source: etcd `server/embed/config.go`, `server/config/config.go` (`ReqTimeout`, request overhead).
 

@@ -1,7 +1,5 @@
 //! The space quota: refuses growth and raises the alarm before the disk is full.
 //!
-//! Owns the estimate of a request's cost and the sampled size.
-//!
 //! # Invariants
 //! - Apply never looks at a size (rule 6): what stops writes is the alarm, which goes through the log.
 //! - This check only decides when to raise it.

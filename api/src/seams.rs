@@ -1,6 +1,6 @@
 //! Doors to parts that only this crate uses, for the fuzz targets (`tests/fuzz`).
 //!
-//! Owns nothing; each function hands its arguments on.
+//! Each function hands its arguments on.
 //!
 //! # Invariants
 //! - No product code goes through here, so what is fuzzed is what runs.

@@ -1,7 +1,5 @@
 //! The gRPC services of the etcd API.
 //!
-//! Owns one handler per method, and the service they are reached through.
-//!
 //! # Invariants
 //! - A handler admits, checks, converts, asks, and answers.
 //! - Everything that decides lives in the modules it calls.

@@ -1,7 +1,5 @@
 //! Errors of the transport in the words of grpc-go.
 //!
-//! Owns those words.
-//!
 //! # Invariants
 //! - Only responses that carry their whole status in the headers are rewritten.
 //! - Bodies pass untouched. A message that is too large, or no protobuf, is refused by tonic before any handler sees it; clients

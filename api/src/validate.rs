@@ -1,7 +1,5 @@
 //! Checks of requests before anything is read or proposed, in etcd's order.
 //!
-//! Owns the checks of key-value requests, of URLs and of versions.
-//!
 //! # Invariants
 //! - Pure functions.
 //! - The first violated rule decides the error.

@@ -1,6 +1,4 @@
 //! The command line of the load generator.
-//!
-//! Owns commands, exit code.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

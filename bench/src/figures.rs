@@ -1,6 +1,6 @@
 //! What a run found out: named numbers with a unit and a better side.
 //!
-//! Owns the list of metrics, their names in JSON and CSV, how they are shown to people.
+//! The list of metrics, their names in JSON and CSV, how they are shown to people.
 //!
 //! # Invariants
 //! - A metric means the same in every workload.

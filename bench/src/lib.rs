@@ -1,7 +1,5 @@
 //! Load generation for any server that speaks the etcd v3 API or that of Kubernetes, and a fair comparison of several.
 //!
-//! Owns the workloads, the load loops, the figures.
-//!
 //! # Invariants
 //! - Requests are prepared before the clock starts.
 //! - A latency is counted from the moment the request was due (open loop) or issued (closed loop).

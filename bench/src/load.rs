@@ -1,6 +1,6 @@
 //! The load loops.
 //!
-//! Owns running clients in a closed or an open loop, and measuring what that cost.
+//! Running clients in a closed or an open loop, and measuring what that cost.
 //!
 //! # Invariants
 //! - All clients run on one thread, so that the load generator needs one core and leaves the others to the server.

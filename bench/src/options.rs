@@ -1,6 +1,4 @@
 //! Options of the load, shared by a run against given servers and by the comparison.
-//!
-//! Owns their names and defaults.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! When requests are due.
 //!
-//! Owns the schedule of an open loop, and the queue of requests that are due and not yet sent. Source of the idea: Gil Tene, "How
-//! NOT to measure latency"; wrk2.
+//! The schedule of an open loop, and the queue of requests that are due and not yet sent. Source of the idea: Gil Tene, "How NOT
+//! to measure latency"; wrk2.
 //!
 //! # Invariants
 //! - Request `n` is due at `n / rate`, whatever the server does.

@@ -1,6 +1,4 @@
 //! A progress line on a terminal, nothing in a pipe.
-//!
-//! Owns what the line shows.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Latencies of the measured part of a run.
 //!
-//! Owns the window of time that counts, the histogram.
-//!
 //! # Invariants
 //! - A request counts as done in the window by the time of its answer, and its latency counts by the time it was due: a slow
 //!   answer to a request of the window is never lost because it came late.

@@ -1,6 +1,4 @@
 //! The servers under load, seen from outside.
-//!
-//! Owns connecting to them, reading what they spend between two moments.
 
 use std::path::PathBuf;
 

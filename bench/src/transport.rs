@@ -1,7 +1,5 @@
 //! Byte streams to a server: plain TCP, or TLS with the usual three files.
 //!
-//! Owns the spelling of endpoints, certificates.
-//!
 //! # Invariants
 //! - A server is verified against the given CA and nothing else.
 //! - The only protocol offered is HTTP/2.

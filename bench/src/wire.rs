@@ -1,8 +1,6 @@
 //! Looks into encoded messages without decoding them: counting the events of a hundred thousand answers a second must
 //! not cost more than sending them.
 //!
-//! Owns the walk over protobuf fields.
-//!
 //! # Invariants
 //! - Bytes that are not a message end the walk.
 //! - Nothing is read past the end.

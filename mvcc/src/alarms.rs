@@ -1,7 +1,5 @@
 //! What raised alarms forbid.
 //!
-//! Owns the rules.
-//!
 //! Source: etcd 3.7 `server/etcdserver/apply/capped.go` and `corrupt.go` for behaviour.
 
 use crate::types::{Alarm, AlarmKind, ApplyError, Command, Txn, TxnOp};

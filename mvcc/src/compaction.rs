@@ -1,6 +1,6 @@
 //! Takes dead rows out of the engine, a slice at a time.
 //!
-//! Owns the walk over `hist` that RocksDB would not do by itself: its filter runs only where it compacts anyway, so an idle store
+//! The walk over `hist` that RocksDB would not do by itself: its filter runs only where it compacts anyway, so an idle store
 //! would never shrink.
 //!
 //! # Invariants

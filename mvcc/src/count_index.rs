@@ -1,8 +1,7 @@
 //! How many keys lie between two keys, without walking them.
 //!
-//! Owns boundaries, one per about a hundred keys, each with the number of keys from it up to the next one. Keys created and
-//! deleted move the numbers; overwrites do not touch it. Copies are cheap, so every read view owns the index of exactly its
-//! revision.
+//! Boundaries, one per about a hundred keys, each with the number of keys from it up to the next one. Keys created and deleted
+//! move the numbers; overwrites do not touch it. Copies are cheap, so every read view owns the index of exactly its revision.
 //!
 //! # Invariants
 //! - The first boundary is the empty key.

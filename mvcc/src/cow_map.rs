@@ -1,9 +1,9 @@
 //! A sorted map with cheap copies: the rows of the memory engine, the boundaries of the counted index, the leaves of
 //! the index of terms.
 //!
-//! Owns two levels, a vector of leaves of bounded size, both copied on write when shared. A clone is two pointers; the first
-//! change after it copies the vector of leaves and the leaf it touches. Each entry has a weight, and the sum of weights between
-//! two positions costs a walk over leaves, not entries.
+//! Two levels, a vector of leaves of bounded size, both copied on write when shared. A clone is two pointers; the first change
+//! after it copies the vector of leaves and the leaf it touches. Each entry has a weight, and the sum of weights between two
+//! positions costs a walk over leaves, not entries.
 //!
 //! # Invariants
 //! - Keys strictly ascend.

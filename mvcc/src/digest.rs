@@ -1,8 +1,7 @@
 //! A running digest of everything applied.
 //!
-//! Owns the folding. Members fold the same entries in the same order, however those were grouped, so at equal applied positions
-//! the digests are equal, or some member's state is wrong. A checksum, not a cryptographic hash: it guards against faults, not
-//! against malice.
+//! Members fold the same entries in the same order, however those were grouped, so at equal applied positions the digests are
+//! equal, or some member's state is wrong. A checksum, not a cryptographic hash: it guards against faults, not against malice.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Digest(pub(crate) u64);

@@ -1,7 +1,5 @@
 //! The rows etcd's own file would hold: what a snapshot in its format is made of.
 //!
-//! Owns the choice of rows and their bytes.
-//!
 //! # Invariants
 //! - Depends only on the replicated history and the mark, never on which dead rows are physically left.
 //! - Nothing but the row at hand is in memory.

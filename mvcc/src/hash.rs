@@ -1,7 +1,5 @@
 //! The hash of the history, exactly as etcd computes it.
 //!
-//! Owns the order and the choice of rows.
-//!
 //! The rows lie sorted by key; the hash wants them by revision. One pass over the store finds out how many bytes
 //! each stretch of revisions has, then each further pass collects one window of revisions that fits the budget.
 //!

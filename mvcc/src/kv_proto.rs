@@ -1,7 +1,7 @@
 //! The protobuf bytes of a key-value, as etcd writes them.
 //!
-//! Owns one message, `mvccpb.KeyValue`, and only its encoding; everything else of protobuf lives in `api`. Needed here because
-//! etcd's HashKV is defined over these bytes.
+//! One message, `mvccpb.KeyValue`, and only its encoding; everything else of protobuf lives in `api`. Needed here because etcd's
+//! HashKV is defined over these bytes.
 //!
 //! Source: `api/mvccpb/kv.proto` (field numbers) and the proto3 rule that zero values are left out.
 

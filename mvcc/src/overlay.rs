@@ -1,7 +1,7 @@
 //! Rows changed by the group being applied, laid over the state before the group.
 //!
-//! Owns for each changed key all versions since the start of the group. Why all versions: a transaction may read at a revision
-//! that an earlier command of the same group wrote.
+//! For each changed key all versions since the start of the group. Why all versions: a transaction may read at a revision that an
+//! earlier command of the same group wrote.
 //!
 //! # Invariants
 //! - Versions of a key ascend.

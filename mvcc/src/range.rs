@@ -1,6 +1,6 @@
 //! Evaluates a range request: which rows, in which order, how many, and the count.
 //!
-//! Owns the rules of filters, sorting, limits and counts.
+//! The rules of filters, sorting, limits and counts.
 //!
 //! # Invariants
 //! - The count is that of the whole range at the revision, whatever limit and filters.

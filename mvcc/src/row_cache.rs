@@ -1,9 +1,9 @@
 //! Newest versions of recently written keys, bounded by bytes.
 //!
-//! Owns copies of rows, so that a cached row never keeps a request or log buffer alive. Only apply inserts: a reader on an old
-//! view could put back what was just overwritten. A reader may use a cached row exactly if its revision is not newer than what
-//! the reader reads at; then nothing has replaced it since. Eviction is the clock algorithm per shard: a hit costs one store,
-//! never a move.
+//! Copies of rows, so that a cached row never keeps a request or log buffer alive. Only apply inserts: a reader on an old view
+//! could put back what was just overwritten. A reader may use a cached row exactly if its revision is not newer than what the
+//! reader reads at; then nothing has replaced it since. Eviction is the clock algorithm per shard: a hit costs one store, never a
+//! move.
 //!
 //! # Invariants
 //! - A cached row *is* the newest version of its key as of the last applied group, and a key deleted by it is not cached: apply

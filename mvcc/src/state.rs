@@ -1,7 +1,5 @@
 //! The few numbers that describe the whole store, written with every group.
 //!
-//! Owns the state row of `meta`, and its parsed form.
-//!
 //! Value: `level u8 | flags u8 | term | leader | index | revision | mark signed | digest u64`, numbers as varints.
 //! The first byte is what keeps release 0.1.0 from opening data of a higher format level.
 //!

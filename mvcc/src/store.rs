@@ -1,6 +1,6 @@
 //! The store: one owner that applies, many readers.
 //!
-//! Owns the engine, the state as of the last group, publication of views, flushes and replacement by a snapshot.
+//! The engine, the state as of the last group, publication of views, flushes and replacement by a snapshot.
 //!
 //! # Invariants
 //! - The engine write of a group comes first, then the row cache and the index of terms, then the view, then the replies.

@@ -1,7 +1,5 @@
 //! The reading half of transactions: guards, the path they choose, and what must hold before anything is written.
 //!
-//! Owns evaluation order.
-//!
 //! # Invariants
 //! - Every guard, nested ones too, is evaluated on the state before the transaction.
 //! - A failed check leaves nothing behind.

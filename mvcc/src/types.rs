@@ -1,7 +1,5 @@
 //! The words of the store: key-values, events, requests and replies.
 //!
-//! Owns plain data, no behaviour beyond small helpers.
-//!
 //! # Invariants
 //! - A key is never empty.
 //! - Revisions are positive and strictly increase per key.

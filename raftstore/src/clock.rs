@@ -1,7 +1,5 @@
 //! Milliseconds since a member started, from the runtime's monotonic clock.
 //!
-//! Owns the only place of this crate that asks for the time.
-//!
 //! # Invariants
 //! - Never goes back.
 //! - Simulated under simulation. Nothing replicated depends on it.

@@ -1,7 +1,5 @@
 //! Bytes of everything Raft itself stores: votes, log ids, memberships, and which kind an entry's payload is.
 //!
-//! Owns the formats below.
-//!
 //! An entry's payload starts with its format: 0 = blank (nothing follows), 1 = batch (see [`crate::batch`]),
 //! 2 = membership. The membership row kept with the data carries the ids that were ever removed as well.
 //!

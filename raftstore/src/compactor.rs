@@ -1,6 +1,6 @@
 //! Gives back the space of compacted history, slice by slice.
 //!
-//! Owns when the walk runs and how it is paced.
+//! Runs after each flush, because only what a flush made durable may be dropped.
 //!
 //! # Invariants
 //! - One walk at a time.

@@ -1,6 +1,4 @@
 //! The watch hub's way to events of the past.
-//!
-//! Owns the adapter.
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! What all parts of a member know of it: membership, contact with the leader, flags, and who wants to hear of changes.
 //!
-//! Owns those facts. Written by: `state_machine` (membership), `net::server` (contact), `keeper` (flags). Read by: `status`,
-//! `net`, `membership`.
+//! Written by: `state_machine` (membership), `net::server` (contact), `keeper` (flags).
 //!
 //! # Invariants
 //! - The term only grows.

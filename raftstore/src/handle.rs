@@ -1,6 +1,6 @@
 //! What the services hold of a member.
 //!
-//! Owns the handle, free of the runtime's type, and the implementation of [`Consensus`] on the core.
+//! The handle, free of the runtime's type, and the implementation of [`Consensus`] on the core.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,7 +1,5 @@
 //! Looks after a member: readiness, stalls, flushes, the length of the log, joining members.
 //!
-//! Owns three small tasks.
-//!
 //! # Invariants
 //! - The log is purged only below what a completed flush made durable, and only as far as [`Keeping`] allows.
 //! - Leadership is given up when the disk stalls, and the process is told to end when it stays stalled.

@@ -1,7 +1,7 @@
 //! Replies travel to a waiting runtime in one piece, however many requests they answer.
 //!
-//! Owns the lane. Why: waking a task of another thread's runtime costs a system call each; a group of N replies through a lane
-//! costs one, and the N tasks are then woken from inside their own runtime.
+//! Why: waking a task of another thread's runtime costs a system call each; a group of N replies through a lane costs one, and
+//! the N tasks are then woken from inside their own runtime.
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
 //! Whether a change of the membership may be made, and what it makes of the membership. Pure.
 //!
-//! Owns the checks and their order.
-//!
 //! A member added as a voter enters as a learner marked `joining`: it is listed as a voter, and the leader promotes it
 //! once it has caught up. So adding a member that never starts does not cost the quorum, and the call returns before
 //! the member is started, as clients of etcd expect. The checks count joining members as voters, as etcd does.

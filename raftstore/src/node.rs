@@ -1,7 +1,5 @@
 //! One member: everything put together, started and stopped.
 //!
-//! Owns the core that the tasks share, start and shutdown.
-//!
 //! Tasks of a member, all on the runtime it was started on: openraft's own, the proposer ([`crate::proposer`]), the
 //! read batcher ([`crate::read_index`]), the keeper ([`crate::keeper`]). Give it a runtime of its own with one or two
 //! workers, so that work for clients never delays a heartbeat.
@@ -45,7 +43,7 @@ const STOP_FLUSH: Duration = Duration::from_secs(30);
 
 /// What a member is made of.
 pub struct NodeParts<E: KvEngine> {
-    /// See there.
+    /// The member's settings.
     pub options: NodeOptions,
     /// The WAL, already driven.
     pub device: Arc<dyn LogDevice>,

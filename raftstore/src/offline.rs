@@ -1,8 +1,6 @@
 //! What is done to the log of a member that does not run: beginning one behind data that came from elsewhere, and giving a
 //! member whose quorum is lost a log in which it is alone.
 //!
-//! Owns the first and the last entry of such logs.
-//!
 //! # Invariants
 //! - A log that is begun stands where a member stands that has just installed a snapshot.
 //! - A log that is recovered holds every entry the old one held, committed or not, and one more: nothing this member has ever

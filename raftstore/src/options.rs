@@ -1,6 +1,6 @@
 //! Everything about a member that can be set.
 //!
-//! Owns the options, their defaults with reasons, and the translation into openraft's configuration.
+//! The options, their defaults with reasons, and the translation into openraft's configuration.
 //!
 //! # Invariants
 //! - A restarted leader never resumes its old term (`enable_leader_restore` is off, rule 1): it may have replicated entries that

@@ -1,7 +1,5 @@
 //! An index that only grows (durable, applied) and tasks that wait for it to reach a value.
 //!
-//! Owns the value and the waiters.
-//!
 //! # Invariants
 //! - A waiter is woken once, by the advance that reaches its target, in order of target.
 //! - Waiting for what is already reached costs one atomic load. A watch channel would wake every waiter at every advance, and

@@ -1,6 +1,6 @@
 //! openraft's state machine on the store: applies groups, flushes, gives and takes snapshots.
 //!
-//! Owns the store, and the order of one group: own WAL durable, engine write and view (`mvcc`), hub, applied index, replies.
+//! The store, and the order of one group: own WAL durable, engine write and view (`mvcc`), hub, applied index, replies.
 //!
 //! # Invariants
 //! - A group is applied only when this member's own WAL is durable through its last index (openraft applies what is

@@ -1,7 +1,5 @@
 //! Reading and writing the fixed-width little-endian fields of our own formats.
 //!
-//! Owns the primitive fields.
-//!
 //! # Invariants
 //! - Reading never panics, whatever the bytes: each read is bounds-checked, counts are checked against the bytes that are left
 //!   before anything is allocated. Fixed width because the heads are small beside what follows.

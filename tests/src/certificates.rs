@@ -1,7 +1,5 @@
 //! Certificate authorities of one test, and the files that servers and clients take.
 //!
-//! Owns keys and files.
-//!
 //! # Invariants
 //! - A file is replaced in one step, as an operator's tool does it.
 

@@ -1,6 +1,4 @@
 //! A connection to one member with all stubs, and nothing clever: no retries, no balancing.
-//!
-//! Owns the channel.
 
 use std::time::Duration;
 

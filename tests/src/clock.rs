@@ -1,7 +1,5 @@
 //! Real time for tests of real processes: the one module of this crate that may read the clock and sleep.
 //!
-//! Owns deadlines and polling.
-//!
 //! # Invariants
 //! - Sleeping is only the pause between two looks at a state, never a wait by itself.
 
@@ -39,13 +37,13 @@ impl Deadline {
 }
 
 /// Pauses between two looks at a state, on the runtime.
-#[allow(clippy::disallowed_methods)] // See the module's invariant.
+#[allow(clippy::disallowed_methods)] // The harness's only access to real time.
 pub async fn pause(length: Duration) {
     tokio::time::sleep(length).await;
 }
 
 /// Pauses between two looks at a state, on the calling thread.
-#[allow(clippy::disallowed_methods)] // See the module's invariant.
+#[allow(clippy::disallowed_methods)] // The harness's only access to real time.
 pub fn pause_thread(length: Duration) {
     std::thread::sleep(length);
 }

@@ -1,6 +1,4 @@
 //! Calls of methods that are known by their descriptors alone, with messages written as JSON.
-//!
-//! Owns the schema of the tests, [`call`].
 
 use futures::stream;
 use keelson_proto::dynamic::Dynamic;

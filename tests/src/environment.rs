@@ -1,7 +1,5 @@
 //! The knobs of the suites, all environment variables.
 //!
-//! Owns names and defaults.
-//!
 //! | variable | meaning |
 //! |---|---|
 //! | `KEELSON_TEST_SUBJECT` | the server under test: `keelson` (default) or `etcd` |

@@ -1,6 +1,4 @@
 //! The smallest HTTP/1.1 client that the tests need: one request, one connection, the whole answer as text.
-//!
-//! Owns nothing but the exchange, and the sums of metrics.
 
 use std::io;
 

@@ -1,7 +1,5 @@
 //! kubectl, for suites that look at what becomes of objects rather than at every word.
 //!
-//! Owns [`Kubectl`] and its folder.
-//!
 //! # Invariants
 //! - It finds no settings but those of its server.
 

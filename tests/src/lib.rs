@@ -1,6 +1,6 @@
 //! Tests of Keelson as real processes, beside real etcd of a pinned release.
 //!
-//! Owns starting and disturbing servers ([`cluster`]), comparing two servers operation by operation ([`differential`]), recording
+//! Starting and disturbing servers ([`cluster`]), comparing two servers operation by operation ([`differential`]), recording
 //! histories under kills and pauses ([`crash`]), and running foreign clients ([`tools`]).
 //!
 //! # Invariants

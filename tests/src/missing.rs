@@ -1,7 +1,5 @@
 //! What Keelson does not have yet: tests of it run against etcd only, until the entry is removed.
 //!
-//! Owns the list.
-//!
 //! # Invariants
 //! - An entry is checked at every use, so that one that has become untrue fails the test.
 

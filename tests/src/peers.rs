@@ -1,7 +1,5 @@
 //! Finds the programs the suites run: Keelson, the real etcd, and the foreign clients.
 //!
-//! Owns where they are, and the rule what happens when one is missing.
-//!
 //! # Invariants
 //! - A suite is skipped only with a message, and never when `KEELSON_REQUIRE_PEERS=1`.
 

@@ -1,7 +1,5 @@
 //! A small seeded generator of random numbers, so that one seed is one run on every machine.
 //!
-//! Owns the sequence.
-//!
 //! Source: the SplitMix64 step (Steele, Lea, Flood 2014), used as a plain counter-based generator.
 
 /// A seeded sequence of random numbers.

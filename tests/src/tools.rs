@@ -1,6 +1,6 @@
 //! Runs foreign programs: the clients' own test programs, and etcdctl with a transcript that can be compared.
 //!
-//! Owns time limits, captured output, and the masking of what two servers choose differently.
+//! Time limits, captured output, and the masking of what two servers choose differently.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

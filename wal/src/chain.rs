@@ -1,7 +1,5 @@
 //! The chain of blocks: reading it, judging its end, repairing what a crash left there.
 //!
-//! Owns the decision between end, tear and damage over all segments.
-//!
 //! # Invariants
 //! - `read_chain` changes nothing.
 //! - The repairs touch only what it has judged to be torn, and the last block.

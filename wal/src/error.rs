@@ -1,6 +1,6 @@
 //! The errors of the log, one variant per cause, each with what an operator needs to act on it.
 //!
-//! Owns `WalError` (writing), `OpenError` (recovery), `ReadError` (reading back).
+//! `WalError` (writing), `OpenError` (recovery), `ReadError` (reading back).
 //!
 //! # Invariants
 //! - Display says what this layer knows.

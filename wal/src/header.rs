@@ -1,7 +1,5 @@
 //! The first sector of a segment file.
 //!
-//! Owns magic, format version, identity, sequence, salts, sizes.
-//!
 //! # Invariants
 //! - One sector, so it is either the old header or the new one after a crash.
 //! - A header that does not verify is damage, never "not written yet", because a file gets a segment's name only after its header

@@ -1,6 +1,4 @@
 //! Whose log it is, and the sizes of its files.
-//!
-//! Owns `Identity`, `Options` and their validation.
 
 use crate::error::OpenError;
 use crate::header::BODY_OFFSET;

@@ -1,6 +1,6 @@
 //! A bug on purpose, for the proof that the simulation finds it.
 //!
-//! Owns one switch per thread (a run of the simulation is one thread).
+//! One switch per thread (a run of the simulation is one thread).
 
 use std::cell::Cell;
 

@@ -1,6 +1,6 @@
 //! Work on segment files that no group commit should wait for.
 //!
-//! Owns `PrepareJob`: retire purged segments, make the next one ready, keep the reserve filled.
+//! `PrepareJob`: retire purged segments, make the next one ready, keep the reserve filled.
 //!
 //! # Invariants
 //! - A file is renamed out of the chain durably before its header is overwritten.

@@ -1,7 +1,5 @@
 //! Reads entries back from the segments.
 //!
-//! Owns `WalReader`, a cheap handle for other threads.
-//!
 //! # Invariants
 //! - Every sector an entry lies in is checked, and the entry says its own index, before a byte of it is returned.
 //! - A segment that is retired under a running read gives `Purged`, never foreign bytes.

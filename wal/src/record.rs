@@ -1,7 +1,5 @@
 //! What callers hand to the log, and the bytes of one record.
 //!
-//! Owns `Op`, `EntryRecord`, the record kinds and their encoding.
-//!
 //! All integers little endian:
 //! ```text
 //! 1 ENTRY      len u32, index u64, term u64, leader u64, payload[len]

@@ -1,6 +1,6 @@
 //! Reads a segment block by block, and judges what is found where a block should be and is not.
 //!
-//! Owns `Scan` (one segment, read through a window) and `Verdict` (clean end, tear or damage).
+//! `Scan` (one segment, read through a window) and `Verdict` (clean end, tear or damage).
 //!
 //! The judgement rests on three facts. A sector is written wholly or not at all. Only the last block was ever
 //! not synced. What lies where the next block goes is zeros or content with lower block numbers. So a sector

@@ -1,7 +1,5 @@
 //! Segment files: their names, and how one comes into being.
 //!
-//! Owns the naming scheme, `Segment`, creation and recycling.
-//!
 //! ```text
 //! 0000000000000007.wal     segment 7 of the chain
 //! 0000000000000005.spare   a purged segment, waiting to be used again

@@ -1,6 +1,6 @@
 //! Turns a group of operations into a written block.
 //!
-//! Owns what is pending between blocks, the choice of the segment, the order of records in a block.
+//! What is pending between blocks, the choice of the segment, the order of records in a block.
 //!
 //! # Invariants
 //! - Nothing is written before the whole group is known to be legal.

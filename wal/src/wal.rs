@@ -1,6 +1,6 @@
 //! The log itself: a plain value, driven by calls, without threads or clock.
 //!
-//! Owns the active segment, the state accepted and the state durable, the latch.
+//! The active segment, the state accepted and the state durable, the latch.
 //!
 //! # Invariants
 //! - only one block is ever not synced, and it is the last one of the chain;

@@ -1,6 +1,6 @@
 //! Watchers of one stream that read the past, in cohorts by position.
 //!
-//! Owns the cursors of behind watchers, and the piece of the past they read together.
+//! The cursors of behind watchers, and the piece of the past they read together.
 //!
 //! # Invariants
 //! - Each step reads one bounded piece, at most once from the source, and never under the hub's lock.

@@ -1,7 +1,5 @@
 //! What a stream yields: replies and event batches, in the order in which they go to the client.
 //!
-//! Owns requests, frames, the splitting of a batch.
-//!
 //! # Invariants
 //! - A batch is never empty and holds whole revisions until `split` cuts it.
 //!

@@ -1,6 +1,6 @@
 //! What a stream's reader takes when it runs: replies, events from the recent log, progress.
 //!
-//! Owns the order of frames within one batch.
+//! Runs under the hub's lock.
 //!
 //! # Invariants
 //! - Replies come before events (so "created" precedes them).

@@ -1,6 +1,6 @@
 //! The handle of the apply task and of the services: publish events, open streams.
 //!
-//! Owns the lock around the state, and the rule that wakers run after it is released.
+//! The lock around the state, and the rule that wakers run after it is released.
 //!
 //! Source: own design.
 

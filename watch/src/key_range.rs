@@ -1,7 +1,5 @@
 //! A watched range in the form the hub keeps it: one shared allocation, its shape known.
 //!
-//! Owns validation of a range and the question "which structure finds it".
-//!
 //! # Invariants
 //! - The lower bound is never empty.
 //! - A bounded range is never empty.

@@ -1,6 +1,6 @@
 //! The recent past, shared by all watchers: entries in order of revision, bounded by bytes.
 //!
-//! Owns the entries and, per entry, which subscriptions it matched.
+//! The entries and, per entry, which subscriptions it matched.
 //!
 //! # Invariants
 //! - Revisions strictly increase.

@@ -1,7 +1,5 @@
 //! A source and a codec in memory, for tests, examples and simulations.
 //!
-//! Owns a history with a compaction mark.
-//!
 //! # Invariants
 //! - The promises of [`EventSource`].
 //!

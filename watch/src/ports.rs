@@ -1,6 +1,6 @@
 //! The two things the hub needs from outside: where old events come from, and how events become bytes.
 //!
-//! Owns the traits only. Implemented by: `raftstore` (events out of `mvcc`), `api` (protobuf).
+//! Implemented by: `raftstore` (events out of `mvcc`), `api` (protobuf).
 //!
 //! Source: own design; the split follows "protobuf messages concatenate", so encoded events can be shared.
 

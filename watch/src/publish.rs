@@ -1,7 +1,5 @@
 //! What the store tells the hub: new events, a compaction, an installed snapshot, the passing of time.
 //!
-//! Owns matching and the marking of streams.
-//!
 //! # Invariants
 //! - The cost of a publication depends on the subscriptions that match and on the watchers that had nothing to deliver before.
 //! - A watcher that is dirty or behind costs nothing more, so a slow client never slows it.

@@ -1,7 +1,5 @@
 //! Values in one vector, named by a small number that is used again after removal.
 //!
-//! Owns the free list.
-//!
 //! # Invariants
 //! - `len` is the number of live values.
 //! - Iteration order is slot order, hence the same in every run.

@@ -1,7 +1,5 @@
 //! Numbers for metrics.
 //!
-//! Owns counters and their snapshot.
-//!
 //! Source: etcd's `etcd_debugging_mvcc_{watcher,watch_stream,slow_watcher,pending_events,events}_total`.
 
 use crate::state::State;

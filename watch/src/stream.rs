@@ -1,7 +1,5 @@
 //! One client's stream: the reader that takes frames, and handles that make requests.
 //!
-//! Owns waking and waiting.
-//!
 //! # Invariants
 //! - One reader.
 //! - After a frame `Canceled` nothing comes for that watcher.

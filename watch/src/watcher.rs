@@ -1,7 +1,5 @@
 //! One watcher, and the stream it belongs to, as rows of the hub's tables.
 //!
-//! Owns the phases, the flags, the layout.
-//!
 //! # Invariants
 //! - A watcher takes 40 bytes here.
 //!

@@ -1,7 +1,5 @@
 //! What the hub promises about its costs: wakes, batches, memory, shared reads, fairness.
 //!
-//! Owns tests that count instead of measuring time.
-//!
 //! Source: `CONTRACT.md`, "Cost and bounds".
 
 mod support;

@@ -1,7 +1,5 @@
 //! The guarantees by name, and the bugs of the past that broke them.
 //!
-//! Owns one test per promise of `CONTRACT.md`.
-//!
 //! Source: etcd API guarantees; etcd robustness track record.
 
 mod support;

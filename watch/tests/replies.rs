@@ -1,7 +1,5 @@
 //! Requests and their replies, case by case.
 //!
-//! Owns the transcript tests of create, cancel, refuse and progress.
-//!
 //! Source: etcd v3rpc `watch.go`, mvcc `watcher.go`.
 
 mod support;

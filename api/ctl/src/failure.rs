@@ -1,7 +1,5 @@
 //! Why a command failed: etcdctl's exit code and line, then what was tried, seen, and can be done.
 //!
-//! Owns exit codes.
-//!
 //! # Invariants
 //! - A failure of the network or the server carries a remedy.
 //!

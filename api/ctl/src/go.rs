@@ -1,7 +1,5 @@
 //! How Go prints and reads quoted texts, durations, sizes and numbers, as far as etcdctl shows it.
 //!
-//! Owns these spellings.
-//!
 //! Source: strconv and time of Go's library, go-humanize; expectations were recorded from them.
 
 use std::fmt::Write as _;

@@ -1,6 +1,6 @@
 //! Doors to the readers of texts, for the fuzz targets (`tests/fuzz`).
 //!
-//! Owns nothing; each function hands its arguments on.
+//! Each function hands its arguments on.
 
 use std::time::Duration;
 

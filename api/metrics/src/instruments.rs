@@ -1,6 +1,6 @@
 //! Counters, gauges, histograms and labelled sets of them.
 //!
-//! Owns the instruments; all are shared by `Arc`.
+//! The instruments; all are shared by `Arc`.
 //!
 //! # Invariants
 //! - Recording never blocks, allocates or fails.

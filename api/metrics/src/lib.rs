@@ -1,7 +1,7 @@
 //! Numbers for operators.
 //!
-//! Owns a registry with Prometheus' text format, the instruments (counter, gauge, histogram, labelled sets) and what the
-//! operating system says about the process.
+//! A registry with Prometheus' text format, the instruments (counter, gauge, histogram, labelled sets) and what the operating
+//! system says about the process.
 //!
 //! # Invariants
 //! - Hot paths touch plain atomics only (no label lookup, no lock, no allocation).

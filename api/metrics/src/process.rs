@@ -1,6 +1,6 @@
 //! What the operating system says about this process.
 //!
-//! Owns the `process_*` and `os_fd_*` families and the readers of `/proc/self`.
+//! The `process_*` and `os_fd_*` families and the readers of `/proc/self`.
 //!
 //! # Invariants
 //! - A value that cannot be read is left out, never guessed.

@@ -1,6 +1,6 @@
 //! Prometheus' text exposition format 0.0.4, written as Go's client library writes it.
 //!
-//! Owns number, label and help escaping; the lines of a family.
+//! Number, label and help escaping; the lines of a family.
 //!
 //! # Invariants
 //! - Label names come sorted and `le` last.

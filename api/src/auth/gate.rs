@@ -1,6 +1,6 @@
 //! The questions services ask about the sender of a request.
 //!
-//! Owns the steps from credentials to a caller, and the proposal of a write in the name of one.
+//! The steps from credentials to a caller, and the proposal of a write in the name of one.
 //!
 //! # Invariants
 //! - A proposal is repeated only when it was refused because users or roles had changed, so it has done nothing.

@@ -1,7 +1,5 @@
 //! The keys of signed tokens, from files to something that signs and verifies.
 //!
-//! Owns [`Keys`], the signature methods and their names.
-//!
 //! # Invariants
 //! - What signs also verifies, and a pair of files that do not belong together is refused at start.
 //!

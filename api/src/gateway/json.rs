@@ -1,7 +1,5 @@
 //! JSON as Go's reader takes it: which texts are values, and what is said about the others.
 //!
-//! Owns the grammar and [`Json`].
-//!
 //! # Invariants
 //! - What follows a value is not looked at.
 //! - A field stays as often as it was written.

@@ -1,7 +1,5 @@
 //! A message from JSON, with the tolerance and the refusals of Go's protobuf library.
 //!
-//! Owns what fits which kind of field.
-//!
 //! # Invariants
 //! - Unknown fields are skipped, and so are unknown names of enums.
 //! - A field may be there once, in either spelling, and one field of a group.

@@ -1,7 +1,5 @@
 //! Messages by their descriptors, as JSON.
 //!
-//! Owns the schema of this binary.
-//!
 //! # Invariants
 //! - No message is known by name here, so a new field or method needs no change.
 //!

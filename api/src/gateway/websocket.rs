@@ -1,8 +1,6 @@
 //! The gateway over WebSockets: a message from the client is a piece of the request's body, a line of the answer is a
 //! message to the client.
 //!
-//! Owns the upgrade and the two loops between socket and bodies.
-//!
 //! # Invariants
 //! - The request that is answered is an ordinary POST of the gateway, so nothing is known here of methods or rights.
 //! - What waits in either direction is bounded, by one message and the bytes of a line.

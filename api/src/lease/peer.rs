@@ -1,7 +1,5 @@
 //! What members ask the leader about leases: two small messages and their answers.
 //!
-//! Owns their bytes.
-//!
 //! # Invariants
 //! - The first byte of an answer is its kind.
 //! - An unknown kind or a malformed body counts as no answer, so a newer member cannot mislead an older one.

@@ -1,7 +1,5 @@
 //! The Auth service: users, roles, permissions, logins.
 //!
-//! Owns the order of steps of each method.
-//!
 //! # Invariants
 //! - A change is checked and made where it is applied, with etcd's errors in etcd's order.
 //! - A password is hashed before it is proposed, so that none is ever in the log.

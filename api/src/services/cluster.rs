@@ -1,7 +1,5 @@
 //! MemberAdd, MemberRemove, MemberUpdate, MemberList and MemberPromote.
 //!
-//! Owns the order of steps of each.
-//!
 //! # Invariants
 //! - Headers of this service have revision 0, as in etcd.
 //! - Whether a change is safe is judged by the consensus, not here.

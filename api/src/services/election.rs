@@ -1,7 +1,5 @@
 //! The Election service: one leader per name, and a value it proclaims.
 //!
-//! Owns the five methods.
-//!
 //! # Invariants
 //! - The leader is the session whose key below the name was created first.
 //! - Only that session changes its value or resigns, because both compare the revision the key was created at.

@@ -1,7 +1,5 @@
 //! LeaseKeepAlive, written by hand: thousands of streams, each with a small message every few seconds.
 //!
-//! Owns the method from request to answers.
-//!
 //! # Invariants
 //! - A stream holds no task, no channel and no copy of its state per message.
 //! - An unknown lease is no error (time to live 0).

@@ -1,7 +1,5 @@
 //! Put, DeleteRange, Txn and Compact; Range and RangeStream have files of their own.
 //!
-//! Owns the order of steps of each.
-//!
 //! # Invariants
 //! - A write is answered with the revision of its own apply on this member.
 //! - A linearizable read looks at a view taken after its read-index round. A Put spawns nothing and copies no value beyond what

@@ -1,7 +1,5 @@
 //! LeaseGrant, LeaseRevoke, LeaseTimeToLive and LeaseLeases; LeaseKeepAlive has a file of its own.
 //!
-//! Owns the order of steps of each.
-//!
 //! # Invariants
 //! - An unknown lease is no error for a question (-1).
 //!

@@ -1,7 +1,5 @@
 //! The Lock service: named locks, held by whoever came first and lives.
 //!
-//! Owns the two methods.
-//!
 //! # Invariants
 //! - The lock belongs to the session whose key below the name was created first.
 //! - It ends with its key, so with the session's lease at the latest.

@@ -5,8 +5,6 @@
 //! measure it, once to encode it piece by piece as the connection takes it. Walking costs less than holding: a list of
 //! 375 MB used to need 739 MB, most of whose time went into fresh pages.
 //!
-//! Owns [`measure`] and the rest of a [`LongList`].
-//!
 //! # Invariants
 //! - Both walks see the same rows, because a view is immutable at its own revision.
 //! - Exactly the announced number of bytes is sent, or the call fails.

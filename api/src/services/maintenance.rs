@@ -1,6 +1,6 @@
 //! Alarm, Status, Defragment, Hash, HashKV, Snapshot, MoveLeader and Downgrade.
 //!
-//! Owns the order of steps of each, and the row the running downgrade is kept in.
+//! The order of steps of each, and the row the running downgrade is kept in.
 //!
 //! # Invariants
 //! - Defragment and MoveLeader answer without a header, as in etcd.

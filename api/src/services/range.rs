@@ -1,7 +1,5 @@
 //! Range, written by hand: its answers are the largest of all.
 //!
-//! Owns the method from request to response.
-//!
 //! # Invariants
 //! - A range of many keys is read *and* encoded on the blocking pool, so that no serving thread ever copies a long list.
 //! - The encoded message goes to the socket as it is. What a list without bounds needs is in `long_list`.

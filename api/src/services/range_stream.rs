@@ -1,6 +1,6 @@
 //! RangeStream: one range in several messages, all read at one revision.
 //!
-//! Owns the method from request to response, the size of the next message and the assembly of the last.
+//! The method from request to response, the size of the next message and the assembly of the last.
 //!
 //! # Invariants
 //! - All messages show one revision, by a view that is held or by reading the past.

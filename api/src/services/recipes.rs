@@ -1,6 +1,6 @@
 //! What locks and elections are made of: keys held by leases, and waiting until those in front are gone.
 //!
-//! Owns [`Recipe`]: the requests of one caller to this member's own services, and the wait.
+//! [`Recipe`]: the requests of one caller to this member's own services, and the wait.
 //!
 //! # Invariants
 //! - Every step goes through the services, so that rights, quota and rules hold as for any client.

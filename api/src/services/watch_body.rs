@@ -1,6 +1,6 @@
 //! One watch stream, as the body of its HTTP response.
 //!
-//! Owns the client's requests on the way to the hub, the hub's frames on the way to the socket.
+//! The client's requests on the way to the hub, the hub's frames on the way to the socket.
 //!
 //! # Invariants
 //! - Frames go out in the order in which the hub gave them.

@@ -1,7 +1,5 @@
 //! Writes a bbolt database file in one pass, from rows that come in order.
 //!
-//! Owns pages, the two meta pages, the B+ trees of buckets.
-//!
 //! Memory: the page being filled per level of the tree, so a few pages plus the largest row.
 //!
 //! # Invariants

@@ -1,7 +1,5 @@
 //! Reads a bbolt database file: the pages of its B+ trees, with every number checked before it is used.
 //!
-//! Owns meta pages, page headers, elements, nested trees.
-//!
 //! # Invariants
 //! - Whatever the bytes say, reading ends with rows or with an error that names file, page and fault.
 //! - No more than a page per level of the tree is in memory, none larger than [`PAGE_BYTES_MAX`].

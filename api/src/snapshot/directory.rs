@@ -1,7 +1,5 @@
 //! The data folder of an etcd that does not run: its database, and what its log holds beyond it.
 //!
-//! Owns where the files are, and that nobody has them open.
-//!
 //! # Invariants
 //! - Nothing in the folder is changed.
 //! - Entries behind the database count whether or not the log knows that they are committed: a server acknowledges what its log

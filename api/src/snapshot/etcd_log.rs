@@ -1,7 +1,5 @@
 //! Reads etcd's own write-ahead log: what its database does not hold yet.
 //!
-//! Owns segments, frames, the chain of checksums, and which entries count.
-//!
 //! Frame: `length u64, little endian` (the low 56 bits; where the highest bit is set, three more say how many bytes of padding
 //! follow) and a record of protobuf: type, checksum, data. Each segment begins with the checksum of the one before.
 //!

@@ -1,7 +1,5 @@
 //! A snapshot as it stands on disk: a database file, mostly with the SHA-256 of all that precedes at its end.
 //!
-//! Owns the end of the file.
-//!
 //! # Invariants
 //! - Nothing of a file is believed before its digest was compared, unless the caller asked to go without.
 //!

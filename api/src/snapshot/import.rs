@@ -1,7 +1,5 @@
 //! Takes an etcd database over: every revision it holds, leases, users, roles, alarms.
 //!
-//! Owns the order of steps, and what was found on the way.
-//!
 //! # Invariants
 //! - Rows are read once, in order, in bounded memory.
 //! - What cannot be taken over is counted and told, or refused, never dropped in silence.
@@ -50,7 +48,7 @@ pub struct Found {
     pub leases: u64,
     /// Users and roles.
     pub users: u64,
-    /// See there.
+    /// The number of roles.
     pub roles: u64,
     /// Whether requests need a user.
     pub auth_enabled: bool,

@@ -1,7 +1,5 @@
 //! Entries of etcd's log as commands of this store.
 //!
-//! Owns which request is which command.
-//!
 //! # Invariants
 //! - A request that changes what clients see is applied by the same code as a client's own, or refused.
 //! - None is passed over.

@@ -1,7 +1,5 @@
 //! The rows of etcd's database as this store understands them: keys of changes, and the small buckets.
 //!
-//! Owns decoding, with what may be missing in files of older versions.
-//!
 //! # Invariants
 //! - Decoding is total: a row no etcd writes is an error that shows it.
 //! - Unknown buckets are left alone, as etcd itself does.

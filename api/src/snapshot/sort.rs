@@ -1,7 +1,5 @@
 //! Sorts rows by key in bounded memory: full buffers are sorted and go to a file as runs, which are merged at the end.
 //!
-//! Owns the buffer, the file of runs.
-//!
 //! # Invariants
 //! - Memory is the buffer while rows come and one read buffer a run while they are merged.
 //! - The file has no name, so nothing is left behind.

@@ -1,7 +1,5 @@
 //! Sends a snapshot: the file in pieces, then its SHA-256.
 //!
-//! Owns the order of messages.
-//!
 //! # Invariants
 //! - The file is put together when the client first waits for something, and given up when it goes away.
 //! - A piece is read when the connection asks for it, so a slow client costs a file and no memory.

@@ -1,7 +1,5 @@
 //! Refuses a transaction that would write one key twice in one branch.
 //!
-//! Owns the rule and the set of deleted ranges it needs.
-//!
 //! # Invariants
 //! - Runs in O(n log n), since a client chooses both the puts and the deletions. The rule has corners that real clients may meet,
 //!   so they are kept as they are in etcd: the deletions of a nested transaction count only for what is checked after it, and a

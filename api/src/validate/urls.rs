@@ -1,7 +1,5 @@
 //! Peer URLs of a new member.
 //!
-//! Owns the rules for one URL and the normal order of several.
-//!
 //! Source: etcd `client/pkg/types/urls.go`.
 
 use crate::errors::{self, WireError};

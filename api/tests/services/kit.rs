@@ -1,7 +1,5 @@
 //! A cluster of members that share one store in memory, each with its own services on a port of its own.
 //!
-//! Owns [`Cluster`], [`Member`], the clock that moves only when told.
-//!
 //! # Invariants
 //! - A command is encoded, decoded and applied before its proposal completes, so every member sees it at once.
 //! - Who leads is what the test says.

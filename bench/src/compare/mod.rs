@@ -1,7 +1,5 @@
 //! Several servers, the same work, in turn, on the same machine and disk.
 //!
-//! Owns the order of the runs, the raw figures, the page made of them.
-//!
 //! # Invariants
 //! - Every server gets the same flags, the same cores and an empty directory on the same file system for every run.
 //! - Runs alternate (A, B, A, B ...), so that a drift of the machine hits all.

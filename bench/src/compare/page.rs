@@ -1,7 +1,5 @@
 //! The page of a comparison, in Markdown.
 //!
-//! Owns the tables and what each cell says.
-//!
 //! # Invariants
 //! - A cell is the median and, where there were several runs, their span.
 //! - A ratio is that of the medians, ours by those of the first other server.

@@ -1,7 +1,5 @@
 //! Plots as SVG, written by hand: a crate for it would bring more code than it saves and knows no dark mode.
 //!
-//! Owns layout and colours.
-//!
 //! # Invariants
 //! - Readable on light and on dark ground (the viewer's preference is asked for in the style sheet).
 //! - Every bar carries its value as text.

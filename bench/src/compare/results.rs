@@ -1,7 +1,5 @@
 //! The raw figures of a comparison: one line per figure of each run.
 //!
-//! Owns the CSV file, medians and spreads.
-//!
 //! # Invariants
 //! - What is shown is computed from the file alone, so that a page can be made again.
 //! - A line that is added later for the same row, server and run counts instead of the earlier one.

@@ -1,6 +1,6 @@
 //! One run of one row against one server.
 //!
-//! Owns what needs the processes themselves (starts, restarts, the loss of a leader); everything else is a workload.
+//! What needs the processes themselves (starts, restarts, the loss of a leader); everything else is a workload.
 //!
 //! # Invariants
 //! - Every run begins with an empty server, and ends with none.

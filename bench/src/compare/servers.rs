@@ -1,7 +1,5 @@
 //! Servers under comparison, as real processes with the same etcd flags.
 //!
-//! Owns starting, killing and restarting them, one node or three.
-//!
 //! # Invariants
 //! - Each start has an empty data directory on the same disk.
 //! - The processes are killed when dropped.

@@ -1,8 +1,6 @@
 //! Objects as kube-apiserver writes them to etcd: protobuf behind a four-byte mark, with the repetition that real ones
 //! have (labels, managed fields, images) and the randomness that they have (uids, names, secrets).
 //!
-//! Owns shapes, sizes and the mix of kinds.
-//!
 //! # Invariants
 //! - An object is a function of seed, kind, number and version.
 //! - Between versions little changes, as between two updates of a real object.

@@ -1,7 +1,5 @@
 //! What is stored: keys and values made from numbers.
 //!
-//! Owns the data sets.
-//!
 //! # Invariants
 //! - The same shape gives the same bytes on every run and for every server.
 //! - Values of different keys or versions differ, so that a compressor gets no gift.

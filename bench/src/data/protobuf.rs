@@ -1,6 +1,4 @@
 //! Writes protobuf fields by hand: the stored objects are known by their shape, not by generated types.
-//!
-//! Owns the encoding of tags and lengths.
 
 /// A message under construction.
 #[derive(Default)]

@@ -1,7 +1,5 @@
 //! Requests to a Kubernetes API, reduced to what a load generator needs.
 //!
-//! Owns prepared requests, reading answers.
-//!
 //! # Invariants
 //! - An answer that refuses is an error, with what it says.
 //! - Nothing is decoded that a workload does not need.

@@ -1,7 +1,6 @@
 //! Clients that mean no good, beside the one that is measured.
 //!
-//! Owns what they do, and the process that does it. Source of the attacks: CVE-2019-11253 (deep documents, aliases),
-//! CVE-2023-44487 (requests that are taken back).
+//! Source of the attacks: CVE-2019-11253 (deep documents, aliases), CVE-2023-44487 (requests that are taken back).
 //!
 //! # Invariants
 //! - They have only the processor time that the measured client leaves, as if they had machines of their own.

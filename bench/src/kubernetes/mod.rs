@@ -1,7 +1,5 @@
 //! Work for a Kubernetes API server with its store: what agents, controllers and users ask for.
 //!
-//! Owns the workloads.
-//!
 //! # Invariants
 //! - The same requests for every server, by TLS and HTTP/2.
 //! - CPU time and memory are those of the API server and its store together.

@@ -1,7 +1,5 @@
 //! An API server with its store, as real processes.
 //!
-//! Owns starting them, finding what they consist of.
-//!
 //! # Invariants
 //! - Each start has an empty folder on the same disk.
 //! - Both sides serve TLS and know their administrator by a certificate.

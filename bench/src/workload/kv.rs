@@ -1,7 +1,5 @@
 //! Puts and reads of single keys.
 //!
-//! Owns encoding their requests ahead.
-//!
 //! # Invariants
 //! - Clients share the key space without overlap.
 //! - Requests are taken in turn from what was encoded.

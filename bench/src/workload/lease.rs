@@ -1,7 +1,5 @@
 //! Keep-alives.
 //!
-//! Owns one lease and one stream per client.
-//!
 //! # Invariants
 //! - A client's keep-alives go one by one over a stream that stays open, as clients of the API do it.
 

@@ -1,7 +1,5 @@
 //! Lists of the whole data set: in pages, in one answer, as a stream.
 //!
-//! Owns the requests, and the check that the answers hold what was stored.
-//!
 //! # Invariants
 //! - A page after the first is read at the revision of the first, from the key after the last one seen, and its count is asked
 //!   for, as kube-apiserver does it for `limit=500`.

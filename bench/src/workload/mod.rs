@@ -1,7 +1,5 @@
 //! The kinds of work, and one way to run any of them.
 //!
-//! Owns the list of kinds, their options, who runs which.
-//!
 //! # Invariants
 //! - A kind works against any server that speaks the etcd v3 API.
 //! - The same options give the same requests for every server.

@@ -1,7 +1,5 @@
 //! The two transactions with which kube-apiserver writes.
 //!
-//! Owns their shape.
-//!
 //! # Invariants
 //! - Both compare the modification revision of one key, put on success and read on failure.
 //! - Values are made before the clock starts, the rest of a request depends on what the server answered and is encoded as it

@@ -1,7 +1,5 @@
 //! Watch fan-out: one key, many watchers.
 //!
-//! Owns opening watchers, counting events, matching an event to its put.
-//!
 //! # Invariants
 //! - Every watcher is acknowledged before the first put.
 //! - Fan-out is throttled by delivery, not by puts, so the rate is what the server sustains.

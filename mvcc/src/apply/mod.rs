@@ -1,7 +1,5 @@
 //! Applies committed entries: the one place that changes the store.
 //!
-//! Owns the order of things within a group and within a command.
-//!
 //! # Invariants
 //! - A pure function of state and entries, so every member gives the same replies and the same digest.
 //! - A group equals its members one by one.

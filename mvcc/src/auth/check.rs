@@ -1,7 +1,5 @@
 //! Which rights a command needs.
 //!
-//! Owns the rules, request by request.
-//!
 //! # Invariants
 //! - Every part of a request is looked at, whichever branch will run.
 //!

@@ -1,7 +1,5 @@
 //! The keys a user may read and write, as few ranges as possible.
 //!
-//! Owns merging and covering.
-//!
 //! # Invariants
 //! - The merged ranges are sorted and neither overlap nor touch, so a request is covered exactly if one of them covers it.
 //!

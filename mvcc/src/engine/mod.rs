@@ -1,7 +1,5 @@
 //! The port to an ordered store of bytes, with one implementation on RocksDB and one in memory.
 //!
-//! Owns the traits and what an implementation must guarantee.
-//!
 //! # To ensure correctness
 //! An engine guarantees:
 //! 1. [`KvEngine::write`] applies the whole batch or nothing, over all families, and is visible to every snapshot
@@ -143,7 +141,7 @@ pub trait EngineSnapshot: Send + Sync + 'static {
     fn cursor(&self, family: Family, options: CursorOptions<'_>) -> Self::Cursor<'_>;
 }
 
-/// An ordered store of bytes in five families. See the module for what it must guarantee.
+/// An ordered store of bytes in five families. Implementations must uphold this module's invariants.
 ///
 /// Clones share the same store.
 pub trait KvEngine: Clone + Send + Sync + 'static {

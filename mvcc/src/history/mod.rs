@@ -1,7 +1,5 @@
 //! Reading the keys of a range as they were at a revision.
 //!
-//! Owns the choice of how to find them.
-//!
 //! At the base revision (that of the engine snapshot) a range is a scan of `latest`. Before it, keys deleted since
 //! are found only in `hist`, and there are two ways, chosen by cost: walk `latest` and `hist` side by side, or scan
 //! `latest` and patch it with the keys that `log` shows changed since. After it, inside a group being applied, the

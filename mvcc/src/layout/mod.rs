@@ -1,7 +1,5 @@
 //! The bytes of every row: what a key and a value look like in each family.
 //!
-//! Owns encoding and decoding, one file per family.
-//!
 //! # Invariants
 //! - Encoded keys sort as the things they stand for.
 //! - The first byte of every value is the format version of its kind.

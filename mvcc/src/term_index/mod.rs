@@ -1,7 +1,7 @@
 //! Which keys may hold a value with certain terms, without reading the values.
 //!
-//! Owns [`Indexer`], the port of whoever knows what values mean; [`TermIndex`], copied on write, so that every view has the index
-//! of exactly its revision.
+//! [`Indexer`], the port of whoever knows what values mean; [`TermIndex`], copied on write, so that every view has the index of
+//! exactly its revision.
 //!
 //! # Invariants
 //! - Of this process alone, in no row, hash, count or snapshot.
@@ -9,8 +9,6 @@
 //! - A value that cannot be read may hold every term. Why leaves of 64 neighbours, not a list of keys for each term: a key is
 //!   held once, a list stays in order, and a page costs no more than itself. Looking through them takes some 50 ns for each 64
 //!   keys.
-//!
-//! Source: design D17.
 
 mod keys;
 mod leaf;

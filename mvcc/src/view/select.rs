@@ -1,7 +1,5 @@
 //! The values of a range that may hold certain terms, without reading the others.
 //!
-//! Owns the questions to the index of terms, and its way into the views.
-//!
 //! # Invariants
 //! - What holds the terms at the revision is among the rows, whatever else is.
 //! - Rows come in order of their keys.

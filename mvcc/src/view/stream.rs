@@ -1,7 +1,5 @@
 //! A range given piece by piece, all pieces from one revision.
 //!
-//! Owns the place reached.
-//!
 //! # Invariants
 //! - The pieces together are what one range request would have given, at the revision resolved when the stream was opened.
 //! - A piece that was read while its revision was compacted is not given.

@@ -1,6 +1,6 @@
 //! Writes the WAL has not confirmed yet, oldest first.
 //!
-//! Owns for each its time, and for appends how far the log is durable once it is through.
+//! For each its time, and for appends how far the log is durable once it is through.
 //!
 //! # Invariants
 //! - A cut lowers what the appends before it will make durable, so a late confirmation never claims entries that are gone or were

@@ -1,6 +1,6 @@
 //! openraft's log on the WAL: the newest entries in memory, everything on disk, nothing waited for but votes.
 //!
-//! Owns the order of operations towards the WAL, and what of the log is in memory. Submodules: [`tail`] (entries in memory),
+//! The order of operations towards the WAL, and what of the log is in memory. Submodules: [`tail`] (entries in memory),
 //! [`in_flight`] (what is not durable yet), [`sizes`] (bytes of the log by index), [`device`] (the port to the WAL and its two
 //! drivers).
 //!

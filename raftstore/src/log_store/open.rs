@@ -1,7 +1,5 @@
 //! The log as it is found at start.
 //!
-//! Owns turning what the WAL recovered into the log's state.
-//!
 //! # Invariants
 //! - Everything recovered is durable, so the log starts with durable = last.
 

@@ -1,7 +1,5 @@
 //! How many bytes of log lie between two indexes, coarsely.
 //!
-//! Owns a mark for every so many bytes appended.
-//!
 //! # Invariants
 //! - Marks increase in index and in bytes.
 //! - Answers err on the side of keeping more log.

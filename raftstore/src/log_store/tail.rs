@@ -1,7 +1,5 @@
 //! The newest entries, in memory.
 //!
-//! Owns a run of entries without holes, ending at the end of the log.
-//!
 //! # Invariants
 //! - Entries leave at the front only when they are durable, so everything before the tail can be read from the WAL.
 //! - The size is that of the payloads.

@@ -1,6 +1,6 @@
 //! The asking side: what this member sends to others, and openraft's network on top of it.
 //!
-//! Owns the address book, the identity put in front of every message, and the meaning of failures: delivered for certain, not
+//! The address book, the identity put in front of every message, and the meaning of failures: delivered for certain, not
 //! delivered for certain, or unknown.
 //!
 //! # Invariants

@@ -1,7 +1,5 @@
 //! The messages between members, as bytes.
 //!
-//! Owns the format.
-//!
 //! ```text
 //! first message of a call, stream or upload:
 //!   1 version, 8 cluster, 8 from, 8 to, 1 kind, then the request

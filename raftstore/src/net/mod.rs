@@ -1,6 +1,6 @@
 //! How members reach each other.
 //!
-//! Owns the port ([`Transport`] out, [`PeerService`] in), the messages, both ends of them, and two transports: in memory (tests,
+//! The port ([`Transport`] out, [`PeerService`] in), the messages, both ends of them, and two transports: in memory (tests,
 //! simulation) and gRPC (feature `grpc`).
 //!
 //! # Invariants

@@ -1,7 +1,5 @@
 //! The answering side: what this member does with messages of others.
 //!
-//! Owns the checks of identity, and the dispatch.
-//!
 //! # Invariants
 //! - Nothing is done for a message of another cluster, for another member, or of a member that was removed.
 //! - A malformed message is refused and harms nobody else.

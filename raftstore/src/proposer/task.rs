@@ -1,7 +1,6 @@
 //! Sends batches: to this member's Raft if it leads, to the leader otherwise.
 //!
-//! Owns one task per member. The decisions are in [`Proposals`]; this shows the order: expire, send what may be sent, sleep until
-//! something happens.
+//! The decisions are in [`Proposals`]; this shows the order: expire, send what may be sent, sleep until something happens.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,4 @@
 //! The record format: what clients did and saw, and the order of events the store claims.
-//!
-//! Owns plain data types, no logic beyond range membership.
 
 use bytes::Bytes;
 

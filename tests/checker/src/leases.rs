@@ -1,6 +1,6 @@
 //! Checks that no lease ends before the time the server promised for it.
 //!
-//! Owns the "kept at least for its TTL" check. Invariant checked: a deletion of a key of a lease, seen by a watcher before the
+//! The "kept at least for its TTL" check. Invariant checked: a deletion of a key of a lease, seen by a watcher before the
 //! promised time, has a revocation or another client's delete as its cause.
 
 use std::collections::{HashMap, HashSet};

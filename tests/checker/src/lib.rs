@@ -1,7 +1,7 @@
 //! Replay checker for concurrent histories of an etcd v3 store.
 //!
-//! Owns the record format, a small model of the store, and one validator per published guarantee. Idea: etcd revisions already
-//! give the total order of writes, so no search for a linearization is needed: replay the events in revision order, compare every
+//! The record format, a small model of the store, and one validator per published guarantee. Idea: etcd revisions already give
+//! the total order of writes, so no search for a linearization is needed: replay the events in revision order, compare every
 //! answer with the replay, and compare revisions with real time in one sweep. Only operations with an unknown outcome need
 //! matching, and unique values make that a look-up.
 //!

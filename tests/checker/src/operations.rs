@@ -1,6 +1,6 @@
 //! Places every operation at a revision and compares its answer with the replay there.
 //!
-//! Owns the replay of the log; the attribution of revisions to acknowledged and unknown operations.
+//! The replay of the log; the attribution of revisions to acknowledged and unknown operations.
 //!
 //! # Invariants
 //! - Each revision of the log is explained by exactly one operation or by the end of one lease.

@@ -1,8 +1,8 @@
 //! Compares the order of revisions with real time, in one sweep.
 //!
-//! Owns the stale-read, write-into-the-past and member-went-back checks. Invariant checked: if an answer with revision r had
-//! arrived before an operation was sent, a linearizable operation runs at r or later, and a write after r. A serializable read
-//! may be old, but what it showed counts as shown.
+//! The stale-read, write-into-the-past and member-went-back checks. Invariant checked: if an answer with revision r had arrived
+//! before an operation was sent, a linearizable operation runs at r or later, and a write after r. A serializable read may be
+//! old, but what it showed counts as shown.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,4 @@
 //! Broken promises, one variant per promise, with what is needed to find the place in the history.
-//!
-//! Owns names and texts.
 
 use crate::history::{Event, Record, Response, Revision};
 

@@ -1,7 +1,7 @@
 //! Holds what each watcher received against the log.
 //!
-//! Owns the validators of the watch guarantees. Invariant checked: a watcher's events are exactly the log's events of its range
-//! from its start, whole revisions, in order, and a progress notification never runs ahead of them.
+//! The validators of the watch guarantees. Invariant checked: a watcher's events are exactly the log's events of its range from
+//! its start, whole revisions, in order, and a progress notification never runs ahead of them.
 
 use std::collections::HashMap;
 

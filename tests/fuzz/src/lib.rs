@@ -1,7 +1,5 @@
 //! What outsiders, damaged disks and other members may hand us, tried with inputs that coverage guides.
 //!
-//! Owns [`TARGETS`], the list of targets, and how one input is tried.
-//!
 //! # Invariants
 //! - A target says what must hold beyond "it does not panic".
 //! - It is a function of the input alone (no clock, no randomness), so an input that failed fails again.

@@ -1,7 +1,5 @@
 //! `keelson-fuzz TARGET [libFuzzer's flags] [CORPUS]`: runs one target under libFuzzer, which is linked into this program.
 //!
-//! Owns the hand-over to libFuzzer.
-//!
 //! # Invariants
 //! - A panic ends the process at once, so the engine keeps the input.
 //! - The seeds and the inputs that once failed are tried before anything else.

@@ -1,7 +1,5 @@
 //! Many runs at once, one per thread.
 //!
-//! Owns the choice of seeds and the text of a failure.
-//!
 //! Variables:
 //! - `KEELSON_SIM_SEEDS`: `17` or `0..20000`, instead of the seeds of a test run;
 //! - `KEELSON_SIM_BUG`: the name of a planted bug, which all members then have;

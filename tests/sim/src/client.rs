@@ -1,7 +1,5 @@
 //! Clients that write, read, compare, hold leases and compact, and record every answer.
 //!
-//! Owns the choice of operations and what an error means.
-//!
 //! # Invariants
 //! - A client sends the next request only after the last one ended.
 //! - Nothing is retried.

@@ -1,6 +1,4 @@
 //! Between the words of the store and those of the checker.
-//!
-//! Owns the translation, nothing else.
 
 use keelson_checker as checker;
 use keelson_mvcc::types as store;

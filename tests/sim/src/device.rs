@@ -1,6 +1,6 @@
 //! The WAL as the log store sees it, with the planted bugs of a log.
 //!
-//! Owns the wrapper, put in only where a bug wants it.
+//! The wrapper, put in only where a bug wants it.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The real store in a simulated world: members of `keelson_raftstore` on simulated disks, clocks and networks, clients
 //! that record every answer, and a verdict. One seed is one run.
 //!
-//! Owns the simulation. See `README.md` for how to run it and what it has found.
+//! See `README.md` for how to run it and what it has found.
 
 pub mod campaign;
 pub mod run;

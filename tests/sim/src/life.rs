@@ -1,7 +1,5 @@
 //! One process of a member, from its start to its end.
 //!
-//! Owns whether it still runs, and who waits for its end.
-//!
 //! # Invariants
 //! - Once ended nothing of it is heard: the network drops its messages, clients get no answer from it.
 

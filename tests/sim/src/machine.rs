@@ -1,7 +1,5 @@
 //! What outlives a member's process: its disk and its engine.
 //!
-//! Owns both, how they look after a crash, and the faults of the disk.
-//!
 //! # Invariants
 //! - A process that died keeps no hold on what its successor uses: every death leaves copies.
 

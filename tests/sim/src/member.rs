@@ -1,6 +1,4 @@
 //! Starts a member of the real store on simulated parts.
-//!
-//! Owns the wiring, and the checks of what a start finds.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
 //! What a run is like: sizes, times and which faults happen, all from its seed.
 //!
-//! Owns the choices.
-//!
 //! # Invariants
 //! - Each kind of fault is switched on for some runs and off for others ("swarm"): a run in which everything fails at once seldom
 //!   gets far enough to show what one fault does.

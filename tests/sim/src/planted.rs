@@ -1,7 +1,7 @@
 //! Bugs that are put in on purpose, to prove that a campaign finds such a bug.
 //!
-//! Owns their list. All but one live at a port, so the product holds no code for them; the exception is the reading of a torn
-//! block, a switch in `keelson_wal` behind a feature that only this workspace sets.
+//! All but one live at a port, so the product holds no code for them; the exception is the reading of a torn block, a switch in
+//! `keelson_wal` behind a feature that only this workspace sets.
 
 /// A bug on every member of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

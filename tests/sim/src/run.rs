@@ -1,7 +1,5 @@
 //! One run: a seed in, a report out.
 //!
-//! Owns the order of a run, and the catching of panics wherever they happen.
-//!
 //! # Invariants
 //! - Two runs of one seed and one bug give the same report, byte by byte.
 

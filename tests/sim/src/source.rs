@@ -1,6 +1,4 @@
 //! The watch hub's way to the past, with the planted bug of a watch.
-//!
-//! Owns the wrapper.
 
 use std::sync::Arc;
 

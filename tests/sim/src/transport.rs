@@ -1,6 +1,6 @@
 //! The way to the other members, with the planted bugs of a transport.
 //!
-//! Owns the wrapper, put in only where a bug wants it.
+//! The wrapper, put in only where a bug wants it.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,7 +1,5 @@
 //! Watchers that come back after every interruption where they left off.
 //!
-//! Owns one record per stream, as the checker wants it.
-//!
 //! # Invariants
 //! - A watcher that resumes asks for the revision after the last one it was promised to have seen, never for a later one.
 

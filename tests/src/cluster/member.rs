@@ -1,7 +1,5 @@
 //! One server process: its flags, its data directory, its log, and the signals the tests send it.
 //!
-//! Owns the child process.
-//!
 //! # Invariants
 //! - A member is started at most once at a time, always with the same flags.
 

@@ -1,7 +1,5 @@
 //! Servers under test as real processes: one or three members of Keelson or of etcd, with the same flags.
 //!
-//! Owns ports, data directories, processes and their logs.
-//!
 //! # Invariants
 //! - A cluster that goes out of scope leaves no process behind.
 //! - Its logs are printed if the test is failing.

@@ -1,7 +1,5 @@
 //! Ports for servers under test.
 //!
-//! Owns the blocks of ports that this process has claimed.
-//!
 //! A claim is a socket in Linux' abstract namespace: exactly one process can have it, it is shared by those that share the
 //! ports, and it goes with the process, however that ends.
 //!

@@ -1,6 +1,4 @@
 //! Between protobuf messages and the checker's types.
-//!
-//! Owns the translation, nothing else.
 
 use keelson_checker::{
     Compare, CompareResult, CompareTarget, Event, EventKind, KeyValue, Operation, Response, Txn,

@@ -1,7 +1,5 @@
 //! Clients that write, read, compare and hold leases as fast as one request at a time allows.
 //!
-//! Owns the choice of operations and the classification of errors.
-//!
 //! # Invariants
 //! - A client sends the next request only after the last one ended.
 //! - Nothing is retried.

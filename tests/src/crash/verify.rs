@@ -1,6 +1,6 @@
 //! The verdict on a run: joins what the watchers saw into one order of changes and gives everything to the checker.
 //!
-//! Owns the join, the final reads, and the comparison of the members with each other.
+//! The join, the final reads, and the comparison of the members with each other.
 //!
 //! # Invariants
 //! - Two watchers of any members that saw a revision saw the same events.

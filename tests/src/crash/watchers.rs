@@ -1,6 +1,4 @@
 //! Watchers that come back after every interruption where they left off.
-//!
-//! Owns one watcher per connection, recorded as it was.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The accepted differences between two servers, each with its reason. Everything else is a failure.
 //!
-//! Owns the list. An entry changes an answer before the comparison, on both sides, so that the differing part is gone. Adding an
-//! entry needs a reason that a user would accept.
+//! An entry changes an answer before the comparison, on both sides, so that the differing part is gone. Adding an entry needs a
+//! reason that a user would accept.
 //!
 //! What can never be equal (ids, terms, ports, sizes, remaining times, spacing of printed messages) is masked in
 //! [`super::answer`]; orders that the API leaves open are handled in [`super::ties`]. Requests that real etcd answers with a

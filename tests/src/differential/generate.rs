@@ -1,7 +1,5 @@
 //! Random operations: every request, every option, valid and invalid, weighted so that most reach the store.
 //!
-//! Owns the choice.
-//!
 //! # Invariants
 //! - The list is a function of the seed, the profile and the length alone.
 

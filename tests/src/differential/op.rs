@@ -1,6 +1,4 @@
 //! The operations of a differential run, in a form that stays meaningful when operations before it are removed.
-//!
-//! Owns symbolic revisions and leases, and the translation into requests.
 
 use bytes::Bytes;
 use keelson_proto::etcdserverpb as pb;

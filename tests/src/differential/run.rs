@@ -1,7 +1,5 @@
 //! The lockstep run: one operation to both servers, answers compared, the state of the run moved on.
 //!
-//! Owns the pair of servers of a run and the report of a difference.
-//!
 //! # Invariants
 //! - Operation n+1 is sent only when both answers to n are there.
 

@@ -1,7 +1,5 @@
 //! One side of a differential run: sends an operation to one server and brings the answer into comparable form.
 //!
-//! Owns the server-chosen ids, the watch streams and the login of this side.
-//!
 //! # Invariants
 //! - A session sends exactly what the operation says, so both sides send the same request up to ids that the server itself chose.
 

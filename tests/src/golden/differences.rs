@@ -1,7 +1,7 @@
 //! What is known to differ from the real server, from `differences.txt`.
 //!
-//! Owns the form of that file. A line "# reason" stands before the commands it is about, each behind the generations of kubectl
-//! that show it: `1.25,1.37 reading: kubectl get pods`.
+//! A line "# reason" stands before the commands it is about, each behind the generations of kubectl that show it: `1.25,1.37
+//! reading: kubectl get pods`.
 //!
 //! # Invariants
 //! - A command is listed once.

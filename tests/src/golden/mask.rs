@@ -1,7 +1,5 @@
 //! Takes out of kubectl's output what two runs never have in common.
 //!
-//! Owns the patterns.
-//!
 //! # Invariants
 //! - What is masked is chosen at random or read from a clock.
 //! - Whatever follows from the commands stays.

@@ -1,7 +1,5 @@
 //! The text files of this suite: commands by scenes, and what was said to them.
 //!
-//! Owns both forms.
-//!
 //! # Invariants
 //! - What [`show`] writes, [`recorded`] reads.
 

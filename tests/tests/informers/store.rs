@@ -1,7 +1,5 @@
 //! The store below the API, by etcdctl: what is really there, and what others put there.
 //!
-//! Owns the commands and the form of stored objects.
-//!
 //! # Invariants
 //! - The API server is not asked.
 

@@ -1,7 +1,5 @@
 //! The pods of a namespace at every revision, by a watch, and what was promised of them.
 //!
-//! Owns [`Observed`] and its watch.
-//!
 //! # Invariants
 //! - None is left out.
 //! - A pod that is bound twice fails the test at once.

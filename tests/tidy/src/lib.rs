@@ -1,6 +1,6 @@
 //! Reads the repository the way its tests need it: which files there are, and which paths a document names.
 //!
-//! Owns the walk and the reading of documents. Source of the idea: rust-analyzer, xtask/src/tidy.rs.
+//! Source of the idea: rust-analyzer, xtask/src/tidy.rs.
 //!
 //! # Invariants
 //! - Build output and data are never walked.

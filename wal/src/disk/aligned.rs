@@ -1,7 +1,5 @@
 //! Memory at an address the disk can take bytes from.
 //!
-//! Owns `Aligned`, a growable buffer of zeros.
-//!
 //! # Invariants
 //! - Its first byte stands at a multiple of `ALIGN`, so that writes that pass by the page cache need no copy.
 

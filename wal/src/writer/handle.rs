@@ -1,6 +1,6 @@
 //! The submitting end of the queue.
 //!
-//! Owns `WriterHandle`, cheap to clone; the log is closed when the last clone goes.
+//! `WriterHandle`, cheap to clone; the log is closed when the last clone goes.
 
 use std::future::poll_fn;
 use std::sync::Arc;

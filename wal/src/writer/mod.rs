@@ -1,6 +1,6 @@
 //! Drives a log: what queues up while one sync runs becomes the next block.
 //!
-//! Owns the queue with its bound, the order of completions, the report of fatal errors, the durable mark.
+//! The queue with its bound, the order of completions, the report of fatal errors, the durable mark.
 //!
 //! # Invariants
 //! - completions run strictly in the order of submission, an append's or vote's only after its sync;

@@ -1,6 +1,6 @@
 //! The queue between those who submit and the one who writes.
 //!
-//! Owns queued operations and their bound, the durable mark and who waits for it, the end of the log.
+//! Queued operations and their bound, the durable mark and who waits for it, the end of the log.
 //!
 //! # Invariants
 //! - `durable` is lowered when a truncation is submitted and raised only by `publish`, which respects truncations still queued.

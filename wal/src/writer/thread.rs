@@ -1,7 +1,5 @@
 //! The production driver: one thread writes, one prepares files.
 //!
-//! Owns both threads and their end.
-//!
 //! # Invariants
 //! - No commit waits for a file to be zeroed unless there is no other place to write to.
 //! - A panic on either thread ends the process instead of leaving callers waiting.

@@ -1,6 +1,6 @@
 //! Arbitrary half-open ranges, also without an end, found by a key that lies in them.
 //!
-//! Owns a treap ordered by (lower, upper) in which each node knows the largest upper bound below it.
+//! A treap ordered by (lower, upper) in which each node knows the largest upper bound below it.
 //!
 //! # Invariants
 //! - Heap order of priorities.

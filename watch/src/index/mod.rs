@@ -1,6 +1,6 @@
 //! Finds every watched range that holds a key.
 //!
-//! Owns three structures, each good at one shape: points by hash, prefixes by a radix tree, other ranges by an interval tree.
+//! Three structures, each good at one shape: points by hash, prefixes by a radix tree, other ranges by an interval tree.
 //!
 //! # Invariants
 //! - A range is in exactly one structure, at most once.

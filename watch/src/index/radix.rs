@@ -1,7 +1,5 @@
 //! Registered prefixes in a path-compressed tree: one walk along a key finds all of its registered prefixes.
 //!
-//! Owns the nodes.
-//!
 //! # Invariants
 //! - Every node except the root has an id or at least two children, so the number of nodes is below twice the number of prefixes.
 //! - Children of a node differ in their first byte and are sorted by it.

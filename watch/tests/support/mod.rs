@@ -1,7 +1,5 @@
 //! A small store with a hub on it, and a reader that polls by hand.
 //!
-//! Owns the test world.
-//!
 //! Source: own.
 #![allow(dead_code, unreachable_pub)]
 

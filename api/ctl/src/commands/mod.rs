@@ -1,7 +1,5 @@
 //! What the commands do.
 //!
-//! Owns [`Context`], dispatch.
-//!
 //! # Invariants
 //! - Arguments are checked before anything is connected.
 //!

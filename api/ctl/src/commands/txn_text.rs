@@ -1,6 +1,6 @@
 //! The text of a transaction: comparisons, then requests, one on a line.
 //!
-//! Owns how a line is read; quoted parts are Go's.
+//! How a line is read; quoted parts are Go's.
 //!
 //! # Invariants
 //! - A line is understood as etcdctl understands it, or refused.

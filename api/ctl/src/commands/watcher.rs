@@ -1,7 +1,5 @@
 //! One watch that survives the loss of its connection.
 //!
-//! Owns the stream, and where to go on.
-//!
 //! # Invariants
 //! - No event is given twice or left out.
 //! - What cannot be resumed ends with the server's last answer.

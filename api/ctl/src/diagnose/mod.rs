@@ -1,7 +1,5 @@
 //! From a failure to what a person can act on: what was tried, what was seen, what to do.
 //!
-//! Owns the texts.
-//!
 //! # Invariants
 //! - Where the server has said something, its words come first, as etcdctl prints them.
 //! - Where nobody has said anything, the endpoint is looked at again, step by step, so that the cause is seen and not guessed.

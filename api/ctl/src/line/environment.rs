@@ -1,7 +1,5 @@
 //! Flags from variables: `ETCDCTL_ENDPOINTS` is `--endpoints`.
 //!
-//! Owns which variable is which flag.
-//!
 //! # Invariants
 //! - A flag and its variable together are refused, as etcdctl does.
 //!

@@ -1,7 +1,7 @@
 //! From arguments to a command with its flags.
 //!
-//! Owns how flags are written: `--name value`, `--name=value`, `-x value`, `-xvalue`, switches without a value, `--` before what
-//! is no flag; flags and arguments may alternate. A command may be shortened while only one begins so.
+//! How flags are written: `--name value`, `--name=value`, `-x value`, `-xvalue`, switches without a value, `--` before what is no
+//! flag; flags and arguments may alternate. A command may be shortened while only one begins so.
 //!
 //! # Invariants
 //! - Values are checked here, so that reading them later cannot fail.

@@ -1,6 +1,6 @@
 //! A connection to the first endpoint that answers, logged in, with the stubs of all services.
 //!
-//! Owns connecting, login, limits of size and time, which calls are tried again.
+//! Connecting, login, limits of size and time, which calls are tried again.
 //!
 //! # Invariants
 //! - A call that may have taken effect is never sent twice.

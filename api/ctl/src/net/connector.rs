@@ -1,6 +1,6 @@
 //! From a place to a stream of bytes: names, TCP or a socket file, TLS.
 //!
-//! Owns the error that tells at which of these steps it ended.
+//! The client and the diagnoses share this code, so that both see the same failure.
 
 use std::io;
 use std::sync::Arc;

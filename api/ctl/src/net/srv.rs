@@ -1,6 +1,6 @@
 //! SRV records: which servers a DNS domain names for a service.
 //!
-//! Owns the question to DNS, on a thread of its own, so that callers with and without a runtime can ask.
+//! The question to DNS, on a thread of its own, so that callers with and without a runtime can ask.
 //!
 //! # Invariants
 //! - Records come in rising priority.

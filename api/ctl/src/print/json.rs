@@ -1,7 +1,5 @@
 //! JSON as Go writes it for etcd's messages: their own field names, numbers as numbers, bytes in base64, nothing empty.
 //!
-//! Owns the writer and its escapes.
-//!
 //! # Invariants
 //! - Fields stand in the order of their numbers.
 

@@ -1,6 +1,4 @@
 //! The two meta pages at the head of a bbolt file, one of which counts; and its little-endian numbers.
-//!
-//! Owns what makes a meta page count.
 
 use std::fs::File;
 use std::io;

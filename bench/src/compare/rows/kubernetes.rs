@@ -1,4 +1,4 @@
-//! The API server with its store beside kube-apiserver with etcd: T21, T23, and what else agents and controllers ask for; and the whole
+//! The API server with its store beside kube-apiserver with etcd: what agents and controllers ask for; and the whole
 //! control plane beside the real one.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Puts, transactions and reads of single keys: T1 to T8, T16.
+//! Puts, transactions and reads of single keys.
 
 use super::{AHEAD, CPU, REPORTED, Row, Size, kubernetes, row};
 use crate::compare::scenario::Scenario;

@@ -1,7 +1,6 @@
 //! What is compared: one row per question, with the target it answers.
 //!
-//! Owns the matrix, its two sizes, the floors. Source of the targets: section 10 of the performance specification; its numbers T1
-//! to T20 stand beside the rows.
+//! The labels T1, T2, ... beside the rows name their performance targets; `--rows` selects by them.
 //!
 //! # Invariants
 //! - The same work for every server.

@@ -1,4 +1,4 @@
-//! What a server takes and how it starts, stops and is replaced: T14, T15, T17 to T20.
+//! What a server takes and how it starts, stops and is replaced.
 
 use std::time::Duration;
 

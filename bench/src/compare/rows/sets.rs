@@ -1,4 +1,4 @@
-//! Lists and watches: T9 to T13.
+//! Lists and watches.
 
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Connects to other members over gRPC.
 //!
-//! Owns one connection per peer and purpose, made when first needed.
-//!
 //! # Invariants
 //! - Connections live on the runtime the transport was made on, whoever calls.
 //! - A dead connection is found by pings within [`PING`] + [`PONG`] and replaced, because TCP alone would retry for minutes after

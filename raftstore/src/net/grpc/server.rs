@@ -1,6 +1,4 @@
 //! Serves a member's [`PeerService`] over gRPC.
-//!
-//! Owns the mapping of three paths.
 
 use std::convert::Infallible;
 use std::sync::Arc;

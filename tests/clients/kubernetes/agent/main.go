@@ -1,8 +1,7 @@
 // The node's side of logs, commands and forwarded ports, for tests.
 //
-// Owns: a server on a kubelet's paths; what is said on a connection is said by upstream's own code (k8s.io/cri-streaming), as by
-// every container runtime. Called by: the suite `containers`. Invariants: commands run here as they are, so there is one process
-// for a test and nobody else reaches it; it ends with its input.
+// Serves a kubelet's paths with upstream's streaming code (k8s.io/cri-streaming), as every container runtime does.
+// Commands run here unconfined, so each test has its own process that nobody else reaches; it ends with its input.
 //
 // It prints where it is, as a shell reads it. Requests without a certificate of CLIENT-CA are refused, as by a kubelet.
 //

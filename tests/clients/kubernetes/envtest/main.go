@@ -1,10 +1,9 @@
 // Test suites of operators, as kubebuilder's tutorials write them, on envtest as it is.
 //
-// Owns: the environments, and three small projects in them: CronJobs that become Jobs (the tutorial "Building CronJob"), once those
+// Three small projects: CronJobs that become Jobs (the tutorial "Building CronJob"), once those
 // of Kubernetes and once a kind of the project's own, which envtest installs; and a cache that becomes a Deployment ("Getting
-// started"; its object is a ConfigMap). Called by:
-// the suite `envtest`, with the folder of the programs in KUBEBUILDER_ASSETS. Invariants: nothing here knows whose programs
-// these are; each environment has processes of its own.
+// started"; its object is a ConfigMap). KUBEBUILDER_ASSETS names the folder of the server programs.
+// Nothing here knows whose programs these are; each environment has processes of its own.
 //
 // It prints a line of JSON: milliseconds until the environments stood and until all was done, and the memory of each process.
 //

@@ -1,7 +1,7 @@
 // Caches of the Kubernetes API kept by client-go's informers, for tests that kill the server under them, and the writes
 // that those tests make meanwhile.
 //
-// Called by: the suite `informers`; the programs in Rust and Python beside this one keep caches and speak the same. Each
+// The programs in Rust and Python beside this one keep caches too and speak the same protocol. Each
 // line on stdin is answered by one line of JSON on stdout; the program ends with its stdin. The suite `servers` asks
 // several API servers of one cluster whether they agree; the suite `workloads` has the readiness of a pod changed many times.
 //

@@ -1,7 +1,6 @@
 // A real etcd and a real kube-apiserver for tests and recordings.
 //
-// Owns: starting and stopping the two with certificates of their own, and what is recorded from them.
-// Called by: tests (`serve`), and a developer who records again.
+// Starts and stops the two with certificates of their own, and records their responses.
 // Invariants: nothing outlives this program; what is recorded depends on the pinned release alone.
 //
 //	kube-peer serve [FLAGS]              starts both, prints where they are as a line of JSON, ends with its stdin; with a manager and

@@ -1,7 +1,5 @@
 //! Bodies that are not quite what a method takes: wrong types, odd numbers, bad base64, unknown and repeated fields, cut text.
 //!
-//! Owns the ways of damage.
-//!
 //! # Invariants
 //! - A function of its input and the random numbers.
 

@@ -1,7 +1,5 @@
 //! Random requests to the JSON gateway.
 //!
-//! Owns which paths are asked with which bodies.
-//!
 //! # Invariants
 //! - A list is a function of seed and length alone, and holds nothing that leaves a real etcd waiting, broken or in doubt: no
 //!   streams without an end, no unknown alarm action (etcd crashes), no member that would cost the quorum, no id that a server

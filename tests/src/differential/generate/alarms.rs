@@ -1,6 +1,4 @@
 //! Work under alarms: what is refused, what goes on, and what the alarms themselves answer.
-//!
-//! Owns the choice of operations between an alarm and its end.
 
 use super::{Generator, Request};
 use crate::differential::op::{Auth, Op, Whose};

@@ -1,6 +1,6 @@
 //! Locks and elections on two servers: several sessions, calls that wait, observers, and the keys behind them.
 //!
-//! Owns the steps and their generation ([`step`]), one server's sessions ([`side`]), and the lockstep run ([`compare`]).
+//! The steps and their generation ([`step`]), one server's sessions ([`side`]), and the lockstep run ([`compare`]).
 //!
 //! # Invariants
 //! - The next step begins only when both servers are at rest, that is when no waiting call could go on and every observer has

@@ -30,10 +30,7 @@ fn every_source_begins_with_a_header() {
     let has_header =
         |file: &File| file.text.starts_with("//! ") || file.text.starts_with("#![doc = include_str!(");
     let findings = rust().into_iter().filter(|file| !has_header(file)).map(|file| {
-        format!(
-            "{}: begin with `//! ` and say what the file owns, its invariants and who calls it",
-            file.path
-        )
+        format!("{}: begin with `//! `, say what the file is, then list its invariants", file.path)
     });
     report(findings.collect());
 }
@@ -59,6 +56,28 @@ fn nothing_is_left_over() {
                     file.path,
                     index + 1
                 ));
+            }
+        }
+    }
+    report(findings);
+}
+
+#[test]
+fn comments_and_errors_stand_on_their_own() {
+    // Written in pieces, so that this file does not find itself.
+    let in_comments = [
+        (concat!("Called", " by"), "drop it, lists of callers go stale"),
+        (concat!("See the", " module."), "say what the item is"),
+    ];
+    let anywhere = [(concat!("see the", " cause"), "say what to check")];
+    let mut findings = Vec::new();
+    for file in repository::files(&[".rs", ".go"]) {
+        for (index, line) in file.text.lines().enumerate() {
+            let comment = line.split_once("//").map_or("", |(_, comment)| comment);
+            for (text, phrases) in [(comment, &in_comments[..]), (line, &anywhere[..])] {
+                for (phrase, remedy) in phrases.iter().filter(|(phrase, _)| text.contains(*phrase)) {
+                    findings.push(format!("{}:{} has {phrase:?}: {remedy}", file.path, index + 1));
+                }
             }
         }
     }

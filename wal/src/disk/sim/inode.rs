@@ -1,6 +1,4 @@
 //! One simulated file: what is visible, what is durable, and what a crash may choose from.
-//!
-//! Owns the versions of every sector since it was last made durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 

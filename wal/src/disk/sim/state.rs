@@ -1,6 +1,6 @@
 //! The simulated disk as a plain value: names, files, faults, and the image a crash leaves.
 //!
-//! Owns every decision of `SimDisk`; no locks, no hooks.
+//! Every decision of `SimDisk`; no locks, no hooks. Runs under the lock of `SimDisk`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,7 +1,7 @@
 //! Caches of the Kubernetes API kept by kube-rs, for tests that kill the server under them.
 //!
-//! Owns six caches, of three kinds of watches in two ways each (LIST and WATCH, streaming lists). Each line on stdin is answered
-//! by one line of JSON on stdout: what the caches hold, and what was wrong on the way.
+//! Six caches, of three kinds of watches in two ways each (LIST and WATCH, streaming lists). Each line on stdin is answered by
+//! one line of JSON on stdout: what the caches hold, and what was wrong on the way.
 //!
 //!     KUBECONFIG=FILE keelson-kube-rust-client NAMESPACE
 
