@@ -9,7 +9,8 @@
 #   bench/compare.sh --rows put-1,T9       these rows again; the others stay as they are in the raw figures
 #   bench/compare.sh --also old=/usr/bin/etcd
 # Servers are pinned to core 0 and the load generator to core 1, so that the client's own cost does not hide the
-# ratio; memory and CPU time are those of the server processes alone. KEELSON_BENCH_OUT names another folder than docs.
+# ratio; memory and CPU time are those of the server processes alone.
+# Raw figures go to bench/report, page and plots to docs; KEELSON_BENCH_OUT names one other folder for all of them.
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -20,8 +21,8 @@ use_shared_target
 cargo build --release --bin keelson
 keelson=$(target_dir)/release/keelson
 
-out=${KEELSON_BENCH_OUT:-docs}
-mkdir -p "$out"
+data=${KEELSON_BENCH_OUT:-bench/report}
+mkdir -p "$data"
 profile=quick
 chosen=
 previous=
@@ -55,10 +56,8 @@ case $profile in
 esac
 
 # Each profile has its raw figures, and a few words about how they came about.
-figures() {
-  if [ "$1" = quick ]; then echo "$out/benchmarks"; else echo "$out/benchmarks-$1"; fi
-}
-name=$(figures "$profile")
+name=$data/benchmarks
+[ "$profile" = quick ] || name=$name-$profile
 options=$*
 # A whole comparison begins anew; chosen rows replace theirs.
 if [ -z "$chosen" ]; then
@@ -66,7 +65,7 @@ if [ -z "$chosen" ]; then
 fi
 set -- taskset -c 1 "$keelson" bench compare --keelson "$keelson" --against "$against" --server-cores 0 --csv "$name.csv" "$@"
 if [ "$profile" = deployments ]; then
-  # Whoever has the addresses of simulated pods is a stranger: here nobody can be reached.
+  # Simulated pods have invented addresses that may belong to real hosts, so the network has only a loopback device.
   set -- unshare --map-root-user --net sh -c 'ip link set lo up && exec "$@"' sh "$@"
 fi
 "$@"
@@ -78,34 +77,8 @@ cpu=$(sed -n 's/^model name[^:]*: //p' /proc/cpuinfo | head -n 1)
   echo "Versions: $("$keelson" version | head -n 1); $("$etcd" --version | head -n 1)${apiserver:+; $("$apiserver" --version)}."
   echo
   echo "Command: \`bench/compare.sh${options:+ $options}\`; one row again: \`bench/compare.sh --profile $profile --rows ROW\`."
-  echo "Raw figures of every run: \`docs/$(basename "$name").csv\`."
+  echo "Raw figures of every run: \`bench/report/$(basename "$name").csv\`."
 } > "$name.about"
 
-table=$(mktemp)
-trap 'rm -f "$table"' EXIT
-# What was measured with a profile, if anything was.
-section() {
-  name=$(figures "$1")
-  [ -f "$name.csv" ] || return 0
-  "$keelson" bench report --csv "$name.csv" --profile "$1" --table "$table" --plots "$name"
-  printf '\n'
-  case $1 in
-    full) printf '# With the data the targets are stated for\n\n' ;;
-    kubernetes) printf '# The API server beside kube-apiserver with etcd\n\n' ;;
-    deployments) printf '# The control plane beside the real one\n\n' ;;
-  esac
-  cat "$name.about"
-  printf '\n'
-  [ "$1" != quick ] || printf 'This is the quick profile: less data in lists, keys and restarts than the targets are stated for.\n\n'
-  cat "$table"
-}
-{
-  cat docs/benchmarks.head.md
-  section quick
-  section full
-  section kubernetes
-  section deployments
-  echo
-  cat docs/benchmarks.tail.md
-} > "$out/benchmarks.md"
-say "bench/compare.sh: wrote $out/benchmarks.md, the raw figures and the plots"
+bench/report.sh "$keelson"
+say "bench/compare.sh: wrote the raw figures to $name.csv"
