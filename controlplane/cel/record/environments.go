@@ -107,7 +107,7 @@ func activation() map[string]any {
 	}
 }
 
-// judge allows who reads, fails on one word, and says what it was asked.
+// judge is a fake authorizer: it allows reads, fails on one word, and echoes the request in its reason.
 type judge struct{}
 
 func (judge) Authorize(_ context.Context, about authorizer.Attributes) (authorizer.Decision, string, error) {

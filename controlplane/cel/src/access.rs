@@ -1,6 +1,4 @@
-//! What expressions of access can name: the request that is judged, what a token claims, and the user who is made of that.
-//!
-//! Owns these environments.
+//! The CEL environments of structured authentication and authorization configuration.
 //!
 //! # Invariants
 //! - An expression has one variable.
@@ -12,7 +10,7 @@ use crate::admission::fields;
 use crate::declare::{Age, Environment};
 use crate::types::Type;
 
-/// A question about rights.
+/// The types of a SubjectAccessReview.
 const REVIEW: &[(&str, &str)] = &[
     ("kubernetes.SelectorRequirement", "key string, operator string, values list(string)"),
     (
@@ -41,17 +39,17 @@ const USER: &[(&str, &str)] = &[(
     "username string, uid string, groups list(string), extra map(string, list(string))",
 )];
 
-/// `request`: what a webhook is asked to judge.
+/// `request`: the SubjectAccessReview, for an authorization webhook's match conditions.
 pub fn request() -> Environment {
     with(REVIEW).with("request", Type::object("kubernetes.SubjectAccessReviewSpec"))
 }
 
-/// `claims`: what a token says, by names.
+/// `claims`: a JWT's claims.
 pub fn claims() -> Environment {
     Environment::new(Age::Stored).with("claims", Type::map(Type::String, Type::Any))
 }
 
-/// `user`: whom a token speaks for.
+/// `user`: the authenticated user.
 pub fn user() -> Environment {
     with(USER).with("user", Type::object("kubernetes.UserInfo"))
 }

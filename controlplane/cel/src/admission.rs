@@ -1,4 +1,4 @@
-//! What expressions of admission can name: the object, the request, and what belongs to them.
+//! The CEL environment of admission: `object`, `oldObject`, `request` and the related variables.
 //!
 //! # Invariants
 //! - The fields are upstream's choice, not all that the kinds have.
@@ -8,14 +8,14 @@
 use crate::declare::{Age, Environment, Fields};
 use crate::types::Type;
 
-/// What only some expressions can name.
+/// The optional declarations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Options {
     /// `params`: the policy has parameters.
     pub parameters: bool,
     /// `authorizer`.
     pub authorizer: bool,
-    /// The types that patches are made of.
+    /// The types of mutations: `Object` and `JSONPatch`.
     pub patches: bool,
 }
 
@@ -94,7 +94,7 @@ impl Environment {
     }
 }
 
-/// The type of a variable as the next expressions see it: what is neither simple nor made of simple types is dynamic.
+/// A variable's type for later expressions: anything but primitives, lists and maps becomes `dyn`.
 fn declared(of: Type) -> Type {
     match of {
         Type::List(inner) => Type::list(declared((*inner).clone())),

@@ -1,6 +1,4 @@
-//! Which overload a call means when it runs, and what it does.
-//!
-//! Owns the choice by the types of values, where the checker could not make it.
+//! Run-time overload dispatch, for calls that the checker could not resolve.
 //!
 //! # Invariants
 //! - A function never sees values that its overload does not declare.
@@ -15,7 +13,7 @@ use crate::value::{Outcome, Value, error, no_overload};
 
 pub(crate) use crate::functions::{Run, run};
 
-/// Calls the first overload that takes the values; `name` is told if there is none.
+/// Calls the first overload that accepts the values; `name` is for the error if there is none.
 pub(crate) fn dispatch<'a>(name: &str, overloads: &[&'static Overload], values: &[Value<'a>]) -> Outcome<'a> {
     if let Some((run, takes)) = operators::operator(name) {
         return match &values[0] {

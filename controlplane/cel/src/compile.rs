@@ -1,9 +1,7 @@
-//! From text to a program.
-//!
-//! Owns [`Checked`], what is known of an expression before it runs.
+//! Compiles an expression: parse, check, plan.
 //!
 //! # Invariants
-//! - An expression that is wrong gives upstream's report, to the byte.
+//! - An invalid expression gives upstream's report, to the byte.
 //!
 //! Source: cel-go, cel/env.go.
 
@@ -14,7 +12,7 @@ use crate::source::{Findings, Issues, Source};
 use crate::syntax::{Parsed, parse};
 use crate::types::Type;
 
-/// An expression that is right, and the types of its parts.
+/// A type-checked expression.
 #[derive(Debug)]
 pub struct Checked {
     pub(crate) parsed: Parsed,
@@ -25,7 +23,7 @@ impl Environment {
     /// Reads and checks an expression.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// All syntax or type errors.
     pub fn check(&self, text: &str) -> Result<Checked, Issues> {
         let parsed = parse(text, self.binds())?;
         let mut findings = Findings::default();
@@ -46,35 +44,35 @@ impl Checked {
         self.parsed.tree.selects(variable, field)
     }
 
-    /// Whether it names a variable.
+    /// Whether it references a variable.
     pub fn names(&self, variable: &str) -> bool {
         self.parsed.tree.names(variable)
     }
 
-    /// Makes it ready to run; `environment` is the one it was checked in.
+    /// Plans the program; `environment` is the one it was checked in.
     ///
     /// # Errors
-    /// A constant part has no value.
+    /// Constant folding fails.
     pub fn program(&self, environment: &Environment) -> Result<Program, String> {
         plan(environment, &self.knowledge, &self.parsed.tree)
     }
 }
 
-/// An expression that evaluates to what it must.
+/// A compiled expression of the required result type.
 #[derive(Debug)]
 pub struct Compiled {
     /// Ready to run.
     pub program: Program,
-    /// What is known of it.
+    /// The checked AST.
     pub checked: Checked,
 }
 
-/// Why an expression cannot be used.
+/// A compilation error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// It is wrong.
+    /// A syntax or type error.
     Invalid(String),
-    /// It is right, and a constant part of it has no value.
+    /// It type-checks, but constant folding fails.
     Internal(String),
 }
 

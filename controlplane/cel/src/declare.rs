@@ -1,10 +1,8 @@
-//! What expressions can call and name.
-//!
-//! Owns [`Environment`], and the functions of `data/functions.txt`.
+//! The CEL environment: declared variables, types, and the functions of `data/functions.txt`.
 //!
 //! # Invariants
 //! - Functions are data, in upstream's order, which decides among overloads.
-//! - Which of them an environment knows depends on the minor that must understand the expression too.
+//! - The available functions depend on the compatibility version; see [`EnvType`].
 //!
 //! Source: k8s.io/apiserver, pkg/cel/environment/base.go; cel-go, checker/env.go.
 
@@ -15,7 +13,7 @@ use hashbrown::HashMap;
 use crate::call::{self, Run};
 use crate::types::{Type, split};
 
-/// One way to call a function.
+/// A function overload.
 #[derive(Debug)]
 pub(crate) struct Overload {
     pub(crate) id: &'static str,
@@ -23,7 +21,7 @@ pub(crate) struct Overload {
     pub(crate) arguments: Vec<Type>,
     pub(crate) result: Type,
     library: Library,
-    /// What it does; none where the function as a whole is one operation.
+    /// The implementation; none if the function has one for all overloads.
     pub(crate) run: Option<Run>,
 }
 
@@ -31,7 +29,7 @@ pub(crate) struct Overload {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Library {
     Base,
-    /// What the newest minor brought: only for expressions that are stored already.
+    /// Added by the newest minor: only for stored expressions.
     Stored,
     /// For patches.
     Patch,
@@ -65,16 +63,16 @@ fn functions() -> &'static HashMap<&'static str, Vec<Overload>> {
 /// For which expressions an environment is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Age {
-    /// Somebody writes it now: the minor before must understand it too.
+    /// Being created or changed: the previous minor must understand them too.
     New,
-    /// It was accepted before, and must go on working.
+    /// Accepted earlier; they must keep working.
     Stored,
 }
 
 /// The fields of a type.
 pub type Fields = HashMap<String, Type>;
 
-/// What an expression can name and call.
+/// The variables, types and functions available to an expression.
 #[derive(Clone, Debug)]
 pub struct Environment {
     age: Age,
@@ -132,14 +130,14 @@ impl Environment {
         self.binds
     }
 
-    /// The ways to call a function.
+    /// A function's overloads.
     pub(crate) fn function(&self, name: &str) -> Option<Vec<&'static Overload>> {
         let known = |overload: &&Overload| match overload.library {
             Library::Base => true,
             Library::Stored => self.age == Age::Stored,
             Library::Patch => self.patches,
         };
-        // Old names of operators, which nobody can write any more.
+        // Deprecated operator names, which can no longer be used.
         if matches!(name, "__not_strictly_false__" | "_in_") {
             return None;
         }
@@ -152,7 +150,7 @@ impl Environment {
         self.variables.get(name.strip_prefix('.').unwrap_or(name))
     }
 
-    /// The type that a name stands for as a value or in front of fields.
+    /// Resolves a type name, used as a value or in an object literal.
     pub(crate) fn type_named(&self, name: &str) -> Option<Type> {
         Some(match name.strip_prefix('.').unwrap_or(name) {
             "bool" => Type::Bool,

@@ -1,7 +1,7 @@
-//! Selectors of devices: what they can name, and what they can cost.
+//! The CEL environment and cost limit of DRA device selectors.
 //!
 //! # Invariants
-//! - An expression that could cost more than a scheduler can afford for each device is refused when it is written.
+//! - An expression that could exceed the scheduler's cost limit per device is rejected when it is written.
 //!
 //! Source: k8s.io/dynamic-resource-allocation, cel/compile.go; k8s.io/api, resource/v1/types.go.
 
@@ -38,7 +38,7 @@ pub fn environment() -> Environment {
         .with_bindings()
 }
 
-/// How large the parts of a device can be.
+/// The size estimator for a device's fields.
 #[derive(Clone, Copy, Debug)]
 struct Device;
 
@@ -61,19 +61,19 @@ impl Sizes for Device {
     }
 }
 
-/// Why a selector is refused.
+/// Why a selector is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It cannot be used at all.
+    /// It does not compile.
     Refused(Refusal),
-    /// It could cost too much.
+    /// Its estimated cost exceeds the limit.
     TooComplex,
 }
 
 /// Checks a selector.
 ///
 /// # Errors
-/// Why it is refused.
+/// It does not compile, or could cost too much.
 pub fn check(text: &str) -> Result<(), Fault> {
     static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(environment);
     let compiled = ENVIRONMENT.compile(text, &[]).map_err(Fault::Refused)?;

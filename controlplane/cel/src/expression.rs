@@ -1,17 +1,15 @@
-//! The tree of an expression.
-//!
-//! Owns [`Expression`] and its kinds.
+//! The abstract syntax tree.
 //!
 //! # Invariants
-//! - Every node has a number of its own, under which others keep what they learn of it.
-//! - Macros are gone, loops stand in their place.
+//! - Every node has a unique ID, which indexes locations, types and references.
+//! - Macros are already expanded.
 //!
 //! Source: cel-go, common/ast/expr.go.
 
 use bytes::Bytes;
 use keelson_schema::Text;
 
-/// The number of a node.
+/// A node's ID.
 pub(crate) type Id = u32;
 
 /// A node.
@@ -23,7 +21,7 @@ pub(crate) struct Expression {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Form {
-    /// What stands where the text is wrong.
+    /// The placeholder for a syntax error.
     Nothing,
     Constant(Constant),
     Name(Text),
@@ -46,7 +44,7 @@ pub(crate) enum Constant {
     Bytes(Bytes),
 }
 
-/// `operand.field`, or whether it is there.
+/// `operand.field`, or `has(operand.field)`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Select {
     pub(crate) operand: Expression,
@@ -64,7 +62,7 @@ pub(crate) struct Call {
 #[derive(Clone, Debug, PartialEq, Default)]
 pub(crate) struct List {
     pub(crate) elements: Vec<Expression>,
-    /// The positions of those that are there only if they have a value.
+    /// The indices of optional elements (`?x`).
     pub(crate) optional: Vec<usize>,
 }
 
@@ -89,12 +87,12 @@ pub(crate) struct Field {
     pub(crate) optional: bool,
 }
 
-/// A fold over a list or a map: what macros stand for.
+/// A fold over a list or a map, the expansion of a macro.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Loop {
     pub(crate) range: Expression,
     pub(crate) variable: Text,
-    /// The value beside the index or key, if the macro names both.
+    /// The value variable of a two-variable comprehension.
     pub(crate) second: Option<Text>,
     pub(crate) result_name: Text,
     pub(crate) start: Expression,
@@ -111,7 +109,7 @@ impl Expression {
         }
     }
 
-    /// The name, if it is one; with fields selected from it, all of them behind dots.
+    /// The dotted name of an identifier or a chain of selections.
     pub(crate) fn qualified_name(&self) -> Option<String> {
         match &self.form {
             Form::Name(name) => Some(name.to_string()),
@@ -137,7 +135,7 @@ impl Expression {
         is_selected || self.children().into_iter().any(|one| one.selects(variable, field))
     }
 
-    /// Whether it, or anything below it, is a variable.
+    /// Whether it or a descendant references a variable.
     pub(crate) fn names(&self, variable: &str) -> bool {
         matches!(&self.form, Form::Name(name) if &**name == variable)
             || self.children().into_iter().any(|one| one.names(variable))

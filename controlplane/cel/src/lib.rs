@@ -1,11 +1,9 @@
-//! Expressions of policies: CEL as Kubernetes has it.
-//!
-//! Owns the language from text to value, with upstream's functions, errors and costs.
+//! The Common Expression Language as Kubernetes configures it, with upstream's functions, errors and costs.
 //!
 //! # Invariants
 //! - Pure, without IO and clock.
-//! - What an evaluation may cost has a limit, and the work follows the cost. What cel-go answers is recorded in `tests/recorded`,
-//!   and replayed.
+//! - An evaluation has a cost limit, and the work follows the cost.
+//! - Results are cel-go's: they are recorded in `tests/recorded` and replayed.
 //!
 //! Source: github.com/google/cel-go; k8s.io/apiserver, pkg/cel.
 
@@ -33,7 +31,7 @@ pub use compile::{Checked, Compiled, Refusal};
 pub use declare::{Age, Environment, Fields as FieldTypes};
 pub use declared::{Declared, Identity};
 pub use estimate::{Range, Sizes};
-/// Forms of texts that schemas name too.
+/// String formats shared with CRD schema validation.
 pub mod forms {
     pub use crate::functions::named::{is_date, is_datetime, is_uuid};
     pub use crate::functions::wordy::nanoseconds;

@@ -1,6 +1,4 @@
-//! Maps: what expressions make, what objects hold, and variables that are found out when they are asked for.
-//!
-//! Owns [`Map`] and the rules for keys.
+//! CEL maps: built by expressions, borrowed from objects, or lazily evaluated.
 //!
 //! # Invariants
 //! - Numbers of different types are the same key if they are equal, for looking up.
@@ -24,15 +22,15 @@ pub enum Map<'a> {
     Made(Arc<Entries<'a>>),
     /// An object, or a part of one.
     Tree(Fields<'a>),
-    /// The variables of a policy, so many: each is found out when it is asked for, by [`crate::Scope::variable`].
+    /// A policy's `variables`, by count; each is evaluated on demand by [`crate::CelActivation::variable`].
     Late(usize),
-    /// A variable whose names expressions may have to spell.
+    /// A variable whose keys are looked up by escaped name.
     Named(Arc<Named<'a>>),
-    /// A map below one of these.
+    /// A map nested in such a variable.
     Spelled(Arc<Entries<'a>>),
 }
 
-/// What a key is looked up by.
+/// A hashable key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
     Bool(bool),
@@ -43,7 +41,7 @@ enum Key {
 }
 
 impl Key {
-    /// None for values that are found by nobody.
+    /// None for types that cannot be looked up.
     fn of(value: &Value<'_>) -> Option<Key> {
         Some(match value {
             Value::Bool(value) => Key::Bool(*value),
@@ -72,7 +70,7 @@ impl Key {
     }
 }
 
-/// The entries of a map that an expression made, in the order in which they came.
+/// The entries of an owned map, in insertion order.
 #[derive(Clone, Debug, Default)]
 pub struct Entries<'a> {
     list: Vec<(Value<'a>, Value<'a>)>,
@@ -136,7 +134,7 @@ impl<'a> Map<'a> {
         }
     }
 
-    /// Whether it refuses to be compared with what is no map.
+    /// Whether comparing it with a non-map is an error.
     pub(crate) fn is_strict(&self) -> bool {
         !matches!(self, Map::Made(_) | Map::Spelled(_))
     }
@@ -144,7 +142,7 @@ impl<'a> Map<'a> {
     /// The value of a key; none if it has no such key.
     ///
     /// # Errors
-    /// The key cannot be one, or the value cannot be found out.
+    /// The key has an unsupported type, or the map is lazy.
     pub fn get(&self, key: &Value<'_>) -> Result<Option<Value<'a>>, Failure> {
         match self {
             Map::Made(entries) => Ok(entries.get(key).cloned()),
@@ -159,7 +157,7 @@ impl<'a> Map<'a> {
         }
     }
 
-    /// Whether it has a key, which is not spelled here.
+    /// The `in` operator, which does not unescape the key.
     pub(crate) fn has(&self, key: &Value<'_>) -> Result<bool, Failure> {
         match self {
             Map::Spelled(entries) => Ok(entries.get(key).is_some()),
@@ -170,13 +168,13 @@ impl<'a> Map<'a> {
         }
     }
 
-    /// The keys; variables that are found out late do not tell theirs.
+    /// The keys; empty for a lazy map.
     pub fn keys(&self) -> Vec<Value<'a>> {
         match self {
             Map::Made(entries) | Map::Spelled(entries) => {
                 entries.list.iter().map(|(key, _)| key.clone()).collect()
             }
-            // As upstream's loops have it.
+            // Upstream's iterator yields the values.
             Map::Named(named) => named.entries.list.iter().map(|(_, value)| value.clone()).collect(),
             Map::Tree(fields) => fields.names().into_iter().map(Value::String).collect(),
             Map::Late(_) => Vec::new(),

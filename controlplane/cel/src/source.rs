@@ -1,16 +1,14 @@
-//! The text of an expression, places in it, and how what is wrong with it is shown.
-//!
-//! Owns [`Issues`] and the way from offsets to lines.
+//! An expression's source, locations in it, and error reports.
 //!
 //! # Invariants
-//! - Places are counted in characters.
+//! - Columns count characters.
 //! - The text of an issue is upstream's to the byte.
 //!
 //! Source: github.com/google/cel-go, common: error.go, errors.go, source.go.
 
 use std::fmt;
 
-/// A place: the line from one on, the column from zero on.
+/// A one-based line and a zero-based column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     line: i32,
@@ -18,9 +16,9 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// For what concerns the whole expression.
+    /// For errors about the whole expression.
     pub(crate) const NOWHERE: Place = Place { line: -1, column: -1 };
-    /// For what was expected and is not there.
+    /// For a missing node.
     pub(crate) const LOST: Place = Place { line: 1, column: -1 };
 }
 
@@ -43,7 +41,7 @@ impl<'a> Source<'a> {
         Source { text, lines }
     }
 
-    /// The place of a character. An empty text has none, not even for its end.
+    /// A character's location. An empty source has none, not even for its end.
     pub(crate) fn place(&self, offset: i32) -> Place {
         if self.text.is_empty() {
             return Place { line: 1, column: -1 };
@@ -60,7 +58,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// What is wrong with an expression; as text, upstream's report.
+/// An expression's errors, formatted as upstream's report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issues(String);
 
@@ -72,7 +70,7 @@ impl fmt::Display for Issues {
 
 impl std::error::Error for Issues {}
 
-/// Collects what is wrong.
+/// Collects errors.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     found: Vec<(Place, String)>,

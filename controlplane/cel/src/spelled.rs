@@ -1,10 +1,8 @@
-//! What tokens say of people: names that need not be identifiers, and that expressions spell as such.
-//!
-//! Owns the spelling, `a__dot__b` for `a.b`; [`Named`], what a variable made of such names holds.
+//! Escaping of property names that are not CEL identifiers: `a__dot__b` for `a.b`.
 //!
 //! # Invariants
-//! - What is found by a name can be looked into with the same spelling.
-//! - What a loop sees cannot.
+//! - Escaped lookup also works in values reached by key, such as nested JWT claims.
+//! - It does not in values reached by iteration.
 //!
 //! Source: k8s.io/apiserver, pkg/cel/escaping.go, pkg/cel/lazy, `unescapeWrapper` of plugin/pkg/authenticator/token/oidc.
 
@@ -18,7 +16,7 @@ use crate::map::{Entries, Map};
 use crate::syntax::RESERVED;
 use crate::value::{List, Value};
 
-/// The name that an identifier stands for; none if it is spelled as no name is.
+/// The property name of an identifier; none if an escape is invalid.
 pub(crate) fn name_of(identifier: &str) -> Option<Cow<'_, str>> {
     static SPELLED: LazyLock<Regex> = LazyLock::new(|| Regex::new("__[^_]+__").expect("a pattern"));
     let mut is_name = true;
@@ -30,7 +28,7 @@ pub(crate) fn name_of(identifier: &str) -> Option<Cow<'_, str>> {
             "dash" => "-".to_owned(),
             "slash" => "/".to_owned(),
             word => {
-                // A word of the language is a name only if nothing else is beside it.
+                // An escaped reserved word must be the whole identifier.
                 is_name &= RESERVED.contains(&word) && found.len() == identifier.len();
                 word.to_owned()
             }
@@ -39,7 +37,7 @@ pub(crate) fn name_of(identifier: &str) -> Option<Cow<'_, str>> {
     is_name.then_some(name)
 }
 
-/// The identifier that stands for a name in expressions; none if there is none.
+/// The identifier of a property name; none if it cannot be escaped.
 pub fn identifier_of(name: &str) -> Option<String> {
     let fits = |letter: char| letter.is_ascii_alphanumeric() || "_-./".contains(letter);
     if name.is_empty() || name.starts_with(|first: char| first.is_ascii_digit()) || !name.chars().all(fits) {
@@ -65,7 +63,7 @@ pub fn identifier_of(name: &str) -> Option<String> {
     Some(out)
 }
 
-/// A variable with names of its own. It has no size, and loops see its values in the place of its names.
+/// A map variable with escaped lookup. It has no size, and comprehensions iterate over its values instead of its keys.
 #[derive(Clone, Debug)]
 pub struct Named<'a> {
     pub(crate) kind: &'static str,
@@ -80,7 +78,7 @@ impl<'a> Named<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// A variable whose names expressions may have to spell; `kind` is the name of its type.
+    /// A map variable with escaped lookup; `kind` is the name of its type.
     pub fn named(kind: &'static str, entries: impl IntoIterator<Item = (Text, Value<'a>)>) -> Value<'a> {
         let mut held = Entries::default();
         entries.into_iter().for_each(|(name, value)| held.set(Value::String(name), value));
@@ -88,7 +86,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// The value, to be looked into by names that are spelled.
+/// Wraps a value so that lookups in it unescape their keys.
 pub(crate) fn spelled(value: Value<'_>) -> Value<'_> {
     match value {
         Value::Map(Map::Made(entries)) => Value::Map(Map::Spelled(entries)),
@@ -97,7 +95,7 @@ pub(crate) fn spelled(value: Value<'_>) -> Value<'_> {
     }
 }
 
-/// An entry of a map below a [`Named`]: what is spelled as no name is one itself.
+/// An entry of a map nested in a [`Named`]; a key with an invalid escape is taken literally.
 pub(crate) fn entry<'a>(entries: &Entries<'a>, key: &Value<'_>) -> Option<Value<'a>> {
     let name = key.as_str().and_then(name_of).map(|name| Value::text(name.as_ref()));
     entries.get(name.as_ref().unwrap_or(key)).cloned().map(spelled)

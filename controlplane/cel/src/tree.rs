@@ -1,8 +1,8 @@
-//! Objects of the API as expressions see them: what their JSON shows, read from the tree.
+//! API objects as CEL values: a view of the tree that matches the object's JSON.
 //!
 //! # Invariants
-//! - Nothing is converted that is not asked for.
-//! - A field is there if its JSON would show it, also where the tree leaves Go's zero value out.
+//! - Fields are converted on access only.
+//! - A field is present if its JSON would show it, also where the tree leaves Go's zero value out.
 //!
 //! Source: k8s.io/apiserver, pkg/cel/common/valuesschemalesstyped.go, valuesunstructured.go.
 
@@ -17,16 +17,16 @@ use crate::declared::{Declared, Identity};
 use crate::map::Map;
 use crate::value::{Failure, List, Value};
 
-/// What the entries of a tree are.
+/// The type of a container's entries.
 #[derive(Clone, Copy, Debug)]
 enum Of<'a> {
     /// The fields of a struct.
     Struct(TypeId),
     /// Entries of a map or elements of a list, all alike.
     Each(ShapeId),
-    /// Whatever they look like.
+    /// Untyped JSON.
     Anything,
-    /// What a schema of their own says.
+    /// Typed by a CRD's schema.
     Declared(&'a Declared),
 }
 
@@ -55,7 +55,7 @@ impl<'a> Value<'a> {
         Value::Map(Map::Tree(Fields { object, of: Of::Anything }))
     }
 
-    /// The value of a tree that belongs to nobody who could keep it.
+    /// Copies a temporary tree, which cannot be borrowed.
     fn owned(tree: &Tree) -> Value<'a> {
         match tree {
             Tree::List(items) => Value::list(items.iter().map(Value::owned).collect()),
@@ -120,12 +120,12 @@ fn shaped<'a>(id: ShapeId, tree: Option<&'a Tree>) -> Value<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// The fields of an object with a schema of its own.
+    /// The fields of an object in a custom resource.
     pub(crate) fn declared(object: &'a Object, declared: &'a Declared) -> Fields<'a> {
         Fields { object, of: Of::Declared(declared) }
     }
 
-    /// Whether objects are equal that have schemas of their own; none if they have none.
+    /// Equality by the CRD's schema; none for other objects.
     pub(crate) fn equals(&self, other: &Fields<'a>) -> Option<Result<bool, Failure>> {
         match (self.of, other.of) {
             (Of::Declared(declared), Of::Declared(_)) => {
@@ -135,7 +135,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Whether only texts can be keys, and others are an error.
+    /// Whether a non-string key is an error.
     pub(crate) fn is_typed(&self) -> bool {
         !matches!(self.of, Of::Anything | Of::Declared(_))
     }
@@ -176,7 +176,7 @@ impl<'a> Fields<'a> {
 }
 
 impl<'a> Items<'a> {
-    /// The items of a list in an object with a schema of its own.
+    /// The items of a list in a custom resource.
     pub(crate) fn declared(items: &'a [Tree], declared: &'a Declared) -> Items<'a> {
         Items { items, of: Of::Declared(declared) }
     }
@@ -206,8 +206,8 @@ impl<'a> Items<'a> {
     }
 }
 
-/// What is wrong with the types of a patch: a part must have the type of the place that it stands at, `Object.spec` in the
-/// field `spec` of an `Object`.
+/// The type name errors of a mutation: each object literal must be named for its field path, `Object.spec` in the field
+/// `spec` of an `Object`.
 pub fn misnamed(value: &Value<'_>) -> Option<String> {
     let mut found = Vec::new();
     let mut whole = |value: &Value<'_>| {
@@ -216,7 +216,7 @@ pub fn misnamed(value: &Value<'_>) -> Option<String> {
         }
     };
     match value {
-        // The operations of a JSON patch, whose values begin anywhere.
+        // The operations of a JSON patch, whose values may be rooted at any path.
         Value::List(operations) => operations.iter().for_each(|operation| {
             if let Value::Object(operation) = operation {
                 operation.1.iter().for_each(|(_, value)| whole(value));
@@ -247,7 +247,7 @@ fn misnamed_below(value: &Value<'_>, wanted: &str, found: &mut Vec<String>) {
     }
 }
 
-/// The tree of a value, to be put into an object; none for what no object can hold.
+/// Converts a value to unstructured; none if it has no JSON form.
 pub fn tree_of(value: &Value<'_>) -> Option<Tree> {
     Some(match value {
         Value::Null => Tree::Null,

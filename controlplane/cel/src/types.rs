@@ -1,7 +1,5 @@
 //! Types of expressions.
 //!
-//! Owns [`Type`], its two spellings and its reading.
-//!
 //! # Invariants
 //! - Equality is exactness: the same constructor with the same parameters.
 //!
@@ -10,36 +8,36 @@
 use std::fmt::{self, Display, Formatter, Write};
 use std::sync::Arc;
 
-/// What an expression can be.
+/// A CEL type.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Type {
     /// Anything, known when it runs.
     Dyn,
-    /// The same, from a message.
+    /// `google.protobuf.Any`, which is dynamic too.
     Any,
-    /// What has an error in it.
+    /// The type of an erroneous expression.
     Error,
     /// Null.
     Null,
-    /// A truth value.
+    /// `bool`.
     Bool,
-    /// 64 bits with a sign.
+    /// `int`.
     Int,
-    /// 64 bits without.
+    /// `uint`.
     Uint,
-    /// A float.
+    /// `double`.
     Double,
-    /// Text.
+    /// `string`.
     String,
     /// Bytes.
     Bytes,
-    /// A time between two moments.
+    /// `google.protobuf.Duration`.
     Duration,
-    /// A moment.
+    /// `google.protobuf.Timestamp`.
     Timestamp,
-    /// A type that is found out: the parameter of a declaration,
+    /// A type parameter of a declaration.
     Parameter(&'static str),
-    /// or one of a call.
+    /// A type variable of one call.
     Variable(u32),
     /// A list.
     List(Arc<Type>),
@@ -51,7 +49,7 @@ pub enum Type {
     Object(Arc<str>),
     /// An optional value.
     Optional(Arc<Type>),
-    /// An address of the network or a range of them: types that cannot be null.
+    /// An opaque type: `net.IP` or `net.CIDR`.
     Opaque(&'static str),
 }
 
@@ -93,7 +91,7 @@ impl Type {
         }
     }
 
-    /// The name of the constructor, as values tell it when they run.
+    /// The run-time type name, without parameters.
     pub(crate) fn name(&self) -> &str {
         match self {
             Type::Dyn => "dyn",

@@ -1,10 +1,8 @@
 //! Values of expressions.
 //!
-//! Owns [`Value`], equality, and what a failure is.
-//!
 //! # Invariants
 //! - A copy is cheap.
-//! - The fields of an object are read from its tree where they stand, for as long as an evaluation takes.
+//! - Objects are borrowed for the evaluation, and their fields read in place.
 //!
 //! Source: cel-go, common/types; k8s.io/apiserver, pkg/cel/common/valuesschemalesstyped.go.
 
@@ -31,21 +29,21 @@ use crate::types::Type;
 pub enum Value<'a> {
     /// Null.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
-    /// A number with a sign.
+    /// A signed integer.
     Int(i64),
-    /// A number without.
+    /// An unsigned integer.
     Uint(u64),
     /// A float.
     Double(f64),
-    /// Text.
+    /// A string.
     String(Text),
     /// Bytes.
     Bytes(Bytes),
     /// Nanoseconds.
     Duration(i64),
-    /// A moment.
+    /// A timestamp.
     Timestamp(Moment),
     /// A list.
     List(List<'a>),
@@ -55,23 +53,23 @@ pub enum Value<'a> {
     Type(Type),
     /// A value that may be missing.
     Optional(Option<Arc<Value<'a>>>),
-    /// A part of a patch, with the name of its type.
+    /// An object literal of a mutation, with its type name.
     Object(Arc<(Text, Vec<(Text, Value<'a>)>)>),
-    /// An amount of a resource.
+    /// A resource quantity.
     Quantity(Arc<Quantity>),
-    /// An address on the web.
+    /// A URL.
     Url(Arc<Url>),
-    /// A version.
+    /// A semantic version.
     Semver(Arc<Version>),
-    /// An address of the network.
+    /// An IP address.
     Ip(IpAddr),
-    /// A range of addresses: the address as it was written, and its length.
+    /// A CIDR: the unmasked address and the prefix length.
     Cidr(IpAddr, u8),
     /// A format with a name.
     Format(&'static Format),
-    /// What an object has in the place of a value that its schema wants: using it is an error with this text.
+    /// A value that violates its schema: using it is an error with this message.
     Wrong(Arc<str>),
-    /// A question to the authorizer, as far as it is put together, or its answer.
+    /// An authorization check being built, or its decision.
     Authorization(Arc<Authorization<'a>>),
 }
 
@@ -80,22 +78,22 @@ pub enum Value<'a> {
 pub enum List<'a> {
     /// Made by an expression.
     Made(Arc<Vec<Value<'a>>>),
-    /// Of an object.
+    /// Borrowed from an object.
     Tree(Items<'a>),
-    /// Found by a name that expressions may spell, as what is below it; see `spelled.rs`.
+    /// A list whose elements allow escaped lookup; see `escaping.rs`.
     Spelled(Arc<Vec<Value<'a>>>),
-    /// Made of lists whose items have an identity.
+    /// The concatenation of set or map lists.
     Joined(Arc<Vec<Value<'a>>>, &'a Identity),
 }
 
 /// Why an evaluation has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Something is wrong, which `||` and `&&` may make up for.
+    /// An error that `||` and `&&` may absorb.
     Error(String),
-    /// It cost too much.
+    /// The cost limit was exceeded.
     Cancelled,
-    /// The authorizer must be asked first; see [`Authorization`].
+    /// An authorization decision is needed first; see [`Authorization`].
     Asks,
 }
 
@@ -104,7 +102,7 @@ impl std::fmt::Display for Failure {
         match self {
             Failure::Error(text) => out.write_str(text),
             Failure::Cancelled => out.write_str("operation cancelled: actual cost limit exceeded"),
-            Failure::Asks => out.write_str("the authorizer has not answered yet"),
+            Failure::Asks => out.write_str("authorization decision is pending"),
         }
     }
 }
@@ -120,12 +118,12 @@ impl From<String> for Failure {
 /// A value, or why there is none.
 pub type Outcome<'a> = Result<Value<'a>, Failure>;
 
-/// A failure with a text.
+/// An error with a message.
 pub(crate) fn error<T>(text: impl Into<String>) -> Result<T, Failure> {
     Err(Failure::Error(text.into()))
 }
 
-/// What operations say to values that they do not know.
+/// The error for unsupported operand types.
 pub(crate) fn no_overload<T>() -> Result<T, Failure> {
     error("no such overload")
 }
@@ -153,7 +151,7 @@ impl<'a> List<'a> {
         }
     }
 
-    /// Whether it is of an object with a schema of its own.
+    /// Whether it is typed by a CRD's schema.
     fn is_declared(&self) -> bool {
         match self {
             List::Tree(items) => items.is_declared(),
@@ -162,7 +160,7 @@ impl<'a> List<'a> {
         }
     }
 
-    /// What makes its elements the same as others, if that is not their place.
+    /// The list type, unless it is atomic.
     pub(crate) fn identity(&self) -> Option<&'a Identity> {
         match self {
             List::Tree(items) => items.identity(),
@@ -186,17 +184,17 @@ impl<'a> Value<'a> {
         Value::List(List::Made(Arc::new(elements)))
     }
 
-    /// A text.
+    /// A string.
     pub fn text(text: impl Into<Text>) -> Value<'a> {
         Value::String(text.into())
     }
 
-    /// A value that is there.
+    /// `optional.of(value)`.
     pub(crate) fn some(value: Value<'a>) -> Value<'a> {
         Value::Optional(Some(Arc::new(value)))
     }
 
-    /// The truth value, if it is one.
+    /// The boolean, if it is one.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Value::Bool(value) => Some(*value),
@@ -204,7 +202,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The text, if it is one.
+    /// The string, if it is one.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Value::String(text) => Some(text),
@@ -248,7 +246,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Whether two values are equal. Some libraries refuse to compare their values with others.
+    /// Whether two values are equal. For some library types, comparing with another type is an error.
     pub(crate) fn equals(&self, other: &Value<'a>) -> Result<bool, Failure> {
         Ok(match (self, other) {
             (Value::Wrong(why), _) | (_, Value::Wrong(why)) => return error(&**why),

@@ -1,4 +1,4 @@
-//! What cel-go answers to expressions, as Kubernetes sets it up, is answered here too: see `record/main.go`.
+//! Replays the results of cel-go, configured as in Kubernetes, that `record/main.go` recorded.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -9,7 +9,7 @@ use keelson_cel::{
 use keelson_schema::{Object, Schema, json};
 use serde_json::Value as Json;
 
-/// Allows who reads, fails on one word, and says what it was asked.
+/// A fake authorizer: allows reads, fails on one word, and echoes the check in its reason.
 #[derive(Debug)]
 struct Reader;
 
@@ -115,13 +115,13 @@ fn without_numbers(text: &str) -> String {
     if is_reason { parts.nth(2).unwrap().to_owned() + "\"" } else { text.to_owned() }
 }
 
-/// What expressions have in them whose answers are others, and why.
+/// Fragments of the expressions whose results are known to differ, with the reason.
 const DIFFERENT: [(&str, &str); 2] = [
     ("google.protobuf.", "messages of protobuf can be named upstream, though nothing in a policy is one"),
     ("9999999999999999999999999999999999999", "quantities have 29 digits before the point at most"),
 ];
 
-/// What is different, by aspect.
+/// The differences, by aspect.
 fn differences(
     inputs: &Inputs,
     environment: &Environment,

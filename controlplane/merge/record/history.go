@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 )
 
-// lastApplied is where kubectl keeps what it applied on the client's side.
+// lastApplied is the annotation of kubectl's client-side apply.
 const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 
 // history is an object that three managers and some more change in turns.
@@ -29,7 +29,7 @@ type history struct {
 	scheme *runtime.Scheme
 	kind   schema.GroupVersionKind
 	random *rand.Rand
-	// main and status are what upstream has behind the two paths of an object.
+	// main and status are the field managers of the main resource and of its status subresource.
 	main, status *managedfields.FieldManager
 	live         runtime.Object
 	text         string
@@ -68,7 +68,7 @@ func (h *history) empty() runtime.Object {
 	return object
 }
 
-// step changes the object in some way and says how; nil if upstream itself does not always make the same of it.
+// step makes a random change and describes it; nil if upstream's result is not deterministic.
 func (h *history) step() line {
 	h.clock++
 	by := pick(h.random, "one", "two", "kubectl")
@@ -132,12 +132,12 @@ func (h *history) step() line {
 	if text != h.text {
 		taken["object"] = json.RawMessage(text)
 	}
-	// As if it had been kept meanwhile: what JSON does not show is gone.
+	// As if it had been stored meanwhile: whatever JSON omits is lost.
 	h.live, h.text, h.made = must(h.decode([]byte(text))), text, true
 	return taken
 }
 
-// settle gives the object an id, and whoever wrote just now a time that does not depend on when this runs.
+// settle gives the object an id, and the latest manager a deterministic timestamp.
 func (h *history) settle(object runtime.Object) {
 	accessor := must(meta.Accessor(object))
 	accessor.SetUID("1")
@@ -192,7 +192,7 @@ func (h *history) decode(text []byte) (runtime.Object, error) {
 func (h *history) strategic(taken line) (runtime.Object, error) {
 	patch := h.patch(&maker{random: h.random, directives: true, nulls: true})
 	if h.random.Intn(6) == 0 {
-		// As kubectl applies on the client's side.
+		// As kubectl's client-side apply does.
 		said := h.patch(&maker{random: h.random})
 		patch = plain(said)
 		annotation := string(must(json.Marshal(said)))

@@ -1,4 +1,4 @@
-// Record prints what Kubernetes' own packages make of random sequences of patches and applies, and who owns which field
+// Record prints the results of Kubernetes' own packages for random sequences of patches and applies, with the managed fields
 // after each. The tests of keelson-merge replay it.
 //
 //	cd controlplane/merge/record && go run . > ../tests/recorded/sequences.jsonl

@@ -164,7 +164,7 @@ func (m *maker) list(t reflect.Type, key string, depth int) []any {
 	return items
 }
 
-// direct adds what a strategic merge patch can say of a list that merges.
+// direct adds strategic merge patch directives to a list that merges.
 func (m *maker) direct(fields map[string]any, name, key string, items []any) {
 	if key == "" {
 		if m.chance(40) {

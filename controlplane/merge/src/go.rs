@@ -1,4 +1,4 @@
-//! Plain values as Go prints them in errors.
+//! Unstructured values as Go prints them in errors.
 //!
 //! Source: Go `fmt`, `reflect`.
 
@@ -22,7 +22,7 @@ fn write(value: &Value, out: &mut String) {
         Value::Uint(number) => write!(out, "{number}").expect("writing to a string"),
         Value::Float(number) => out.push_str(&float(*number)),
         Value::String(text) => out.push_str(text),
-        // Plain trees have neither.
+        // Unstructured objects have neither.
         Value::Bytes(bytes) | Value::Raw(bytes) => out.push_str(&String::from_utf8_lossy(bytes)),
         Value::List(items) => {
             out.push('[');

@@ -1,7 +1,6 @@
-//! What patches make of objects, and who owns which field then.
+//! The patch types of the Kubernetes API, and field management.
 //!
-//! Owns patches of a document's text ([`document`]: RFC 6902 and 7386), strategic merge patches ([`strategic`]), and server-side
-//! apply with its lists of owners ([`apply`]).
+//! [`json_patch`] has RFC 6902 and 7386, [`strategic`] strategic merge patch, [`apply`] server-side apply and `managedFields`.
 //!
 //! # Invariants
 //! - Pure functions over trees and the schema's table.

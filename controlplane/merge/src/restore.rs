@@ -1,7 +1,7 @@
-//! From a plain tree back to an object of a type.
+//! Converts an unstructured object back to a typed one.
 //!
 //! # Invariants
-//! - Upstream converts such trees without JSON, and has other words for what does not fit.
+//! - Errors are those of upstream's converter, which does not go through JSON and so has other messages.
 //!
 //! Source: k8s.io/apimachinery `runtime/converter.go` (`FromUnstructured`).
 
@@ -12,10 +12,10 @@ use keelson_schema::{Object, Schema, Value};
 
 use crate::go::{kind_of, type_of};
 
-/// The typed tree of a plain one, and the fields that the type does not have.
+/// The typed object, and its unknown fields.
 ///
 /// # Errors
-/// A value that does not fit.
+/// A value of the wrong type.
 pub fn restore(schema: Schema, id: TypeId, plain: &Object) -> Result<Decoded, String> {
     let mut fitted = Value::Object(plain.clone());
     if let Value::Object(object) = &mut fitted {
@@ -31,7 +31,7 @@ pub fn restore(schema: Schema, id: TypeId, plain: &Object) -> Result<Decoded, St
     }
 }
 
-/// Cuts numbers that are too large for their fields, as Go's conversions do.
+/// Truncates numbers that are too large for their fields, as Go's conversions do.
 fn wrap(schema: Schema, id: TypeId, object: &mut Object) {
     for (field, _) in schema.members(id) {
         if let Some(value) = object.get_mut(field.name) {
@@ -55,7 +55,7 @@ fn wrap_value(schema: Schema, id: ShapeId, value: &mut Value) {
     }
 }
 
-/// The first value of a struct that is of another kind than its field.
+/// The error for a struct's first value of the wrong type.
 fn misfit(schema: Schema, id: TypeId, plain: &Object) -> Option<String> {
     schema.members(id).find_map(|(field, _)| value_misfit(schema, field.shape, plain.get(field.name)?))
 }

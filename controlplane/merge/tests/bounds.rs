@@ -1,4 +1,4 @@
-//! What a client sends costs stack and time in proportion to its size.
+//! A patch costs stack and time in proportion to its size.
 
 use std::fmt::Write;
 
@@ -70,7 +70,7 @@ fn moves_cannot_dig_for_ever() {
 
 #[test]
 fn long_lists_are_not_searched_for_each_element() {
-    // Each with each would be 10^9 steps.
+    // A quadratic search would take 10^9 steps.
     let count = 30_000;
     let mut text =
         String::from(r#"{"apiVersion":"v1","kind":"ServiceAccount","metadata":{"name":"x"},"secrets":["#);
@@ -90,7 +90,7 @@ fn long_lists_are_not_searched_for_each_element() {
     );
 }
 
-/// Changes every label of an object, each of which has an owner of its own. Gives the number of owners after that.
+/// Changes every label of an object, each owned by another manager. Returns the number of managers left.
 fn update_with_owners(operation: &str, count: usize) -> usize {
     let mut owners = String::new();
     let mut labels = [String::new(), String::new()];

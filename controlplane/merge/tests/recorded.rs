@@ -1,5 +1,5 @@
-//! What a real kube-apiserver made of patches (`tests/fixtures/kubernetes/patches.json`), taken step by step: the object
-//! before, the request, and who owned what after it.
+//! Replays patches recorded from kube-apiserver (`tests/fixtures/kubernetes/patches.json`) step by step: the object
+//! before, the request, and the managed fields after it.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ fn exchanges() -> Vec<serde_json::Value> {
     serde_json::from_str(include_str!("../../../tests/fixtures/kubernetes/patches.json")).unwrap()
 }
 
-/// The object of an answer.
+/// The object in a response.
 fn object(exchange: &serde_json::Value) -> Object {
     let body = exchange["answer"]["body"].as_str().unwrap().replace("<time>", NOW);
     codec::decode(Schema::current(), Format::Json, &Bytes::from(body), None, false).unwrap().object
@@ -70,7 +70,7 @@ fn an_update_leaves_the_owners_a_real_server_leaves() {
         let before = held.get(&key).cloned();
         let updates =
             form != "application/apply-patch+yaml" && !path.ends_with("/status") && !form.is_empty();
-        // A list of owners that a client sends is no part of the answer.
+        // Managed fields that a client sends are not part of the response.
         if updates && !request["body"].as_str().unwrap().contains("managedFields") {
             let mut new = after.clone();
             new.child("metadata").remove("managedFields");

@@ -1,5 +1,5 @@
-//! What upstream's packages make of random patches and applies (`record/` wrote it down), and what we make of them: the
-//! bytes of the whole object with its owners, after each step.
+//! Replays the random patches and applies that `record/` ran through upstream's packages, and compares the whole object
+//! with its managed fields after each step.
 
 use std::collections::BTreeMap;
 
@@ -121,7 +121,7 @@ fn sequences_of_patches_and_applies_end_as_upstreams() {
         }
         let history = history.as_mut().unwrap();
         steps += 1;
-        // A step that upstream does not always take alike is left out of the record.
+        // A step with a nondeterministic result upstream is not recorded.
         history.clock = line.str("clock").parse().unwrap_or(history.clock + 1);
         let found = history.step(schema, &line);
         let expected = match line.str("error") {
@@ -135,7 +135,7 @@ fn sequences_of_patches_and_applies_end_as_upstreams() {
             Bytes::from(text)
         });
         let agree = match (&written, &expected) {
-            // The words for a JSON patch are held by the exchanges with a real server.
+            // The messages of JSON patch are covered by the recordings of a real server.
             (Err(_), Err(why)) if why == "several" || why == "the patch does not apply" => true,
             (written, expected) => written == expected,
         };

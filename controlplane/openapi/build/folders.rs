@@ -26,7 +26,7 @@ pub(crate) fn of<const N: usize>(names: [&str; N], out: &Path) -> [PathBuf; N] {
     })
 }
 
-/// What cargo tells of a package that needs nothing but those.
+/// The `cargo metadata` of a scratch package that depends on those two alone.
 fn ask(folder: &Path) -> String {
     let manifest = std::fs::read_to_string(MANIFEST).expect("read the manifest of the sources");
     let (_, wanted) = manifest.split_once("[build-dependencies]\n").expect("it has build dependencies");
@@ -47,7 +47,7 @@ fn ask(folder: &Path) -> String {
     })
 }
 
-/// Asks without a network; the problem where something is not there.
+/// Runs `cargo metadata` offline; its error output if it fails.
 fn metadata(folder: &Path) -> Result<String, String> {
     let target = std::env::var("HOST").expect("cargo sets it");
     let output = Command::new(std::env::var_os("CARGO").expect("cargo sets it"))

@@ -1,12 +1,11 @@
-//! Takes the documentation of Kubernetes' types and fields from the sources of two packages into a small file.
+//! Build script: extracts the descriptions of Kubernetes' types and fields from two crates' sources into a small file.
 //!
-//! Owns the order in which sources count.
+//! k8s-openapi comes first: it has the newest minors word for word, but no lists and no request options. k8s-pb has those,
+//! of an older minor.
 //!
 //! # Invariants
 //! - No network.
-//! - The packages are read as text, never compiled. k8s-openapi has the texts of the newest minors word for word, but no lists
-//!   and no options of requests.
-//! - K8s-pb has those, of an older minor.
+//! - The crates are read as text, never compiled.
 
 mod folders;
 #[path = "../src/texts/key.rs"]
@@ -26,7 +25,7 @@ fn main() {
     let [openapi, protobuf] = folders::of(["k8s-openapi", "k8s-pb"], &out);
 
     let mut texts = Texts::new();
-    // The newest minor first: a text that is known stays.
+    // The newest minor first, since the first description wins.
     let mut minors = read::folders(&openapi.join("src"));
     minors.sort_by_key(|folder| std::cmp::Reverse(folder.clone()));
     for minor in minors {

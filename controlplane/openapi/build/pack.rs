@@ -1,9 +1,7 @@
-//! Writes the texts as compressed blocks, and a list that says what begins where.
-//!
-//! Owns the format of `texts.bin` and `blocks.rs`.
+//! Writes the descriptions as compressed blocks (`texts.bin`) with an index (`blocks.rs`).
 //!
 //! # Invariants
-//! - Sorted by type, and no type is in two blocks, so one look-up unpacks one block.
+//! - Sorted by type, and no type is in two blocks, so one lookup decompresses one block.
 
 use std::fmt::Write as _;
 use std::io::Write as _;

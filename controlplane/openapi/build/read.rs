@@ -1,9 +1,7 @@
 //! Reads documentation comments out of generated Rust.
 //!
-//! Owns the two ways in which the packages write them.
-//!
 //! # Invariants
-//! - A text that is known stays.
+//! - The first description of a field wins.
 //!
 //! Source: k8s-openapi writes a file per type and a line per paragraph, with Markdown's signs escaped; k8s-pb writes a file per
 //! package with the comments of `generated.proto`, which are Go's.
@@ -96,7 +94,7 @@ fn documented(
     }
 }
 
-/// Takes back the escapes of Markdown.
+/// Removes Markdown escapes.
 fn plain(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut signs = text.chars().peekable();
@@ -107,8 +105,8 @@ fn plain(text: &str) -> String {
     out
 }
 
-/// Makes text of a comment as Kubernetes does: lines flow together, empty ones part paragraphs, indented ones stand alone,
-/// marks and plans are left out.
+/// Turns a comment into a description as Kubernetes does: lines are joined, empty ones separate paragraphs, indented ones
+/// stand alone, markers and to-do notes are dropped.
 fn flowing(lines: &[&str]) -> String {
     let mut out = String::new();
     for line in lines {
@@ -119,7 +117,7 @@ fn flowing(lines: &[&str]) -> String {
         }
         let stands_alone = line.starts_with([' ', '\t']);
         if line.is_empty() || stands_alone {
-            // The space or the end of line behind what was there.
+            // The trailing space or newline.
             out.pop();
             out.push('\n');
         }
@@ -137,7 +135,7 @@ fn flowing(lines: &[&str]) -> String {
     without_brackets(out.trim())
 }
 
-/// Addresses stand in brackets there.
+/// Removes the angle brackets around URLs.
 fn without_brackets(text: &str) -> String {
     let mut parts = text.split("<http");
     let mut out = parts.next().unwrap_or_default().to_owned();

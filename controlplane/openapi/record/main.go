@@ -1,5 +1,5 @@
-// Record prints what Kubernetes' own packages make of several OpenAPI documents of version 2: the paths of one server in each, and all
-// of them in one. The tests of keelson-openapi replay it.
+// Record prints how Kubernetes' own packages filter OpenAPI v2 documents by path and merge them.
+// The tests of keelson-openapi replay it.
 //
 //	cd controlplane/openapi/record && go run . > ../tests/recorded/merged.jsonl
 //

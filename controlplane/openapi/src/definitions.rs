@@ -1,8 +1,7 @@
-//! What an object looks like: the definition of a type, from the fields and rules of the schema's table.
+//! Builds a type's OpenAPI definition from the schema table.
 //!
 //! # Invariants
-//! - Both versions of OpenAPI say the same, as upstream: version 2 has no defaults and no alternatives, version 3 has nothing
-//!   beside a reference.
+//! - V2 and v3 differ as upstream's do: v2 has no `default` and no `oneOf`, v3 no siblings of `$ref`.
 //!
 //! Source: kube-openapi `generators/openapi.go`, `builder3/util`, `handler/default_pruning.go`.
 
@@ -36,14 +35,14 @@ impl Dialect {
 pub(crate) struct Definer<'a> {
     pub(crate) schema: Schema,
     pub(crate) dialect: Dialect,
-    /// The groups and versions of the document: kinds that all of them have say so.
+    /// The document's groups and versions, listed on the kinds common to all of them.
     pub(crate) versions: &'a [(&'static str, &'static str)],
     pub(crate) texts: Reader,
-    /// What is said of the fields that every kind begins with.
+    /// The descriptions of `kind` and `apiVersion`.
     pub(crate) of_kinds: Vec<(&'static str, String)>,
 }
 
-/// The fields that every kind begins with, and their texts, which stand beside one kind only.
+/// The descriptions of `kind` and `apiVersion`, which the sources have for one kind only.
 pub(crate) fn of_kinds() -> Vec<(&'static str, String)> {
     let text = |name| Some((name, describe("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions", name)?));
     ["kind", "apiVersion"].into_iter().filter_map(text).collect()
@@ -135,7 +134,7 @@ impl Definer<'_> {
         }
     }
 
-    /// What a definition says of a field.
+    /// A field's schema.
     fn property(&mut self, name: &str, field: &'static Field) -> Value {
         let mut out = object(self.shape(field.shape));
         let mut text = self.texts.describe(name, field.name).or_else(|| text_of_list(name, field.name));
@@ -165,7 +164,7 @@ impl Definer<'_> {
             if let Some(default) = self.default_of(field) {
                 out.insert("default".to_owned(), default);
             }
-            // A reference has nothing beside it.
+            // `$ref` must have no siblings.
             if out.len() > 1
                 && let Some(reference) = out.remove("$ref")
             {
@@ -203,7 +202,7 @@ impl Definer<'_> {
         }
         let mut shape = self.schema.table().shape(field.shape);
         if let Shape::Struct(id) = shape {
-            // A struct around another one is that one.
+            // A struct that only embeds another type has that type's default.
             let fields = self.schema.table().fields(id);
             if let [only] = fields
                 && only.is_inline()
@@ -224,7 +223,7 @@ impl Definer<'_> {
     }
 }
 
-/// At most one of the fields of such a type is set; one of them may say which.
+/// An `x-kubernetes-unions` entry: at most one field is set, and a discriminator may name it.
 fn union(members: &[&Field]) -> Value {
     let names = members.iter().filter(|field| !is_discriminator(field));
     let names: Map<String, Value> =
@@ -240,7 +239,7 @@ fn is_discriminator(field: &Field) -> bool {
     field.rules.split(' ').any(|word| word == "discriminator")
 }
 
-/// What is said of a list whose documentation no package has.
+/// The fallback description of a list kind that the sources lack.
 fn text_of_list(name: &str, field: &str) -> Option<String> {
     let list = name.rsplit('.').next()?;
     let kind = list.strip_suffix("List")?;

@@ -1,7 +1,5 @@
 //! Writes a document, one path and one definition after the other.
 //!
-//! Owns the two versions' outlines, and how a path looks in each.
-//!
 //! # Invariants
 //! - A tree exists for one path or definition at a time.
 //! - Types are collected while paths are written, so the definitions follow them.
@@ -20,17 +18,17 @@ use crate::publisher::{Group, Publisher, Version};
 use crate::routes::{Content, Installer, Names, OBJECTS, Route};
 use crate::texts::Reader;
 
-/// Takes a document in pieces.
+/// Receives a streamed document.
 pub(crate) trait Sink {
-    /// What follows belongs to the member `name`.
+    /// Begins the nested object `name`.
     fn open(&mut self, name: &'static str);
     /// A member.
     fn member(&mut self, name: &str, value: &Value);
-    /// The last one that was opened is complete.
+    /// Ends the innermost object.
     fn close(&mut self);
 }
 
-/// What a document of version 3 is about.
+/// The root path that one v3 document covers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Part<'a> {
     /// `/api`
@@ -59,7 +57,7 @@ impl Part<'_> {
     }
 }
 
-/// The way in which clients say who they are.
+/// The authentication scheme.
 fn security() -> Value {
     let token = json!({
         "description": "Bearer Token authentication", "in": "header", "name": "authorization", "type": "apiKey",
@@ -130,7 +128,7 @@ pub(crate) fn define(
     }
 }
 
-/// The paths of a document, and what they mention.
+/// A document's paths, and the types and parameters they reference.
 pub(crate) struct Paths {
     dialect: Dialect,
     pub(crate) installer: Installer,
@@ -165,7 +163,7 @@ impl Paths {
         }
     }
 
-    /// The route that tells what a part has.
+    /// A web service's discovery route.
     fn service(&self, part: Part<'_>) -> Route {
         let versions = "get available API versions";
         let (names, text, word, kind) = match part {
@@ -210,7 +208,7 @@ impl Paths {
         }
     }
 
-    /// What can be done at a path. Parameters that all of it takes stand at the path.
+    /// A path item. Parameters common to all its operations are listed at the path.
     fn path(&mut self, routes: &[&Route]) -> Value {
         let takes = |route: &Route, wanted: &Parameter| {
             route.parameters.iter().any(|known| (known.name, known.place) == (wanted.name, wanted.place))
@@ -258,7 +256,7 @@ impl Paths {
         if let Some((body, required)) = &route.body {
             let (name, required) = (self.models.name(body), *required);
             match self.dialect {
-                // By name, as all of them: no other parameter beside a body comes before `body`.
+                // Sorted by name: no parameter of an operation with a body comes before `body`.
                 Dialect::V2 => parameters.insert(0, self.body(&name, required)),
                 Dialect::V3 => {
                     drop(out.insert("requestBody".to_owned(), self.request(route, &name, required)))
@@ -328,7 +326,7 @@ impl Paths {
     }
 }
 
-/// The same in each form.
+/// The same schema for each media type.
 fn content(forms: &[&str], schema: &Value) -> Value {
     forms.iter().map(|form| ((*form).to_owned(), json!({ "schema": schema }))).collect::<Map<_, _>>().into()
 }

@@ -1,11 +1,11 @@
-//! The OpenAPI documents of the API server: what there is to ask for, and what objects look like.
+//! The API server's OpenAPI v2 and v3 documents, in JSON and protobuf.
 //!
-//! Owns the documents of version 3, one per group and version, and the one of version 2, in JSON and in protobuf ([`Publisher`]);
-//! the documentation of types and fields ([`texts`]); the documents of what users define ([`custom`]).
+//! [`Publisher`] builds the v2 document and a v3 document per group and version, [`custom`] those of CRDs. [`texts`] has
+//! the descriptions of types and fields.
 //!
 //! # Invariants
-//! - Everything follows from the schema's data and from what is served.
-//! - A document is written piece by piece, and only its compressed bytes are kept.
+//! - Everything follows from the schema table and the served resources.
+//! - A document is streamed, and only its compressed bytes are cached.
 //!
 //! Source: k8s.io/kube-openapi `pkg/builder`, `pkg/builder3`; k8s.io/apiserver `endpoints/installer.go`.
 

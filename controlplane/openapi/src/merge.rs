@@ -1,11 +1,9 @@
-//! Documents of version 2 that several servers wrote, as one.
-//!
-//! Owns [`within`], what one of them says of its own paths, and [`merge`].
+//! Merges the OpenAPI v2 documents of aggregated API servers.
 //!
 //! # Invariants
-//! - What is in a document stays under its name.
-//! - A type or parameter that says something else under the same name comes in with another, `NAME_v2`, and so do the references
-//!   to it. Upstream looks at names in the order of chance, here they are in that of the alphabet.
+//! - Existing definitions and parameters keep their names.
+//! - A conflicting one is added as `NAME_v2`, and its references are rewritten.
+//! - Names are visited in sorted order; upstream's order is random.
 //!
 //! Source: kube-openapi `pkg/aggregator`.
 
@@ -19,7 +17,7 @@ const DEFINITIONS: &str = "definitions";
 const PARAMETERS: &str = "parameters";
 const PATHS: &str = "paths";
 const REFERENCE: &str = "$ref";
-/// The kinds that a type stands for; the one thing in which two types may differ that are the same.
+/// The only key in which two equal definitions may differ.
 const KINDS: &str = "x-kubernetes-group-version-kind";
 
 /// A document without the paths that do not begin with `prefix`, and without the types that only those needed.
@@ -33,13 +31,13 @@ fn filtered(document: &Value, stays: impl Fn(&str) -> bool) -> Value {
     paths.retain(|path, _| stays(path));
     let (before, after) = (used(document), used(&left));
     if let Some(definitions) = left.get_mut(DEFINITIONS).and_then(Value::as_object_mut) {
-        // What nobody ever needed is there for another reason.
+        // Definitions that were never referenced are there for another reason.
         definitions.retain(|name, _| after.contains(name) || !before.contains(name));
     }
     left
 }
 
-/// The types that the paths of a document need, and those that these need.
+/// The definitions that a document's paths reference, transitively.
 fn used(document: &Value) -> BTreeSet<String> {
     let (mut definitions, mut parameters) = (BTreeSet::new(), BTreeSet::new());
     let mut open = vec![&document[PATHS]];
@@ -68,7 +66,7 @@ fn named<'a>(reference: &'a str, kind: &str) -> Option<&'a str> {
     reference.strip_prefix("#/")?.strip_prefix(kind)?.strip_prefix('/')
 }
 
-/// Adds to a document what another says of other paths.
+/// Adds another document's new paths, with their definitions and parameters.
 pub fn merge(document: &mut Value, other: &Value) {
     let Some(theirs) = other[PATHS].as_object() else { return };
     let own = document[PATHS].as_object();
@@ -114,7 +112,7 @@ fn members<'a>(document: &'a mut Value, kind: &str) -> Option<&'a mut Map<String
     document.as_object_mut()?.entry(kind).or_insert_with(|| Value::Object(Map::new())).as_object_mut()
 }
 
-/// Under which names things come in whose own names stand for something else.
+/// New names for conflicting definitions or parameters.
 fn renames(own: &Value, theirs: &Value, same: fn(&Value, &Value) -> bool) -> BTreeMap<String, String> {
     let mut renames = BTreeMap::new();
     let mut given = BTreeSet::new();
@@ -124,7 +122,7 @@ fn renames(own: &Value, theirs: &Value, same: fn(&Value, &Value) -> bool) -> BTr
         }
         let names = (2..).map(|number| format!("{name}_v{number}"));
         let fits = |new: &String| match own.get(new) {
-            // It has come in before, with another document.
+            // Already added by another document.
             Some(held) => same(held, value),
             None => !given.contains(new) && theirs.get(new).is_none(),
         };
@@ -136,7 +134,7 @@ fn renames(own: &Value, theirs: &Value, same: fn(&Value, &Value) -> bool) -> BTr
     renames
 }
 
-/// Gives things other names, and all references to them.
+/// Renames definitions or parameters, and all references to them.
 fn rename(document: &mut Value, kind: &str, renames: &BTreeMap<String, String>) {
     if let Some(Value::Object(all)) = document.get_mut(kind) {
         let renamed = std::mem::take(all).into_iter();
@@ -159,7 +157,7 @@ fn rename(document: &mut Value, kind: &str, renames: &BTreeMap<String, String>) 
     }
 }
 
-/// Whether two types say the same, whatever kinds they stand for.
+/// Whether two definitions are equal, ignoring their kinds.
 fn is_same_type(one: &Value, other: &Value) -> bool {
     let (Value::Object(one), Value::Object(other)) = (one, other) else { return one == other };
     let count = |members: &Map<String, Value>| members.len() - usize::from(members.contains_key(KINDS));
@@ -167,7 +165,7 @@ fn is_same_type(one: &Value, other: &Value) -> bool {
         && one.iter().all(|(name, value)| name == KINDS || other.get(name) == Some(value))
 }
 
-/// Adds the kinds for which another type stands that says the same.
+/// Merges the kinds of an equal definition.
 fn add_kinds(held: &mut Value, other: &Value) {
     let (Some(new), Value::Object(held)) = (other[KINDS].as_array(), held) else { return };
     let Some(Value::Array(known)) = held.get_mut(KINDS) else {

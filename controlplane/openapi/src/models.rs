@@ -1,6 +1,4 @@
-//! The types that a document speaks of.
-//!
-//! Owns [`Models`], a set that grows with each type it is given and all that those have in them.
+//! The types that a document references, transitively.
 //!
 //! # Invariants
 //! - Sorted by name, each once.
@@ -13,12 +11,12 @@ use keelson_schema::table::{Shape, ShapeId, TypeId};
 
 use crate::routes::Content;
 
-/// Something with a definition of its own.
+/// A type with a definition of its own.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Model {
     /// A struct.
     Type(TypeId),
-    /// A type whose codec is written by hand.
+    /// A type with custom marshalling.
     Special(Special),
 }
 
@@ -32,7 +30,7 @@ impl Models {
         Models { schema, found: BTreeMap::new() }
     }
 
-    /// The name of what a body is; its type is added.
+    /// Adds a body's type and returns its name.
     pub(crate) fn name(&mut self, content: &Content) -> String {
         match content {
             Content::Type(id) => self.add(*id),
@@ -40,7 +38,7 @@ impl Models {
         }
     }
 
-    /// Adds a type with all that it has in it, and tells its name.
+    /// Adds a type and those that it references; returns its name.
     pub(crate) fn add(&mut self, id: TypeId) -> String {
         let name = self.schema.table().model(id);
         if !self.found.contains_key(&name) {

@@ -1,12 +1,9 @@
-//! Documents in gzip, made of parts between which others can be put.
-//!
-//! Owns [`Part`], [`join`], and [`Text`], which writes a document as JSON.
+//! Gzip documents made of independently compressed chunks.
 //!
 //! # Invariants
-//! - A part refers to nothing before it, so that a document grows without being packed again: what users define is put into the
-//!   document of all kinds.
+//! - A chunk refers to nothing before it, so CRDs can be spliced into the v2 document without recompressing it.
 //!
-//! Source: RFC 1951 (blocks that are not the last one, and end with a byte), RFC 1952.
+//! Source: RFC 1951 (non-final, byte-aligned blocks), RFC 1952.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -21,30 +18,30 @@ use crate::document::Sink;
 
 /// The level beyond which a document of Kubernetes takes twice the time for a tenth of its size.
 const LEVEL: Compression = Compression::new(4);
-/// What a file begins with: its format, no name, no time, no system.
+/// The gzip header: no name, no time, unknown system.
 const HEAD: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 /// The last block, which is empty.
 const LAST: [u8; 2] = [3, 0];
 
-/// Some bytes of a document. Cheap to clone.
+/// A compressed piece of a document. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Part {
-    /// The object of the document in which it ends: what is added there stands behind it.
+    /// The top-level object in which it ends; additions to that object follow it.
     within: &'static str,
     packed: Bytes,
     sum: Arc<Crc>,
 }
 
-/// A whole document, and its parts in the same memory.
+/// A gzip document, and its chunks in the same memory.
 #[derive(Clone)]
 pub(crate) struct Whole {
     pub(crate) packed: Bytes,
-    /// Bytes when it is unpacked.
+    /// The uncompressed size in bytes.
     pub(crate) length: usize,
     pub(crate) parts: Vec<Part>,
 }
 
-/// Puts parts together.
+/// Joins chunks into a gzip document.
 pub(crate) fn join<'a>(parts: impl Iterator<Item = &'a Part>) -> Whole {
     let (mut packed, mut sum, mut found) = (HEAD.to_vec(), Crc::new(), Vec::new());
     for part in parts {
@@ -62,20 +59,19 @@ pub(crate) fn join<'a>(parts: impl Iterator<Item = &'a Part>) -> Whole {
     Whole { length: sum.amount() as usize, parts, packed }
 }
 
-/// A document with what others add to its objects.
+/// A document with further members spliced into its top-level objects.
 pub(crate) fn with(document: &[Part], more: &[Part]) -> Whole {
     let added = |within| more.iter().filter(move |more| more.within == within);
     join(document.iter().flat_map(|part| std::iter::once(part).chain(added(part.within))))
 }
 
-/// Bytes as one part.
+/// Compresses bytes as one chunk.
 pub(crate) fn part(bytes: &[u8]) -> Part {
     let mut packer = Packer::default();
     packer.write(bytes);
     packer.cut("")
 }
 
-/// Packs bytes.
 struct Packer {
     encoder: DeflateEncoder<Vec<u8>>,
     sum: Crc,
@@ -90,18 +86,18 @@ impl Default for Packer {
 impl Packer {
     fn write(&mut self, bytes: &[u8]) {
         self.sum.update(bytes);
-        self.encoder.write_all(bytes).expect("memory takes all");
+        self.encoder.write_all(bytes).expect("write to memory");
     }
 
-    /// What was written since the last part, which ends in the object `within`.
+    /// Finishes the current chunk, which ends in the object `within`.
     fn cut(&mut self, within: &'static str) -> Part {
         let Packer { mut encoder, sum } = std::mem::take(self);
-        encoder.flush().expect("memory takes all");
+        encoder.flush().expect("write to memory");
         Part { within, packed: std::mem::take(encoder.get_mut()).into(), sum: sum.into() }
     }
 }
 
-/// Writes the pieces of a document as JSON, hashes and packs them.
+/// Writes a document as JSON, hashing and compressing it on the way.
 pub(crate) struct Text {
     packer: Packer,
     hash: Sha256,
@@ -143,7 +139,7 @@ impl Text {
         self.write(format!("{comma}{}:", Value::from(name)).as_bytes());
     }
 
-    /// The parts, and a hash of all that was written.
+    /// The chunks and the ETag.
     pub(crate) fn finish(mut self) -> (Vec<Part>, String) {
         if !self.is_added {
             self.write(b"}");
@@ -153,7 +149,7 @@ impl Text {
     }
 }
 
-/// How a hash is written.
+/// Formats a hash as an ETag.
 pub(crate) fn tag(hash: Sha256) -> String {
     hash.finalize().iter().map(|byte| format!("{byte:02X}")).collect()
 }

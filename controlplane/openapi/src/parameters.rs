@@ -1,6 +1,4 @@
-//! What requests may say beside their bodies: in the path, and behind it.
-//!
-//! Owns [`Parameter`] and the ones that all resources share ([`Parameters`]).
+//! Path and query parameters.
 //!
 //! # Invariants
 //! - The options of a request are the fields of its options type, as far as a query can carry them.
@@ -18,21 +16,21 @@ use serde_json::{Value, json};
 use crate::definitions::Dialect;
 use crate::texts::Reader;
 
-/// Where a parameter stands.
+/// A parameter's `in`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     Path,
     Query,
 }
 
-/// Something that a request may say, or has to.
+/// A path or query parameter.
 #[derive(Clone, Debug)]
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
     pub(crate) place: Place,
     kind: &'static str,
     text: String,
-    /// The name under which version 2 keeps it for many paths.
+    /// Its name among v2's shared parameters.
     pub(crate) shared: Option<String>,
 }
 
@@ -46,7 +44,6 @@ impl Parameter {
         Parameter::new(name, Place::Path, "string", text)
     }
 
-    /// How a document writes it.
     pub(crate) fn written(&self, dialect: Dialect) -> Value {
         let place = if self.place == Place::Path { "path" } else { "query" };
         let mut out = match dialect {
@@ -65,7 +62,7 @@ impl Parameter {
     }
 }
 
-/// The name under which version 2 keeps a parameter for many paths; none for those that clients look for in each path.
+/// The name among v2's shared parameters; none for those that clients look for in each path.
 fn shared(name: &str, place: Place, kind: &str, text: &str) -> Option<String> {
     if ["name", "fieldValidation", "dryRun"].contains(&name) {
         return None;
@@ -78,7 +75,7 @@ fn shared(name: &str, place: Place, kind: &str, text: &str) -> Option<String> {
     Some(shared_name(name, &key))
 }
 
-/// A name and a hash of what it stands for: FNV-1 with 64 bits, of which 48 are shown.
+/// A name with a hash of the parameter: FNV-1 with 64 bits, of which 48 are shown.
 pub(crate) fn shared_name(name: &str, key: &str) -> String {
     let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         hash.wrapping_mul(0x0000_0100_0000_01b3) ^ u64::from(byte)
@@ -138,7 +135,7 @@ fn options(schema: Schema, id: Option<TypeId>) -> Vec<Rc<Parameter>> {
     found.collect()
 }
 
-/// What a query can carry; a list is one word of it.
+/// The type of a query parameter, for a list that of its items; none if a query cannot carry it.
 fn kind(schema: Schema, id: ShapeId) -> Option<&'static str> {
     match schema.table().shape(id) {
         Shape::Bool => Some("boolean"),

@@ -1,11 +1,10 @@
-//! The documents, made when they are asked for, and kept compressed.
-//!
-//! Owns [`Publisher`], [`Document`], and how what is served is told to this crate ([`Group`]).
+//! Builds the documents on demand and caches them compressed.
 //!
 //! # Invariants
 //! - A document is written into a compressor, never held as text.
-//! - All of them together are less than a megabyte. A document's tag is the hash of its JSON, for both forms, as upstream, whose
-//!   hash is longer.
+//! - A document's ETag is the hash of its JSON in both formats, as upstream, whose hash is longer.
+//!
+//! Cost: all cached documents together take less than a megabyte.
 //!
 //! Source: kube-openapi `pkg/handler`, `pkg/handler3`.
 
@@ -38,9 +37,9 @@ pub struct Resource {
     pub id: TypeId,
     /// Whether its objects live in a namespace.
     pub namespaced: bool,
-    /// What can be done with it, parted by commas.
+    /// Its verbs, comma-separated.
     pub verbs: &'static str,
-    /// Whether a deletion says that it answers with the object, not with a Status.
+    /// Whether a delete is documented as returning the object rather than a Status.
     pub is_returned: bool,
 }
 
@@ -51,7 +50,7 @@ pub struct Version {
     pub group: &'static str,
     /// Its name.
     pub name: &'static str,
-    /// What it has.
+    /// Its resources and subresources.
     pub resources: Vec<Resource>,
 }
 
@@ -64,7 +63,7 @@ pub struct Group {
     pub versions: Vec<Version>,
 }
 
-/// The form of a document.
+/// A document's encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Form {
     /// JSON
@@ -80,7 +79,7 @@ pub struct Document {
     pub tag: Arc<str>,
     /// Its bytes, compressed by gzip.
     pub packed: Bytes,
-    /// Their number when they are unpacked.
+    /// The uncompressed size in bytes.
     pub length: usize,
 }
 
@@ -89,29 +88,28 @@ impl Document {
         Document { tag: tag.into(), packed: whole.packed, length: whole.length }
     }
 
-    /// The bytes for a client that does not unpack them.
+    /// The bytes for a client that does not accept gzip.
     pub fn unpacked(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.length);
         let read = GzDecoder::new(&*self.packed).read_to_end(&mut out);
-        debug_assert_eq!(read.ok(), Some(self.length), "we packed it");
+        debug_assert_eq!(read.ok(), Some(self.length), "we compressed it");
         out.into()
     }
 }
 
 pub struct Publisher {
     pub(crate) schema: Schema,
-    /// What the documents call the program: `v1.37.0`.
+    /// The server version: `v1.37.0`.
     pub(crate) version: String,
     pub(crate) groups: Vec<Group>,
-    /// One look-up at a time, so that several clients that ask at once wait for one making.
+    /// Locked while a document is built, so that concurrent requests wait for one build.
     kept: Mutex<Vec<Held>>,
-    /// The documents of version 2 with what users define now.
+    /// The v2 documents with the current CRDs.
     grown: Mutex<Vec<(Form, Document)>>,
-    /// The same with what extension servers serve now.
+    /// The same, merged with the current aggregated APIs.
     merged: Mutex<Vec<(Form, Document)>>,
 }
 
-/// A document that was made.
 #[derive(Clone)]
 struct Held {
     /// Empty for the document of version 2.
@@ -128,7 +126,7 @@ impl Held {
 }
 
 impl Publisher {
-    /// The documents of what is served.
+    /// A publisher for the served groups.
     pub fn new(schema: Schema, version: String, groups: Vec<Group>) -> Publisher {
         Publisher {
             schema,
@@ -140,7 +138,7 @@ impl Publisher {
         }
     }
 
-    /// The list of the documents of version 3: where each is, with its tag in the address.
+    /// The v3 discovery document: each document's URL, with its hash.
     pub fn index(&self) -> Bytes {
         let mut paths = Map::new();
         for part in self.parts() {
@@ -165,8 +163,7 @@ impl Publisher {
         self.held_v2(form).document()
     }
 
-    /// The document of version 2 with what users define. `state` changes with their definitions, which are read only if they have
-    /// changed since the last time.
+    /// The v2 document with CRDs. `state` changes whenever they do; only then is `crds` called.
     pub fn v2_with(&self, form: Form, state: &str, defined: impl FnOnce() -> Vec<Defined>) -> Document {
         let held = self.held_v2(form);
         let tag = packed::tag(Sha256::new().chain_update(&*held.tag).chain_update(state));
@@ -191,8 +188,8 @@ impl Publisher {
         made
     }
 
-    /// A document of version 2, `own` in JSON, with what other servers say of their paths. `state` changes with what they say, which is
-    /// read only if it has changed since the last time. While it is made, all of it is in memory.
+    /// The v2 document `own`, in JSON, merged with those of aggregated API servers. `state` changes whenever they do; only
+    /// then is `others` called. The whole document is in memory while it is built.
     pub fn v2_merged(
         &self,
         form: Form,
@@ -224,7 +221,7 @@ impl Publisher {
         made
     }
 
-    /// The same document if it was made before of the same.
+    /// The merged document, if it is cached for these inputs.
     pub fn v2_merged_before(&self, form: Form, own: &Document, state: &str) -> Option<Document> {
         known(&mut self.merged.lock(), form, &merged_tag(own, state))
     }
@@ -233,7 +230,7 @@ impl Publisher {
         self.held("", form, &|out| document::v2(self, out), &gnostic::v2::DOCUMENT)
     }
 
-    /// What the documents of version 3 are about.
+    /// The web services, each of which has a v3 document.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'_>> {
         let named = self.groups.iter().filter(|group| !group.name.is_empty()).map(Part::Group);
         let versions = self.groups.iter().flat_map(|group| &group.versions).map(Part::Version);
@@ -278,7 +275,7 @@ fn merged_tag(own: &Document, state: &str) -> String {
     packed::tag(Sha256::new().chain_update(&*own.tag).chain_update(state))
 }
 
-/// A document in a form, if it was made of what is so now. Others are forgotten.
+/// The cached document with this format and ETag. Evicts those with another ETag.
 fn known(made: &mut Vec<(Form, Document)>, form: Form, tag: &str) -> Option<Document> {
     made.retain(|(_, found)| &*found.tag == tag);
     made.iter().find(|(known, _)| *known == form).map(|(_, found)| found.clone())

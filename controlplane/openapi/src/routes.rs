@@ -1,9 +1,7 @@
-//! What there is to ask for: the paths of a resource, and what can be done at each.
-//!
-//! Owns [`Route`], and [`Installer`], which makes them from a resource's verbs.
+//! Derives a resource's paths and operations from its verbs.
 //!
 //! # Invariants
-//! - No kind is named here but the few whose answers no data tells.
+//! - No kind is named here, except the few whose responses the data does not describe.
 //!
 //! Source: k8s.io/apiserver `endpoints/installer.go`, `endpoints/openapi`.
 
@@ -15,10 +13,10 @@ use keelson_schema::table::TypeId;
 use crate::parameters::{Parameter, Parameters};
 use crate::publisher::{Resource, Version};
 
-/// The forms of an object.
+/// The media types of objects.
 pub(crate) const OBJECTS: &[&str] =
     &["application/json", "application/yaml", "application/vnd.kubernetes.protobuf"];
-/// The forms of objects and of events.
+/// The media types of objects and watch streams.
 const EVENTS: &[&str] = &[
     "application/json",
     "application/yaml",
@@ -36,21 +34,21 @@ const PATCHES: &[&str] = &[
 ];
 const ANY: &[&str] = &["*/*"];
 
-/// What a body is.
+/// The type of a request or response body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
     /// An object of a type.
     Type(TypeId),
-    /// An object of a kind that users define, by the name of its schema.
+    /// A custom resource, by the name of its schema.
     Defined(String),
 }
 
-/// What can be done at a path.
+/// An operation at a path.
 pub(crate) struct Route {
     pub(crate) path: String,
     /// As OpenAPI writes it: `get`.
     pub(crate) method: &'static str,
-    /// What Kubernetes calls it, and the kind it is about: `list`, of a group, a version and a kind.
+    /// `x-kubernetes-action`, such as `list`, with group, version and kind.
     pub(crate) action: Option<(&'static str, [&'static str; 3])>,
     pub(crate) text: String,
     pub(crate) id: String,
@@ -58,9 +56,9 @@ pub(crate) struct Route {
     pub(crate) consumes: &'static [&'static str],
     pub(crate) produces: &'static [&'static str],
     pub(crate) codes: &'static [u16],
-    /// What is answered; none for text.
+    /// The response body; none for a string.
     pub(crate) answer: Option<Content>,
-    /// What is sent, and whether it must be.
+    /// The request body, and whether it is required.
     pub(crate) body: Option<(Content, bool)>,
     pub(crate) parameters: Vec<Rc<Parameter>>,
 }
@@ -93,7 +91,7 @@ impl Names {
     }
 }
 
-/// A name without its signs, each part after the first with a capital letter.
+/// A name in camel case, without punctuation.
 fn joined(name: &str, capital: bool) -> String {
     let parts = name.split(|sign: char| !sign.is_ascii_alphanumeric()).enumerate();
     parts.map(|(at, part)| if at > 0 || capital { capitalized(part) } else { part.to_owned() }).collect()
@@ -109,22 +107,22 @@ pub(crate) struct Installer {
     pub(crate) parameters: Parameters,
 }
 
-/// What an action is about.
+/// The resource of an action.
 struct Subject<'a> {
     names: &'a Names,
     resource: &'a Resource,
-    /// The kind of the resource; of a subresource that of what it belongs to.
+    /// The resource's kind; for a subresource, its parent's.
     kind: &'static str,
-    /// `status`, or nothing.
+    /// Such as `status`; empty for the resource itself.
     part: &'static str,
 }
 
-/// Where an action takes place.
+/// An action's path and path parameters.
 #[derive(Clone)]
 struct Place {
     path: String,
     parameters: Vec<Rc<Parameter>>,
-    /// What the names of operations end with, where one kind has several places.
+    /// The suffix of the operation ID, where one kind has several paths.
     suffix: &'static str,
 }
 
@@ -266,7 +264,7 @@ impl Installer {
         }
     }
 
-    /// The routes of what connects to something: any method, where a path may follow.
+    /// The routes of a connect subresource: all methods if it takes a subpath, else GET and POST.
     fn connections(&self, subject: &Subject<'_>, item: &Place) -> Vec<Route> {
         let options = self.parameters.of(Some(subject.resource.id));
         let leads_on = options.iter().any(|option| option.name == "path");
@@ -314,7 +312,7 @@ fn operation(subject: &Subject<'_>, verb: &str, before: &str, behind: &str, plac
     format!("{verb}{names}{before}{scope}{}{part}{behind}{suffix}", subject.kind)
 }
 
-/// A line about an action.
+/// An operation's description.
 fn text(action: &str, subject: &Subject<'_>) -> String {
     let Subject { resource, kind, part, .. } = *subject;
     let article = if kind.starts_with(['A', 'E', 'I', 'O', 'U']) { "an" } else { "a" };

@@ -1,4 +1,4 @@
-//! The documents of custom resources are those of a real kube-apiserver that has the same definitions
+//! The documents of custom resources are those of a real kube-apiserver with the same CRDs
 //! (`tests/fixtures/kubernetes/custom_openapi.json`).
 
 mod wire;
@@ -61,7 +61,7 @@ fn comparable(value: &mut Value) {
     }
 }
 
-/// What a definition says of a version, as the API server reads it.
+/// One version of a CRD, as the API server reads it.
 fn defined(definition: &Value, version: &Value) -> Defined {
     let text = |value: &Value| -> &'static str { value.as_str().unwrap().to_owned().leak() };
     let (spec, name) = (&definition["spec"], text(&version["name"]));
@@ -130,7 +130,7 @@ fn compare(path: &str, mut found: Value, wanted: &Value) {
     assert!(out.is_empty(), "{path}: {} differences:\n{}", out.len(), out.join("\n"));
 }
 
-/// What has a name in a document: fields lead there, the last of them holds each one with its name.
+/// Collects the named entries at a path of field numbers.
 fn named(document: &[u8], path: &[u64], out: &mut BTreeMap<String, Vec<u8>>) {
     let Some((first, rest)) = path.split_first() else {
         let fields = fields(document).unwrap();
@@ -190,7 +190,7 @@ fn versions_of_custom_groups_have_upstreams_documents() {
     }
 }
 
-/// The document of all kinds takes what users define; the rest of it is as it was.
+/// The v2 document gains the CRDs; the rest of it is unchanged.
 #[test]
 fn the_document_of_version_2_has_custom_groups_as_upstreams() {
     let record = record();

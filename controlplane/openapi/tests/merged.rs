@@ -1,4 +1,4 @@
-//! Documents of several servers become one as upstream's packages make one of them (`record`).
+//! Merging the documents of several servers gives upstream's recorded result (`record`).
 
 use keelson_openapi::merge::{merge, within};
 use serde_json::Value;

@@ -97,7 +97,7 @@ func flatten(held *dataPackage, one *dataType, all map[string]*dataPackage) []da
 	return fields
 }
 
-// mergeOf says how a field merges, by the data: lists and maps without a word of their own are atomic and granular.
+// mergeOf is a field's merge strategy according to the data: without a marker, lists are atomic and maps granular.
 func mergeOf(field dataField) string {
 	switch kind := strings.TrimPrefix(field.kind, "*"); {
 	case strings.HasPrefix(kind, "[]"):

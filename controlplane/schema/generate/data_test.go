@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// These tests hold the data against what the modules say in other ways than the generator reads them: compiled types,
+// These tests compare the data with sources that the generator does not use for it: compiled types,
 // generated.proto, and the schema of server-side apply.
 
 // dataField is one field of a type in one minor.

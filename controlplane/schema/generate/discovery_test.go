@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestLegacyDiscoverySaysTheSame holds the resources against the other form of discovery, which hashes what the objects
-// are kept as: a wrong `storage=` is another hash.
+// TestLegacyDiscoverySaysTheSame compares the resources with unaggregated discovery, which has storage version
+// hashes: a wrong `storage=` gives another hash.
 func TestLegacyDiscoverySaysTheSame(t *testing.T) {
 	text, err := os.ReadFile("../../../tests/fixtures/kubernetes/discovery.json")
 	if err != nil {
@@ -32,7 +32,7 @@ func TestLegacyDiscoverySaysTheSame(t *testing.T) {
 				Verbs, ShortNames, Categories          []string
 			}
 		}
-		// Other answers are of other kinds, or no JSON.
+		// Other responses are of other kinds, or not JSON.
 		if json.Unmarshal([]byte(exchange.Answer.Body), &list) != nil || list.Kind != "APIResourceList" {
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 	"keelson/schema/generate/source"
 )
 
-// record is one line of a recording: what it is about, and what it says.
+// record is one line of a recording: its key and its attributes.
 type record struct{ key, text string }
 
 // readRecorded reads recorded/MINOR/NAME; the key of a line is its first `words` words.
@@ -128,8 +128,8 @@ func lifecycleOf(trees []tree, groupVersion, kind, resource string) *lifecycle {
 	return nil
 }
 
-// removedKinds writes the resources of kinds that a minor serves no more, after those of their replacements: kept where
-// those are kept, with the same subresources. Of alpha versions nothing is left.
+// removedKinds writes the resources of kinds that a minor no longer serves, modelled on their replacements: same
+// storage, same subresources. Alpha versions are dropped.
 func removedKinds(trees []tree, minor string, recorded []record) []record {
 	known := map[string]bool{}
 	for _, line := range recorded {

@@ -2,9 +2,7 @@
 // declare the types and the recordings of real servers. README.md tells how to run it and how to add
 // a minor.
 //
-// Owns: which minors, modules and packages there are, and the merge of minors.
-// Called by: a developer, never by a build.
-// Invariants: the output depends on the pinned modules alone.
+// The output depends on the pinned modules alone. No build runs this program.
 package main
 
 import (

@@ -69,7 +69,7 @@ func readPublished(t *testing.T, minor string) map[string]*published {
 	return all
 }
 
-// property is what a field says in OpenAPI.
+// property is the OpenAPI description of a field.
 type property struct {
 	Shape, ListType, ListMapKeys, MapType, PatchStrategy, PatchMergeKey, Default string
 	Required                                                                     bool
@@ -138,7 +138,7 @@ func compareUnion(t *testing.T, where string, one *dataType, schema *published) 
 	}
 }
 
-// propertiesIn are those that a document says.
+// propertiesIn are the properties according to a published document.
 func propertiesIn(schema *published) map[string]property {
 	properties := map[string]property{}
 	for name, one := range schema.Properties {
@@ -178,7 +178,7 @@ func shapeIn(one *published) string {
 	return strings.TrimSuffix(one.Type+"/"+one.Format, "/")
 }
 
-// propertiesOf are those that the data say.
+// propertiesOf are the properties according to the data.
 func propertiesOf(held *dataPackage, one *dataType, all map[string]*dataPackage) map[string]property {
 	properties := map[string]property{}
 	if slices.Contains(one.rest, "kind") {

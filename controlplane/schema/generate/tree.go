@@ -16,7 +16,7 @@ import (
 // sourceModules hold the types of every kind that the API server serves.
 var sourceModules = []string{"k8s.io/api", "k8s.io/apimachinery", "k8s.io/apiextensions-apiserver", "k8s.io/kube-aggregator", "k8s.io/metrics"}
 
-// extra are types that no kind and no message leads to: the answer of /version.
+// extra are types that no kind and no message refers to: the response of /version.
 var extra = map[string][]string{"k8s.io/apimachinery/pkg/version": {"Info"}}
 
 // removed are packages of group-versions that nobody serves any more and that newer releases of their module no longer
@@ -26,7 +26,7 @@ var removed = map[string]string{
 	"k8s.io/api/autoscaling/v2beta2": "1.35",
 }
 
-// tree is what one minor says: the packages by their short name.
+// tree holds the packages of one minor by their short name.
 type tree struct {
 	minor    string
 	packages map[string]*described

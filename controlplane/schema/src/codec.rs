@@ -1,6 +1,4 @@
-//! The wire forms in one place: decode a body, encode an answer.
-//!
-//! Owns which kind a body is, and the errors upstream's serializers give.
+//! Decodes request bodies and encodes responses in JSON, YAML or protobuf.
 //!
 //! # Invariants
 //! - A kind named in the body wins over the default.
@@ -14,7 +12,7 @@ use crate::json::{self, TypeMeta};
 use crate::table::{Schema, TypeId};
 use crate::{Object, proto, yaml};
 
-/// A wire form.
+/// A wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Format {
     /// `application/json`.
@@ -43,22 +41,22 @@ pub struct Decoded {
     pub meta: TypeMeta,
     /// The type of its kind.
     pub id: TypeId,
-    /// The object; it says only the kind its body said.
+    /// The object; its `kind` is set only if the body had one.
     pub object: Object,
-    /// What strict decoding found.
+    /// Strict decoding errors: unknown and duplicate fields.
     pub strict: Vec<String>,
 }
 
-/// Why a body is no object.
+/// A decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The bytes cannot be read.
     #[error("{0}")]
     Malformed(String),
-    /// No kind is said, and none was expected.
+    /// The body has no `kind`, and there is no default.
     #[error("Object 'Kind' is missing in '{0}'")]
     MissingKind(String),
-    /// No version is said, and none was expected.
+    /// The body has no `apiVersion`, and there is no default.
     #[error("Object 'apiVersion' is missing in '{0}'")]
     MissingVersion(String),
     /// The kind is not known.
@@ -71,10 +69,10 @@ pub enum CodecError {
     },
 }
 
-/// Decodes a body in one of the wire forms. `default` completes a body that does not say its kind.
+/// Decodes a body. `default` supplies a missing `kind` or `apiVersion`.
 ///
 /// # Errors
-/// Upstream's error. Strict errors are no error here: the caller warns or refuses.
+/// Upstream's error. Strict errors do not fail the call: the caller warns or rejects.
 pub fn decode(
     schema: Schema,
     format: Format,
@@ -162,13 +160,13 @@ fn registered(schema: Schema, meta: &TypeMeta, body: impl FnOnce() -> String) ->
         .ok_or_else(|| CodecError::NotRegistered { kind: meta.kind.clone(), version: meta.api_version() })
 }
 
-/// Whether a type exists in a wire form: a table is in JSON and YAML only.
+/// Whether a type can be encoded in a format: a `Table` has no protobuf.
 pub fn supports(schema: Schema, format: Format, id: TypeId) -> bool {
     let table = schema.table;
     format != Format::Protobuf || table.fields(id).is_empty() || !table.numbered(id).is_empty()
 }
 
-/// Encodes an object of type `id`, in a form that [`supports`] it. In protobuf the envelope says the kind and version the object says.
+/// Encodes an object of type `id`, in a format that [`supports`] it. A protobuf envelope gets the object's TypeMeta.
 pub fn encode(schema: Schema, format: Format, id: TypeId, object: &Object) -> Vec<u8> {
     match format {
         Format::Json => json::encode(schema, id, object),
@@ -177,7 +175,7 @@ pub fn encode(schema: Schema, format: Format, id: TypeId, object: &Object) -> Ve
     }
 }
 
-/// The text of an error that refuses a body for what strict decoding found in it.
+/// The message that rejects a body for its strict decoding errors.
 pub fn strict_error(found: &[String]) -> String {
     format!("strict decoding error: {}", found.join(", "))
 }

@@ -1,8 +1,7 @@
 //! The kinds of Kubernetes as data, and the codecs that this data drives: JSON, YAML and protobuf, byte for byte.
 //!
-//! Owns the table of types, fields and resources ([`table`]); the tree of an object ([`value`]); one codec per wire form
-//! ([`json`], [`proto`], [`yaml`]), the hand-written types ([`special`]) and the way from stored protobuf to JSON without a tree
-//! ([`transcode`]).
+//! [`table`] has the types, fields and resources, [`value`] the tree of an object. [`json`], [`proto`] and [`yaml`] are the
+//! codecs, [`special`] the types with custom marshalling. [`transcode`] turns stored protobuf into JSON without a tree.
 //!
 //! # Invariants
 //! - No IO, no clock, no async.

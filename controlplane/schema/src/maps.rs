@@ -1,8 +1,8 @@
-//! The order of entries in maps whose parts did not come in order, or not at once.
+//! Sorts maps whose entries arrived out of order or in duplicated fields.
 //!
 //! # Invariants
 //! - A map is sorted once, however many parts it came in.
-//! - Of equal keys the last counts.
+//! - Of duplicate keys the last wins.
 
 use crate::table::{Schema, Shape, ShapeId, TypeId};
 use crate::{Object, Text, Value};
@@ -39,10 +39,10 @@ impl Schema {
         }
     }
 
-    /// The fields of a struct that is decoded further, each with its position among the members.
+    /// The fields of a partly decoded struct, each with its index among the members.
     pub(crate) fn placed(self, id: TypeId, object: Object) -> Vec<(u16, Value)> {
         let mut members = self.table.members(id).iter().zip(0..);
-        // They stand in this order already.
+        // They are in this order already.
         let place = |(name, value): (Text, Value)| {
             let holds = |member| {
                 let field = self.table.field(member);

@@ -1,27 +1,27 @@
-//! The forms of names, label keys and label values.
+//! Validation of names, label keys and label values.
 //!
-//! Owns one check per form; each returns what is wrong, in upstream's words, or nothing.
+//! Each check returns upstream's error messages, or none for a valid value.
 //!
 //! # Invariants
-//! - A name that passes can stand in a path.
+//! - A valid object name can be used in a URL path.
 //!
 //! Source: k8s.io/apimachinery `api/validate/content`; RFC 1123.
 
 const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
 const SUBDOMAIN: &str = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*";
-/// What labels are counted in. Upstream calls the same number of bytes of a name characters.
+/// The unit in length errors of labels. For names upstream counts bytes too, but calls them characters.
 const BYTES: &str = "bytes";
 const LABEL_BYTES_MAX: usize = 63;
 const SUBDOMAIN_BYTES_MAX: usize = 253;
 const KEY: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
 const KEY_RULE: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character";
 
-/// A name of one DNS label, e.g. that of a namespace.
+/// An RFC 1123 label, such as a namespace name.
 pub fn dns_label(value: &str) -> Vec<String> {
     label(value, "characters")
 }
 
-/// The same form, in the words of upstream's newer rules.
+/// As [`dns_label`], with the messages of upstream's newer validation.
 pub fn short_name(value: &str) -> Vec<String> {
     label(value, BYTES)
 }
@@ -39,17 +39,17 @@ fn label(value: &str, unit: &str) -> Vec<String> {
     faults
 }
 
-/// A name of DNS labels and dots, as most kinds have.
+/// An RFC 1123 subdomain, the name format of most kinds.
 pub fn dns_subdomain(value: &str) -> Vec<String> {
     subdomain(value, "characters")
 }
 
-/// The same form, in the words of upstream's newer rules.
+/// As [`dns_subdomain`], with the messages of upstream's newer validation.
 pub fn long_name(value: &str) -> Vec<String> {
     subdomain(value, BYTES)
 }
 
-/// As [`long_name`]; letters may be large.
+/// As [`long_name`], but upper case is allowed.
 pub fn long_name_caseless(value: &str) -> Vec<String> {
     let mut faults = too_long(value, SUBDOMAIN_BYTES_MAX, BYTES);
     if !is_subdomain(&value.to_ascii_lowercase()) {
@@ -59,7 +59,7 @@ pub fn long_name_caseless(value: &str) -> Vec<String> {
     faults
 }
 
-/// A domain of which the first part may be a star.
+/// A wildcard subdomain: `*.example.com`.
 pub fn wildcard_subdomain(value: &str) -> Vec<String> {
     let mut faults = too_long(value, SUBDOMAIN_BYTES_MAX, "characters");
     if !value.strip_prefix("*.").is_some_and(is_subdomain) {
@@ -78,7 +78,7 @@ fn subdomain(value: &str, unit: &str) -> Vec<String> {
     faults
 }
 
-/// The key of a label or annotation: a name, with a domain before a slash if it is not private.
+/// A label or annotation key: a qualified name with an optional domain prefix.
 pub fn label_key(value: &str) -> Vec<String> {
     let rule =
         |prefix: &str| format!("{prefix}{}", mismatch(KEY_RULE, KEY, &["MyName", "my.name", "123-abc"]));
@@ -163,7 +163,7 @@ pub fn port_name(value: &str) -> Vec<String> {
     faults
 }
 
-/// The name of a variable of the environment.
+/// An environment variable name.
 pub fn variable(value: &str) -> Vec<String> {
     if value.is_empty() {
         return vec!["environment variable name must be non-empty".to_owned()];
@@ -192,7 +192,7 @@ pub fn config_key(value: &str) -> Vec<String> {
     faults
 }
 
-/// The name of a header of HTTP.
+/// An HTTP header name.
 pub fn header(value: &str) -> Vec<String> {
     if !value.is_empty() && value.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
         return Vec::new();
@@ -201,7 +201,7 @@ pub fn header(value: &str) -> Vec<String> {
     vec![mismatch(rule, "[-A-Za-z0-9]+", &["X-Header-Name"])]
 }
 
-/// A name as programs in C have them.
+/// A C identifier.
 pub fn identifier(value: &str) -> Vec<String> {
     let inner = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
     if !value.is_empty()
@@ -214,7 +214,7 @@ pub fn identifier(value: &str) -> Vec<String> {
     vec![mismatch(rule, "[A-Za-z_][A-Za-z0-9_]*", &["my_name", "MY_NAME", "MyName"])]
 }
 
-/// What can stand in the path of a URL.
+/// A URL path.
 pub fn http_path(value: &str) -> Vec<String> {
     let known = |b: u8| b.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&b);
     if !value.is_empty() && value.bytes().all(known) {
@@ -238,7 +238,7 @@ pub fn condition_reason(value: &str) -> Vec<String> {
     vec![mismatch(rule, "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?", &examples)]
 }
 
-/// A share in percent.
+/// A percentage.
 pub fn percent(value: &str) -> Vec<String> {
     let digits = value.strip_suffix('%').unwrap_or_default();
     if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -248,7 +248,7 @@ pub fn percent(value: &str) -> Vec<String> {
     vec![mismatch(rule, "[0-9]+%", &["1%", "93%"])]
 }
 
-/// What a name must not be or hold to stand in a path.
+/// A name that is used as a URL path segment.
 pub fn path_segment(name: &str) -> Vec<String> {
     if name == "." || name == ".." {
         return vec![format!("may not be '{name}'")];
@@ -256,7 +256,7 @@ pub fn path_segment(name: &str) -> Vec<String> {
     path_segment_prefix(name)
 }
 
-/// As [`path_segment`], for the beginning of a name.
+/// As [`path_segment`], for a name prefix.
 pub fn path_segment_prefix(name: &str) -> Vec<String> {
     let held = |part: &&str| name.contains(*part);
     ["/", "%"].iter().copied().filter(held).map(|part| format!("may not contain '{part}'")).collect()

@@ -1,8 +1,9 @@
 //! A string that is cheap to share: a slice of a buffer that others may hold too.
 //!
 //! # Invariants
-//! - The bytes are UTF-8. A short text of a large buffer keeps the whole buffer alive: a tree that outlives its request is made
-//!   independent with [`Text::detached`].
+//! - The bytes are UTF-8.
+//!
+//! Cost: a short slice keeps its whole buffer alive, so a tree that outlives its request needs [`Text::detached`].
 
 use std::fmt;
 use std::ops::Deref;
@@ -14,12 +15,12 @@ use bytes::Bytes;
 pub struct Text(Bytes);
 
 impl Text {
-    /// A text that costs no allocation.
+    /// A static string; does not allocate.
     pub const fn fixed(text: &'static str) -> Text {
         Text(Bytes::from_static(text.as_bytes()))
     }
 
-    /// The text of bytes; what is not UTF-8 becomes U+FFFD, byte by byte as Go does it.
+    /// Converts bytes, replacing each invalid one with U+FFFD as Go does.
     pub fn lossy(bytes: Bytes) -> Text {
         if std::str::from_utf8(&bytes).is_ok() { Text(bytes) } else { Text::from(replaced(&bytes)) }
     }

@@ -1,4 +1,4 @@
-//! The tree of an object: what a codec decodes to, and what strategies read and change.
+//! The generic object tree that codecs produce and strategies read and change.
 //!
 //! # Invariants
 //! - A field that holds Go's zero value is absent, except behind a pointer, inside lists and maps, and for an empty list or map,
@@ -16,7 +16,7 @@ pub enum Value {
     /// Null; a zero time behind a pointer, or a missing element.
     #[default]
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// A number that fits Go's int64.
     Int(i64),
@@ -28,7 +28,7 @@ pub enum Value {
     String(Text),
     /// Bytes, in JSON base64.
     Bytes(Bytes),
-    /// JSON kept as it was written.
+    /// Raw JSON.
     Raw(Bytes),
     /// A list.
     List(Vec<Value>),
@@ -114,7 +114,7 @@ impl Object {
         Some(self.entries.remove(at).1)
     }
 
-    /// The struct or map of a field, made if it is absent or something else.
+    /// The struct or map of a field, created if it is absent or of another type.
     pub fn child(&mut self, name: &'static str) -> &mut Object {
         let at = match self.entries.iter().position(|(known, _)| known == name) {
             Some(at) => at,
@@ -143,12 +143,12 @@ impl Object {
         Object { entries }
     }
 
-    /// The fields in order, to look at.
+    /// The fields in order, borrowed.
     pub fn entries(&self) -> &[(Text, Value)] {
         &self.entries
     }
 
-    /// The fields in order, to take.
+    /// The fields in order, owned.
     pub fn into_entries(self) -> Vec<(Text, Value)> {
         self.entries
     }
@@ -163,12 +163,12 @@ impl Object {
         self.entries.is_empty()
     }
 
-    /// The kind, if the object says one.
+    /// The `kind`; empty if absent.
     pub fn kind(&self) -> &str {
         self.str("kind").unwrap_or_default()
     }
 
-    /// The group and version in one word, if the object says one.
+    /// The `apiVersion`; empty if absent.
     pub fn api_version(&self) -> &str {
         self.str("apiVersion").unwrap_or_default()
     }
@@ -207,7 +207,7 @@ impl Value {
         }
     }
 
-    /// The number, if it is a whole one that fits.
+    /// The integer, if it is one and fits.
     pub fn as_i64(&self) -> Option<i64> {
         match *self {
             Value::Int(number) => Some(number),
@@ -216,7 +216,7 @@ impl Value {
         }
     }
 
-    /// The truth value, if it is one.
+    /// The boolean, if it is one.
     pub fn as_bool(&self) -> Option<bool> {
         match *self {
             Value::Bool(value) => Some(value),

@@ -1,4 +1,4 @@
-//! What a client sends costs memory and time in proportion to its size, in whatever form it comes.
+//! A request body costs memory and time in proportion to its size, in every format.
 //!
 //! Each of these bodies would take minutes, or more memory than there is, if the work grew faster than its size.
 

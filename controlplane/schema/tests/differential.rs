@@ -1,7 +1,5 @@
 //! The codecs against the real serializers: generated bodies of every kind, good and bad, byte for byte.
 //!
-//! Owns the cases and the comparison.
-//!
 //! Source: apimachinery 0.37.0 and k8s.io/api 0.37.0, run by tests/peers/codec.
 
 #[path = "common/mod.rs"]
@@ -150,7 +148,7 @@ fn bodies_of_every_kind_are_read_and_written_as_upstream_does() {
     };
     let answers = compare(schema, "json", &cases, residue);
 
-    // What the real one wrote is read in the other forms too, whole and damaged.
+    // Upstream's output is decoded in the other formats too, intact and corrupted.
     let (mut yaml, mut protobuf) = (Vec::new(), Vec::new());
     for (case, answer) in cases.iter().zip(answers) {
         let Answer::Object { strict, forms: [_, text, mut message] } = answer else { continue };
@@ -174,7 +172,7 @@ fn bodies_of_every_kind_are_read_and_written_as_upstream_does() {
     let total = cases.len() + yaml.len() + protobuf.len();
     compare(schema, "yaml", &yaml, |_, _| false);
     // A string that is not UTF-8 is repaired when it is read; upstream keeps its bytes and repairs what it prints.
-    // JSON kept as written that is none is refused when it comes, not when it is to be written again.
+    // Invalid raw JSON is rejected on decoding, not when it is encoded again.
     let late = |found: &Answer, real: &Answer| match (found, real) {
         (Answer::Refused(found), Answer::Refused(real)) => {
             found.starts_with("json: error calling MarshalJSON") || real.contains("\\x")
@@ -187,7 +185,7 @@ fn bodies_of_every_kind_are_read_and_written_as_upstream_does() {
     assert!(total >= 20_000, "only {total} cases");
 }
 
-/// The way from stored bytes to JSON without a tree gives what upstream prints for them.
+/// Transcoding stored bytes gives upstream's JSON.
 fn shown_without_a_tree(schema: Schema, cases: &[Case], answers: &[Answer]) {
     for (case, answer) in cases.iter().zip(answers) {
         let Answer::Object { forms, .. } = answer else { continue };
@@ -239,7 +237,7 @@ fn yaml_by_hand_is_read_as_upstream_does() {
     ];
     let mut cases: Vec<Case> =
         bodies.iter().map(|body| Case { form: b'y', body: body.as_bytes().to_vec() }).collect();
-    // JSON is YAML, and is what clients send when they apply on the server.
+    // JSON is YAML, and clients send it for server-side apply.
     let (schema, mut random) = (Schema::current(), Random(99));
     for (at, kind) in kinds(schema).iter().enumerate() {
         let mut maker =

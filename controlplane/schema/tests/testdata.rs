@@ -1,7 +1,5 @@
 //! Upstream's recorded objects, one of each kind in three forms, go through the codecs byte for byte.
 //!
-//! Owns the nine directions.
-//!
 //! Source: k8s.io/api, testdata/HEAD, of the release that tests/peers/codec/go.mod pins.
 
 mod common;
@@ -46,13 +44,13 @@ fn every_kind_keeps_its_bytes_in_nine_directions() {
     let names = names(&folder);
     assert!(names.len() > 150, "only {} kinds were recorded", names.len());
     for name in &names {
-        // The one kind that does not say what it is.
+        // The one kind without TypeMeta.
         let watch = TypeMeta { group: String::new(), version: "v1".into(), kind: "WatchEvent".into() };
         let default = (name == "core.v1.WatchEvent").then_some(watch);
         for (input, from) in FORMATS {
             let mut body = read(&folder, name, from);
             if input == Format::Json {
-                // JSON that is kept as written would keep the indentation of the file.
+                // Raw JSON would keep the indentation of the file.
                 body = json::compacted(&body).into();
             }
             let decoded = match codec::decode(schema, input, &body, default.as_ref(), true) {

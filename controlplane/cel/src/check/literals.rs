@@ -1,6 +1,4 @@
-//! What is wrong with constants although their types are right.
-//!
-//! Owns the checks behind the type check.
+//! Validators that run after type checking: literal arguments, format strings, homogeneous lists and maps.
 //!
 //! # Invariants
 //! - Nothing here depends on values that are known only when an expression runs.
@@ -19,7 +17,7 @@ pub(super) fn check(parsed: &Parsed, knowledge: &Knowledge, findings: &mut Findi
     Literals { parsed, knowledge, findings }.visit(&parsed.tree, false);
 }
 
-/// What is wrong with a template, and with which expression if it is one of those to be filled in.
+/// A format string error, with the offending argument if there is one.
 struct Wrong {
     id: Option<Id>,
     text: String,
@@ -42,7 +40,7 @@ impl Literals<'_> {
         self.findings.add(self.parsed.places[at.id as usize], text);
     }
 
-    /// `formats`: whether this is among what is to be formatted, where types may differ.
+    /// `formats`: whether this is inside a `format` call, where lists may mix types.
     fn visit(&mut self, expression: &Expression, formats: bool) {
         let mut formats = formats;
         match &expression.form {
@@ -81,7 +79,7 @@ impl Literals<'_> {
         }
     }
 
-    /// A constant template, with a list of what is to be filled in.
+    /// Checks a constant format string against its argument list.
     fn template(&mut self, expression: &Expression, call: &Call) {
         let Some(Constant::String(template)) = call.target.as_ref().and_then(Expression::constant) else {
             return;
@@ -134,7 +132,7 @@ impl Literals<'_> {
         }
     }
 
-    /// Elements must have one type, to the letter; so many others are told.
+    /// Elements must have exactly the same type; at most `limit` mismatches are reported.
     fn alike(&mut self, elements: &[(&Expression, bool)], most: usize) {
         let of = |(element, optional): &(&Expression, bool)| match self.knowledge.of(element) {
             Type::Optional(inner) if *optional => (**inner).clone(),

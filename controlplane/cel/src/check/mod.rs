@@ -1,10 +1,8 @@
-//! Finds the type of every part of an expression, and which functions it calls.
-//!
-//! Owns [`check`] and what it learns.
+//! The type checker: infers every node's type and resolves identifiers and overloads.
 //!
 //! # Invariants
-//! - Goes on behind errors, so that one report has all of them.
-//! - What has an error fits everywhere, so that each is told once.
+//! - Checking continues after errors, so that one report has all of them.
+//! - The error type is assignable to every type, so that each error is reported once.
 //!
 //! Source: cel-go, checker/checker.go.
 
@@ -20,17 +18,17 @@ use crate::source::{Findings, Place};
 use crate::syntax::Parsed;
 use crate::types::Type;
 
-/// What a name or a call turned out to be.
+/// A resolved identifier or call.
 #[derive(Clone, Debug)]
 pub(crate) enum Meaning {
     /// A variable, by its full name.
     Variable(Text),
     Type(Type),
-    /// The overloads that fit, of a function.
+    /// A function and its matching overloads.
     Function(Text, Vec<&'static Overload>),
 }
 
-/// What is known of an expression, by number of its nodes.
+/// An expression's types and references, by node ID.
 #[derive(Debug)]
 pub(crate) struct Knowledge {
     types: Vec<Type>,
@@ -75,7 +73,7 @@ struct Checker<'a> {
     findings: &'a mut Findings,
     knowledge: Knowledge,
     bindings: Bindings,
-    /// The variables of the loops around, innermost last.
+    /// The variables of the enclosing comprehensions, innermost last.
     locals: Vec<(Text, Type)>,
 }
 
@@ -301,7 +299,7 @@ impl Checker<'_> {
         }
     }
 
-    /// The type of an element that is there only if it has a value.
+    /// The unwrapped type of an optional element (`?x`).
     fn optional(&mut self, element: &Expression, of: Type) -> Type {
         match of {
             Type::Optional(inner) => (*inner).clone(),
@@ -390,7 +388,7 @@ impl Checker<'_> {
             Type::List(of) if has_second => (Type::Int, (**of).clone()),
             Type::List(of) => ((**of).clone(), Type::Error),
             Type::Map(pair) => pair.as_ref().clone(),
-            // What comes from a message is anything, and yet nothing to go through.
+            // `google.protobuf.Any` is dynamic too, but cannot be a range.
             open if open.is_open() || matches!(open, Type::Dyn | Type::Error) => {
                 self.bindings.assignable(&[&Type::Dyn], &[open]);
                 (Type::Dyn, Type::Dyn)

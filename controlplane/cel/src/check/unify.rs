@@ -1,4 +1,4 @@
-//! Whether a value of one type may stand where another is wanted, and what that says of types that are open.
+//! Type assignability, and the substitution of type variables.
 //!
 //! # Invariants
 //! - An attempt that fails leaves no trace.
@@ -10,22 +10,22 @@ use std::sync::Arc;
 
 use crate::types::Type;
 
-/// What is known of the types of calls, by number.
+/// The substitutions of type variables, by index.
 #[derive(Debug, Default)]
 pub(super) struct Bindings {
     bound: Vec<Option<Type>>,
-    /// What was bound before, in order, to go back.
+    /// The undo log.
     changes: Vec<(u32, Option<Type>)>,
 }
 
 impl Bindings {
-    /// A type that nothing is known of.
+    /// An unbound type variable.
     pub(super) fn fresh(&mut self) -> Type {
         self.bound.push(None);
         Type::Variable(self.bound.len() as u32 - 1)
     }
 
-    /// Whether all types fit, one by one; if so, what follows from it is kept.
+    /// Whether the types are pairwise assignable; if so, the resulting substitutions are committed.
     pub(super) fn assignable(&mut self, wanted: &[&Type], given: &[&Type]) -> bool {
         let fits = self.all_fit(wanted, given);
         let changes = std::mem::take(&mut self.changes);
@@ -37,7 +37,7 @@ impl Bindings {
         fits
     }
 
-    /// The type with everything in it that is known by now; `closed` makes what is open dynamic.
+    /// Applies the substitutions; `closed` turns unbound variables into `dyn`.
     pub(super) fn resolved(&self, of: &Type, closed: bool) -> Type {
         let inner = |one: &Type| self.resolved(one, closed);
         match of {
@@ -104,7 +104,7 @@ impl Bindings {
         }
     }
 
-    /// Whether an open type can be `of`; if nothing was known of it, that is known then.
+    /// Whether the type variable `open` can be `of`; binds it if it is unbound.
     fn stands_for(&mut self, of: &Type, open: &Type) -> Fit {
         if of == open {
             return Fit::Yes;
@@ -140,12 +140,12 @@ impl Bindings {
 
 enum Fit {
     Yes,
-    /// It is known to be something else.
+    /// It is bound to another type.
     Never,
     Unknown,
 }
 
-/// Of two types that fit, the one that says less.
+/// The more general of two assignable types.
 pub(super) fn most_general<'a>(one: &'a Type, other: &'a Type) -> &'a Type {
     if says_no_more(one, other) { one } else { other }
 }

@@ -1,11 +1,9 @@
-//! Values of objects whose kind has a schema of its own: custom resources.
-//!
-//! Owns [`Declared`], what such a schema says of a value, as far as expressions see it.
+//! CEL types and values of custom resources, derived from the CRD's schema.
 //!
 //! # Invariants
 //! - Objects have their entries sorted.
-//! - A value that is not what the schema says is an error where it is used, and nowhere else.
-//! - Fields whose names are no identifiers are spelled.
+//! - A value that violates the schema is an error only where it is used.
+//! - Field names that are not identifiers are escaped.
 //!
 //! Source: k8s.io/apiserver, pkg/cel/common/schemas.go, valuesunstructured.go.
 
@@ -30,29 +28,29 @@ use crate::tree::{Fields, Items, anything};
 use crate::types::Type;
 use crate::value::{List, Value};
 
-/// What a schema says of a value.
+/// A value's type according to its schema.
 #[derive(Debug, Default)]
 pub enum Declared {
-    /// Nothing that an expression could use: it does not see the value.
+    /// Not accessible from CEL.
     #[default]
     Unseen,
-    /// A whole number or a text.
+    /// `x-kubernetes-int-or-string`.
     IntOrString,
-    /// A truth value.
+    /// A boolean.
     Bool,
-    /// A whole number.
+    /// An integer.
     Int,
     /// Any number.
     Double,
-    /// A text.
+    /// A string.
     String,
-    /// A text that stands for bytes.
+    /// A string of format `byte`.
     Bytes,
-    /// A text that stands for a duration.
+    /// A string of format `duration`.
     Duration,
-    /// A text that stands for a day.
+    /// A string of format `date`.
     Date,
-    /// A text that stands for a moment.
+    /// A string of format `date-time`.
     DateTime,
     /// A list.
     List(Box<Declared>, Identity),
@@ -67,20 +65,20 @@ pub enum Declared {
     },
 }
 
-/// What makes an item of a list the same as one of another list.
+/// How list items are identified: `x-kubernetes-list-type`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Identity {
-    /// Its place.
+    /// By index.
     #[default]
     Place,
-    /// Its value: the list is a set.
+    /// By value.
     Whole,
-    /// The values of these fields.
+    /// By these key fields.
     Keys(Vec<Text>),
 }
 
 impl Declared {
-    /// The type of the value; none if expressions do not see it.
+    /// The CEL type; none if the value is hidden.
     pub fn kind(&self) -> Option<Type> {
         Some(match self {
             Declared::Unseen => return None,
@@ -98,7 +96,7 @@ impl Declared {
         })
     }
 
-    /// What is said of a field, or of an entry of a map.
+    /// The type of a field or map value.
     pub fn entry(&self, name: &str) -> Option<&Declared> {
         match self {
             Declared::Object { fields, .. } => {
@@ -110,7 +108,7 @@ impl Declared {
         }
     }
 
-    /// What is said of the items of a list.
+    /// The type of a list's items.
     pub fn item(&self) -> Option<&Declared> {
         match self {
             Declared::List(inner, _) => Some(inner),
@@ -118,11 +116,11 @@ impl Declared {
         }
     }
 
-    /// The value of a part of an object.
+    /// Converts an unstructured value of this type to CEL.
     pub fn value<'a>(&'a self, tree: &'a Tree) -> Value<'a> {
         match (self, tree) {
             (_, Tree::Null) => Value::Null,
-            // It is only compared, as a part of what is around it.
+            // It is only compared, as part of its parent.
             (Declared::Unseen, _) => anything(tree),
             (Declared::IntOrString | Declared::String, Tree::String(text)) => Value::String(text.clone()),
             (Declared::IntOrString | Declared::Int, Tree::Int(number)) => Value::Int(*number),
@@ -143,10 +141,10 @@ impl Declared {
         }
     }
 
-    /// What a text stands for.
+    /// Parses a string by its format.
     ///
     /// # Errors
-    /// The format that it does not have, and why, in Go's words.
+    /// The format's name and Go's parse error.
     fn meant<'a>(&self, text: &str) -> Result<Value<'a>, (&'static str, String)> {
         const LENIENT: GeneralPurpose =
             GeneralPurpose::new(&URL_SAFE, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
@@ -175,7 +173,7 @@ impl Declared {
         }
     }
 
-    /// What was expected in the place of a value.
+    /// The message for a value of the wrong type.
     fn wanted(&self, found: &Tree) -> String {
         let found = match found {
             Tree::Bool(_) => "bool",
@@ -210,7 +208,7 @@ impl Declared {
             Declared::Object { name, fields } => {
                 let seen = fields.iter().filter_map(|(name, field)| Some((name, field.kind()?)));
                 let spelled = seen.clone().filter_map(|(name, kind)| Some((identifier_of(name)?, kind)));
-                // A word of the language can stand behind a dot as it is.
+                // A reserved word can also be selected unescaped.
                 let words = seen.filter(|(name, _)| RESERVED.contains(&&***name));
                 let words = words.map(|(name, kind)| (name.to_string(), kind));
                 environment.add_object(name, spelled.chain(words).collect());
@@ -230,7 +228,7 @@ impl Environment {
 }
 
 impl<'a> Fields<'a> {
-    /// The value of a declared field or entry, by the name that expressions have for it.
+    /// The value of a map entry, or of a field by its escaped name.
     pub(crate) fn declared_entry(
         object: &'a Object,
         declared: &'a Declared,

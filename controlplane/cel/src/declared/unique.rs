@@ -1,6 +1,4 @@
-//! Lists whose items have an identity, and objects with fields that nobody knows.
-//!
-//! Owns when they are equal, and what `+` makes of them.
+//! Equality and `+` for set and map lists, and equality of objects with unknown fields.
 //!
 //! # Invariants
 //! - Work grows with the number of items, not with its square.
@@ -13,7 +11,7 @@ use keelson_schema::{Object, Value as Tree};
 use super::{Declared, Identity};
 use crate::value::{Failure, List, Value, error};
 
-/// What an item is found by.
+/// An item's hash key.
 fn key(identity: &Identity, item: &Value<'_>) -> Result<String, Failure> {
     match (identity, item) {
         (Identity::Keys(names), Value::Map(map)) => {
@@ -23,13 +21,13 @@ fn key(identity: &Identity, item: &Value<'_>) -> Result<String, Failure> {
         (Identity::Whole, Value::List(_) | Value::Map(_)) => {
             error("listSet operations are only supported on lists of scalar values")
         }
-        // What is wrong is the same as nothing else.
+        // An error value equals no other.
         (_, Value::Wrong(why)) => Ok(format!("{:p}", why.as_ptr())),
         _ => Ok(format!("{item:?}")),
     }
 }
 
-/// Whether lists of objects with schemas of their own are equal: an item that cannot be compared is an error.
+/// Whether lists of custom resources are equal; an item that cannot be compared is an error.
 pub(crate) fn lists_equal<'a>(one: &List<'a>, other: &List<'a>) -> Result<bool, Failure> {
     if let Some(identity) = one.identity() {
         return equal(identity, one, other);
@@ -65,10 +63,10 @@ fn equal<'a>(identity: &Identity, one: &List<'a>, other: &List<'a>) -> Result<bo
     Ok(seen.len() == items.len())
 }
 
-/// The items of one list, replaced by those of the other that are the same, and then the others.
+/// `one + other`: items of `other` replace those with the same key, the rest is appended.
 ///
 /// # Errors
-/// An item has no identity.
+/// An item of a set is not a scalar.
 pub(crate) fn joined<'a>(
     identity: &Identity,
     one: &List<'a>,

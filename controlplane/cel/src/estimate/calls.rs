@@ -1,6 +1,4 @@
-//! What calls can cost.
-//!
-//! Owns the functions of the language itself, and the choice among overloads.
+//! Cost estimates of calls: the standard functions, and the union over overloads.
 //!
 //! # Invariants
 //! - Several overloads cost from the least to the most of them.
@@ -12,7 +10,7 @@ use crate::check::Meaning;
 use crate::expression::{Call, Expression};
 use crate::program::{PATTERN, READING};
 
-/// What a call can cost, without its arguments, and how large its result can be.
+/// A call's estimated cost, without its arguments, and its result size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cost {
     pub(super) cost: Range,

@@ -1,6 +1,4 @@
-//! What the functions of the libraries can cost.
-//!
-//! Owns the rules of lists, sets and Kubernetes' own functions.
+//! Cost estimates of the list, set and Kubernetes libraries.
 //!
 //! # Invariants
 //! - Upstream's numbers.
@@ -20,7 +18,7 @@ fn size(sizes: &dyn Sizes, node: &Node<'_>) -> Range {
     known.unwrap_or(Range::UNKNOWN)
 }
 
-/// The number that an argument is, if it is constant; a negative one counts as nothing.
+/// The value of a constant integer argument; a negative one counts as 0.
 fn number(node: &Node<'_>, otherwise: u64) -> u64 {
     match node.expression.and_then(|expression| expression.constant()) {
         Some(Constant::Int(number)) => u64::try_from(*number).unwrap_or_default(),
@@ -154,7 +152,7 @@ fn combined(sizes: &dyn Sizes, target: &Node<'_>, arguments: &[Node<'_>]) -> Ran
     parts.plus(size(sizes, separator).times(between))
 }
 
-/// How long a text can be after a replacement.
+/// The size of a string after `replace`.
 fn replaced(text: Range, old: Range, new: Range) -> Range {
     let (mut count, mut kept) = (Range::of(0), Range::of(0));
     if old.min == 0 {

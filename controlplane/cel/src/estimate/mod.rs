@@ -1,9 +1,7 @@
-//! What an expression can cost at most, before it runs.
-//!
-//! Owns [`Checked::cost`], and how sizes follow from each other.
+//! Static cost estimation.
 //!
 //! # Invariants
-//! - Upstream's numbers, since an object is refused by them.
+//! - The numbers are upstream's, since they decide whether an object is rejected.
 //!
 //! Source: cel-go, checker/cost.go.
 
@@ -21,9 +19,9 @@ use crate::expression::{Call, Constant, Expression, Form, Id, Loop};
 use crate::syntax::RESULT;
 use crate::types::Type;
 
-/// Says how large inputs can be.
+/// Estimates the sizes of inputs.
 pub trait Sizes {
-    /// The size of what a path leads to: a variable, then fields, `@items`, `@keys` and `@values`.
+    /// The size of the value at a path: a variable, then fields, `@items`, `@keys` and `@values`.
     fn size(&self, path: &[Text]) -> Option<Range>;
 }
 
@@ -35,7 +33,7 @@ impl Sizes for () {
 }
 
 impl Checked {
-    /// What evaluating the expression can cost.
+    /// The estimated cost of an evaluation.
     pub fn cost(&self, sizes: &dyn Sizes) -> Range {
         Estimate {
             knowledge: &self.knowledge,
@@ -49,7 +47,7 @@ impl Checked {
     }
 }
 
-/// The sizes of what a list or a map holds.
+/// The sizes of a list's or map's keys and values.
 #[derive(Clone, Copy, Debug)]
 struct Entries {
     is_list: bool,
@@ -78,7 +76,7 @@ struct Estimate<'a> {
     entries: HashMap<Id, Entries>,
 }
 
-/// A part of a call, as functions see it that estimate.
+/// A call's target or argument, as estimators see it.
 #[derive(Clone, Debug)]
 struct Node<'a> {
     expression: Option<&'a Expression>,
@@ -226,7 +224,7 @@ impl<'a> Estimate<'a> {
         self.locals.push(Local { name: name.clone(), path, size, entries });
     }
 
-    /// Names a part of what a loop goes through.
+    /// Declares an iteration variable.
     fn push_part(
         &mut self,
         name: &Text,
@@ -300,7 +298,7 @@ impl<'a> Estimate<'a> {
     }
 }
 
-/// `cel.bind`, which is a loop over nothing.
+/// `cel.bind`, which is a comprehension over an empty list.
 fn is_bind(parts: &Loop) -> bool {
     let is_empty = matches!(&parts.range.form, Form::List(list) if list.elements.is_empty());
     is_empty && parts.condition.constant() == Some(&Constant::Bool(false))

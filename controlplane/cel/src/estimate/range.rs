@@ -1,13 +1,11 @@
 //! Sizes and costs that are known to lie between two numbers.
 //!
-//! Owns [`Range`] and its arithmetic.
-//!
 //! # Invariants
-//! - Nothing overflows: what is too large stays the largest number there is.
+//! - Arithmetic saturates.
 //!
 //! Source: cel-go, checker/cost.go.
 
-/// From the least to the most.
+/// An inclusive range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     /// At least.

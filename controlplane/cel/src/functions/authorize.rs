@@ -1,10 +1,8 @@
-//! Questions to the authorizer.
-//!
-//! Owns [`Question`], put together by calls, and [`Judge`], who answers it.
+//! The `authorizer` library.
 //!
 //! # Invariants
-//! - An evaluation never waits: a question that nobody has answered yet ends it with [`Failure::Asks`], and it is begun again
-//!   with the answer.
+//! - An evaluation never blocks: a check without a decision ends it with [`EvalError::AuthzPending`], and it is run again
+//!   once the decision is known.
 //!
 //! Source: k8s.io/apiserver, pkg/cel/library/authz.go.
 
@@ -15,12 +13,12 @@ use keelson_schema::{Text, names};
 use super::Run;
 use crate::value::{Failure, Outcome, Value, error, no_overload};
 
-/// What is asked: whether somebody may do something.
+/// The attributes of an authorization check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Question {
-    /// Namespace and name of the service account that is asked about; none for who sent the request.
+    /// Namespace and name of the service account to check; none for the request's user.
     pub account: Option<(Text, Text)>,
-    /// The path, where no resource is asked about.
+    /// The path of a non-resource check.
     pub path: Option<Text>,
     /// API group.
     pub group: Text,
@@ -32,32 +30,32 @@ pub struct Question {
     pub namespace: Text,
     /// Name of the object; empty for all.
     pub name: Text,
-    /// Selector of fields, as it was written.
+    /// The raw field selector.
     pub fields: Text,
-    /// Selector of labels, as it was written.
+    /// The raw label selector.
     pub labels: Text,
-    /// What is to be done.
+    /// The verb.
     pub verb: Text,
 }
 
-/// An answer.
+/// An authorization decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// Whether they may.
+    /// Whether the request is allowed.
     pub allowed: bool,
-    /// Why.
+    /// The authorizer's reason.
     pub reason: String,
-    /// What went wrong while it was found out.
+    /// The authorizer's error, if any.
     pub error: Option<String>,
 }
 
-/// Who answers.
+/// The authorizer behind the `authorizer` variable.
 pub trait Judge: std::fmt::Debug + Sync {
-    /// The answer; none if it must be found out first.
+    /// The decision; none if it is not known yet.
     fn judge(&self, question: &Question) -> Option<Decision>;
 }
 
-/// A question on its way, or its answer.
+/// A CEL value of this library: a check being built, or its decision.
 #[derive(Clone, Debug)]
 pub struct Authorization<'a> {
     judge: &'a (dyn Judge + 'a),
@@ -84,7 +82,7 @@ impl<'a> Value<'a> {
         }))
     }
 
-    /// The variable `authorizer.requestResource`: `question` says what the request is about.
+    /// The variable `authorizer.requestResource`; `check` has the request's resource attributes.
     pub fn request_authorizer(judge: &'a (dyn Judge + 'a), question: Question) -> Value<'a> {
         Value::Authorization(Arc::new(Authorization { judge, question, stage: Stage::Resource }))
     }
@@ -109,7 +107,7 @@ impl<'a> Authorization<'a> {
     }
 }
 
-/// The question and the text that a call adds to it.
+/// A call's receiver and string argument.
 fn with_text<'v, 'a>(values: &'v [Value<'a>]) -> Result<(&'v Authorization<'a>, Text), Failure> {
     match values {
         [Value::Authorization(one), Value::String(text)] => Ok((one, text.clone())),

@@ -1,9 +1,7 @@
-//! From one type to another.
-//!
-//! Owns the conversions, and how values are written.
+//! Type conversions, and the printing of values.
 //!
 //! # Invariants
-//! - What cannot be said in the other type is an error, never a near value.
+//! - A value that the target type cannot represent is an error, never clamped.
 //!
 //! Source: cel-go, common/types, `ConvertToType`.
 
@@ -104,7 +102,7 @@ fn number(text: &str) -> Option<f64> {
     (!number.is_infinite() || says_so()).then_some(number)
 }
 
-/// The text that `string(..)` makes of a value, where it knows the type.
+/// The result of `string(..)`; none for unsupported types.
 pub(crate) fn to_text(value: &Value<'_>) -> Option<Text> {
     Some(match value {
         Value::Null => Text::fixed("null"),
@@ -128,12 +126,12 @@ fn seconds(nanos: i64) -> f64 {
 }
 
 impl Value<'_> {
-    /// The value as messages print it: a text without quotes, others as they are written.
+    /// The value as messages print it: strings unquoted, others as literals.
     pub fn plain(&self) -> String {
         to_text(self).map_or_else(|| self.to_string(), |text| text.to_string())
     }
 
-    /// The name of upstream's type, which some messages tell.
+    /// Upstream's Go type name, which some messages include.
     pub(crate) fn go_type(&self) -> &'static str {
         match self {
             Value::Null => "types.Null",

@@ -1,9 +1,7 @@
-//! Texts with values filled in.
-//!
-//! Owns the template language of `format`, for constants already when an expression is checked.
+//! `string.format`.
 //!
 //! # Invariants
-//! - Both read a template in one way.
+//! - The checker and the evaluator share one parser of format strings.
 //!
 //! Source: cel-go, ext/formatting.go.
 
@@ -13,7 +11,7 @@ use super::{Run, convert, fits};
 use crate::map::Map;
 use crate::value::{Failure, Outcome, Value, error, no_overload};
 
-/// How a value is to be written.
+/// A formatting clause: `%s`, `%d`, ...
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Clause {
     Text,
@@ -26,7 +24,7 @@ pub(crate) enum Clause {
 }
 
 impl Clause {
-    /// What is told of a value of the wrong type.
+    /// The message for an argument of the wrong type.
     pub(crate) fn refusal(self, of: &str) -> String {
         let rule = match self {
             Clause::Text => {
@@ -45,10 +43,10 @@ impl Clause {
 }
 
 const DIGITS: usize = 6;
-/// More digits behind the point than a number can have.
+/// More decimal places than a double can have.
 const DIGITS_MOST: usize = 2_000;
 
-/// Reads a template and has every clause written by `write`, which is told the position of its value.
+/// Expands a format string; `write` formats each clause, given its argument's index.
 pub(crate) fn fill<E: From<String>>(
     template: &str,
     count: usize,
@@ -235,8 +233,8 @@ fn scientific(number: f64, digits: usize) -> String {
     out
 }
 
-/// Parts of a text, one after the other. A value may stand in a list many times and take no memory there, so that only the
-/// text tells how much it is.
+/// Joins with commas, checking the size on the way: a list can share one value many times, so only the output shows
+/// how large it gets.
 fn joined(parts: impl Iterator<Item = Result<String, Failure>>) -> Result<String, Failure> {
     let mut out = String::new();
     for (at, part) in parts.enumerate() {

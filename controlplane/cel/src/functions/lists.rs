@@ -1,7 +1,5 @@
 //! Functions of lists.
 //!
-//! Owns order, sums, parts.
-//!
 //! # Invariants
 //! - Elements that cannot be compared are an error, not a guess.
 //!
@@ -142,7 +140,7 @@ fn is_sorted<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     if elements.iter().any(|one| operators::operator("_<_").is_some_and(|(_, orders)| !orders(one))) {
         return no_overload();
     }
-    // What cannot be compared counts as in order.
+    // Incomparable elements count as sorted.
     let falls = |pair: &[Value<'a>]| operators::compare(&pair[0], &pair[1]) == Ok(Ordering::Greater);
     Ok(Value::Bool(!elements.windows(2).any(falls)))
 }
@@ -187,7 +185,7 @@ pub(super) fn sort_by_keys<'a>(values: &[Value<'a>]) -> Outcome<'a> {
         return error("list elements must have the same type");
     }
     let mut pairs: Vec<(Value<'a>, Value<'a>)> = keys.into_iter().zip(elements).collect();
-    // What cannot be compared, NaN, comes last: an order that holds for all of them.
+    // NaN comes last, which makes the order total.
     let unordered = |key: &Value<'a>| operators::compare(key, key).is_err();
     pairs.sort_by(|(one, _), (other, _)| {
         operators::compare(one, other).unwrap_or_else(|_| unordered(one).cmp(&unordered(other)))

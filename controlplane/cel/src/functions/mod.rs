@@ -1,10 +1,8 @@
-//! What the functions of expressions do.
-//!
-//! Owns a module for each library, and [`run`], which finds an overload by its name.
+//! The function implementations, one module per library; [`run`] finds an overload by its ID.
 //!
 //! # Invariants
-//! - A function sees arguments of the types that its overload declares, or refuses them.
-//! - What it makes has a bound.
+//! - A function gets arguments of its overload's types, or rejects them.
+//! - The size of a result is bounded.
 //!
 //! Source: cel-go, common/stdlib, ext; k8s.io/apiserver, pkg/cel/library.
 
@@ -27,14 +25,13 @@ pub(crate) mod wordy;
 
 use crate::value::{Failure, Outcome, Value};
 
-/// What an overload does.
+/// An overload's implementation.
 pub(crate) type Run = for<'a> fn(&[Value<'a>]) -> Outcome<'a>;
 
-/// The longest text or list that a function makes: a request is no longer than 3 MiB, and what it is worked with may be a
-/// few times as long.
+/// Maximum size of a string or list result: a request is at most 3 MiB, and intermediate values may be a few times that.
 pub(crate) const BYTES_MOST: usize = 32 << 20;
 
-/// Refuses to make something that would be too large.
+/// Cancels the evaluation if a result would be too large.
 pub(crate) fn fits(bytes: usize) -> Result<(), Failure> {
     if bytes > BYTES_MOST { Err(Failure::Cancelled) } else { Ok(()) }
 }

@@ -1,9 +1,7 @@
-//! Forms of texts that have names.
-//!
-//! Owns [`Format`] and the list of them.
+//! The `format` library: named string formats such as `dns1123Label`.
 //!
 //! # Invariants
-//! - What is wrong with a text is told in the words of upstream's validation.
+//! - The messages are those of upstream's validation.
 //!
 //! Source: k8s.io/apiserver, pkg/cel/library/format.go; k8s.io/kube-openapi, pkg/validation/strfmt.
 
@@ -15,12 +13,12 @@ use keelson_schema::names;
 use super::{Run, time};
 use crate::value::{Outcome, Value, no_overload};
 
-/// A form of texts.
+/// A named format.
 #[derive(Debug)]
 pub struct Format {
-    /// As it shows itself.
+    /// The display name.
     pub(crate) name: &'static str,
-    /// The length of the pattern that costs are counted with.
+    /// The regex length used for costs.
     pub(crate) pattern: u64,
     faults: fn(&str) -> Vec<String>,
 }
@@ -91,7 +89,7 @@ fn begun(text: &str) -> String {
     }
 }
 
-/// Whether a text is a UUID, with or without dashes, in letters of any case.
+/// Whether a string is a UUID, with or without dashes, in any case.
 pub fn is_uuid(text: &str) -> bool {
     let mut rest = text;
     for (at, digits) in [8, 4, 4, 4, 12].into_iter().enumerate() {
@@ -111,12 +109,13 @@ fn is_base64(text: &str) -> bool {
     !text.is_empty() && BASE64_STANDARD.decode(text).is_ok()
 }
 
-/// Whether a text is a day: `2006-01-02`.
+/// Whether a string is a date: `2006-01-02`.
 pub fn is_date(text: &str) -> bool {
     text.len() == 10 && time::parse(&format!("{text}T00:00:00Z")).is_some()
 }
 
-/// Whether a text is a day and a time of day. Upstream reads what lies between the first two letters `t`, and forgives any sign before a fraction.
+/// Whether a string is a date-time. Upstream ignores everything from a second `t` on, and accepts any character before
+/// the fraction.
 pub fn is_datetime(text: &str) -> bool {
     let lower = text.to_lowercase();
     let mut parts = lower.split('t');

@@ -1,6 +1,4 @@
-//! Addresses of the network and ranges of them.
-//!
-//! Owns these functions.
+//! The IP and CIDR libraries.
 //!
 //! # Invariants
 //! - An address has one way to be written, and no zone.
@@ -54,7 +52,6 @@ fn masked(address: IpAddr, bits: u8) -> IpAddr {
     }
 }
 
-/// Whether an address lies in a range.
 fn holds(range: (IpAddr, u8), address: IpAddr) -> bool {
     range.0.is_ipv4() == address.is_ipv4() && masked(range.0, range.1) == masked(address, range.1)
 }
@@ -86,7 +83,7 @@ pub(super) fn run(id: &str) -> Option<Run> {
         "cidr_contains_ip_ip" | "cidr_contains_ip_string" => |values| {
             let other = match &values[1] {
                 Value::Ip(address) => *address,
-                // Upstream loses what is wrong with the text.
+                // Upstream discards the parse error.
                 text => to_address(text).or_else(|_| no_overload())?,
             };
             Ok(Value::Bool(holds(of_range(&values[0])?, other)))

@@ -1,6 +1,4 @@
-//! Operators, and the functions that are one operation whatever the types are.
-//!
-//! Owns [`operator`], arithmetic and order.
+//! Operators, and the functions with one implementation for all overloads.
 //!
 //! # Invariants
 //! - An overflow is an error.
@@ -13,7 +11,7 @@ use super::{Run, fits, lists, regular, text};
 use crate::declared;
 use crate::value::{Failure, List, Outcome, Value, error, no_overload};
 
-/// An operation, and which first arguments it can be asked of.
+/// An implementation, and a test of the first arguments that it supports.
 pub(crate) type Operator = (Run, fn(&Value<'_>) -> bool);
 
 pub(crate) fn operator(name: &str) -> Option<Operator> {
@@ -107,7 +105,7 @@ fn add<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-/// Adds elements to a list, in place if nobody else holds it: a loop adds to its result this way.
+/// Appends to a list, in place if it is not shared: comprehensions accumulate this way.
 pub(crate) fn append<'a>(result: Value<'a>, more: Value<'a>) -> Outcome<'a> {
     match (result, more) {
         (Value::List(List::Made(mut held)), Value::List(more)) => {
@@ -177,7 +175,7 @@ fn contains<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     match &values[1] {
         Value::List(list) => {
             let strict = matches!(list, List::Tree(_));
-            // Which of the two is asked matters to those that refuse to be compared.
+            // The operand order matters for types whose equality can fail.
             let equal = |one: Value<'a>| {
                 if strict { one.equals(wanted) == Ok(true) } else { wanted.equals(&one) == Ok(true) }
             };

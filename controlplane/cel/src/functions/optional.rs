@@ -1,9 +1,7 @@
-//! Values that may be missing.
-//!
-//! Owns these functions, but for those that evaluate their second argument only if it takes it.
+//! Optional values. `or` and `orValue` short-circuit, and so are in the evaluator.
 //!
 //! # Invariants
-//! - A missing value is no null.
+//! - `optional.none()` is not null.
 //!
 //! Source: cel-go, cel/library.go, common/types/optional.go.
 

@@ -1,10 +1,8 @@
-//! Amounts of resources.
-//!
-//! Owns [`Quantity`], which compares, adds and subtracts.
+//! The quantity library.
 //!
 //! # Invariants
 //! - Exact down to a billionth.
-//! - Whether an amount counts as a whole number depends on how it was written, as upstream has it.
+//! - Whether a quantity counts as an integer depends on how it was written, as upstream.
 //!
 //! Source: k8s.io/apimachinery, pkg/api/resource; k8s.io/apiserver, pkg/cel/library/quantity.go.
 
@@ -18,7 +16,7 @@ use crate::value::{Failure, Outcome, Value, error, no_overload};
 
 const ONE: i128 = 1_000_000_000;
 
-/// An amount.
+/// A resource quantity.
 #[derive(Clone, Copy, Debug)]
 pub struct Quantity {
     billionths: i128,
@@ -27,7 +25,7 @@ pub struct Quantity {
     format: Format,
 }
 
-/// `number` times ten to the `exponent`; what is far too large stays as large as can be.
+/// `number` times ten to the `exponent`, saturating.
 fn scaled(number: i128, exponent: i32) -> i128 {
     let factor = 10i128.saturating_pow(exponent.unsigned_abs());
     if exponent < 0 { number / factor } else { number.saturating_mul(factor) }
@@ -89,7 +87,7 @@ impl Quantity {
         Quantity { billionths: self.billionths.saturating_neg(), small, ..*self }
     }
 
-    /// The whole number; none if it was written as a fraction, or is too large.
+    /// The integer; none if it was written as a fraction, or is too large.
     fn whole(&self) -> Option<i64> {
         let (number, exponent) = self.small.filter(|(_, exponent)| *exponent >= 0)?;
         number.checked_mul(10i64.checked_pow(exponent.unsigned_abs())?)
@@ -101,7 +99,7 @@ impl Quantity {
             None if self.billionths % ONE == 0 => ((self.billionths / ONE) as f64, 0),
             None => (self.billionths as f64, -9),
         };
-        // Read from text, the power is the nearest there is.
+        // Parsing gives the correctly rounded power.
         number * format!("1e{exponent}").parse::<f64>().unwrap_or(1.0)
     }
 }

@@ -1,11 +1,9 @@
 //! Regular expressions as Go reads them.
 //!
-//! Owns [`pattern`] and the functions that take one.
-//!
 //! # Invariants
 //! - Time is linear in the text.
 //! - A pattern takes bounded memory.
-//! - Classes of letters are ASCII.
+//! - `\d`, `\w` and `\s` are ASCII.
 //!
 //! Source: Go, regexp/syntax; k8s.io/apiserver, pkg/cel/library/regex.go.
 
@@ -30,10 +28,10 @@ pub fn pattern(text: &str) -> Result<Regex, String> {
         .map_err(|error| format!("error parsing regexp: {}", told(text, &error)))
 }
 
-/// Go's words for what is wrong, as far as they can be told from the other library's.
+/// Go's error message, as far as it can be derived from the `regex` crate's.
 fn told(text: &str, error: &regex::Error) -> String {
     let regex::Error::Syntax(shown) = error else { return "expression too large".to_owned() };
-    // The last lines of the report mark the place and name the fault.
+    // The last lines of the report mark the position and name the error.
     let place = shown
         .lines()
         .find(|line| line.trim_start().starts_with('^'))
@@ -58,7 +56,7 @@ fn told(text: &str, error: &regex::Error) -> String {
     }
 }
 
-/// The same pattern in the other library's language: its classes are Unicode's, and sets can be computed with there.
+/// Translates a pattern for the `regex` crate, which has Unicode classes and set operators.
 fn translated(text: &str) -> Result<String, String> {
     let mut out = String::with_capacity(text.len() + 16);
     let mut characters = text.chars().peekable();
@@ -128,7 +126,7 @@ pub(super) fn matches<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-/// Calls a function whose pattern is ready.
+/// Calls a function with a compiled pattern.
 pub(crate) fn apply<'a>(function: &str, pattern: &Regex, values: &[Value<'a>]) -> Outcome<'a> {
     let Value::String(text) = &values[0] else { return no_overload() };
     match (function, values.get(2)) {

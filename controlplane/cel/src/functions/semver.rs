@@ -1,8 +1,8 @@
-//! Versions of three numbers.
+//! The semver library.
 //!
 //! # Invariants
 //! - The order is that of semver.org.
-//! - What was built does not count.
+//! - Build metadata is ignored in comparisons.
 //!
 //! Source: github.com/blang/semver/v4; k8s.io/apiserver, pkg/cel/library/semverlib.go.
 
@@ -22,7 +22,7 @@ pub struct Version {
     build: Vec<String>,
 }
 
-/// A part of what says that a version comes before its release. Numbers come before words.
+/// A pre-release identifier. Numeric ones sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     Number(u64),

@@ -1,6 +1,4 @@
-//! Lists as sets, and what loops add to maps.
-//!
-//! Owns these functions.
+//! The sets library, and map insertion for comprehensions.
 //!
 //! # Invariants
 //! - Elements are told apart by their values.
@@ -41,7 +39,7 @@ fn has_all<'a>(list: &Value<'a>, elements: &Value<'a>) -> Result<bool, crate::va
     }
 }
 
-/// Adds an entry, or those of another map; in place if nobody else holds the map.
+/// Adds an entry, or those of another map; in place if the map is not shared.
 pub(crate) fn insert<'a>(into: Value<'a>, more: &[Value<'a>]) -> Outcome<'a> {
     let Value::Map(into) = into else { return no_overload() };
     let more = match more {

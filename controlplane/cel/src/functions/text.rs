@@ -1,6 +1,4 @@
-//! Functions of texts.
-//!
-//! Owns search, parts, letters.
+//! The string functions.
 //!
 //! # Invariants
 //! - Positions count characters, not bytes.

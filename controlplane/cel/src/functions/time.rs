@@ -1,10 +1,8 @@
-//! Moments and durations.
-//!
-//! Owns [`Moment`], its parts in any zone.
+//! Timestamps and durations.
 //!
 //! # Invariants
-//! - From year 1 to 9999.
-//! - Zones come with the program.
+//! - Years range from 1 to 9999.
+//! - The time zone database is compiled in.
 //!
 //! Source: cel-go, common/types/timestamp.go, duration.go; Go, package time.
 
@@ -17,14 +15,14 @@ use keelson_schema::special::time::{Instant, Precision, format, parse as parse_t
 use super::Run;
 use crate::value::{Failure, Outcome, Value, error, no_overload};
 
-/// A point in time, and how far the zone it was written in is east of Greenwich.
+/// A timestamp with its UTC offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
     /// Seconds since 1970.
     pub seconds: i64,
     /// Nanoseconds that count forward.
     pub nanos: u32,
-    /// Seconds.
+    /// Seconds east of UTC.
     pub offset: i32,
 }
 
@@ -32,12 +30,12 @@ const FIRST: i64 = -62_135_596_800;
 const LAST: i64 = 253_402_300_799;
 const SECOND: i128 = 1_000_000_000;
 
-/// Whether a moment is within the years that expressions know.
+/// Whether a timestamp is within CEL's range.
 pub(crate) fn is_within(seconds: i64) -> bool {
     (FIRST..=LAST).contains(&seconds)
 }
 
-/// A moment of UTC.
+/// A timestamp in UTC.
 pub(crate) fn of(instant: Instant) -> Moment {
     Moment { seconds: instant.seconds, nanos: instant.nanos, offset: 0 }
 }
@@ -72,7 +70,7 @@ impl Moment {
         Ok(Value::Timestamp(Moment { seconds, nanos: total.rem_euclid(SECOND) as u32, ..*self }))
     }
 
-    /// The nanoseconds since another moment; none if there are too many.
+    /// The nanoseconds since another timestamp; none on overflow.
     pub(crate) fn since(&self, other: &Moment) -> Option<i64> {
         i64::try_from(self.total() - other.total()).ok()
     }
@@ -98,7 +96,7 @@ impl Moment {
         (self.seconds, self.nanos) == (FIRST, 0)
     }
 
-    /// Clocks and calendars of a zone. The last days of the year 9999 have the offset of the days before them.
+    /// The civil time in a zone. The last days of the year 9999 have the offset of the days before them.
     fn within(&self, zone: &TimeZone) -> Result<DateTime, Failure> {
         let seconds = self.seconds.clamp(Timestamp::MIN.as_second(), Timestamp::MAX.as_second());
         let offset = Timestamp::from_second(seconds).map(|moment| zone.to_offset(moment).seconds());
@@ -120,7 +118,7 @@ fn zone(name: &str) -> Result<TimeZone, Failure> {
         if name.starts_with(['/', '\\']) || name.contains("..") {
             return error("time: invalid location name");
         }
-        // Names are files in Go, and told apart by their letters.
+        // Zone names are file names in Go, and so case-sensitive.
         let zone = TimeZone::get(name).ok().filter(|zone| zone.iana_name() == Some(name));
         return zone.map_or_else(|| error(format!("unknown time zone {name}")), Ok);
     };

@@ -1,9 +1,7 @@
-//! Functions of addresses on the web.
-//!
-//! Owns what they do.
+//! The URL library.
 //!
 //! # Invariants
-//! - Parts are told without escapes, but for the path.
+//! - Components are returned unescaped, except the path.
 //!
 //! Source: k8s.io/apiserver, pkg/cel/library/urls.go.
 

@@ -1,4 +1,4 @@
-//! Durations in words, as formats of schemas have them.
+//! The OpenAPI string format `duration`.
 //!
 //! Source: k8s.io/kube-openapi `pkg/validation/strfmt/duration.go`.
 
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use keelson_schema::go::duration;
 use regex::Regex;
 
-/// The names of units: what begins with the last one of a line is one too.
+/// Unit names; the last of each row also matches as a prefix.
 const UNITS: [(i64, &[&str]); 8] = [
     (1, &["ns", "nano"]),
     (1_000, &["us", "µs", "micro"]),
@@ -19,7 +19,7 @@ const UNITS: [(i64, &[&str]); 8] = [
     (604_800_000_000_000, &["w", "wk", "week"]),
 ];
 
-/// The duration of Go's `1h30m`, or of any text with `2 weeks` in it.
+/// The nanoseconds of Go's `1h30m`, or of any string with `2 weeks` in it.
 pub fn nanoseconds(text: &str) -> Option<i64> {
     static PARTS: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"([0-9]+)[\t\n\f\r ]*([A-Za-zµ]+)").expect("a pattern"));

@@ -1,4 +1,4 @@
-//! What a call costs when it runs.
+//! The run-time cost of calls.
 //!
 //! # Invariants
 //! - Upstream's numbers to the last unit, since budgets are counted in them.
@@ -8,18 +8,18 @@
 use crate::functions::operators::size_of_value;
 use crate::value::{List, Value};
 
-/// Making a list,
+/// The cost of creating a list.
 pub(super) const LIST: u64 = 10;
-/// a map,
+/// The cost of creating a map.
 pub(super) const MAP: u64 = 30;
-/// a part of a patch.
+/// The cost of creating an object.
 pub(super) const OBJECT: u64 = 40;
 
-/// A question to the authorizer: an expression can afford two.
+/// An authorization check: an expression can afford two.
 pub(crate) const QUESTION: u64 = 350_000;
-/// Reading a text once, for each character.
+/// The cost per character of traversing a string.
 pub(crate) const READING: f64 = 0.1;
-/// A pattern, for each character.
+/// The cost per character of a regex.
 pub(crate) const PATTERN: f64 = 0.25;
 
 /// A size times a factor, rounded up.
@@ -31,7 +31,7 @@ fn size(value: Option<&Value<'_>>) -> u64 {
     value.and_then(size_of_value).map_or(1, |size| size as u64)
 }
 
-/// As [`size`], through what is optional.
+/// As [`size`], unwrapping optionals.
 fn inner(value: Option<&Value<'_>>) -> u64 {
     match value {
         Some(Value::Optional(Some(held))) => inner(Some(held)),
@@ -39,7 +39,7 @@ fn inner(value: Option<&Value<'_>>) -> u64 {
     }
 }
 
-/// The cost of selecting by a text: what is parsed and what is made of it.
+/// The cost of a field or label selector: parsing it and creating its requirements.
 fn selector(length: u64) -> u64 {
     LIST.saturating_add(times(length, READING))
         .saturating_add(times(times(length, 0.5), (LIST + OBJECT) as f64))
@@ -177,7 +177,7 @@ fn of_library(name: &str, id: Option<&str>, values: &[Value<'_>], result: Option
     })
 }
 
-/// What reading everything in a value costs.
+/// The cost of traversing a whole value.
 fn traversal(value: &Value<'_>) -> u64 {
     match value {
         Value::String(text) => (text.len() as f64 * READING) as u64,

@@ -1,8 +1,8 @@
 //! Runs the steps of a program.
 //!
 //! # Invariants
-//! - Errors are values until nothing can make up for them.
-//! - An evaluation that costs too much, or has to ask first, ends at once.
+//! - Errors propagate as values, so that `||` and `&&` can absorb them.
+//! - Exceeding the cost limit, or a pending authorization check, ends the evaluation at once.
 //!
 //! Source: cel-go, interpreter/interpretable.go.
 
@@ -20,10 +20,10 @@ pub(super) struct Evaluator<'r, 'a> {
     most: u64,
 }
 
-/// The variables of a loop.
+/// The variables of a comprehension.
 pub(super) struct Frame<'f, 'a> {
     outer: Option<&'f Frame<'f, 'a>>,
-    /// What the result is before the first step: found out when it is asked for, since `cel.bind` may never ask.
+    /// The accumulator's initializer; evaluated lazily, since `cel.bind` may never need it.
     start: &'f Step,
     result: RefCell<Option<Outcome<'a>>>,
     first: RefCell<Value<'a>>,
@@ -31,7 +31,7 @@ pub(super) struct Frame<'f, 'a> {
 }
 
 impl Failure {
-    /// Whether nothing can make up for it.
+    /// Whether it aborts the whole evaluation.
     fn is_final(&self) -> bool {
         !matches!(self, Failure::Error(_))
     }
@@ -99,7 +99,7 @@ impl<'r, 'a> Evaluator<'r, 'a> {
         if expected { equal.map(Value::Bool) } else { Ok(Value::Bool(equal != Ok(true))) }
     }
 
-    /// A value, or an error that does not end everything yet.
+    /// The outer error aborts the evaluation; the inner one can be absorbed.
     fn kept(&self, step: &Step, frame: Option<&Frame<'_, 'a>>) -> Result<Outcome<'a>, Failure> {
         match self.evaluate(step, frame) {
             Err(failure) if failure.is_final() => Err(failure),
@@ -151,7 +151,7 @@ impl<'r, 'a> Evaluator<'r, 'a> {
         outcome
     }
 
-    /// A loop that adds to its result: in place, since nobody else holds it.
+    /// Appends to a comprehension's accumulator in place, since it is not shared.
     fn grown(&self, call: &Call, frame: Option<&Frame<'_, 'a>>) -> Option<Outcome<'a>> {
         let (frame, Step::Path(path)) = (frame?, call.arguments.first()?) else { return None };
         let is_result =
@@ -179,7 +179,7 @@ impl<'r, 'a> Evaluator<'r, 'a> {
         }
     }
 
-    /// What is made costs as much if a part of it has an error.
+    /// A literal is charged even if an element fails.
     fn made(&self, cost: u64, outcome: Outcome<'a>) -> Outcome<'a> {
         match outcome {
             Err(failure) if failure.is_final() => Err(failure),
@@ -273,7 +273,7 @@ impl<'r, 'a> Evaluator<'r, 'a> {
                     }
                 }
             }
-            // Upstream takes the values for names here, too, and finds nothing by them.
+            // Upstream uses the values as keys here too, and the lookup fails.
             (Value::Map(map @ Map::Named(_)), true) => {
                 if let Some(first) = map.keys().first() {
                     return error(format!("no such key: {}", first.plain()));
@@ -301,7 +301,7 @@ impl<'r, 'a> Evaluator<'r, 'a> {
         self.evaluate(&parts.result, Some(&frame))
     }
 
-    /// One turn of a loop; false if it is the last.
+    /// One iteration; false if the comprehension is finished.
     fn turn(
         &self,
         parts: &Loop,

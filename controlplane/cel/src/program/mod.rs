@@ -1,10 +1,8 @@
 //! Expressions that are ready to run.
 //!
-//! Owns [`Program`] and its steps; who gives variables their values ([`Scope`]).
-//!
 //! # Invariants
 //! - A program is made once and shared.
-//! - What it costs is counted step by step as upstream counts it, and it ends when that is too much.
+//! - Cost is tracked step by step as upstream does, and evaluation stops at the limit.
 //!
 //! Source: cel-go, interpreter; cel/program.go.
 
@@ -23,7 +21,7 @@ pub(crate) use self::plan::plan;
 use crate::declare::Overload;
 use crate::value::{Outcome, Value};
 
-/// What one evaluation may cost.
+/// The cost limit of one evaluation.
 pub const COST_MOST: u64 = 1_000_000;
 
 /// Gives variables their values.
@@ -37,12 +35,12 @@ pub trait Scope<'a> {
     }
 }
 
-/// What came of an evaluation.
+/// The result and cost of an evaluation.
 #[derive(Debug)]
 pub struct Evaluation<'a> {
     /// The value, or why there is none.
     pub outcome: Outcome<'a>,
-    /// What it cost.
+    /// The actual cost.
     pub cost: u64,
 }
 
@@ -83,28 +81,28 @@ enum Step {
     /// Membership in a list of constants.
     Member(Box<(Step, Value<'static>)>),
     List(Vec<(Step, bool)>),
-    /// Key, value, and whether it is there only if it has a value.
+    /// Key, value, and whether the entry is optional.
     Map(Vec<(Step, Step, bool)>),
     Object(Box<(Text, Vec<Field>)>),
     Loop(Box<Loop>),
 }
 
-/// The name and value of a field, and whether it is there only if it has a value.
+/// A field's name and value, and whether it is optional.
 type Field = (Text, Step, bool);
 
-/// A value and a way into it.
+/// A root value and a chain of qualifiers.
 #[derive(Debug)]
 struct Path {
     root: Root,
     then: Vec<Key>,
-    /// Whether only the presence of the last is asked for.
+    /// Whether the last qualifier is a presence test.
     tests: bool,
 }
 
 #[derive(Debug)]
 enum Root {
     Input(Text),
-    /// A variable of the loop so many loops outside.
+    /// A comprehension variable, so many frames out.
     Local(usize, Local),
     Step(Step),
     /// `condition ? one : other`
@@ -133,7 +131,7 @@ struct Call {
     arguments: Vec<Step>,
     /// The pattern, if it is constant.
     pattern: Option<Arc<Regex>>,
-    /// Takes errors for what they are.
+    /// Whether it accepts errors as arguments.
     lenient: bool,
 }
 

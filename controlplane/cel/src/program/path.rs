@@ -1,9 +1,7 @@
-//! Ways into values.
-//!
-//! Owns fields, keys and indexes, and what is told where there are none.
+//! Resolves attributes: field selection, map keys and list indices.
 //!
 //! # Invariants
-//! - Behind an optional step everything is optional.
+//! - After an optional qualifier all further ones are optional.
 //!
 //! Source: cel-go, interpreter/attributes.go.
 
@@ -15,7 +13,7 @@ use crate::value::{Failure, List, Outcome, Value, error, no_overload};
 impl<'a> Evaluator<'_, 'a> {
     pub(super) fn path(&self, path: &Path, frame: Option<&Frame<'_, 'a>>) -> Outcome<'a> {
         let found = self.resolve(path, frame);
-        // A choice costs what its parts cost; everything else is one step more, unless only presence is asked for.
+        // A conditional costs only its parts; everything else costs one more, except a presence test.
         match (&path.root, path.tests) {
             (Root::Choice(_), true) => self.refund(),
             (Root::Choice(_), false) | (_, true) => {}
@@ -28,7 +26,7 @@ impl<'a> Evaluator<'_, 'a> {
         }
     }
 
-    /// The value without the cost of having asked for it.
+    /// The value, without charging for the attribute itself.
     pub(super) fn resolve(&self, path: &Path, frame: Option<&Frame<'_, 'a>>) -> Outcome<'a> {
         let mut value = match &path.root {
             Root::Input(name) => match self.scope.value(name) {
@@ -75,7 +73,7 @@ impl<'a> Evaluator<'_, 'a> {
         Ok(if optional { Value::some(value) } else { value })
     }
 
-    /// A step within a path, whose own cost is that of the path.
+    /// Evaluates a nested step, whose own cost the enclosing attribute covers.
     fn uncharged(&self, step: &Step, frame: Option<&Frame<'_, 'a>>) -> Outcome<'a> {
         match step {
             Step::Path(path) => self.resolve(path, frame),

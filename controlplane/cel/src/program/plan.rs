@@ -1,7 +1,7 @@
 //! From a checked tree to steps.
 //!
 //! # Invariants
-//! - What is constant is computed here, and costs nothing later.
+//! - Constants are folded here, and cost nothing later.
 //! - Names are resolved once.
 //!
 //! Source: cel-go, interpreter/planner.go, decorators.go, optimizations.go.
@@ -23,7 +23,7 @@ use crate::value::{List, Value};
 /// Makes a program.
 ///
 /// # Errors
-/// A constant part has no value.
+/// Constant folding fails.
 pub(crate) fn plan(
     environment: &Environment,
     knowledge: &Knowledge,
@@ -36,7 +36,7 @@ pub(crate) fn plan(
 struct Planner<'a> {
     environment: &'a Environment,
     knowledge: &'a Knowledge,
-    /// The names of the variables of the loops around, innermost last.
+    /// The variable names of the enclosing comprehensions, innermost last.
     loops: Vec<[Option<Text>; 3]>,
 }
 
@@ -56,7 +56,7 @@ fn path(root: Root) -> Step {
     Step::Path(Box::new(Path { root, then: Vec::new(), tests: false }))
 }
 
-/// Goes one step further into a value.
+/// Appends a qualifier.
 fn extended(operand: Step, key: Key, tests: bool) -> Step {
     let mut path = match operand {
         Step::Path(path) if !path.tests => path,
@@ -123,7 +123,7 @@ impl Planner<'_> {
 
     fn pair(&mut self, call: &expression::Call) -> Result<Box<[Step; 2]>, String> {
         let mut terms = call.target.iter().chain(&call.arguments).map(|term| self.plan(term));
-        let mut next = || terms.next().unwrap_or_else(|| Err("a term is missing".to_owned()));
+        let mut next = || terms.next().unwrap_or_else(|| Err("missing operand".to_owned()));
         Ok(Box::new([next()?, next()?]))
     }
 
@@ -135,7 +135,7 @@ impl Planner<'_> {
             "_!=_" => return Ok(Step::Equal { expected: false, terms: self.pair(call)? }),
             "_?_:_" => {
                 let [condition, one, other] = &call.arguments[..] else {
-                    return Err("a term is missing".to_owned());
+                    return Err("missing operand".to_owned());
                 };
                 let steps = [self.plan(condition)?, self.plan(one)?, self.plan(other)?];
                 return Ok(path(Root::Choice(Box::new(steps))));
@@ -172,14 +172,14 @@ impl Planner<'_> {
         })
     }
 
-    /// Computes what constants allow to compute.
+    /// Constant folding.
     fn folded(&self, mut call: Call) -> Result<Step, String> {
         const CONVERSIONS: [&str; 10] =
             ["bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"];
         match (&*call.name, &mut call.arguments[..]) {
             ("or" | "orValue", [_, _]) if call.overload.is_none_or(|id| id.starts_with("optional_or")) => {
                 let unwraps = &*call.name == "orValue";
-                let terms = call.arguments.try_into().map_err(|_| "a term is missing".to_owned())?;
+                let terms = call.arguments.try_into().map_err(|_| "missing operand".to_owned())?;
                 return Ok(Step::Otherwise { unwraps, terms: Box::new(terms) });
             }
             (name, [Step::Constant(value)]) if CONVERSIONS.contains(&name) => {
@@ -195,7 +195,7 @@ impl Planner<'_> {
                     if let (Some(wanted), Some(Step::Constant(list))) = (arguments.next(), arguments.next()) {
                         return Ok(Step::Member(Box::new((wanted, list))));
                     }
-                    return Err("a term is missing".to_owned());
+                    return Err("missing operand".to_owned());
                 }
             }
             ("matches" | "find" | "findAll", [_, Step::Constant(Value::String(pattern)), ..]) => {

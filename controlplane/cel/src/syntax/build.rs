@@ -1,9 +1,7 @@
-//! Makes the tree of an expression of what the grammar found.
-//!
-//! Owns the meaning of each rule.
+//! Builds the AST from the parse tree.
 //!
 //! # Invariants
-//! - Goes on over parts that are missing because the text is wrong, since upstream reports more than the first error.
+//! - Building continues past syntax errors, since upstream reports more than the first.
 //! - Nesting is limited.
 //!
 //! Source: cel-go, parser/parser.go, parser/helper.go.
@@ -34,7 +32,7 @@ mod rule {
 /// How deep operators, calls and selections may be nested in all.
 const DEPTH_MOST: u16 = 250;
 
-/// Words that are no names, though fields may be called so.
+/// Reserved words: not identifiers, though allowed as field names.
 pub const RESERVED: [&str; 21] = [
     "as",
     "break",
@@ -186,7 +184,7 @@ impl<'t, 'a> Builder<'t, 'a> {
         Some(self.call(mark, "_?_:_", vec![condition, yes, no]))
     }
 
-    /// Operands of `&&` or `||` as a balanced tree, so that a long row is not deep.
+    /// Operands of `&&` or `||` as a balanced tree, so that a long chain is not deep.
     fn logic(&mut self, at: NodeId, function: &'static str) -> Option<Expression> {
         let marks: Vec<Token<'a>> = self.tokens(at).collect();
         let terms = self.nodes(at).map(|node| self.visit(Some(node))).collect::<Option<Vec<_>>>()?;
@@ -275,7 +273,7 @@ impl<'t, 'a> Builder<'t, 'a> {
         Some(self.make(dot, Form::Select(Box::new(Select { operand, field, tests: false }))))
     }
 
-    /// The name of a field, without the quotes that unusual ones have.
+    /// A field name, without backticks.
     fn field_name(&mut self, name: NodeId, blamed: Token<'a>) -> Text {
         debug_assert_eq!(self.tree[name].rule, rule::NAME);
         match self.tokens(name).next() {

@@ -1,8 +1,7 @@
-//! What literals of strings and bytes stand for.
+//! Unescapes string and bytes literals.
 //!
 //! # Invariants
-//! - The lexer has seen to it that escapes are well formed.
-//! - What is left to refuse are characters that do not exist, and escapes that bytes do not have.
+//! - The lexer has checked the escapes' syntax; only invalid code points and Unicode escapes in bytes are rejected here.
 //!
 //! Source: cel-go, parser/unescape.go.
 

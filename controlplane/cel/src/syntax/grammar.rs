@@ -1,10 +1,9 @@
-//! The state machine of the grammar, as upstream's generated parser has it.
+//! The grammar's state machine (ATN), as in upstream's ANTLR parser.
 //!
-//! Owns [`Grammar`] and which tokens can come next.
+//! Upstream's syntax errors name the tokens that this machine expects and skips, so matching them takes the same machine.
 //!
 //! # Invariants
-//! - Read once from `data/grammar.txt`, never changed. Errors of syntax name the tokens that this machine expects, and what it
-//!   drops to go on, so that the machine itself is the rule they follow from.
+//! - Read once from `data/grammar.txt`, never changed.
 //!
 //! Source: cel-go, parser/gen/cel_parser.go; antlr4-go, atn_deserializer.go, ll1_analyzer.go.
 
@@ -21,16 +20,16 @@ pub(super) type StateId = u16;
 pub(super) enum Shape {
     /// A step, or the end of a block.
     Plain,
-    /// Where alternatives part, or a part may be left out.
+    /// The start of alternatives or of an optional part.
     Block,
-    /// Where the inner part of a repetition begins: of one that can be empty,
+    /// The start of the body of `(...)*`.
     StarBlock,
-    /// and of one that cannot.
+    /// The start of the body of `(...)+`.
     PlusBlock,
     LoopEntry,
-    /// Behind the inner part of a repetition that can be empty.
+    /// The loop-back state of `(...)*`.
     StarBack,
-    /// Behind the inner part of one that cannot.
+    /// The loop-back state of `(...)+`.
     PlusBack,
     RuleStop,
 }
@@ -71,7 +70,7 @@ pub(super) struct State {
     pub(super) rule: u8,
     pub(super) edges: Vec<Edge>,
     pub(super) decision: Option<u8>,
-    /// What can come next within the rule.
+    /// The tokens that can follow within the rule.
     pub(super) next: Tokens,
 }
 
@@ -136,7 +135,7 @@ impl Grammar {
                 State { shape, rule, edges: Vec::new(), decision: None, next: 0 }
             })
             .collect();
-        // Loops that take as little as they can, left-recursive rules, where rules begin, and modes: known otherwise.
+        // Skips non-greedy states, left-recursive rules, rule starts and modes, which are known otherwise.
         for _ in 0..4 {
             for _ in 0..take() {
                 take();
@@ -186,8 +185,8 @@ impl Grammar {
     }
 }
 
-/// What can come behind a state without leaving its rule. No rule of this grammar can be empty, so what follows a called
-/// rule never counts.
+/// The tokens that can follow a state within its rule. No rule of this grammar can be empty, so the tokens after a called
+/// rule never count.
 fn next(states: &[State], at: usize, seen: &mut Vec<usize>) -> Tokens {
     if states[at].shape == Shape::RuleStop {
         return END_OF_RULE;

@@ -1,10 +1,8 @@
 //! Cuts an expression into tokens.
 //!
-//! Owns [`Token`] and the forms of literals.
-//!
 //! # Invariants
 //! - The longest token wins.
-//! - What is no token is reported with the character that ended the attempt, and left out.
+//! - Unrecognized input is reported, including the character that ended the attempt, and skipped.
 //!
 //! Source: cel-go, parser/gen/CEL.g4.
 
@@ -39,7 +37,7 @@ pub(super) mod kind {
     pub(in crate::syntax) const QUOTED_NAME: Kind = 37;
 }
 
-/// How errors call the kinds.
+/// The display names of token kinds.
 pub(super) const NAMES: [&str; 38] = [
     "<EOF>",
     "'=='",
@@ -81,7 +79,7 @@ pub(super) const NAMES: [&str; 38] = [
     "ESC_IDENTIFIER",
 ];
 
-/// Signs and words with a kind of their own; of two that begin alike the longer stands first.
+/// Operators and punctuation; of two with the same prefix the longer comes first.
 const FIXED: [(&str, Kind); 24] = [
     ("==", 1),
     ("!=", 2),

@@ -1,10 +1,8 @@
-//! Runs the grammar over the tokens and makes a tree of them, whatever is wrong.
-//!
-//! Owns [`Tree`], reports of what was expected, and recovery.
+//! Runs the grammar over the tokens and builds a parse tree, with ANTLR's error recovery.
 //!
 //! # Invariants
-//! - No recursion: the rules that called are a list, so that nesting costs memory in proportion to the text.
-//! - An error is reported once, however long it takes to find the way back.
+//! - No recursion: the rule stack is explicit, so nesting costs memory in proportion to the source.
+//! - An error is reported once, however long recovery takes.
 //!
 //! Source: antlr4-go, parser.go, error_strategy.go; cel-go, parser/parser.go.
 
@@ -15,7 +13,7 @@ use crate::source::{Findings, Place, Source};
 
 /// A rule may call itself this often.
 const DEPTH_MOST: u16 = 250;
-/// Ways back that are searched at most, and tokens that one may drop.
+/// Limits on recovery attempts, and on the tokens that one may skip.
 const RECOVERIES_MOST: u32 = 30;
 const DROPPED_MOST: u32 = 256;
 const START_RULE: u8 = 0;
@@ -23,7 +21,7 @@ const RULES: usize = 17;
 
 pub(super) type NodeId = usize;
 
-/// What a rule was made of.
+/// A parse tree node.
 #[derive(Debug)]
 pub(super) struct Node<'a> {
     pub(super) rule: u8,
@@ -59,16 +57,16 @@ enum Fault {
     },
 }
 
-/// Parsing ends here; what was said so far stays.
+/// Parsing stops; the errors reported so far stay.
 struct GivenUp;
 
 pub(super) struct Machine<'a, 'b> {
     grammar: &'static Grammar,
     source: &'b Source<'a>,
     findings: &'b mut Findings,
-    /// With what the grammar does not see.
+    /// All tokens, hidden ones included.
     all: &'b [Token<'a>],
-    /// The positions of the others, and their kinds.
+    /// The indices of the visible tokens, and their kinds.
     seen: Vec<usize>,
     kinds: Vec<Kind>,
     at: usize,
@@ -155,7 +153,7 @@ impl<'a, 'b> Machine<'a, 'b> {
 
     fn step(&mut self, at: StateId) -> Result<Result<StateId, Fault>, GivenUp> {
         let state = &self.grammar.states[usize::from(at)];
-        // Behind a repetition the machine still stands there when it decides whether to go on.
+        // After an iteration the current state stays the loop-back state while the parser decides whether to continue.
         let from = &self.grammar.states[usize::from(self.state)];
         if !(state.shape == Shape::LoopEntry && from.shape == Shape::StarBack && from.edges[0].target == at) {
             self.state = at;
@@ -235,7 +233,7 @@ impl<'a, 'b> Machine<'a, 'b> {
             target.next & (1 << self.kind(0)) != 0
         };
         if state.decision.is_some_and(|decision| !LOOKING_FURTHER.contains(&decision)) {
-            // One token settles it. What can be left out is, if the token does not fit.
+            // An LL(1) decision. An optional part is skipped if the token does not match.
             return match (0..state.edges.len()).find(|&edge| fits(edge)) {
                 Some(edge) => Ok(edge as u8 + 1),
                 None if state.edges.len() == 2 && state.decision != Some(NAME_DECISION) => Ok(2),
@@ -251,10 +249,10 @@ impl<'a, 'b> Machine<'a, 'b> {
 
 /// The decisions that take more than one token, by upstream's generated parser.
 const LOOKING_FURTHER: [u8; 12] = [3, 4, 5, 7, 8, 12, 13, 25, 27, 28, 30, 35];
-/// Between the two kinds of names.
+/// The decision between plain and escaped identifiers.
 const NAME_DECISION: u8 = 31;
 
-/// Errors and the way back.
+/// Error reporting and recovery.
 impl<'a> Machine<'a, '_> {
     fn consume(&mut self) {
         self.at += usize::from(self.kind(0) != kind::END);
@@ -277,7 +275,7 @@ impl<'a> Machine<'a, '_> {
         Ok(Ok(token))
     }
 
-    /// Whether dropping a token helps; if so it is reported and gone.
+    /// Single-token deletion: reports and skips the current token if the next one matches.
     fn delete_one(&mut self) -> bool {
         let helps = self.expected(self.state) & (1 << self.kind(1)) != 0;
         if helps {
@@ -288,7 +286,7 @@ impl<'a> Machine<'a, '_> {
         helps
     }
 
-    /// Goes on as if the token had been there, if what stands here would fit behind it.
+    /// Single-token insertion: assumes the expected token if the current one can follow it.
     fn insert_one(&mut self, expected: Tokens) -> Result<Token<'a>, Fault> {
         let behind = self.grammar.states[usize::from(self.state)].edges[0].target;
         if self.expected(behind) & (1 << self.kind(0)) == 0 {
@@ -308,7 +306,7 @@ impl<'a> Machine<'a, '_> {
         Ok(Token { kind, text: "", offset: self.all[current].offset })
     }
 
-    /// Before a decision: drops what cannot be meant here.
+    /// Before a decision: skips tokens that cannot match.
     fn synchronize(&mut self) -> Result<(), Fault> {
         let state = &self.grammar.states[usize::from(self.state)];
         if self.recovering || state.next & (END_OF_RULE | 1 << self.kind(0)) != 0 {
@@ -329,7 +327,7 @@ impl<'a> Machine<'a, '_> {
         }
     }
 
-    /// What can come at a state, looking through the rules that end there.
+    /// The tokens expected at a state, including those after rules that can end there.
     fn expected(&self, state: StateId) -> Tokens {
         let mut next = self.grammar.states[usize::from(state)].next;
         let mut expected = next & !END_OF_RULE;
@@ -341,7 +339,7 @@ impl<'a> Machine<'a, '_> {
         if next & END_OF_RULE != 0 { expected | 1 << kind::END } else { expected }
     }
 
-    /// What any of the rules that called could go on with.
+    /// The recovery set: the tokens that can follow in any rule on the stack.
     fn follows(&self) -> Tokens {
         let follows = self.frames.iter().filter_map(|frame| frame.follow);
         follows.fold(0, |set, state| set | self.grammar.states[usize::from(state)].next) & !END_OF_RULE

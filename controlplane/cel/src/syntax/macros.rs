@@ -1,9 +1,7 @@
-//! Calls that stand for loops.
-//!
-//! Owns [`expand`], with the macros of the language, of optional values, of two variables and of lists.
+//! Macro expansion: the standard macros, and those of optionals, two-variable comprehensions, lists and bindings.
 //!
 //! # Invariants
-//! - What a macro adds stands where its call stands.
+//! - Generated nodes have the location of the macro call.
 //!
 //! Source: cel-go, parser/macro.go, cel/library.go, ext/comprehensions.go, ext/lists.go, ext/bindings.go.
 
@@ -12,13 +10,13 @@ use keelson_schema::Text;
 use crate::expression::{Call, Constant, Expression, Form, Id, List, Loop, Select};
 use crate::source::Place;
 
-/// The name under which loops keep their result: no expression can write it.
+/// The accumulator's name, which no expression can write.
 pub(crate) const RESULT: &str = "@result";
 const OLD_RESULT: &str = "__result__";
 const UNUSED: &str = "#unused";
 const SORTED: &str = "@__sortBy_input__";
 
-/// Whose fault it is, and what.
+/// The offending node and the message.
 type Wrong = (Id, String);
 
 struct Maker<'p> {
@@ -26,7 +24,7 @@ struct Maker<'p> {
     place: Place,
 }
 
-/// What a call stands for, if it is a macro; it is taken apart then.
+/// Expands a call if it is a macro, taking its arguments.
 pub(super) fn expand(
     places: &mut Vec<Place>,
     place: Place,
@@ -122,7 +120,7 @@ impl Maker<'_> {
         self.make(Form::List(List { elements, optional: Vec::new() }))
     }
 
-    /// The same expression with numbers of its own.
+    /// A copy with fresh node IDs.
     fn copy(&mut self, expression: &Expression) -> Expression {
         let mut copy = expression.clone();
         self.renumber(&mut copy);
@@ -169,7 +167,7 @@ impl Maker<'_> {
         }
     }
 
-    /// A value with a name: a loop over nothing, whose result is all there is.
+    /// Binds a name: a comprehension over an empty list, whose accumulator holds the value.
     fn bind(&mut self, name: Text, value: Expression, result: Expression) -> Expression {
         let (range, condition) = (self.list(Vec::new()), self.constant(Constant::Bool(false)));
         let step = self.name(&name);
@@ -271,7 +269,7 @@ impl Maker<'_> {
         Ok(self.fold(kind, range, (one, Some(other)), filter, body))
     }
 
-    /// The loops that all macros are made of.
+    /// Builds a macro's comprehension.
     fn fold(
         &mut self,
         kind: &str,

@@ -1,9 +1,9 @@
-//! From text to tree.
+//! Parses an expression into its AST.
 //!
 //! # Invariants
 //! - Every limit of upstream's parser holds.
-//! - A text that is wrong gives upstream's report, which takes upstream's grammar, its way of telling alternatives apart and its
-//!   way back from errors: these are `grammar.rs`, `predict.rs` and `machine.rs`.
+//! - A syntax error gives upstream's report. That takes upstream's grammar, prediction and error recovery: `grammar.rs`,
+//!   `predict.rs` and `parser.rs`.
 //!
 //! Source: cel-go, parser/parser.go.
 
@@ -21,21 +21,21 @@ use crate::source::{Findings, Issues, Place, Source};
 pub use build::RESERVED;
 pub(crate) use macros::RESULT;
 
-/// A longer text is not read.
+/// Maximum length of an expression.
 const CHARACTERS_MOST: usize = 100_000;
 
-/// A tree, and where its nodes stand in the text.
+/// An AST and the locations of its nodes.
 #[derive(Debug)]
 pub(crate) struct Parsed {
     pub(crate) tree: Expression,
-    /// By number of the node.
+    /// By node ID.
     pub(crate) places: Vec<Place>,
 }
 
-/// What a text says.
+/// Parses an expression.
 ///
 /// # Errors
-/// Everything that is wrong with it.
+/// All syntax errors.
 pub(crate) fn parse(text: &str, binds: bool) -> Result<Parsed, Issues> {
     let source = Source::new(text);
     let mut findings = Findings::default();

@@ -1,10 +1,10 @@
-//! Which alternative of the grammar the next tokens belong to.
-//!
-//! Owns the simulation of the state machine over as many tokens as it takes.
+//! ANTLR's adaptive prediction: chooses an alternative by simulating the grammar over the next tokens.
 //!
 //! # Invariants
-//! - First without the rules that called, then with them if alternatives cannot be told apart, as upstream does it: errors depend
-//!   on where the first way gave up. The work grows with the tokens looked at, of which an expression has few.
+//! - First without the rule stack (SLL), then with it (LL) on a conflict, as upstream: errors depend on where the first
+//!   pass gave up.
+//!
+//! Cost: grows with the lookahead, which is short in expressions.
 //!
 //! Source: antlr4-go, parser_atn_simulator.go, prediction_mode.go.
 
@@ -19,10 +19,10 @@ pub(super) struct NoAlternative {
     pub(super) at: usize,
 }
 
-/// The rules that called, innermost last: where each goes on.
+/// The return states of the rule stack, innermost last.
 pub(super) type Callers = Vec<StateId>;
 
-/// A place in the machine, reached within one alternative. Its stack is a position in `Stacks`.
+/// An ATN configuration: a state reached within one alternative. Its stack is an index into `Stacks`.
 #[derive(Clone, Copy, Debug)]
 struct Walk {
     state: StateId,
@@ -42,7 +42,7 @@ impl Walk {
     }
 }
 
-/// Stacks of places to return to, sharing their tails; 0 is the empty one.
+/// Stacks of return states, sharing their tails; 0 is the empty one.
 #[derive(Default)]
 struct Stacks {
     held: Vec<(StateId, u32)>,
@@ -62,7 +62,7 @@ impl Stacks {
     }
 }
 
-/// Walks without doubles, in the order in which they were found.
+/// Unique configurations in insertion order.
 #[derive(Default)]
 struct Walks {
     list: Vec<Walk>,
@@ -87,7 +87,7 @@ impl Walks {
         self.list.iter().all(|walk| walk.alternative == first).then_some(first)
     }
 
-    /// The alternatives, one bit each, of walks that stand at the same place with the same stack.
+    /// Bit sets of the alternatives of configurations with the same state and stack.
     fn together(&self) -> HashMap<(StateId, u32), u32> {
         let mut sets = HashMap::new();
         for walk in &self.list {
@@ -113,7 +113,7 @@ struct Mode {
     with_callers: bool,
     /// Whether precedence counts: only before the first token.
     checks: bool,
-    /// Whether the end of the text is nothing: it was read before.
+    /// Whether EOF counts as epsilon, because it was consumed already.
     ended: bool,
 }
 
@@ -175,7 +175,7 @@ impl<'a> Predictor<'a> {
         }
     }
 
-    /// Whether more tokens would not help, as far as can be seen without the rules that called.
+    /// Whether more lookahead cannot resolve the conflict without the rule stack.
     fn is_stuck(&self, walks: &Walks) -> bool {
         if walks.list.iter().all(|walk| self.is_stop(walk.state)) {
             return true;
@@ -203,7 +203,7 @@ impl<'a> Predictor<'a> {
         walks
     }
 
-    /// Where the walks are after a token; none if it ends all of them.
+    /// The configurations reachable by a token; none if there are none.
     fn step(&mut self, walks: &Walks, token: Kind, with_callers: bool) -> Option<Walks> {
         let mut moved = Walks::default();
         let mut waiting = Vec::new();
@@ -243,7 +243,7 @@ impl<'a> Predictor<'a> {
         (!reached.list.is_empty()).then_some(reached)
     }
 
-    /// Follows everything that takes no token. `depth` falls below zero outside the rule of the decision.
+    /// The epsilon closure. `depth` falls below zero outside the rule of the decision.
     fn close(&mut self, walk: Walk, walks: &mut Walks, seen: &mut HashSet<Key>, mode: Mode, depth: i32) {
         let grammar = self.grammar;
         let state = &grammar.states[usize::from(walk.state)];
@@ -289,7 +289,7 @@ fn bit(kind: Kind) -> Tokens {
     1 << kind
 }
 
-/// Drops the ways out of a left-recursive loop that going on covers too.
+/// The precedence filter: drops exits from a left-recursive loop that continuing covers too.
 fn filtered(walks: Walks) -> Walks {
     let inside: HashMap<StateId, u32> =
         walks.list.iter().filter(|walk| walk.alternative == 1).map(|walk| (walk.state, walk.stack)).collect();
@@ -303,7 +303,7 @@ fn filtered(walks: Walks) -> Walks {
     left
 }
 
-/// The first alternative that had left its rule before the tokens went wrong: the error is somebody else's then.
+/// The first alternative that finished its rule before the mismatch; an outer rule then reports the error.
 fn finished(walks: &Walks) -> Option<u8> {
     let grammar = Grammar::get();
     let stops =

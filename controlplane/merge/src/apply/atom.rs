@@ -1,7 +1,7 @@
-//! How values of a place in an object merge: as a whole, or part by part.
+//! Resolves a type to its merge behaviour: scalar, list or map, atomic or granular.
 //!
 //! # Invariants
-//! - What the schema's table says of a field is what upstream's OpenAPI document says.
+//! - A field's markers in the schema table equal those in upstream's OpenAPI document.
 //!
 //! Source: k8s.io/kube-openapi `pkg/schemaconv`; sigs.k8s.io/structured-merge-diff `schema/elements.go`, `typed/helpers.go`.
 
@@ -13,37 +13,37 @@ use super::element::Element;
 use super::form::{Elements, Entries, Form, Is};
 use super::value::equal;
 
-/// A place, by its type.
+/// A reference to a value's type.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Place<'f> {
     /// A whole object.
     Object(TypeId),
-    /// A value of a shape; the rules of lists and maps stand at the field.
+    /// A value of a built-in type; the field has the list and map markers.
     Value(ShapeId, Option<&'static Field>),
-    /// A value of a kind whose schema is its own.
+    /// A value of a custom resource.
     Own(&'f Form),
     /// Any JSON: maps merge, lists do not.
     Deduced,
-    /// Any JSON as a whole.
+    /// Any JSON, atomic.
     Whole,
-    /// Nothing that the schema knows.
+    /// A field that is not in the schema.
     Unknown,
 }
 
-/// What a place holds.
+/// A resolved type.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Atom<'f> {
     Scalar(Scalar),
     List(List<'f>),
     Map(Map<'f>),
-    /// Any of them; `whole` if it has one owner in any case. A schema may say what it is if it is a list or a map.
+    /// Any of them, deduced from the value; `whole` makes it atomic. A CRD's schema may describe the list or map case.
     Any {
         whole: bool,
         form: Option<&'f Form>,
     },
 }
 
-/// Types of plain values.
+/// Scalar types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scalar {
     Numeric,
@@ -59,21 +59,21 @@ pub(super) struct List<'f> {
     pub(super) element: Place<'f>,
 }
 
-/// How elements of a list are known.
+/// How a list's elements are identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relation<'f> {
-    /// Not at all: the list has one owner.
+    /// Not at all: the list is owned as a whole.
     Atomic,
     /// By their values.
     Set,
-    /// By fields.
+    /// By key fields.
     Keyed(Keys<'f>),
 }
 
-/// The names of fields by which elements are known.
+/// The names of a list's key fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keys<'f> {
-    /// With commas between.
+    /// Comma-separated.
     Text(&'static str),
     List(&'f [Text]),
 }
@@ -93,17 +93,17 @@ impl<'f> Keys<'f> {
 pub(super) struct Map<'f> {
     pub(super) atomic: bool,
     fields: Fields<'f>,
-    /// What entries are that are no such fields.
+    /// The type of entries that are not declared fields.
     entries: Place<'f>,
 }
 
-/// Fields that are known.
+/// A map's declared fields.
 #[derive(Clone, Copy, Debug)]
 enum Fields<'f> {
     None,
     /// Those of a struct.
     Of(TypeId),
-    /// Those that a schema names.
+    /// Those of a CRD's schema.
     Own(&'f Form),
 }
 
@@ -118,7 +118,7 @@ impl<'f> Place<'f> {
             Place::Unknown => Atom::Scalar(Scalar::Untyped),
             Place::Value(id, field) => match table.shape(id) {
                 Shape::Pointer(inner) => Place::Value(inner, field).atom(schema),
-                // The type of its own says nothing of its elements, and what the field says does not reach them.
+                // The named list type has no markers, and those of the field do not apply to it.
                 Shape::Wrapped(list) => Place::Value(list, None).atom(schema),
                 Shape::Struct(id) => Atom::Map(Map::of_struct(schema, id, field)),
                 Shape::List(inner) => {
@@ -185,7 +185,7 @@ impl<'f> Map<'f> {
     fn of_struct(schema: Schema, id: TypeId, field: Option<&'static Field>) -> Map<'f> {
         let known = schema.table().type_of(id);
         let atomic = field.and_then(Field::is_atomic).unwrap_or(known.is_atomic);
-        // An object without any field that is known may have all.
+        // A struct without declared fields accepts any.
         let entries = if known.is_open || schema.members(id).next().is_none() {
             Place::Deduced
         } else {
@@ -194,7 +194,7 @@ impl<'f> Map<'f> {
         Map { atomic, fields: Fields::Of(id), entries }
     }
 
-    /// The place of a field or entry, and whether it is a field that the schema knows.
+    /// The type of a field or entry, and whether it is a declared field.
     pub(super) fn at(&self, schema: Schema, name: &str) -> (Place<'f>, bool) {
         let field = match self.fields {
             Fields::None => None,
@@ -206,7 +206,7 @@ impl<'f> Map<'f> {
 }
 
 impl<'f> Atom<'f> {
-    /// What the atom is for a value; any JSON is a map where there is none.
+    /// Resolves `Any` by the value; an absent value counts as a map.
     pub(super) fn of(self, value: Option<&Value>) -> Atom<'f> {
         let Atom::Any { whole, form } = self else { return self };
         let inner = if whole { Place::Whole } else { Place::Deduced };
@@ -221,7 +221,7 @@ impl<'f> Atom<'f> {
         }
     }
 
-    /// Whether two atoms of one place treat their values alike.
+    /// Whether both are scalars, lists or maps.
     pub(super) fn is_like(&self, other: &Atom) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
@@ -237,10 +237,10 @@ impl<'f> List<'f> {
         List { relation, element: form.items.as_deref().map_or(Place::Whole, Place::Own) }
     }
 
-    /// By what an element is known in its list.
+    /// The path element that identifies a list item.
     ///
     /// # Errors
-    /// An element that cannot be known.
+    /// The item has no valid key.
     pub(super) fn element(&self, schema: Schema, value: &Value) -> Result<Element, String> {
         match self.relation {
             Relation::Atomic => Err("invalid indexing of non-associative list".to_owned()),
@@ -279,7 +279,7 @@ impl<'f> List<'f> {
         Ok(Element::Key(key))
     }
 
-    /// What a key field is that an element does not have.
+    /// The default of an omitted key field.
     fn default_of(&self, schema: Schema, name: &str) -> Option<Value> {
         let Atom::Map(map) = self.element.atom(schema) else { return None };
         let (shape, field) = match map.at(schema, name) {
@@ -290,7 +290,7 @@ impl<'f> List<'f> {
         if let Some(text) = field.rule("default") {
             return keelson_schema::json::decode_any(&bytes::Bytes::from_static(text.as_bytes())).ok();
         }
-        // What Go always prints has its zero value by default.
+        // A field without `omitempty` defaults to its zero value.
         match schema.table().shape(shape) {
             _ if field.omits_empty() => None,
             Shape::String => Some(Value::from("")),

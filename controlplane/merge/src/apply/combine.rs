@@ -1,8 +1,8 @@
-//! One object with what another says: an apply's fields over those that are there.
+//! Merges an applied configuration into the live object, and removes field sets from objects.
 //!
 //! # Invariants
-//! - Nothing is removed by combining.
-//! - Shared elements of a list stand in the order of the apply.
+//! - Merging removes nothing.
+//! - List elements that both sides have take the applied order.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `typed/merge.go`, `typed/remove.go`.
 
@@ -15,7 +15,7 @@ use super::pairs::{fields_of, items_of, pairs};
 use super::set::Set;
 use super::typed::Typed;
 
-/// The live object with what an apply says.
+/// The live object merged with the applied configuration.
 pub(super) fn combined(schema: Schema, live: &Typed, said: &Typed) -> Typed {
     let value = combine(schema, live.place(), Some(&live.value), Some(&said.value));
     live.with(value.unwrap_or_else(|| Value::Object(Object::new())))
@@ -44,14 +44,14 @@ fn maps(schema: Schema, map: Map, held: Option<&Object>, said: Option<&Object>) 
     (!fields.is_empty()).then(|| Value::Object(Object::from_entries(fields)))
 }
 
-/// Elements that only one side has stand where they stood among the shared ones.
+/// Elements that only one side has keep their position among the shared ones.
 fn lists(schema: Schema, list: List, held: &[Value], said: &[Value]) -> Option<Value> {
     let (holds, says) = (Index::new(schema, list, held), Index::new(schema, list, said));
     let known = |item| Some((list.element(schema, item).ok()?, item));
     let held: Vec<(Element, &Value)> = held.iter().filter_map(known).collect();
     let said: Vec<(Element, &Value)> = said.iter().filter_map(known).collect();
     let one = |element: &Element| {
-        // Elements that are there several times do not merge: what is said takes their place.
+        // Duplicate live elements do not merge: the applied one replaces them.
         let held = match holds.get(element) {
             [] => None,
             [held] => Some(*held),
@@ -72,7 +72,7 @@ fn lists(schema: Schema, list: List, held: &[Value], said: &[Value]) -> Option<V
                 shared.next();
                 continue;
             }
-            // Shared, and not the one whose turn it is: it comes with what is said.
+            // Shared but out of order: it is emitted at its position in the applied list.
             if says.has(element) && shared.peek().is_some_and(|turn| *turn != element) {
                 left += 1;
                 continue;
@@ -105,7 +105,7 @@ pub(super) fn without(schema: Schema, object: &Typed, gone: &Set) -> Typed {
 }
 
 fn remove(schema: Schema, place: Place, value: &Value, gone: &Set) -> Value {
-    // What is left of a part, if it stays.
+    // The remainder of a child; none if it is removed.
     let left = |element: &Element, place: Place, value: &Value| match gone.find(element) {
         Some(node) if node.member => None,
         Some(node) => Some(remove(schema, place, value, &node.below)),
@@ -128,7 +128,7 @@ fn remove(schema: Schema, place: Place, value: &Value, gone: &Set) -> Value {
             let items: Vec<_> = items.iter().filter_map(item).collect();
             if items.is_empty() { Value::Null } else { Value::List(items) }
         }
-        // A part of what has one owner goes with the whole.
+        // Removing part of an atomic value removes all of it.
         (Atom::Map(_) | Atom::List(_), _) => Value::Null,
         _ => value.clone(),
     }

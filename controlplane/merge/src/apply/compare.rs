@@ -1,4 +1,4 @@
-//! What changed between two objects.
+//! Finds the fields that were added, modified and removed between two objects.
 //!
 //! # Invariants
 //! - A field is in one of the three sets at most.
@@ -41,7 +41,7 @@ impl Changes {
     }
 }
 
-/// What a comparison found at one place, for one of the three sets.
+/// One of the three sets, at one node.
 #[derive(Default)]
 struct Side {
     member: bool,
@@ -57,7 +57,7 @@ const MODIFIED: usize = 1;
 const ADDED: usize = 2;
 
 impl Found {
-    /// The place itself differs.
+    /// Compares two values as leaves.
     fn whole(old: Option<&Value>, new: Option<&Value>) -> Found {
         let mut found = Found::default();
         match (old, new) {
@@ -68,7 +68,7 @@ impl Found {
         found
     }
 
-    /// Takes over what was found at an element of this place.
+    /// Adds a child's results.
     fn take(&mut self, element: &Element, inner: Found) {
         for (side, Side { member, below }) in self.0.iter_mut().zip(inner.0) {
             if member || !below.is_empty() {
@@ -110,7 +110,7 @@ fn of_atom(schema: Schema, atom: Atom, old: Option<&Value>, new: Option<&Value>)
         },
         Atom::Scalar(_) | Atom::Any { .. } => return Found::whole(old, new),
     };
-    // What appears or goes with its parts does so by itself too.
+    // A container that is added or removed with its children is a member itself.
     found.0[ADDED].member |= old.is_none();
     found.0[REMOVED].member |= new.is_none();
     found
@@ -137,7 +137,7 @@ fn lists(schema: Schema, list: List, old: &[Value], new: &[Value]) -> Found {
     found
 }
 
-/// Compares the values of one element. Those that are there several times count as one.
+/// Compares the list items with one key. Duplicates count as one.
 fn elements(schema: Schema, list: List, old: &[&Value], new: &[&Value]) -> Found {
     let one = |old: Option<&&Value>, new: Option<&&Value>| {
         compare(schema, list.element, old.copied(), new.copied())

@@ -1,6 +1,4 @@
-//! Fields that an apply wants and others own.
-//!
-//! Owns [`Conflicts`] and its texts.
+//! Apply conflicts: fields that an apply would change and other managers own.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/internal/conflict.go`.
 
@@ -19,24 +17,24 @@ pub struct Conflicts(pub(super) Vec<Conflict>);
 /// One field.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Conflict {
-    /// By what its owner is known.
+    /// The manager's identifier.
     id: String,
-    /// What the owner is called.
+    /// The manager as messages print it.
     manager: String,
     pub(super) path: Vec<Element>,
 }
 
-/// What clients are told of one field.
+/// The status cause of one conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cause {
-    /// Whose it is.
+    /// Names the conflicting manager.
     pub message: String,
-    /// Where it is.
+    /// The field path.
     pub field: String,
 }
 
 impl Conflicts {
-    /// The conflicts with each owner.
+    /// The conflicts with each manager.
     pub(super) fn new(found: &BTreeMap<String, (Owner, Set)>) -> Conflicts {
         let with = |(id, (owner, set)): (&String, &(Owner, Set))| {
             let (id, manager) = (id.clone(), told(owner));
@@ -57,7 +55,7 @@ impl Conflicts {
         self.0.is_empty()
     }
 
-    /// Each conflict by itself.
+    /// One cause per conflict.
     pub fn causes(&self) -> Vec<Cause> {
         let cause = |conflict: &Conflict| Cause {
             message: format!("conflict with {}", conflict.manager),
@@ -67,7 +65,7 @@ impl Conflicts {
     }
 }
 
-/// An owner in the words of a conflict.
+/// A manager as conflict messages print it.
 fn told(owner: &Owner) -> String {
     let mut text = quoted(&owner.manager);
     if !owner.subresource.is_empty() {

@@ -1,6 +1,4 @@
-//! One step of the path to a field.
-//!
-//! Owns [`Element`], its order and its name in conflicts.
+//! One element of a field path.
 //!
 //! # Invariants
 //! - The order is upstream's, since stored sets are written in it.
@@ -28,7 +26,7 @@ pub enum Element {
 }
 
 impl Element {
-    /// A field whose name is in the program.
+    /// A field with a static name.
     pub const fn field(name: &'static str) -> Element {
         Element::Field(Text::fixed(name))
     }

@@ -1,8 +1,10 @@
-//! Follows the writes of one path of the API: whose fields are they now?
+//! The field manager of one resource or subresource: performs applies and updates `managedFields` on every write.
+//!
+//! It must see an object as the client sent it, with defaults, before anything else changes it.
 //!
 //! # Invariants
-//! - An update never fails for its owners' sake.
-//! - An apply gives the whole object.
+//! - An update never fails because of its managed fields.
+//! - An apply returns the whole object.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/internal` (`fieldmanager.go` and the managers it stacks).
 
@@ -23,9 +25,9 @@ use super::typed::{Typed, Versions};
 use super::validate::check;
 use crate::restore;
 
-/// Who owns what was there before anybody applied.
+/// The manager of the untracked fields that exist at the first apply.
 const FIRST: &str = "before-first-apply";
-/// Bytes of a manager's name at most.
+/// Maximum length of a manager's name.
 const MANAGER_BYTES_MAX: usize = 128;
 
 pub struct Endpoint<'a> {
@@ -33,11 +35,11 @@ pub struct Endpoint<'a> {
     pub schema: Schema,
     /// The type of the objects.
     pub id: TypeId,
-    /// What the schema of a custom resource says of them, if they are such.
+    /// The merge schema of a custom resource; none for built-in kinds.
     pub form: Option<Arc<Form>>,
-    /// Other versions of the objects.
+    /// Converts objects to other versions.
     pub versions: &'a dyn Versions,
-    /// The version of the path: `apps/v1`.
+    /// The request's API version: `apps/v1`.
     pub api_version: &'a str,
     /// The kind of the objects.
     pub kind: &'a str,
@@ -49,13 +51,13 @@ pub struct Endpoint<'a> {
     pub now: &'a str,
 }
 
-/// Why an apply is refused.
+/// Why an apply is rejected.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ApplyError {
-    /// What is applied makes no sense here.
+    /// The applied configuration is invalid for this resource.
     #[error("{0}")]
     Malformed(String),
-    /// Others own what is applied.
+    /// Other managers own applied fields.
     #[error("{0}")]
     Conflicts(Conflicts),
     /// Anything else.
@@ -63,7 +65,7 @@ pub enum ApplyError {
     Failed(String),
 }
 
-/// The name of who writes: as it was given, or the beginning of the client's `User-Agent`.
+/// The manager's name: the `fieldManager` option, or else the prefix of the `User-Agent`.
 pub fn manager_of(given: &str, user_agent: &str) -> String {
     if !given.is_empty() {
         return given.to_owned();
@@ -81,12 +83,12 @@ pub fn manager_of(given: &str, user_agent: &str) -> String {
 }
 
 impl Endpoint<'_> {
-    /// Writes into an object who owns its fields after a create or update. `live` is what is there, if anything is.
+    /// Sets `managedFields` after a create or update. `live` is the stored object, if any.
     pub fn update(&self, live: Option<&Object>, new: &mut Object, manager: &str) {
         let held = live.and_then(entries).cloned();
         let sent = new.child("metadata").remove("managedFields");
         let owners = self.before(held.as_ref(), sent.as_ref());
-        // An object that nobody owned stays so, until it is applied.
+        // An object without managed fields stays untracked until its first apply.
         let written = if owners.is_empty() && live.is_some() {
             Some(Value::List(Vec::new()))
         } else {
@@ -95,7 +97,7 @@ impl Endpoint<'_> {
         put(new, written.or(held));
     }
 
-    /// The owners an update begins with: what the client says, if that can be read, else what is kept.
+    /// The managed fields that an update starts from: the request's if they can be decoded, else the stored ones.
     fn before(&self, held: Option<&Value>, sent: Option<&Value>) -> Owners {
         let read = |list: Option<&Value>| Owners::read(items(list)).ok();
         let sent = if self.subresource.is_empty() { sent } else { None };
@@ -140,10 +142,10 @@ impl Endpoint<'_> {
         Ok(owners)
     }
 
-    /// The object after an apply. `said` is the plain tree of what is applied, `live` what is there, if anything is.
+    /// The object after an apply. `applied` is the unstructured configuration, `live` the stored object, if any.
     ///
     /// # Errors
-    /// Conflicts with others unless `force` is set; what is malformed or cannot be converted.
+    /// Conflicts unless `force` is set; a malformed configuration; a failed conversion.
     pub fn apply(
         &self,
         live: Option<&Object>,
@@ -194,7 +196,7 @@ impl Endpoint<'_> {
         Ok(object)
     }
 
-    /// Merges, and writes down who owns what; nothing if the object stays as it is.
+    /// Merges and updates the managed fields; none if the object is unchanged.
     fn merged(
         &self,
         live: &Typed,
@@ -251,7 +253,7 @@ impl Endpoint<'_> {
         }
     }
 
-    /// The plain tree of an object, or of one without fields.
+    /// The typed value of an object, or of an empty one.
     fn typed(&self, object: Option<&Object>) -> Typed {
         let typed = match object {
             Some(object) => Typed::new(self.schema, self.id, object),
@@ -268,7 +270,7 @@ impl Endpoint<'_> {
     }
 }
 
-/// Fields that only the system writes, or that say which object it is: nobody owns them.
+/// Fields that the system writes or that identify the object: no manager owns them.
 static NOBODYS: LazyLock<Set> = LazyLock::new(|| {
     Set::of(&[
         &["apiVersion"],
@@ -286,9 +288,9 @@ static NOBODYS: LazyLock<Set> = LazyLock::new(|| {
     ])
 });
 
-/// Undoes the change of times in the list of owners where nothing else in it changed; `None` if something did, or nothing.
+/// The new object with the old `managedFields`, if these differ only in their timestamps; otherwise `None`.
 ///
-/// If the rest of the object did not change either, the old times are to be kept, so that it is not written again.
+/// If the rest of the object is unchanged too, keeping the old timestamps avoids a write.
 pub fn with_old_times(old: &Object, new: &Object) -> Option<Object> {
     let (held, written) = (items(entries(old)), items(entries(new)));
     let same = |one: &Value, other: &Value| {
@@ -308,7 +310,7 @@ pub fn with_old_times(old: &Object, new: &Object) -> Option<Object> {
     Some(object)
 }
 
-/// Group, version and kind in the words of errors.
+/// Group, version and kind as errors print them.
 fn kind_of(object: &Object) -> String {
     let (group, version) = match object.api_version().split_once('/') {
         Some((_, version)) if version.contains('/') => return "/, Kind=".to_owned(),
@@ -318,13 +320,13 @@ fn kind_of(object: &Object) -> String {
     format!("{group}/{version}, Kind={}", object.kind())
 }
 
-/// Which object it is, in the words of errors.
+/// Namespace, name and kind as errors print them.
 fn described(object: &Object) -> String {
     let name = |name| object.at(&["metadata", name]).and_then(Value::as_str).unwrap_or_default();
     format!("({}/{}; {})", name("namespace"), name("name"), kind_of(object))
 }
 
-/// The list of owners of an object.
+/// An object's `managedFields`.
 fn entries(object: &Object) -> Option<&Value> {
     object.at(&["metadata", "managedFields"])
 }
@@ -336,7 +338,7 @@ fn items(list: Option<&Value>) -> &[Value] {
     }
 }
 
-/// Writes the list of owners; an empty one is none.
+/// Sets `managedFields`; an empty list removes the field.
 fn put(object: &mut Object, entries: Option<Value>) {
     let metadata = object.child("metadata");
     match entries {

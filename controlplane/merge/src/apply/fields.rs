@@ -1,7 +1,4 @@
-//! The fields an object says something about.
-//!
-//! Owns [`fields_of`]; [`with_parents`], which adds the structs above fields; [`reconciled`], which follows changes of the
-//! schema.
+//! Computes an object's field set, and adapts field sets to a schema.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `typed/tofieldset.go`, `fieldpath/set.go` (`EnsureNamedFieldsAreMembers`),
 //! `typed/reconcile_schema.go`.
@@ -13,12 +10,12 @@ use super::element::Element;
 use super::set::{Node, Set};
 use super::typed::Typed;
 
-/// Every field and element that an object has, those of atomic ones as one.
+/// Every field and element of an object; an atomic value counts as one.
 pub(super) fn fields_of(schema: Schema, object: &Typed) -> Set {
     below(schema, object.place(), &object.value).1
 }
 
-/// Whether a value is a field by itself, and the fields below it.
+/// Whether a value is a member itself, and its children.
 fn below(schema: Schema, place: Place, value: &Value) -> (bool, Set) {
     match (place.atom(schema).of(Some(value)), value) {
         (Atom::Map(Map { atomic: true, .. }) | Atom::List(List { relation: Relation::Atomic, .. }), _)
@@ -44,7 +41,7 @@ fn elements(schema: Schema, list: List, items: &[Value]) -> Set {
         nodes.push(Node { element, member: true, below: below(schema, list.element, item).1 });
     }
     nodes.sort_by(|one, other| one.element.cmp(&other.element));
-    // An element that is there twice has one owner, whatever is below it.
+    // A duplicate element is owned as a whole.
     nodes.dedup_by(|next, one| {
         let same = next.element == one.element;
         if same {
@@ -55,7 +52,7 @@ fn elements(schema: Schema, list: List, items: &[Value]) -> Set {
     Set::from_nodes(nodes)
 }
 
-/// The set with every field of a struct that has something below it.
+/// Makes every struct field with children a member of the set.
 pub(super) fn with_parents(schema: Schema, place: Place, set: &Set) -> Set {
     let atom = place.atom(schema);
     let node = |node: &Node| {
@@ -77,7 +74,7 @@ pub(super) fn with_parents(schema: Schema, place: Place, set: &Set) -> Set {
     Set::from_nodes(set.nodes().iter().map(node).collect())
 }
 
-/// The set after the schema changed: who owned parts of what has one owner now owns the whole.
+/// The set after a schema change: owning part of a value that became atomic means owning all of it.
 pub(super) fn reconciled(schema: Schema, place: Place, set: &Set) -> Set {
     let node = |node: &Node, inner: Place| {
         let whole = match inner.atom(schema) {

@@ -1,4 +1,4 @@
-//! Which fields a path of the API can write: what it resets belongs to nobody.
+//! The reset fields of a resource or subresource: a write through it cannot own them.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `fieldpath/set.go` (`Filter`).
 
@@ -9,12 +9,12 @@ pub enum Filter {
     /// All fields can be written.
     #[default]
     All,
-    /// All but these and what is below them.
+    /// All but these and their children.
     Without(Set),
 }
 
 impl Filter {
-    /// What the filter lets through.
+    /// The set without the excluded fields.
     pub fn apply(&self, set: Set) -> Set {
         match self {
             Filter::All => set,

@@ -1,6 +1,4 @@
-//! Kinds whose schema is their own: custom resources.
-//!
-//! Owns [`Form`], what such a schema says of merging.
+//! The part of a CRD's schema that server-side apply needs.
 //!
 //! # Invariants
 //! - Fields are sorted by name.
@@ -15,35 +13,35 @@ use super::atom::Scalar;
 /// How a value merges.
 #[derive(Debug, Default)]
 pub struct Form {
-    /// What it is.
+    /// The value's type.
     pub is: Is,
-    /// The fields of an object that are known.
+    /// An object's declared properties.
     pub fields: Vec<(Text, Form)>,
-    /// What entries are that are no such fields.
+    /// The schema of additional properties.
     pub entries: Entries,
-    /// What elements of a list are; anything if nothing is said.
+    /// The schema of list items; none allows anything.
     pub items: Option<Box<Form>>,
-    /// How they are known.
+    /// `x-kubernetes-list-type`.
     pub elements: Elements,
-    /// Whether a map has one owner.
+    /// Whether a map is atomic.
     pub atomic: bool,
-    /// What the value is where nobody says it: elements of lists can be known by it.
+    /// The default, needed for omitted list map keys.
     pub default: Option<Value>,
 }
 
-/// What a value is.
+/// A value's type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Is {
     /// Anything.
     #[default]
     Any,
-    /// A truth value.
+    /// A boolean.
     Boolean,
     /// A number.
     Number,
-    /// A text.
+    /// A string.
     Text,
-    /// A text that stands for something else.
+    /// An untyped scalar, such as a string that encodes another type.
     Untyped,
     /// A list.
     List,
@@ -53,7 +51,7 @@ pub enum Is {
     Known(TypeId),
 }
 
-/// What entries of a map are that are no fields.
+/// The schema of a map's additional properties.
 #[derive(Debug, Default)]
 pub enum Entries {
     /// There are none.
@@ -61,14 +59,14 @@ pub enum Entries {
     None,
     /// Anything.
     Any,
-    /// All alike.
+    /// One schema for all.
     Each(Box<Form>),
 }
 
-/// How elements of a list are known.
+/// How a list's elements are identified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Elements {
-    /// Not at all: the list has one owner.
+    /// Not at all: the list is owned as a whole.
     #[default]
     Whole,
     /// By their values.
@@ -78,7 +76,7 @@ pub enum Elements {
 }
 
 impl Form {
-    /// A field that is known.
+    /// A declared property.
     pub(super) fn field(&self, name: &str) -> Option<&Form> {
         let at = self.fields.binary_search_by(|(known, _)| known.as_str().cmp(name)).ok()?;
         Some(&self.fields[at].1)

@@ -1,8 +1,8 @@
-//! What a policy wants an object to say.
+//! Merges the ApplyConfiguration of a MutatingAdmissionPolicy into an object.
 //!
 //! # Invariants
-//! - Nobody becomes an owner of anything.
-//! - What has one owner as a whole, such as most lists, cannot be set in part, and so not at all.
+//! - No manager gains ownership.
+//! - Atomic values, such as most lists, cannot be set in part, and so not at all.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy/mutating/patch/smd.go`.
 
@@ -17,10 +17,10 @@ use super::typed::Typed;
 use super::validate::check;
 use crate::restore;
 
-/// An object with all that `said` says, a plain tree whose maps are sorted.
+/// The object merged with `applied`, which is unstructured and has sorted maps.
 ///
 /// # Errors
-/// What is said is none of the type, or of a value that has one owner.
+/// The configuration does not match the type, or sets an atomic value.
 pub fn imposed(schema: Schema, id: TypeId, object: &Object, said: Object) -> Result<Decoded, String> {
     let said = Typed { id, form: None, value: Value::Object(said) };
     check(schema, &said, false)
@@ -41,7 +41,7 @@ pub fn imposed(schema: Schema, id: TypeId, object: &Object, said: Object) -> Res
         .map_err(|why| format!("failed to convert typed object to object: {why}"))
 }
 
-/// Finds the lists, maps and structs that have one owner as a whole.
+/// Finds atomic lists, maps and structs.
 struct Whole {
     schema: Schema,
     path: Vec<Element>,

@@ -1,8 +1,7 @@
-//! The elements of a list by what they are known by.
+//! A list's items, indexed by path element.
 //!
 //! # Invariants
-//! - Elements that cannot be known are left out.
-//! - Such lists do not pass validation.
+//! - Items without a valid key are left out; such lists do not pass validation.
 
 use keelson_schema::{Schema, Value};
 
@@ -45,7 +44,7 @@ impl<'a> Index<'a> {
         self.0.len()
     }
 
-    /// The place of an element among all; that of the next one if there is no such element.
+    /// An element's sorted position; that of the next one if it is absent.
     pub(super) fn place(&self, element: &Element) -> usize {
         self.0.partition_point(|(known, _)| known < element)
     }

@@ -1,10 +1,7 @@
-//! The annotation in which kubectl keeps what it applied on the client's side.
-//!
-//! Owns which conflicts it allows, and its new text.
+//! The last-applied-configuration annotation of kubectl's client-side apply.
 //!
 //! # Invariants
-//! - An object that was applied on the client's side can be applied on the server's without force, if it was not changed
-//!   meanwhile.
+//! - An object can move from client-side to server-side apply without force, if it was not changed meanwhile.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/internal/lastapplied*.go`.
 
@@ -18,12 +15,12 @@ use super::typed::Typed;
 use super::validate::check;
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// The only manager that cares.
+/// The only manager that this applies to.
 pub(super) const MANAGER: &str = "kubectl";
-/// Bytes of all annotations at most.
+/// Maximum total size of annotations.
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 
-/// The fields that were applied last and are still so; none if there is no such annotation.
+/// The last applied fields that are unchanged since; none without the annotation.
 pub(super) fn unchanged(schema: Schema, live: &Typed) -> Option<Set> {
     let annotations = live.value.as_object()?.at(&["metadata", "annotations"])?;
     let text = annotations.as_object()?.str(ANNOTATION).filter(|text| !text.is_empty())?;
@@ -39,7 +36,7 @@ pub(super) fn unchanged(schema: Schema, live: &Typed) -> Option<Set> {
     Some(fields.difference(&changes.modified).difference(&changes.added).difference(&changes.removed))
 }
 
-/// Writes what is applied now into the annotation, if the object has it.
+/// Writes the applied configuration into the annotation, if the object has it.
 pub(super) fn follow(object: &mut Object, said: &Object) {
     let annotations = object.get_mut("metadata").and_then(Value::as_object_mut);
     let annotations = annotations.and_then(|held| held.get_mut("annotations")).and_then(Value::as_object_mut);
@@ -57,7 +54,7 @@ pub(super) fn follow(object: &mut Object, said: &Object) {
     }
 }
 
-/// What is applied, without the annotation itself.
+/// The applied configuration's JSON, without the annotation itself.
 fn text(said: &Object) -> String {
     let mut said = said.clone();
     if let Some(metadata) = said.get_mut("metadata").and_then(Value::as_object_mut)

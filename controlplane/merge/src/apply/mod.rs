@@ -1,11 +1,9 @@
-//! Server-side apply, and who owns which field.
-//!
-//! Owns [`Endpoint`], which follows every write; the parts below, each one idea.
+//! Server-side apply and field management; the entry point is [`FieldManager`].
 //!
 //! # Invariants
-//! - A field that changes belongs to who changed it.
-//! - An apply takes nothing from others unless it is forced.
-//! - What its manager no longer says and nobody else owns goes.
+//! - A changed field belongs to the manager that changed it.
+//! - An apply takes no field from other managers unless it is forced.
+//! - A field that its manager no longer applies is removed, unless another manager owns it.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields`; sigs.k8s.io/structured-merge-diff.
 

@@ -1,10 +1,8 @@
-//! Who owns which fields of an object: the list `managedFields` of its metadata.
-//!
-//! Owns [`Owners`], reading and writing it.
+//! Decodes and encodes `metadata.managedFields`.
 //!
 //! # Invariants
-//! - An owner is known by name, operation and subresource, and where it updates by version.
-//! - Entries stand in upstream's order.
+//! - An entry is identified by manager, operation and subresource, and for updates also by API version.
+//! - Entries are in upstream's order.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/internal/managedfields.go`, `capmanagers.go`.
 
@@ -15,28 +13,28 @@ use keelson_schema::{Object, Text, Value, json};
 use super::set::Set;
 use super::text;
 
-/// Owners by update that are kept apart.
+/// Maximum number of Update entries.
 const UPDATERS_MAX: usize = 10;
-/// Who owns what those owned that are no longer kept apart.
+/// The manager into which the oldest Update entries are merged.
 const ANCIENT: &str = "ancient-changes";
 
 /// One entry.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Owner {
-    /// The name a client gave itself.
+    /// The field manager's name.
     pub(super) manager: Text,
-    /// Whether it applies; otherwise it updates.
+    /// Whether the operation is Apply rather than Update.
     pub(super) applied: bool,
     /// The version its fields are written in.
     pub(super) api_version: Text,
     /// The subresource it writes; empty for the object itself.
     pub(super) subresource: Text,
-    /// What it owns.
+    /// The owned fields.
     pub(super) fields: Set,
 }
 
 impl Owner {
-    /// By what it is known. The order of these is that of upstream, whose key is this text.
+    /// The manager identifier. It is upstream's string, so that entries sort alike.
     pub(super) fn id(&self) -> String {
         let mut fields = vec![("manager", &self.manager)];
         let operation = Text::fixed(self.operation());
@@ -64,7 +62,7 @@ impl Owner {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Owners {
     pub(super) all: BTreeMap<String, Owner>,
-    /// When each wrote last, as RFC 3339 in seconds. Entries outlive their owners, which may come back.
+    /// Each manager's last write, as RFC 3339 in seconds. A timestamp outlives its entry, which may come back.
     pub(super) times: BTreeMap<String, Text>,
 }
 
@@ -86,7 +84,7 @@ impl Owners {
         Ok(owners)
     }
 
-    /// Whether nobody owns anything.
+    /// Whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -97,13 +95,13 @@ impl Owners {
         sorted.sort_by(|(time, one), (other_time, other)| {
             let key =
                 |owner: &Owner| (owner.manager.clone(), owner.api_version.clone(), owner.subresource.clone());
-            // An apply comes before an update; texts of times in UTC have the order of the times.
+            // Apply comes before Update; UTC timestamps sort correctly as strings.
             (!one.applied, time).cmp(&(!other.applied, other_time)).then_with(|| key(one).cmp(&key(other)))
         });
         sorted.into_iter().map(|(time, owner)| write(time, owner)).collect()
     }
 
-    /// Gathers the oldest owners by update in one per version, if there are too many.
+    /// Merges the oldest Update entries into one per version, if there are too many.
     pub(super) fn cap(&mut self) {
         let mut updaters: Vec<String> =
             self.all.iter().filter(|(_, owner)| !owner.applied).map(|(id, _)| id.clone()).collect();
@@ -137,7 +135,7 @@ impl Owners {
             }
             match self.all.remove(&id) {
                 Some(owner) if id != bucket => gathered.entry(bucket.clone()).or_default().push(owner.fields),
-                // The bucket itself can be among these, behind an older owner, and is lost then: upstream does no better.
+                // The bucket itself can be among these, after an older entry, and is then lost, as upstream.
                 _ => drop(gathered.remove(&bucket)),
             }
             left -= 1;

@@ -1,7 +1,7 @@
-//! Two values side by side.
+//! Iterates over two maps in parallel.
 //!
 //! # Invariants
-//! - The fields of plain objects are sorted, so one walk finds all that belong together.
+//! - The fields of unstructured objects are sorted, so one pass pairs them all.
 
 use std::cmp::Ordering;
 use std::iter;

@@ -1,10 +1,8 @@
-//! What an apply no longer says goes, if nobody else owns it.
-//!
-//! Owns [`Merger`], which updates sets of owners and merges applies.
+//! Moves field ownership on updates and applies, and prunes fields that are no longer applied.
 //!
 //! # Invariants
-//! - Objects are compared and sets kept in the version in which each owner wrote.
-//! - An owner whose version is gone is forgotten.
+//! - Objects are compared, and sets stored, in the version in which each manager wrote.
+//! - A manager whose version no longer exists is dropped.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `merge/update.go`.
 
@@ -49,7 +47,7 @@ impl Merger<'_> {
         self.versions.convert(object, api_version)
     }
 
-    /// Forgets owners of versions that are gone, and follows changes of the schema.
+    /// Drops managers of versions that no longer exist, and reconciles the others with schema changes.
     fn reconcile(&self, live: &Typed, owners: &mut Owners) -> Result<(), String> {
         let mut versions: BTreeMap<Text, Option<Typed>> = BTreeMap::new();
         let mut known = BTreeMap::new();
@@ -67,7 +65,7 @@ impl Merger<'_> {
         Ok(())
     }
 
-    /// Takes from all owners but `own` what changes between two objects. Gives what is changed or new.
+    /// Removes the changed fields from all managers but `own`. Returns the modified and added fields.
     fn take(
         &self,
         old: &Typed,
@@ -122,7 +120,7 @@ impl Merger<'_> {
         Ok(written)
     }
 
-    /// After an update: the others lose what changed. Gives what changed or came.
+    /// After an update: other managers lose the changed fields. Returns the modified and added fields.
     pub(super) fn update(&self, live: &Typed, new: &Typed, owners: &mut Owners) -> Result<Set, String> {
         self.reconcile(live, owners)?;
         match self.take(live, new, owners, None, true) {
@@ -132,7 +130,7 @@ impl Merger<'_> {
         }
     }
 
-    /// The live object after an apply of `said` by `owner`; none if that changes nothing.
+    /// The live object after `owner` applies a configuration; none if that changes nothing.
     pub(super) fn apply(
         &self,
         live: &Typed,
@@ -155,14 +153,14 @@ impl Merger<'_> {
         Ok(if equal(&live.value, &new.value) { None } else { Some(new) })
     }
 
-    /// The merged object without what its owner said last time and nobody says now.
+    /// The merged object without the fields that this manager applied last time and no manager owns now.
     fn pruned(&self, merged: Typed, owners: &Owners, last: &Owner, version: &str) -> Result<Typed, String> {
         let Some(held) = self.converted(&merged, &last.api_version)? else { return Ok(merged) };
         let place = held.place();
         let said = with_parents(self.schema, place, &last.fields);
         let mut pruned = without(self.schema, &held, &said);
         pruned = self.with_owned(held.clone(), pruned, &last.api_version, owners)?;
-        // What went and was never this owner's comes back.
+        // Adds back dangling items: removed, but never owned by this manager.
         let Some(pruned) = self.converted(&pruned, &last.api_version)? else { return Ok(held) };
         let fields = |object: &Typed| with_parents(self.schema, place, &fields_of(self.schema, object));
         let gone = fields(&held).difference(&fields(&pruned)).intersection(&said);
@@ -171,7 +169,7 @@ impl Merger<'_> {
             .ok_or_else(|| format!("no kind is registered for version {version}"))
     }
 
-    /// Puts back what went and has an owner now, in each version in which there are some.
+    /// Adds back pruned fields that some manager owns, in each version that has managers.
     fn with_owned(
         &self,
         merged: Typed,
@@ -184,7 +182,7 @@ impl Merger<'_> {
             owned.entry(&owner.api_version).or_default().push(&owner.fields);
         }
         let (mut merged, mut pruned) = (merged, pruned);
-        // The version in which fields went comes first, so that no other misses what it needs to be made.
+        // The pruned version comes first, so that conversion to the others lacks no required field.
         let first = owned.remove_entry(first);
         for (version, owned) in first.into_iter().chain(owned) {
             let Some(held) = self.converted(&merged, version)? else { continue };

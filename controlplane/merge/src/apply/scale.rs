@@ -1,7 +1,7 @@
-//! The owners of an object's replicas, as its scale shows them.
+//! Maps ownership of the replicas field between an object and its scale subresource.
 //!
 //! # Invariants
-//! - Who scales owns the replicas of the object, and takes them from whoever had them.
+//! - The manager that scales takes the object's replicas field from its previous owners.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/scalehandler.go`.
 
@@ -14,10 +14,10 @@ use super::set::Set;
 /// The version of the scale itself.
 const SCALE: &str = "autoscaling/v1";
 
-/// A version of a kind, as objects say it (`apps/v1`), and the path to the replicas in it; empty if it has no scale.
+/// An API version (`apps/v1`) and the path to its replicas field; empty if it has no scale subresource.
 pub type Replicas = (String, &'static [&'static str]);
 
-/// Where the replicas of a kind are: custom resources may have them in another place in each version.
+/// A kind's replicas paths; those of custom resources may differ by version.
 #[derive(Clone, Debug)]
 pub struct Scale<'a> {
     /// The versions of the kind.
@@ -25,18 +25,18 @@ pub struct Scale<'a> {
 }
 
 impl Scale<'_> {
-    /// Where a version has the replicas; none if there is no such version.
+    /// A version's replicas path; none if there is no such version.
     fn replicas(&self, api_version: &str) -> Option<&'static [&'static str]> {
         self.versions.iter().find(|(known, _)| known == api_version).map(|(_, replicas)| *replicas)
     }
 
-    /// Whether somebody owns the replicas of their version.
+    /// Whether an entry owns the replicas field.
     fn has(owner: &Owner, replicas: &[&'static str]) -> bool {
         let path: Vec<_> = replicas.iter().copied().map(Element::field).collect();
         !path.is_empty() && owner.fields.has(&path)
     }
 
-    /// The owners of the scale, from those of the object.
+    /// The scale's managed fields, derived from the parent's.
     ///
     /// # Errors
     /// A list that is malformed.
@@ -53,7 +53,7 @@ impl Scale<'_> {
         Ok(owners.write())
     }
 
-    /// The owners of the object after its scale was written in `api_version`.
+    /// The parent's managed fields after its scale was written in `api_version`.
     ///
     /// # Errors
     /// A list that is malformed.
@@ -77,7 +77,7 @@ impl Scale<'_> {
             if !owner.fields.has(&[Element::field("spec"), Element::field("replicas")]) {
                 continue;
             }
-            // Upstream looks up the time among those of the object, where a new owner has none.
+            // Upstream takes the timestamp from the parent's entries, where a new manager has none.
             let owner = Owner { fields: replicas.clone(), api_version: Text::from(api_version), ..owner };
             owners.all.insert(id, owner);
         }

@@ -1,11 +1,11 @@
 //! Sets of fields, as trees.
 //!
-//! Owns [`Set`] and its operations.
-//!
 //! # Invariants
-//! - The nodes of a level are sorted and each once.
-//! - A node is a member or has nodes below it. What many small sets have in common with a large one costs what the small ones
-//!   hold, and many sets are joined at once: an object can have thousands of owners.
+//! - The nodes of a level are sorted and unique.
+//! - A node is a member or has children.
+//!
+//! Cost: an object can have thousands of managers, so intersecting a small set with a large one walks only the small one,
+//! and many sets are united in one step.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `fieldpath/set.go`.
 
@@ -16,7 +16,7 @@ pub struct Set {
     nodes: Vec<Node>,
 }
 
-/// An element with what is below it.
+/// A path element and its children.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
     pub(super) element: Element,
@@ -26,7 +26,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// A node, if there is anything to it.
+    /// A node; none if it would be empty.
     fn new(element: &Element, member: bool, below: Set) -> Option<Node> {
         (member || !below.is_empty()).then(|| Node { element: element.clone(), member, below })
     }
@@ -52,7 +52,7 @@ impl Set {
         Set::joined(nodes.iter().collect())
     }
 
-    /// What belongs to any of these sets.
+    /// The union of many sets.
     pub(super) fn of_all<'a>(sets: impl IntoIterator<Item = &'a Set>) -> Set {
         Set::joined(sets.into_iter().flat_map(|set| &set.nodes).collect())
     }
@@ -97,7 +97,7 @@ impl Set {
         Some(&self.nodes[at])
     }
 
-    /// Whether it has nothing.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
@@ -109,13 +109,13 @@ impl Set {
         parent.and_then(|set| set.find(last)).is_some_and(|node| node.member)
     }
 
-    /// What belongs to either set.
+    /// The fields in either set.
     #[must_use]
     pub fn union(&self, other: &Set) -> Set {
         Set::of_all([self, other])
     }
 
-    /// What belongs to both.
+    /// The fields in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Set) -> Set {
         self.against(other, |one, other| {
@@ -124,7 +124,7 @@ impl Set {
         })
     }
 
-    /// What belongs to this set and not to the other; what is below a field of the other stays.
+    /// This set without the other's members; their children stay.
     #[must_use]
     pub fn difference(&self, other: &Set) -> Set {
         self.against(other, |one, other| match other {
@@ -135,7 +135,7 @@ impl Set {
         })
     }
 
-    /// What belongs to this set and neither to the other nor below it.
+    /// This set without the other's members and their children.
     #[must_use]
     pub fn without(&self, other: &Set) -> Set {
         self.against(other, |one, other| match other {
@@ -145,7 +145,7 @@ impl Set {
         })
     }
 
-    /// What is left of each node, given the one of the same element in the other set.
+    /// Maps or drops each node, given its counterpart in the other set.
     fn against(&self, other: &Set, left: impl Fn(&Node, Option<&Node>) -> Option<Node>) -> Set {
         Set { nodes: self.nodes.iter().filter_map(|node| left(node, other.find(&node.element))).collect() }
     }

@@ -1,8 +1,8 @@
-//! Sets of fields as `managedFields` hold them: `{"f:spec":{"f:replicas":{}}}`.
+//! The FieldsV1 encoding of field sets: `{"f:spec":{"f:replicas":{}}}`.
 //!
 //! # Invariants
 //! - The bytes are upstream's, since stored objects of both must be equal.
-//! - An element of a form that is not known is left out.
+//! - A path element with an unknown prefix is ignored.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `fieldpath/serialize.go`, `fieldpath/serialize-pe.go`.
 
@@ -13,18 +13,18 @@ use keelson_schema::{Object, Text, Value};
 use super::element::Element;
 use super::set::{Node, Set};
 
-/// The name that says that the element above it is a member too.
+/// The key that marks its parent as a member.
 const SELF: &str = ".";
 
 /// Reads a set.
 ///
 /// # Errors
-/// What is malformed.
+/// Malformed FieldsV1.
 pub(super) fn read(text: &Bytes) -> Result<Set, String> {
     match decode_any(text)? {
         Value::Object(fields) => set(fields),
         Value::Null => Ok(Set::default()),
-        _ => Err("a set of fields must be an object".to_owned()),
+        _ => Err("fieldsV1 must be an object".to_owned()),
     }
 }
 
@@ -42,14 +42,14 @@ fn set(fields: Object) -> Result<Set, String> {
                 (member || below.is_empty(), below)
             }
             Value::Null => (true, Set::default()),
-            _ => return Err(format!("what is below {name} must be an object")),
+            _ => return Err(format!("value of {name} must be an object")),
         };
         nodes.push(Node { element, member, below });
     }
     Ok(Set::from_nodes(nodes))
 }
 
-/// The element of a name; none if its form is not known.
+/// Parses a path element; none if its prefix is unknown.
 fn element(name: &str) -> Result<Option<Element>, String> {
     let (form, rest) = match name.as_bytes() {
         [form, b':', ..] => (form, &name[2..]),
@@ -59,13 +59,13 @@ fn element(name: &str) -> Result<Option<Element>, String> {
     Ok(Some(match form {
         b'f' => Element::Field(Text::from(rest)),
         b'v' => Element::Value(floating(value()?)),
-        b'i' => Element::Index(rest.parse().map_err(|_| format!("no index: {rest}"))?),
+        b'i' => Element::Index(rest.parse().map_err(|_| format!("invalid list index: {rest}"))?),
         b'k' => match value()? {
             Value::Object(fields) => {
                 let fields = fields.into_entries().into_iter();
                 Element::Key(fields.map(|(name, value)| (name, floating(value))).collect())
             }
-            _ => return Err(format!("no key: {rest}")),
+            _ => return Err(format!("list key must be an object: {rest}")),
         },
         _ => return Ok(None),
     }))

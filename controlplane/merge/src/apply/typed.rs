@@ -1,6 +1,4 @@
-//! Objects as applies see them.
-//!
-//! Owns [`Typed`] and the port [`Versions`].
+//! An unstructured object with its type, and conversion between versions.
 
 use std::sync::Arc;
 
@@ -10,19 +8,19 @@ use keelson_schema::{Object, Schema, Value, json};
 use super::atom::Place;
 use super::form::Form;
 
-/// The plain tree of an object, with its type.
+/// An unstructured object with its type.
 #[derive(Clone, Debug)]
 pub struct Typed {
     /// The type.
     pub id: TypeId,
-    /// What the schema of a custom resource says of it, if it is one.
+    /// The merge schema of a custom resource; none for built-in kinds.
     pub form: Option<Arc<Form>>,
     /// The tree, whose maps are sorted.
     pub value: Value,
 }
 
 impl Typed {
-    /// The plain tree of a typed one, without its owners: nobody owns these.
+    /// Converts a typed object, leaving out `managedFields`, which no manager owns.
     pub fn new(schema: Schema, id: TypeId, object: &Object) -> Typed {
         let plain = json::compared(schema, id, object, &["metadata", "managedFields"]);
         Typed { id, form: None, value: Value::Object(plain) }
@@ -37,15 +35,15 @@ impl Typed {
         self.form.as_deref().map_or(Place::Object(self.id), Place::Own)
     }
 
-    /// Its group and version in one word.
+    /// Its `apiVersion`.
     pub fn api_version(&self) -> &str {
         self.value.as_object().map(Object::api_version).unwrap_or_default()
     }
 }
 
-/// How the objects of a kind look in other versions.
+/// Converts a kind's objects between API versions.
 pub trait Versions {
-    /// An object in another version (`apps/v1`); none if the kind is not there.
+    /// An object in another version (`apps/v1`); none if the kind has no such version.
     ///
     /// # Errors
     /// An object that cannot be converted.

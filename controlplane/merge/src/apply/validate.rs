@@ -1,7 +1,7 @@
-//! Whether an object is one that can be merged.
+//! Validates an object against its merge schema; every write does this before it merges or compares.
 //!
 //! # Invariants
-//! - The words are upstream's.
+//! - The messages are upstream's.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `typed/validate.go`, `typed/helpers.go`.
 
@@ -12,10 +12,10 @@ use super::element::Element;
 use super::typed::Typed;
 use crate::go::{shown, type_of};
 
-/// Checks an object. What is kept may have equal elements in lists that merge; what is applied may not.
+/// Validates an object. A live object may have duplicate keys in associative lists; an applied one may not.
 ///
 /// # Errors
-/// Everything that is wrong.
+/// All errors in one message.
 pub(super) fn check(schema: Schema, object: &Typed, duplicates: bool) -> Result<(), String> {
     let mut check = Check { schema, duplicates, path: Vec::new(), faults: Vec::new(), bytes: 0 };
     check.value(object.place(), &object.value);
@@ -34,7 +34,7 @@ struct Check {
     bytes: usize,
 }
 
-/// How long the text of all faults may become: each has a path, which can be as long as the object itself.
+/// Limit on the total size of the errors: each has a path, which can be as long as the object itself.
 const FAULTS_BYTES_MAX: usize = 1 << 20;
 
 impl Check {
@@ -99,7 +99,7 @@ impl Check {
     }
 }
 
-/// What is wrong with a plain value.
+/// A scalar's type error, if any.
 fn misfit(scalar: Scalar, value: &Value) -> Option<String> {
     let fits = match scalar {
         Scalar::Numeric => matches!(value, Value::Int(_) | Value::Float(_)),

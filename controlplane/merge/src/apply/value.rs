@@ -1,8 +1,8 @@
-//! Equality and order of plain values.
+//! Equality and order of unstructured values.
 //!
 //! # Invariants
-//! - Numbers are compared by size, whole or not.
-//! - A list or map is what it holds.
+//! - Integers and floats are compared numerically.
+//! - Lists and maps are compared by content.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `value/value.go`.
 
@@ -26,7 +26,7 @@ pub(super) fn equal(one: &Value, other: &Value) -> bool {
     }
 }
 
-/// Numbers come first, then strings, truth values, lists, maps, and null.
+/// Numbers come first, then strings, booleans, lists, maps, and null.
 pub(super) fn compare(one: &Value, other: &Value) -> Ordering {
     match (one, other) {
         (Value::Int(one), Value::Int(other)) => one.cmp(other),

@@ -1,4 +1,4 @@
-//! Merge patches: what is null goes, objects merge, all else is replaced.
+//! JSON merge patch: null deletes, objects merge, everything else is replaced.
 //!
 //! Source: gopkg.in/evanphx/json-patch.v4, merge.go.
 
@@ -35,7 +35,7 @@ fn apply(held: &mut Node, mut patch: Node) {
     }
 }
 
-/// What is new has no nulls in its objects; in lists they stay.
+/// Removes null fields from an added value; null list items stay.
 fn without_nulls(mut node: Node) -> Node {
     node.open();
     match node {

@@ -1,8 +1,7 @@
-//! Patches of a document's text: JSON patches (RFC 6902) and merge patches (RFC 7386).
+//! JSON patch (RFC 6902) and JSON merge patch (RFC 7386), applied to raw JSON.
 //!
 //! # Invariants
-//! - What a patch does not touch keeps its text, byte for byte, as upstream's library leaves it.
-//! - That text is in the errors clients see.
+//! - Untouched values keep their bytes, as with upstream's library: they appear in errors that clients see.
 //!
 //! Source: gopkg.in/evanphx/json-patch.v4.
 

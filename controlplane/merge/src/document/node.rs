@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! - The syntax of the whole text was checked before.
-//! - A node that was opened prints its fields sorted, any other what it was read from. Functions here call themselves once per
-//!   open level, of which there are at most some more than [`DEPTH_MAX`].
+//! - An expanded node prints its fields sorted, a raw one its input.
+//! - Functions recurse once per expanded level, of which there are not many more than [`DEPTH_MAX`].
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(super) const DEPTH_MAX: usize = 500;
 pub(super) enum Node {
     /// Null, or nothing.
     Null,
-    /// Not looked into so far.
+    /// Not parsed yet.
     Text(Bytes),
     /// An object.
     Object(BTreeMap<String, Node>),
@@ -27,12 +27,12 @@ pub(super) enum Node {
 }
 
 impl Node {
-    /// The value of a text.
+    /// A node of raw JSON.
     pub(super) fn new(text: Bytes) -> Node {
         if text.first() == Some(&b'n') { Node::Null } else { Node::Text(text) }
     }
 
-    /// Looks one level into an object or a list.
+    /// Parses one level of an object or a list.
     pub(super) fn open(&mut self) -> &mut Node {
         if let Node::Text(text) = self {
             match Cut::new(text) {
@@ -47,7 +47,7 @@ impl Node {
         self
     }
 
-    /// How many levels are open below this one.
+    /// The number of expanded levels.
     pub(super) fn depth(&self) -> usize {
         match self {
             Node::Null | Node::Text(_) => 0,

@@ -13,20 +13,20 @@ use keelson_schema::json::{Cut, decode_any};
 
 use super::node::{DEPTH_MAX, Node};
 
-/// A patch that does not fit the document, in the words of upstream's library. Who sends one is told less; webhooks are
-/// told of by them.
+/// A patch that does not apply, with the message of upstream's library. Clients get less detail; errors about a webhook's
+/// patch quote it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Inapplicable(String);
 
 impl Inapplicable {
-    /// Whether the patch only tests what is not so.
+    /// Whether a `test` operation failed.
     pub fn is_of_test(&self) -> bool {
         self.0.ends_with(DIFFERENT)
     }
 }
 
-/// What the library says of what is not there, of a position beyond a list, and of values that differ.
+/// The library's sentinel errors.
 const MISSING: &str = "missing value";
 const BEYOND: &str = "invalid index referenced";
 const DIFFERENT: &str = "test failed";
@@ -45,7 +45,7 @@ impl JsonPatch {
         let Some(Cut::List(items)) = Cut::new(text) else { return None };
         let operation = |item: Bytes| match Cut::new(&item) {
             Some(Cut::Object(fields)) => Some(Operation(fields.into_iter().collect())),
-            // No operation that anybody knows, which is found out when it is applied.
+            // An unknown operation, which fails when it is applied.
             _ => item.starts_with(b"null").then(|| Operation(BTreeMap::new())),
         };
         items.into_iter().map(operation).collect::<Option<_>>().map(JsonPatch)
@@ -65,7 +65,7 @@ impl JsonPatch {
     ///
     /// `copied_bytes_max` bounds what `copy` adds, which could double the document with every operation.
     /// # Errors
-    /// An operation that does not apply, or one too many of those that cost more than their size.
+    /// An operation does not apply, or the patch exceeds its budget.
     pub fn apply(&self, document: &Bytes, copied_bytes_max: usize) -> Result<Vec<u8>, Inapplicable> {
         let mut document = Node::new(document.clone());
         let mut left =
@@ -79,10 +79,10 @@ impl JsonPatch {
     }
 }
 
-/// How many elements of lists may make room or close up for one: a second of work.
+/// Limit on the list elements that inserts and removals may shift: a second of work.
 const SHIFTED_ITEMS_MAX: usize = 1 << 27;
 
-/// What the operations did, and those that follow may still do.
+/// The work that a patch has done and may still do.
 struct Left {
     copied_bytes: usize,
     copied_bytes_max: usize,
@@ -93,11 +93,11 @@ struct Left {
 
 impl Left {
     fn shift(&mut self, items: usize) -> Result<(), String> {
-        self.shifted_items = self.shifted_items.checked_sub(items).ok_or("too many elements make room")?;
+        self.shifted_items = self.shifted_items.checked_sub(items).ok_or("patch shifts too many list elements")?;
         Ok(())
     }
 
-    /// Before something is moved to a path: it can go below what it was itself, again and again.
+    /// Checks the depth before a move: repeated moves can nest a value ever deeper.
     fn deepen(&mut self, document: &Node, moved: &Node, path: &str) -> Result<(), String> {
         let levels = path.matches('/').count();
         if let Some(left) = self.levels.checked_sub(levels) {
@@ -106,7 +106,7 @@ impl Left {
         }
         self.levels = DEPTH_MAX;
         let deepest = document.depth().max(levels + moved.depth());
-        if deepest > DEPTH_MAX { Err("the document becomes too deep".to_owned()) } else { Ok(()) }
+        if deepest > DEPTH_MAX { Err("patched document exceeds max depth".to_owned()) } else { Ok(()) }
     }
 }
 
@@ -236,7 +236,7 @@ enum Slot<'a> {
 }
 
 impl<'a> Slot<'a> {
-    /// The place a path ends at; none if something is missing that leads there.
+    /// The slot at a path; none if a parent is missing.
     fn find(document: &'a mut Node, path: &str) -> Option<Slot<'a>> {
         if path.matches('/').count() > DEPTH_MAX {
             return None;
@@ -264,7 +264,7 @@ impl<'a> Slot<'a> {
         }
     }
 
-    /// The value; a field that is not there is nothing.
+    /// The value; none for a missing field.
     fn get(self) -> Result<Option<&'a mut Node>, String> {
         match self {
             Slot::Field(fields, name) => Ok(fields.get_mut(&name)),

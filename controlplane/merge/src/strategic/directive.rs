@@ -1,6 +1,4 @@
-//! The names in a patch that are no fields but say how to merge.
-//!
-//! Owns their spelling and what each may hold.
+//! The `$` directives of a strategic merge patch.
 //!
 //! Source: k8s.io/apimachinery `util/strategicpatch/patch.go`, `util/mergepatch/errors.go`.
 
@@ -10,11 +8,11 @@ use keelson_schema::{Object, Text, Value};
 use super::Fault;
 use crate::go::{shown, type_of};
 
-/// What to do with a whole map, or with one element of a list.
+/// Replaces or deletes a map or a list element.
 pub(super) const DIRECTIVE: &str = "$patch";
-/// The fields that stay; all others go.
+/// The fields to keep; all others are cleared.
 const RETAIN: &str = "$retainKeys";
-/// Elements that go from a list of plain values.
+/// The elements to delete from a list of scalars.
 const GONE: &str = "$deleteFromPrimitiveList";
 /// The order of a list.
 pub(super) const ORDER: &str = "$setElementOrder";
@@ -23,12 +21,12 @@ pub(super) const BAD_ORDER: Fault = Fault::Malformed("invalid patch format of se
 const BAD_GONE: Fault = Fault::Malformed("invalid patch format of primitive list");
 const BAD_RETAIN: Fault = Fault::Malformed("invalid patch format of retainKeys");
 
-/// The field whose order a name gives.
+/// The field that a `$setElementOrder` key refers to.
 pub(super) fn order_of(name: &str) -> Result<Option<Text>, Fault> {
     behind(name, ORDER, BAD_ORDER)
 }
 
-/// The field from which a name takes elements.
+/// The field that a `$deleteFromPrimitiveList` key refers to.
 pub(super) fn gone_from(name: &str) -> Result<Option<Text>, Fault> {
     behind(name, GONE, BAD_GONE)
 }
@@ -40,7 +38,7 @@ fn behind(name: &str, prefix: &str, fault: Fault) -> Result<Option<Text>, Fault>
     }
 }
 
-/// Takes the list of fields that stay from a patch, which must have no others.
+/// Extracts `$retainKeys` from a patch, which must set no other fields.
 pub(super) fn retained(patch: &mut Object) -> Result<Option<HashSet<Text>>, Fault> {
     let Some(found) = patch.remove(RETAIN) else { return Ok(None) };
     let Value::List(names) = found else { return Err(BAD_RETAIN) };
@@ -57,7 +55,7 @@ pub(super) fn retained(patch: &mut Object) -> Result<Option<HashSet<Text>>, Faul
     if patch.iter().all(|(name, value)| told(name, value)) { Ok(Some(kept)) } else { Err(BAD_RETAIN) }
 }
 
-/// A directive that nobody knows.
+/// The error for an unknown directive.
 pub(super) fn unknown(found: &Value, patch: &Object) -> Fault {
     let what = match found {
         Value::String(text) => text.to_string(),
@@ -68,7 +66,7 @@ pub(super) fn unknown(found: &Value, patch: &Object) -> Fault {
     Fault::Other(format!("unknown patch type: {what} in map: {map}"))
 }
 
-/// What is left of a value for a field that was not there; none if it was a directive itself.
+/// Strips directives from the value of a new field; none if it is a directive itself.
 pub(super) fn without_directives(value: Value) -> Option<Value> {
     match value {
         Value::Object(map) if map.get(DIRECTIVE).is_some() => None,

@@ -1,4 +1,4 @@
-//! How the fields of a type merge.
+//! Looks up a field's patch strategy and merge key.
 //!
 //! Source: k8s.io/apimachinery `util/strategicpatch/meta.go`, `third_party/forked/golang/json/fields.go`.
 
@@ -9,8 +9,8 @@ use keelson_schema::table::{Field, Shape, ShapeId, TypeId};
 
 use super::Fault;
 
-/// Entries and elements that one patch may go through: more than the largest object and patch have. Elements of a
-/// patch can share a key, and each is then merged with all that the one element holds.
+/// Limit on the entries and elements that one patch visits: more than the largest object and patch have. Patch elements
+/// can share a key, and each is then merged with the whole original element.
 pub(super) const STEPS_MAX: usize = 1 << 21;
 
 /// The type of a map in the patch.
@@ -22,19 +22,19 @@ pub(super) struct Target<'a> {
 
 #[derive(Clone, Copy)]
 enum Kind {
-    /// A struct, whose fields say how they merge.
+    /// A struct, whose fields have patch strategies.
     Struct(Schema, TypeId),
-    /// Anything else, by its Go kind: its entries are plain values, or cannot be merged.
+    /// Anything else, by its Go kind: its entries are scalars, or cannot be merged.
     Other(&'static str),
 }
 
 /// How a field merges.
 pub(super) struct Strategy {
-    /// A new map takes the place of the old one.
+    /// The patch strategy `replace`.
     pub(super) replaces: bool,
-    /// Elements of the old list stay.
+    /// The patch strategy `merge`.
     pub(super) merges: bool,
-    /// The field by which elements are known; empty for plain values.
+    /// The merge key; empty for lists of scalars.
     pub(super) key: &'static str,
 }
 
@@ -44,10 +44,10 @@ impl<'a> Target<'a> {
         Target { kind: Kind::Struct(schema, id), steps_left }
     }
 
-    /// Counts what a merge goes through.
+    /// Counts visited entries against the limit.
     pub(super) fn step(self, count: usize) -> Result<(), Fault> {
         let left = self.steps_left.get().checked_sub(count);
-        self.steps_left.set(left.ok_or(Fault::Unsupported("elements of long lists are patched too often"))?);
+        self.steps_left.set(left.ok_or(Fault::Unsupported("patch merges too many list elements"))?);
         Ok(())
     }
 

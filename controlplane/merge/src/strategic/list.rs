@@ -1,7 +1,5 @@
 //! The merge of lists: by key, by value, or not at all.
 //!
-//! Owns what becomes of the elements.
-//!
 //! # Invariants
 //! - Every list is walked a fixed number of times.
 //!
@@ -19,7 +17,7 @@ use super::scalar::Scalar;
 use super::{Fault, LIST, MAP, merge, without_key, wrong_type};
 use crate::go::shown;
 
-/// A list after a new one for the same field.
+/// Merges or replaces a list, according to its patch strategy.
 pub(super) fn with_strategy(
     target: Target<'_>,
     strategy: &Strategy,
@@ -29,7 +27,7 @@ pub(super) fn with_strategy(
     if strategy.merges { merged(target, held, patch, strategy.key, false) } else { Ok(patch) }
 }
 
-/// A list merged with that of a patch, or without the elements of that.
+/// Merges the patch's elements into a list, or with `delete` removes them.
 pub(super) fn merged(
     target: Target<'_>,
     held: Vec<Value>,
@@ -82,7 +80,7 @@ fn are_maps(lists: &[&[Value]]) -> Result<bool, Fault> {
     Ok(matches!(first, Value::Object(_)))
 }
 
-/// Does what the elements with a directive say, and takes them out.
+/// Applies the elements with a `$patch` directive and removes them from the patch.
 fn special(held: Vec<Value>, patch: Vec<Value>, key: &str) -> Result<(Vec<Value>, Vec<Value>), Fault> {
     let mut plain = Vec::with_capacity(patch.len());
     let mut gone = HashSet::new();
@@ -145,7 +143,7 @@ fn by_key(target: Target<'_>, held: Vec<Value>, patch: Vec<Value>, key: &str) ->
     Ok(merged)
 }
 
-/// A list after a patch that says in which order its elements should stand.
+/// Patches a list that has a `$setElementOrder` directive.
 pub(super) fn ordered(
     target: Target<'_>,
     name: &str,
@@ -163,7 +161,7 @@ pub(super) fn ordered(
     let key = strategy.key;
     check_order(patch.as_deref().unwrap_or_default(), &order, key)?;
     let places = Places::new(held.as_deref().unwrap_or_default(), key);
-    // Upstream wants elements of one type somewhere, whatever becomes of them.
+    // Upstream requires at least one element, and one element type, whatever the strategy.
     let check = || are_maps(&[held.as_deref().unwrap_or_default(), patch.as_deref().unwrap_or_default()]);
     let merged = match (&held, &patch) {
         (None, None) => return Ok(None),
@@ -188,7 +186,7 @@ pub(super) fn ordered(
     Ok(Some(Value::List(settle(merged, &Places::new(&order, key), &places, key))))
 }
 
-/// The elements of the patch must stand in the order it gives itself.
+/// The patch's elements must follow its own `$setElementOrder`.
 fn check_order(patch: &[Value], order: &[Value], key: &str) -> Result<(), Fault> {
     if patch.is_empty() || order.is_empty() {
         return Ok(());

@@ -1,10 +1,9 @@
 //! Strategic merge patches: merge patches that know which lists merge, and by which key.
 //!
-//! Owns [`patch`], the merge of maps.
-//!
 //! # Invariants
-//! - Object and patch are plain trees, whose maps are sorted.
-//! - Lists are looked up by hash. Where upstream's result depends on the order of a Go map, ours is that of sorted names.
+//! - Object and patch are unstructured, with sorted maps.
+//! - List elements are looked up by hash.
+//! - Where upstream's result depends on the order of a Go map, ours is that of sorted names.
 //!
 //! Source: k8s.io/apimachinery `util/strategicpatch/patch.go`.
 
@@ -30,7 +29,7 @@ pub enum Fault {
     /// The patch is malformed.
     #[error("{0}")]
     Malformed(&'static str),
-    /// What the patch asks for is not supported.
+    /// The patch is not supported.
     #[error("{0}")]
     Unsupported(&'static str),
     /// Anything else, for which upstream has no code of its own.
@@ -38,7 +37,7 @@ pub enum Fault {
     Other(String),
 }
 
-/// A value that is none of the type that is needed.
+/// The error for a value of the wrong type.
 fn wrong_type(expected: &str, found: &Value) -> Fault {
     Fault::Other(format!("expected a {expected}, but received a {}", type_of(found)))
 }
@@ -46,21 +45,21 @@ fn wrong_type(expected: &str, found: &Value) -> Fault {
 const MAP: &str = "map[string]interface {}";
 const LIST: &str = "[]interface {}";
 
-/// The plain tree of an object of type `id` after a patch.
+/// Patches an unstructured object of type `id`.
 ///
 /// # Errors
-/// In upstream's words.
+/// An invalid patch, with upstream's message.
 pub fn patch(schema: Schema, id: TypeId, object: Object, patch: Object) -> Result<Object, Fault> {
     merge(Target::new(schema, id, &Cell::new(STEPS_MAX)), object, patch)
 }
 
-/// What a patch says of one field.
+/// The patch of one field.
 #[derive(Default)]
 struct Change {
     value: Option<Value>,
-    /// The order its elements should have.
+    /// `$setElementOrder`.
     order: Option<Value>,
-    /// Plain elements that go.
+    /// `$deleteFromPrimitiveList`.
     gone: Option<Value>,
 }
 
@@ -98,7 +97,7 @@ fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object
     Ok(Object::from_entries(merged))
 }
 
-/// The fields of a patch with what its directives say of them.
+/// Groups a patch's values and directives by field.
 fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, Fault> {
     let mut changes: BTreeMap<Text, Change> = BTreeMap::new();
     for (name, value) in patch.into_entries() {
@@ -113,7 +112,7 @@ fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, Fault> {
     Ok(changes)
 }
 
-/// The value of a field after its change; none if it goes.
+/// A field's patched value; none if it is deleted.
 fn changed(
     target: Target<'_>,
     name: &str,
@@ -137,7 +136,7 @@ fn changed(
     }
 }
 
-/// A field after a new value for it.
+/// Merges or replaces a field's value.
 fn replaced(
     target: Target<'_>,
     name: &str,

@@ -7,7 +7,7 @@ use keelson_schema::Value;
 
 use super::scalar::Scalar;
 
-/// Where each element of a list stands; of equal ones the first.
+/// Each element's index in a list; the first of duplicates.
 pub(super) struct Places(HashMap<Scalar, usize>);
 
 impl Places {
@@ -26,7 +26,7 @@ impl Places {
     }
 }
 
-/// Orders a merged list. `wanted` is the order the patch gives, `held` that of the old list.
+/// Orders a merged list. `wanted` is the patch's order, `original` that of the old list.
 pub(super) fn settle(merged: Vec<Value>, wanted: &Places, held: &Places, key: &str) -> Vec<Value> {
     let (mut patched, mut others): (Vec<_>, Vec<_>) =
         merged.into_iter().partition(|element| wanted.find(element, key).is_some());

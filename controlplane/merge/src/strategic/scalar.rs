@@ -1,7 +1,7 @@
-//! Plain values as keys: what elements of lists are known by.
+//! Hashable scalars, which identify list elements.
 //!
 //! # Invariants
-//! - A whole number and a float are never equal, as in Go.
+//! - An integer and a float are never equal, as in Go.
 
 use keelson_schema::{Text, Value};
 

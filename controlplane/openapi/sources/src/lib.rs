@@ -1,3 +1,1 @@
-//! Nothing: this package exists for what its manifest makes cargo fetch.
-//!
-//! Owns the versions of the packages that `controlplane/openapi/build` reads.
+//! An empty crate whose manifest pins, and makes cargo fetch, the sources that `controlplane/openapi/build` reads.

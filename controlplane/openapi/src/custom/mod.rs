@@ -1,11 +1,7 @@
-//! The documents of what users define: the routes of any other resource, and the schemas that users wrote.
-//!
-//! Owns [`Defined`], what they say; [`v2`], what a document of all kinds has more because of it; and [`custom`], the documents of
-//! version 3.
+//! OpenAPI for CRDs: their additions to the v2 document, and their v3 documents.
 //!
 //! # Invariants
-//! - A definition says in its document what it says in its schema, as far as the version of OpenAPI, and the clients that read
-//!   it, have words for it.
+//! - A CRD's schema is published as far as the OpenAPI version and its clients can express it.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder`.
 
@@ -21,7 +17,7 @@ use crate::gnostic::{self, Encoder};
 use crate::packed::{self, Text};
 use crate::publisher::{Document, Form, Resource};
 
-/// What a definition says of one of its versions.
+/// One served version of a CRD.
 #[derive(Clone, Debug)]
 pub struct Defined {
     /// The group.
@@ -32,11 +28,11 @@ pub struct Defined {
     pub kind: &'static str,
     /// Kind of their lists.
     pub list_kind: &'static str,
-    /// The resource, and what stands below its objects.
+    /// The resource and its subresources.
     pub resources: Vec<Resource>,
     /// `openAPIV3Schema`; none if there is none, or one that is not structural.
     pub schema: Option<Value>,
-    /// `preserveUnknownFields`, which old definitions have.
+    /// The legacy `spec.preserveUnknownFields`.
     pub keeps_unknown: bool,
     /// `selectableFields`
     pub selectable: Vec<String>,
@@ -50,7 +46,7 @@ impl Defined {
     }
 }
 
-/// Writes what the document of version 2 has more. Parameters and types that custom resources share with others are there.
+/// Writes the CRDs' additions to the v2 document, which already has the shared parameters and types.
 pub(crate) fn v2(schema: Schema, defined: &[Defined], out: &mut dyn Sink) {
     let mut paths = Paths::new(schema, Dialect::V2);
     out.open("paths");
@@ -61,7 +57,7 @@ pub(crate) fn v2(schema: Schema, defined: &[Defined], out: &mut dyn Sink) {
     out.close();
 }
 
-/// The document of version 3 for a version of a group. `tag` stands for what is defined.
+/// The v3 document of a CRD group and version. `tag` is its ETag.
 pub fn custom(schema: Schema, defined: &[Defined], form: Form, tag: &str) -> Document {
     let whole = match form {
         Form::Json => {

@@ -1,9 +1,7 @@
-//! What there is to ask for of a resource that users define.
+//! The routes of a custom resource.
 //!
 //! # Invariants
-//! - The routes are those of other resources.
-//! - Only what a custom resource cannot do is different: there is no protobuf, no strategic merge patch, no path for watches
-//!   alone.
+//! - They are those of built-in resources, without protobuf, strategic merge patch and the `/watch/` paths.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder/builder.go` (`generateBuilder`, `buildRoute`).
 
@@ -16,7 +14,7 @@ const FORMS: &[&str] = &["application/json", "application/yaml"];
 const PATCHES: &[&str] =
     &["application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml"];
 
-/// All routes of a resource and of what stands below it.
+/// All routes of a resource and its subresources.
 pub(super) fn of(installer: &Installer, defined: &Defined) -> Vec<Route> {
     let version =
         Version { group: defined.group, name: defined.version, resources: defined.resources.clone() };
@@ -28,7 +26,7 @@ pub(super) fn of(installer: &Installer, defined: &Defined) -> Vec<Route> {
 
 fn adapt(route: &mut Route, installer: &Installer, defined: &Defined) {
     let Some((action, kind)) = &mut route.action else { return };
-    // That of the objects, also where a subresource is of another one.
+    // Always the CRD's kind, even if a subresource has another.
     *kind = [defined.group, defined.version, defined.kind];
     route.consumes = FORMS;
     route.produces = FORMS;

@@ -1,8 +1,8 @@
-//! The schemas of custom objects and of their lists, as documents show them.
+//! The published schemas of custom resources and their lists.
 //!
 //! # Invariants
-//! - Version 2 says less, since kubectl takes what it says for all there can be: where a value may be null, or have fields that
-//!   nobody knows, it says nothing.
+//! - V2 omits the structure of nullable values and of those that preserve unknown fields, since kubectl treats the
+//!   published schema as exhaustive.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder/builder.go` (`buildKubeNative`),
 //! `pkg/controller/openapi/v2`, `pkg/apiserver/schema/unfold.go`.
@@ -29,7 +29,7 @@ pub(super) fn write(defined: &Defined, dialect: Dialect, out: &mut dyn Sink) {
 struct Writer<'a> {
     defined: &'a Defined,
     dialect: Dialect,
-    /// What is said of the fields that every kind begins with.
+    /// The descriptions of `kind` and `apiVersion`.
     of_kinds: &'a [(&'static str, String)],
 }
 
@@ -71,13 +71,13 @@ impl Writer<'_> {
         schema
     }
 
-    /// Gives a schema what every kind begins with; `like` is one whose metadata are described so.
+    /// Adds `kind`, `apiVersion` and `metadata`; the description of `metadata` is that of the type `like`.
     fn dress(&self, schema: &mut Map<String, Value>, like: &str, metadata: &str) {
         let text = describe(&format!("io.k8s.api.{like}"), "metadata").unwrap_or_default();
         let reference = self.dialect.reference(&format!("io.k8s.apimachinery.pkg.apis.meta.v1.{metadata}"));
         let metadata = match self.dialect {
             Dialect::V2 => json!({ "description": text, "$ref": reference["$ref"] }),
-            // A reference has nothing beside it.
+            // `$ref` must have no siblings.
             Dialect::V3 => json!({ "description": text, "allOf": [reference] }),
         };
         let properties = schema.entry("properties").or_insert_with(|| json!({}));
@@ -87,7 +87,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Says of a part that is an object of Kubernetes what such an object has.
+    /// Adds the same properties to an `x-kubernetes-embedded-resource`.
     fn embed(&self, part: &mut Map<String, Value>) {
         if !is_true(part, "x-kubernetes-embedded-resource")
             || self.dialect == Dialect::V2 && is_true(part, KEEPS_UNKNOWN)
@@ -125,7 +125,7 @@ fn is_true(schema: &Map<String, Value>, name: &str) -> bool {
     schema.get(name) == Some(&Value::Bool(true))
 }
 
-/// Shows each part of a value to `change`, the whole before what it has. Alternatives are no parts.
+/// Visits a schema and its subschemas in pre-order, except those under `allOf`, `anyOf`, `oneOf` and `not`.
 fn each(schema: &mut Map<String, Value>, change: &mut dyn FnMut(&mut Map<String, Value>)) {
     change(schema);
     for (name, value) in schema.iter_mut() {
@@ -140,7 +140,7 @@ fn each(schema: &mut Map<String, Value>, change: &mut dyn FnMut(&mut Map<String,
     }
 }
 
-/// Says in OpenAPI's words that a value is a number or a text.
+/// Expresses `x-kubernetes-int-or-string` with `anyOf`.
 fn unfolded(part: &mut Map<String, Value>) {
     let either = json!([{ "type": "integer" }, { "type": "string" }]);
     let first = json!({ "anyOf": either });
@@ -157,7 +157,7 @@ fn unfolded(part: &mut Map<String, Value>) {
     }
 }
 
-/// Takes away what version 2 has no words for, and what its readers take for more than it says.
+/// Removes the keywords that v2 lacks, or that its clients would enforce too strictly.
 fn lowered(part: &mut Map<String, Value>) {
     let (is_nullable, keeps_unknown) = (is_true(part, "nullable"), is_true(part, KEEPS_UNKNOWN));
     let mut gone = vec!["allOf", "anyOf", "oneOf", "not", "default", "nullable"];

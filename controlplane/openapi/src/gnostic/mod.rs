@@ -1,10 +1,8 @@
 //! The protobuf form of OpenAPI documents: gnostic's messages.
 //!
-//! Owns [`Message`], a description of a message by which JSON becomes protobuf, and the two outlines ([`v2`], [`v3`]).
-//!
 //! # Invariants
-//! - A document is a row of fragments, each a whole message with one path or definition in it.
-//! - Protobuf's readers merge them, so nothing has to be held until its length is known.
+//! - A document is a sequence of fragments, each a whole message with one path or definition. Protobuf decoders merge
+//!   them, so nothing has to be buffered until its length is known.
 //!
 //! Source: github.com/google/gnostic-models.
 
@@ -23,11 +21,11 @@ pub(crate) enum Message {
     Choice(&'static [(When, u32, &'static Message)]),
     /// One value, or a list of them, in field 1.
     List(Kind),
-    /// A message in field 1, or a truth value in field 2.
+    /// A message in field 1, or a boolean in field 2.
     OrFlag(&'static Message),
 }
 
-/// When a choice falls on a message.
+/// The condition that selects a `oneof` case.
 pub(crate) enum When {
     Has(&'static str),
     Is(&'static str, &'static str),
@@ -43,13 +41,12 @@ pub(crate) struct Member(&'static str, u32, Kind);
 pub(crate) enum Kind {
     Text,
     Flag,
-    /// A whole number.
     Whole,
     /// Any number.
     Number,
     /// Anything, as YAML, which JSON is.
     Any,
-    /// A number, a truth value or a text; nothing for other values.
+    /// A number, a boolean or a string; empty for other values.
     Scalar,
     Message(&'static Message),
 }

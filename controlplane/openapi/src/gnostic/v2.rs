@@ -1,8 +1,8 @@
 //! The messages of version 2, as far as documents of API servers have them.
 //!
 //! # Invariants
-//! - Whatever extension servers say of paths, parameters and types has its place.
-//! - What a document says of itself is ours.
+//! - Paths, parameters and definitions are covered in full, since aggregated API servers supply them too.
+//! - The top-level fields are only those that we write.
 //!
 //! Source: gnostic-models `openapiv2/OpenAPIv2.proto`.
 
@@ -92,7 +92,7 @@ static NO_BODY: Message = Choice(&[
     (Is("in", "path"), 4, &IN_PATH),
 ]);
 
-/// A message of a value without structure: its type and its limits, which gnostic numbers in a row from `$first` on, and its own members.
+/// The message of a primitive value: type and constraints, numbered consecutively from `$first`, and its own members.
 macro_rules! simple {
     ($first:literal, $($own:expr),+) => {
         Members(&[

@@ -61,7 +61,7 @@ static PARAMETER: Message = Choice(&[(
     ]),
 )]);
 
-/// Schemas by name. Properties may be called as an extension is.
+/// Schemas by name. A property's name may begin with `x-` too.
 static SCHEMAS: Message = Members(&[M("x-", 1, One(&SCHEMA)), M("*", 1, One(&SCHEMA))]);
 
 static SCHEMA: Message = Choice(&[(Has("$ref"), 2, &REFERENCE), (Otherwise, 1, &OWN_SCHEMA)]);

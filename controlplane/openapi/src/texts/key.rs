@@ -1,4 +1,4 @@
-//! The names under which texts are kept.
+//! The lookup keys of descriptions.
 
 /// Letters, digits and dots of a name, so that `k8s-api.v1.HTTPHeader` and `k8s_api.v1.HttpHeader` are one.
 pub(crate) fn key(name: &str) -> String {

@@ -1,10 +1,8 @@
-//! What Kubernetes says about its types and fields.
-//!
-//! Owns [`describe`] for one text, [`Reader`] for many.
+//! Kubernetes' descriptions of its types and fields.
 //!
 //! # Invariants
-//! - The texts are packed in blocks, in the order of types, and are unpacked one block at a time.
-//! - Nothing stays.
+//! - Descriptions are compressed in blocks, sorted by type, and decompressed one block at a time.
+//! - Nothing is cached beyond a [`Reader`].
 //!
 //! Source: the build script takes the texts out of packages, see `build/main.rs`.
 
@@ -17,26 +15,26 @@ use flate2::read::DeflateDecoder;
 
 use key::key;
 
-/// The packed blocks, one behind the other.
+/// The concatenated blocks.
 const PACKED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/texts.bin"));
 
-/// The first type of each block, where the block begins, and its size when it is unpacked.
+/// Each block's first type, offset and uncompressed size.
 const BLOCKS: &[(&str, usize, usize)] = include!(concat!(env!("OUT_DIR"), "/blocks.rs"));
 
-/// The text of a field, or of the type itself where `field` is empty: of `io.k8s.api.core.v1.Pod`, `spec`.
+/// The description of a field, or of the type itself if `field` is empty: `io.k8s.api.core.v1.Pod`, `spec`.
 ///
-/// Unpacks about 50 KiB at each call: who needs a text often keeps it.
+/// Decompresses about 50 KiB per call, so cache a description that is needed often.
 pub fn describe(model: &str, field: &str) -> Option<String> {
     Reader::default().describe(model, field)
 }
 
-/// Reads texts, fast if they are asked for in the order of their types.
+/// Reads many descriptions; fast if they are read in the order of their types.
 #[derive(Debug, Default)]
 pub struct Reader {
     /// The block that was read last.
     block: Option<usize>,
     text: String,
-    /// The type that was asked for last, and where its texts are in the block.
+    /// The last type looked up, and its range in the block.
     model: String,
     record: Range<usize>,
 }
@@ -60,7 +58,7 @@ impl Reader {
         text.filter(|text| !text.is_empty()).map(str::to_owned)
     }
 
-    /// Where the texts of a type are, in the block that is unpacked for it.
+    /// Decompresses a type's block and returns its range there.
     fn find(&mut self, model: &str) -> Option<Range<usize>> {
         let wanted = BLOCKS.partition_point(|(first, ..)| *first <= model).checked_sub(1)?;
         if self.block != Some(wanted) {

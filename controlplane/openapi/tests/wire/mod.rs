@@ -1,4 +1,4 @@
-//! Messages of protobuf whose types nobody knows, so that two writers can be compared.
+//! Schemaless protobuf parsing, to compare two encoders.
 #![allow(dead_code, reason = "each test needs some of it")]
 
 /// The fields of a message by their numbers, and so in all messages of it: writers are free in their order.

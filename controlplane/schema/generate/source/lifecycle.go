@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// Lifecycle is what the project declares of a kind: the releases in which it came, was deprecated and goes.
+// Lifecycle holds the releases in which a kind was introduced, deprecated and removed.
 type Lifecycle struct {
 	Introduced, Deprecated, Removed string
 	// Replacement is the kind to use instead, as `group/version.Kind`.

@@ -1,10 +1,8 @@
 // Package source reads Go packages of the Kubernetes API from their text: no
 // package is compiled, so one program reads every minor there is.
 //
-// Owns: what is true of one tree of sources (the structs, their tags, the
-// markers in their comments, the declared constants).
-// Called by: the generator's main package.
-// Invariants: a type that cannot be expressed is an error, never left out.
+// It collects structs, their tags, comment markers and constants. A type that
+// cannot be expressed is an error, never left out.
 package source
 
 import (

@@ -1,9 +1,7 @@
-//! JSON without a type: what custom resources, patches and the cells of tables hold.
-//!
-//! Owns decoding and encoding of such values.
+//! Untyped JSON, as in custom resources, patches and table cells.
 //!
 //! # Invariants
-//! - Whole numbers that fit 64 bits stay whole, others are floats.
+//! - Integers that fit 64 bits stay integers, other numbers are floats.
 //! - Entries of objects are sorted by key, as Go prints its maps.
 //!
 //! Source: sigs.k8s.io/json, `UnmarshalCaseSensitivePreserveInts`.

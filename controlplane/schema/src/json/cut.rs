@@ -1,14 +1,14 @@
-//! JSON taken apart one level deep, the parts as they were written.
+//! JSON parsed one level deep; the children stay raw.
 //!
 //! # Invariants
 //! - The syntax was checked.
-//! - Of equal names the last counts, once the fields are in a map.
+//! - Of duplicate keys the last wins, once the fields are in a map.
 
 use bytes::Bytes;
 
 use super::scan::Scan;
 
-/// The parts of an object or a list.
+/// The raw children of an object or a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cut {
     /// Names and values.
@@ -18,7 +18,7 @@ pub enum Cut {
 }
 
 impl Cut {
-    /// Takes a text apart; none if it is neither object nor list.
+    /// Parses one level; none for a scalar.
     pub fn new(text: &Bytes) -> Option<Cut> {
         let mut scan = Scan { data: text, at: 0 };
         let first = scan.peek();

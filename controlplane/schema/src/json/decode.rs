@@ -1,11 +1,9 @@
 //! Decodes JSON into the tree of a type, as sigs.k8s.io/json decodes into a Go struct.
 //!
-//! Owns the walk, the errors of wrong types and the strict errors.
-//!
 //! # Invariants
 //! - The syntax was checked, so the walk cannot run past the end.
 //! - A duplicate field is decoded into the value the first one left, as Go does.
-//! - The first wrong type is the error of the whole, strict errors count only where there is none.
+//! - The first type error fails the decoding; strict errors are reported only if there is none.
 //!
 //! Source: sigs.k8s.io/json, internal/golang/encoding/json/decode.go.
 
@@ -20,7 +18,7 @@ use crate::go::quoted;
 use crate::table::{Schema, Shape, ShapeId, TypeId};
 use crate::{Object, Text, Value};
 
-/// An object and what strict decoding found wrong with its text.
+/// An object and its strict decoding errors.
 #[derive(Debug, Default)]
 pub struct Decoded {
     /// The object.
@@ -70,12 +68,12 @@ struct Top {
     id: TypeId,
 }
 
-/// What ends or marks a decoding.
+/// A decoding error, either returned at once or saved until the end.
 #[derive(Debug, Clone)]
 pub(crate) enum Fault {
     /// A value of the wrong type.
     Type { value: String, go_type: String, structure: String, field: String },
-    /// Any other text.
+    /// Any other message.
     Other(String),
 }
 
@@ -96,10 +94,10 @@ impl std::fmt::Display for Fault {
     }
 }
 
-/// How much text of strict errors is written for one body: their paths can be as long as the body itself.
+/// Limit on the total size of a body's strict errors: each path can be as long as the body itself.
 const STRICT_BYTES_MAX: usize = 1 << 20;
 
-/// One step of a strict path.
+/// One element of the field path in a strict error.
 pub(crate) enum Step<'a> {
     Key(Cow<'a, str>),
     Index(usize),
@@ -114,7 +112,7 @@ pub(crate) struct Decoder<'a> {
     pub(crate) saved: Option<Fault>,
     strict_errors: Vec<String>,
     strict_bytes: usize,
-    /// Whether a map came in several parts, so that its entries are still to be sorted.
+    /// Whether a map field was duplicated, so that its entries are still to be sorted.
     pub(crate) unsorted: bool,
     pub(crate) path: Vec<Step<'a>>,
     structure: Option<TypeId>,
@@ -216,7 +214,7 @@ impl<'a> Decoder<'a> {
         Ok(old)
     }
 
-    /// Records a value of the wrong type and goes on behind it.
+    /// Records a type error and skips the value.
     pub(crate) fn mismatch(&mut self, id: ShapeId, number_wanted: bool) -> Result<Option<Value>, Fault> {
         let value = self.scan.word(number_wanted);
         let go_type = self.schema.table.go_type(id);
@@ -231,7 +229,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// The fault with the field the walk is at, which also replaces the struct a nested decoding has named.
+    /// Adds the current field path to an error, replacing the struct that a nested decoding named.
     pub(crate) fn in_context(&self, fault: Fault) -> Fault {
         match fault {
             Fault::Type { value, go_type, field, structure } => {
@@ -250,7 +248,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Records a strict error: at most a hundred, each once. One that is already known is written too, to find that out.
+    /// Records a strict error: at most a hundred, each once. Duplicates are formatted too, and count towards the size limit.
     pub(crate) fn strict_error(&mut self, kind: &str, field: &str) {
         if self.strict_errors.len() >= 100 || self.strict_bytes > STRICT_BYTES_MAX {
             return;

@@ -1,7 +1,5 @@
 //! Encodes a tree to JSON, as Go's encoding/json prints the struct of its type.
 //!
-//! Owns the walk and the rules of omission.
-//!
 //! # Invariants
 //! - Fields come in Go's order, entries of maps sorted by key.
 //! - A missing field prints Go's zero value unless its tag omits it.
@@ -13,7 +11,7 @@ use crate::special::Special;
 use crate::table::{Field, Schema, Shape, ShapeId, TypeId};
 use crate::{Object, Text, Value};
 
-/// The JSON of an object of type `id`, with the line end the API server sends.
+/// The JSON of an object of type `id`, with the API server's trailing newline.
 pub fn encode(schema: Schema, id: TypeId, object: &Object) -> Vec<u8> {
     let mut out = Vec::with_capacity(1024);
     write_object(schema, id, object, &mut out);
@@ -191,7 +189,7 @@ fn is_zero(shape: Shape, value: &Value) -> bool {
     }
 }
 
-/// Writes JSON without spaces the way Go's `MarshalIndent` prints it: two spaces a level. Where thousands of elements are
+/// Indents compact JSON as Go's `MarshalIndent` does: two spaces a level. Where thousands of elements are
 /// thousands of levels deep, and the text would become many times as long, the rest is not indented.
 pub fn indent(data: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(data.len() * 2);

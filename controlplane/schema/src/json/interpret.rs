@@ -1,6 +1,4 @@
-//! Reads which kind a JSON body says it is, before anything else is decoded.
-//!
-//! Owns kind and apiVersion of a body.
+//! Reads `kind` and `apiVersion` of a JSON body before anything else is decoded.
 //!
 //! # Invariants
 //! - The syntax is checked first.
@@ -11,7 +9,7 @@
 use super::scan::Scan;
 use super::syntax;
 
-/// What a body says it is.
+/// Group, version and kind of a body.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TypeMeta {
     /// The group; empty for core.

@@ -1,7 +1,5 @@
 //! JSON as the API server reads and writes it.
 //!
-//! Owns the codec and the text of its errors.
-//!
 //! # Invariants
 //! - Decoding is case-sensitive and keeps integers exact.
 //! - What Go's encoding/json prints for the struct is what the encoder prints.
@@ -38,5 +36,5 @@ pub(crate) use scan::Scan;
 pub use shapes::bad_byte;
 pub use syntax::check;
 
-/// How deep a tree may be; what is only skipped or kept as written may be as deep as upstream's 10,000.
+/// Maximum depth of a decoded tree. Skipped and raw JSON may be as deep as upstream's 10,000.
 pub(crate) const TREE_DEPTH_MAX: usize = 500;

@@ -1,7 +1,5 @@
 //! Numbers in JSON, as Go writes them.
 //!
-//! Owns the text of floats.
-//!
 //! # Invariants
 //! - The shortest digits that read back as the same number.
 //!
@@ -24,7 +22,7 @@ pub(crate) fn write_float(number: f64, out: &mut Vec<u8>) {
     }
 }
 
-/// Writes a whole number.
+/// Writes an integer.
 pub(crate) fn write_int(number: i64, out: &mut Vec<u8>) {
     let mut digits = [0u8; 20];
     let mut at = digits.len();

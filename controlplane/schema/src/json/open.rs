@@ -1,6 +1,4 @@
-//! Objects that have types for some of their fields, and any JSON in the others: those of custom resources.
-//!
-//! Owns their decoding and encoding.
+//! The JSON codec of custom resources: typed metadata, untyped JSON in all other fields.
 //!
 //! # Invariants
 //! - All fields are sorted by name, those of metadata too, since to Go such an object is a map.

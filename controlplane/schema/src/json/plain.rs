@@ -1,9 +1,7 @@
-//! The tree of an object as its JSON shows it, without a type: what patches and owners of fields are about.
-//!
-//! Owns the way from a typed tree to a plain one.
+//! Converts a typed object to unstructured, the form that patches and field management work on.
 //!
 //! # Invariants
-//! - What the encoder prints of an object is what it prints of the plain tree, but for the order of fields.
+//! - Both forms encode to the same JSON, except for the order of fields.
 //! - The entries of every object are sorted.
 //!
 //! Source: apimachinery, pkg/runtime/converter.go, `ToUnstructured`; structured-merge-diff, `value/structreflect.go`,
@@ -15,20 +13,20 @@ use crate::special::Special;
 use crate::table::{Field, Schema, Shape, ShapeId, TypeId};
 use crate::{Object, Text, Value};
 
-/// The plain tree of an object of type `id`.
+/// The unstructured form of an object of type `id`.
 pub fn plain(schema: Schema, id: TypeId, object: &Object) -> Object {
     Walk { schema, compares: false, inside: false }.structure(id, object, &[])
 }
 
-/// The plain tree that is compared to find out what changed, without the field at the path `hidden`.
+/// The unstructured form for change detection, without the field at the path `hidden`.
 ///
-/// Upstream compares lists that have one owner as Go does it: an empty list or map in one of their elements is not the
+/// Upstream compares atomic lists as Go does: an empty list or map in one of their elements is not the
 /// same as a missing one, although JSON shows neither.
 pub fn compared(schema: Schema, id: TypeId, object: &Object, hidden: &[&str]) -> Object {
     Walk { schema, compares: true, inside: false }.structure(id, object, hidden)
 }
 
-/// The plain value of a field.
+/// The unstructured value of a field.
 pub(super) fn member(schema: Schema, field: &Field, value: &Value) -> Value {
     Walk { schema, compares: false, inside: false }.value(field.shape, Some(field), Some(value))
 }
@@ -37,7 +35,6 @@ pub(super) fn member(schema: Schema, field: &Field, value: &Value) -> Value {
 struct Walk {
     schema: Schema,
     compares: bool,
-    /// Whether this is inside a list that has one owner.
     inside: bool,
 }
 
@@ -118,7 +115,7 @@ impl Walk {
     }
 }
 
-/// A value as untyped JSON has it: bytes are text, whole numbers are signed.
+/// A scalar as untyped JSON has it: bytes are base64 strings, integers are signed.
 fn number(value: Value) -> Value {
     match value {
         Value::Uint(number) => i64::try_from(number).map_or(Value::Float(number as f64), Value::Int),

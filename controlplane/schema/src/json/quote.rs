@@ -1,7 +1,5 @@
 //! Strings in JSON and in error texts: Go's way to quote, to unquote and to compact.
 //!
-//! Owns escapes.
-//!
 //! # Invariants
 //! - `<`, `>`, `&`, U+2028 and U+2029 are always escaped, as Go's encoder does by default.
 //!
@@ -66,7 +64,7 @@ fn hex(digits: &[u8]) -> u32 {
     digits.fold(0, |sum, &digit| sum * 16 + char::from(digit).to_digit(16).unwrap_or_default())
 }
 
-/// Bytes that may stand in a JSON string as they are.
+/// Bytes that need no escape in a JSON string.
 const PLAIN: [bool; 256] = {
     let mut plain = [true; 256];
     let mut at = 0;
@@ -167,9 +165,9 @@ pub(crate) fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// Writes JSON that was kept as written: without spaces, and escaped as [`write_string`] does.
+/// Writes raw JSON without whitespace, escaped as [`write_string`] does.
 pub fn compact(raw: &[u8], out: &mut Vec<u8>) {
-    // Most JSON that is kept as written is compact already: what managed fields hold always is.
+    // Most raw JSON is compact already; that of managed fields always is.
     if is_compact(raw) {
         out.extend_from_slice(raw);
         return;

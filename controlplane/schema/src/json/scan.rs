@@ -1,7 +1,5 @@
 //! Moves through JSON whose syntax was checked, token by token.
 //!
-//! Owns the position.
-//!
 //! # Invariants
 //! - The syntax was checked, so nothing is checked here.
 //! - Past the end there is nothing, and every loop ends.
@@ -93,7 +91,7 @@ impl<'a> Scan<'a> {
         &self.data[from..self.at]
     }
 
-    /// Past the value that begins here; its text.
+    /// Skips the next value and returns its byte range.
     pub(crate) fn raw(&mut self) -> (usize, usize) {
         self.peek();
         let from = self.at;
@@ -101,7 +99,7 @@ impl<'a> Scan<'a> {
         (from, self.at)
     }
 
-    /// Past the value that begins here, without recursion.
+    /// Skips the next value, without recursion.
     pub(crate) fn skip(&mut self) {
         let mut depth = 0usize;
         loop {
@@ -132,7 +130,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// What Go's errors call the value that begins here; with the digits of a number where it was a number's place.
+    /// The next value's description in Go's errors; it includes the digits if a number was expected.
     pub(crate) fn word(&mut self, number_wanted: bool) -> String {
         match self.peek() {
             b'"' => "string".to_owned(),

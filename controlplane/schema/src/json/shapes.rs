@@ -1,7 +1,5 @@
 //! Decodes the shapes that are not structs: lists, maps, bytes, numbers and the special types.
 //!
-//! Owns their rules of null, of duplicates and of wrong types.
-//!
 //! # Invariants
 //! - A list keeps nil apart from empty.
 //! - An error of a special type ends the decoding at once, as an error of UnmarshalJSON does in Go.
@@ -47,8 +45,8 @@ impl Table {
 }
 
 impl<'a> Decoder<'a> {
-    /// Steps behind the bracket of a list or a map. Where there is none, goes on behind what stands there: a null, or a
-    /// value of the wrong type, which is recorded.
+    /// Consumes the opening bracket of a list or a map. Otherwise skips the value and returns false; anything but null is
+    /// recorded as a type error.
     fn opens(&mut self, id: ShapeId, bracket: u8) -> Result<bool, Fault> {
         match self.scan.peek() {
             found if found == bracket => {
@@ -122,7 +120,7 @@ impl<'a> Decoder<'a> {
             self.path.pop();
             map.entries.push((name, value));
         }
-        // A map that came before is sorted at the end, since yet another part may follow.
+        // A duplicated map is sorted at the end, since yet another duplicate may follow.
         if first {
             map.sort_map();
         } else {
@@ -279,7 +277,7 @@ impl<'a> Decoder<'a> {
         }))
     }
 
-    /// One schema, or what else may stand in its place: decoded on its own, without strict checks.
+    /// A `JSONSchemaPropsOr…` union, decoded on its own and without strict checks.
     fn schema_or(&mut self, id: ShapeId, special: Special) -> Result<Option<Value>, Fault> {
         let (one, many) = self.schema.table.schemas_beside(id);
         let names = self.schema.table.strings;
@@ -301,7 +299,7 @@ impl<'a> Decoder<'a> {
         };
         let empty = Value::Object(Object::new());
         Ok(match value {
-            // An empty list is nothing to these types.
+            // An empty list is the zero value of these types.
             Some(Value::List(items)) if items.is_empty() => None,
             None => Some(empty),
             value => value,
@@ -340,7 +338,8 @@ fn base64(text: &str) -> Result<Bytes, String> {
         .map_err(|_| format!("illegal base64 data at input byte {}", bad_byte(text, b"+/")))
 }
 
-/// Where Go's decoder of base64 stops whose last two digits are `last`. Source: Go, encoding/base64, `decodeQuantum`.
+/// The offset at which Go's base64 decoder fails; `last` are the last two characters of the alphabet.
+/// Source: Go, encoding/base64, `decodeQuantum`.
 pub fn bad_byte(text: &str, last: &[u8; 2]) -> usize {
     let bytes = text.as_bytes();
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || last.contains(&byte);

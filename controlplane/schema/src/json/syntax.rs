@@ -1,7 +1,5 @@
 //! Checks that bytes are one JSON value, with the error texts of Go's scanner.
 //!
-//! Owns the grammar and the limit of nesting.
-//!
 //! # Invariants
 //! - No recursion.
 //!
@@ -9,7 +7,7 @@
 
 use crate::go::quoted;
 
-/// Nesting that Go's scanner refuses to exceed.
+/// The nesting limit of Go's scanner.
 const DEPTH_MAX: usize = 10_000;
 
 /// What the scanner expects next.

@@ -1,7 +1,5 @@
 //! Decodes the message of a type into a tree.
 //!
-//! Owns the walk.
-//!
 //! # Invariants
 //! - As in the generated Go code an embedded message that comes twice is merged, any other field that comes twice is replaced,
 //!   and unknown fields are skipped.
@@ -35,7 +33,7 @@ struct Decoder<'a> {
     depth: usize,
     /// Whether the entries of a map did not come in order.
     unsorted: bool,
-    /// The bytes behind the ends of entries that belong to their values too.
+    /// Bytes read past the ends of map entries; see `entry`.
     read_twice: usize,
 }
 
@@ -66,7 +64,7 @@ impl Table {
     }
 }
 
-/// What Go calls a field.
+/// A field's Go name.
 fn go_name(table: &Table, field: &Field) -> String {
     if let Some(name) = field.go {
         return name.to_owned();
@@ -184,9 +182,9 @@ impl Decoder<'_> {
         }
     }
 
-    /// One entry of a map, which ends at `to`. As in the generated code its key and its value are bounded by the end of
-    /// the message around it alone, and what they take behind `to` is read again: here not more than there are bytes in
-    /// all, since entries in entries would double the work each time.
+    /// One map entry, ending at `to`. As in the generated code, key and value are bounded only by the enclosing message, and
+    /// bytes past `to` are read again. Here that is limited to the input's size, since nested entries would double the work
+    /// at each level.
     fn entry(
         &mut self,
         inner: ShapeId,
@@ -202,7 +200,7 @@ impl Decoder<'_> {
             match number {
                 1 => name = self.text(wire.bytes()?),
                 2 => {
-                    // The generated code does not look at the form here.
+                    // The generated code ignores the wire type here.
                     let form = wire_of(self.schema.table.shape(inner));
                     value = self.value(inner, Tag { number: 2, wire: form }, &mut wire, None, wrong)?;
                 }
@@ -272,7 +270,7 @@ impl Decoder<'_> {
                 let message = table.shapes[id.0 as usize].written;
                 let message = message.rsplit('.').next().unwrap_or(message);
                 let items = self.items(message, list, wire.bytes()?, wrong)?;
-                // Behind a length a missing list is an empty one, as Go makes it.
+                // A wrapper message without items is an empty list, as in Go.
                 Some(items.unwrap_or_else(|| Value::List(Vec::new())))
             }
             Shape::Pointer(inner) => self.value(inner, tag, wire, old, wrong)?,
@@ -352,7 +350,7 @@ impl Decoder<'_> {
             match (tag.number, tag.wire) {
                 (1, 2) => {
                     let raw = wire.bytes()?;
-                    // Upstream takes anything here and fails each time it writes the object as JSON.
+                    // Upstream accepts anything here and fails each time it writes the object as JSON.
                     if !raw.is_empty() {
                         crate::json::check(raw).map_err(|error| {
                             ProtoError::Value(format!(
@@ -374,7 +372,7 @@ fn whole(number: i64) -> Option<Value> {
     (number != 0).then_some(Value::Int(number))
 }
 
-/// The form a shape is written in.
+/// The protobuf wire type of a shape.
 pub(crate) fn wire_of(shape: Shape) -> u8 {
     match shape {
         Shape::Bool | Shape::Int32 | Shape::Int64 | Shape::Uint8 | Shape::Uint32 | Shape::Uint64 => 0,

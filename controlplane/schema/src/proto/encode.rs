@@ -1,7 +1,5 @@
 //! Encodes a tree to the message of its type.
 //!
-//! Owns the walk.
-//!
 //! # Invariants
 //! - Byte for byte what the generated Go code writes.
 //! - Fields are visited from the last to the first because the buffer fills from its end.
@@ -132,7 +130,7 @@ impl Encoder {
         }
     }
 
-    /// The message of a type whose codec is written by hand.
+    /// The message of a type with custom marshalling.
     fn special(&mut self, id: ShapeId, special: Special, value: Option<&Value>) {
         match special {
             Special::Time

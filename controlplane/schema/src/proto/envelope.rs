@@ -1,7 +1,7 @@
-//! The envelope around a stored or sent message: four bytes, then the kind, the message and two content fields.
+//! The protobuf envelope: a four-byte prefix, then a `runtime.Unknown` with TypeMeta, the message and two content fields.
 //!
 //! # Invariants
-//! - What [`seal`] wrote, [`open`] reads.
+//! - [`wrap_envelope`] and [`parse_envelope`] round-trip.
 //!
 //! Source: apimachinery, pkg/runtime/types_proto.go and pkg/runtime/serializer/protobuf.
 
@@ -16,7 +16,7 @@ use crate::{Object, Text, Value};
 /// The first bytes of every enveloped message.
 pub const PREFIX: &[u8; 4] = b"k8s\0";
 
-/// An opened envelope.
+/// A parsed envelope.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Envelope {
     /// `apps/v1`.
@@ -25,13 +25,13 @@ pub struct Envelope {
     pub kind: Text,
     /// The message.
     pub raw: Bytes,
-    /// How it is encoded further; empty in practice.
+    /// The message's content encoding; empty in practice.
     pub content_encoding: Text,
-    /// What it is; empty for protobuf.
+    /// The message's content type; empty for protobuf.
     pub content_type: Text,
 }
 
-/// Opens an envelope.
+/// Parses an envelope.
 ///
 /// # Errors
 /// Go's error.
@@ -89,7 +89,7 @@ pub fn seal(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
     [&head(api_version, kind, raw.len()), raw, TAIL].concat()
 }
 
-/// What stands before a message of this length in its envelope.
+/// The envelope's bytes before a message of this length.
 pub(crate) fn head(api_version: &str, kind: &str, length: usize) -> Vec<u8> {
     let mut out = Reverse::new();
     out.varint(length as u64);
@@ -102,7 +102,7 @@ pub(crate) fn head(api_version: &str, kind: &str, length: usize) -> Vec<u8> {
     out.finish()
 }
 
-/// What stands behind a message in its envelope: its encoding and type, both empty.
+/// The envelope's bytes after the message: content encoding and type, both empty.
 pub(crate) const TAIL: &[u8] = &[3 << 3 | 2, 0, 4 << 3 | 2, 0];
 
 /// The message of a watch event around an encoded object; it has no envelope itself.
@@ -115,12 +115,12 @@ pub fn watch_event(verb: &str, object: &[u8]) -> Vec<u8> {
     out.finish()
 }
 
-/// Encodes an object of type `id` with its envelope; kind and version are those the object says.
+/// Encodes an object of type `id` in an envelope with the object's `kind` and `apiVersion`.
 pub fn encode(schema: Schema, id: TypeId, object: &Object) -> Vec<u8> {
     seal(object.api_version(), object.kind(), &encode_message(schema, id, object))
 }
 
-/// Decodes the message of an envelope as an object of type `id`, which then says its kind and version.
+/// Decodes an envelope's message as an object of type `id`, and sets its `kind` and `apiVersion`.
 ///
 /// # Errors
 /// Go's error.

@@ -1,7 +1,5 @@
 //! Protobuf as Kubernetes stores and sends it.
 //!
-//! Owns the messages, driven by the table, and the envelope around them.
-//!
 //! # Invariants
 //! - What the generated Go code writes for a struct is what the encoder writes: numbers ascend, a field that is no pointer is
 //!   always there, entries of maps are sorted.

@@ -1,14 +1,11 @@
 //! A buffer that is filled from its end, so that the length of a message is known when its tag is written.
 //!
-//! Owns the buffer.
-//!
 //! # Invariants
 //! - `len` counts what was written.
 //! - Nothing already written moves except when the buffer grows.
 //!
 //! Source: the idea of gogo protobuf's `MarshalToSizedBuffer`.
 
-/// The buffer.
 pub(super) struct Reverse {
     buffer: Vec<u8>,
     at: usize,
@@ -37,14 +34,14 @@ impl Reverse {
         self.buffer = grown;
     }
 
-    /// Puts bytes before what was written.
+    /// Prepends bytes.
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
         self.reserve(bytes.len());
         self.at -= bytes.len();
         self.buffer[self.at..self.at + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// Puts a varint before what was written.
+    /// Prepends a varint.
     pub(super) fn varint(&mut self, mut value: u64) {
         let mut digits = [0u8; 10];
         let mut length = 0;
@@ -60,12 +57,12 @@ impl Reverse {
         self.bytes(&digits[..length]);
     }
 
-    /// Puts a tag before what was written.
+    /// Prepends a tag.
     pub(super) fn tag(&mut self, number: u32, wire: u8) {
         self.varint(u64::from(number) << 3 | u64::from(wire));
     }
 
-    /// Puts the tag and the length of what was written since `from` before it.
+    /// Prepends tag and length to the bytes written since `from`.
     pub(super) fn close(&mut self, number: u32, from: usize) {
         self.varint((self.len() - from) as u64);
         self.tag(number, 2);

@@ -1,6 +1,4 @@
-//! The messages of the small types whose codec is written by hand: times, durations, quantities, int-or-string.
-//!
-//! Owns their bytes.
+//! The messages of the small types with custom marshalling: times, durations, quantities, int-or-string.
 //!
 //! # Invariants
 //! - A zero time is an empty message.
@@ -112,7 +110,7 @@ pub(crate) fn read_duration(data: &[u8]) -> Result<i64, ProtoError> {
 const IMPOSSIBLE: &str =
     "json: error calling MarshalJSON for type intstr.IntOrString: impossible IntOrString.Type";
 
-/// The number, and the text if it is one.
+/// The integer, and the string if the type is String.
 pub(crate) fn read_int_or_string(data: &[u8]) -> Result<(i32, Option<&[u8]>), ProtoError> {
     let (mut is_text, mut number, mut text): (_, _, &[u8]) = (false, 0, &[]);
     let mut wire = Wire::new(data);

@@ -1,13 +1,11 @@
 //! The wire form of protobuf: tags, varints and lengths, with the error texts of the generated Go code.
 //!
-//! Owns reading.
-//!
 //! # Invariants
 //! - Never reads past its slice.
 //!
 //! Source: k8s.io/api, generated.pb.go, `Unmarshal` and `skipGenerated`.
 
-/// Why bytes are no message.
+/// A protobuf decoding error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProtoError {
     /// The data ends inside a field.
@@ -38,7 +36,7 @@ pub enum ProtoError {
     /// The end of a group where a field should begin.
     #[error("proto: {0}: wiretype end group for non-group")]
     EndGroup(&'static str),
-    /// A field that is written in another form than its type has.
+    /// A field with the wrong wire type.
     #[error("proto: wrong wireType = {wire} for field {field}")]
     WrongWireType {
         /// The wire type.
@@ -58,12 +56,12 @@ pub enum ProtoError {
     /// No envelope.
     #[error("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")]
     NoPrefix,
-    /// Nothing behind the prefix.
+    /// Nothing after the prefix.
     #[error("empty body")]
     EmptyBody,
 }
 
-/// A field's number and the form it is written in.
+/// A field's number and wire type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tag {
     pub(crate) number: u32,
@@ -128,14 +126,14 @@ impl<'a> Wire<'a> {
         Ok(Tag { number: number as u32, wire })
     }
 
-    /// Bytes with their length before them.
+    /// A length-delimited value.
     #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], ProtoError> {
         let (from, to) = self.range()?;
         Ok(&self.data[from..to])
     }
 
-    /// Where bytes with their length before them begin and end.
+    /// The byte range of a length-delimited value.
     #[inline]
     pub(crate) fn range(&mut self) -> Result<(usize, usize), ProtoError> {
         let length = self.varint()?;
@@ -157,7 +155,7 @@ impl<'a> Wire<'a> {
         Ok(bytes.iter().rev().fold(0, |sum, &byte| sum << 8 | u64::from(byte)))
     }
 
-    /// Past the value of a field.
+    /// Skips a field's value.
     #[inline]
     pub(crate) fn skip(&mut self, wire: u8) -> Result<(), ProtoError> {
         match wire {

@@ -1,6 +1,4 @@
-//! The types whose codec is written by hand upstream, and so here.
-//!
-//! Owns their list and one module for each that has rules of its own.
+//! The types that have custom marshalling upstream.
 //!
 //! # Invariants
 //! - A module is pure: text in, canonical text out, or upstream's error text.
@@ -23,15 +21,15 @@ pub enum Special {
     Quantity,
     /// `intstr.IntOrString`.
     IntOrString,
-    /// `metav1.FieldsV1`: JSON kept as written.
+    /// `metav1.FieldsV1`: raw JSON.
     FieldsV1,
-    /// `runtime.RawExtension`: JSON kept as written.
+    /// `runtime.RawExtension`: raw JSON.
     RawExtension,
-    /// apiextensions' `JSON`: JSON kept as written. `runtime.Unknown` and `metav1.GroupVersion`, which no field has, too.
+    /// apiextensions' `JSON`: raw JSON. Also `runtime.Unknown` and `metav1.GroupVersion`, which no field uses.
     Json,
     /// apiextensions' `JSONSchemaPropsOrArray`: one schema, or a list of them.
     SchemaOrArray,
-    /// apiextensions' `JSONSchemaPropsOrBool`: one schema, or a truth value.
+    /// apiextensions' `JSONSchemaPropsOrBool`: one schema, or a boolean.
     SchemaOrBool,
     /// apiextensions' `JSONSchemaPropsOrStringArray`: one schema, or names.
     SchemaOrStrings,
@@ -56,7 +54,7 @@ impl Special {
         })
     }
 
-    /// Whether its JSON is kept as it was written.
+    /// Whether it holds raw JSON.
     pub fn is_raw(self) -> bool {
         matches!(self, Special::FieldsV1 | Special::RawExtension | Special::Json)
     }

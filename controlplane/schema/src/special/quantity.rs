@@ -1,17 +1,15 @@
 //! Quantities: `100m`, `1Gi`, `12e6`, kept in the format they were given and written in canonical form.
 //!
-//! Owns parsing and the canonical text, upstream's peculiarities included.
-//!
 //! # Invariants
-//! - Exact.
-//! - No float decides anything. The work is linear in the length of the text: an exponent beyond what a number can mean is
-//!   refused rather than computed.
+//! - Arithmetic is exact: no float decides anything.
+//!
+//! Cost: linear in the length of the string, because a huge exponent is rejected rather than computed.
 //!
 //! Source: apimachinery, pkg/api/resource: quantity.go, suffix.go, amount.go.
 
 use std::borrow::Cow;
 
-/// Why a text is no quantity.
+/// A quantity parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
     /// It has characters that no quantity has.
@@ -39,7 +37,7 @@ pub enum Format {
 /// The format of a quantity, and its number if upstream holds it in 64 bits: a mantissa and an exponent of ten, as written.
 ///
 /// # Errors
-/// It is no quantity.
+/// The string is not a quantity.
 pub fn held(text: &str) -> Result<(Format, Option<(i64, i32)>), QuantityError> {
     canonical(text)?;
     if text == "0" {
@@ -63,7 +61,7 @@ struct Parts<'a> {
 /// The canonical text of a quantity.
 ///
 /// # Errors
-/// It is no quantity.
+/// The string is not a quantity.
 pub fn canonical(text: &str) -> Result<Cow<'_, str>, QuantityError> {
     if text.is_empty() {
         return Err(QuantityError::Format);

@@ -1,6 +1,6 @@
 //! Points in time as the API writes them: RFC 3339 in UTC, to the second or to the microsecond.
 //!
-//! Owns parsing with Go's leniency and Go's error texts, and the canonical text.
+//! Parsing has Go's leniency and Go's error messages.
 //!
 //! # Invariants
 //! - The canonical text of a parsed time parses to the same time.
@@ -10,7 +10,7 @@
 
 use crate::go::quoted_ascii;
 
-/// How fine a time is written.
+/// The precision of a serialized time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Precision {
     /// `metav1.Time`.
@@ -36,7 +36,7 @@ impl Instant {
 const SECOND: &str = "2006-01-02T15:04:05Z07:00";
 const MICRO: &str = "2006-01-02T15:04:05.000000Z07:00";
 
-/// What can be wrong at one element of the layout.
+/// A parse error at one element of the layout.
 enum Fault {
     Bad,
     Range(&'static str),
@@ -55,7 +55,7 @@ pub fn parse(text: &str, precision: Precision) -> Result<Instant, String> {
     reader.finish(day, seconds - offset, nanos)
 }
 
-/// Parses a time of UTC that does not say so: a day alone (`2006-01-02`), or a day and a time of day.
+/// Parses a time without a zone as UTC: a date (`2006-01-02`), or a date and a time of day.
 ///
 /// # Errors
 /// The text of Go's `ParseError`.
@@ -67,7 +67,7 @@ pub fn parse_local(text: &str, has_clock: bool) -> Result<Instant, String> {
     reader.finish(day, seconds, nanos)
 }
 
-/// Reads a canonical text again, also one that [`parse`] refuses as Go does: of a year that has not four digits.
+/// Parses a canonical string, including years without four digits, which [`parse`] rejects as Go does.
 pub(crate) fn read_back(text: &str, precision: Precision) -> Option<Instant> {
     if let Ok(instant) = parse(text, precision) {
         return Some(instant);

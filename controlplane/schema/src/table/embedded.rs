@@ -1,10 +1,7 @@
-//! The text of the schema, taken into the program when it is built.
-//!
-//! Owns the list of files.
+//! The schema's data files, embedded at build time.
 //!
 //! # Invariants
-//! - Every file of `data/types` is in the list.
-//! - A test compares it with the folder.
+//! - Every file of `data/types` is listed; a test compares the list with the folder.
 
 macro_rules! types {
     ($($name:literal),* $(,)?) => {

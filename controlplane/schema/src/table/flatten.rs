@@ -1,7 +1,5 @@
 //! Puts the fields of embedded structs where JSON shows them: in the parent, at the place of the embedded one.
 //!
-//! Owns the lists of members and of numbered fields of each type.
-//!
 //! # Invariants
 //! - Members keep Go's order.
 //! - A name nearer to the struct hides one that is deeper, as Go does.
@@ -36,7 +34,7 @@ pub(super) fn all(table: &mut Table) {
     }
 }
 
-/// The members without which JSON is not complete, as bits.
+/// Bit set of the members that JSON emits even if they are unset.
 fn always(table: &Table, id: TypeId) -> u64 {
     let members = table.members(id);
     if members.len() > 64 {
@@ -50,8 +48,8 @@ fn always(table: &Table, id: TypeId) -> u64 {
     bits.fold(0, |all, bit| all | bit)
 }
 
-/// Orders the fields of a struct by their numbers. The members of an embedded struct stand together and in their own
-/// order, so the place of the first one is enough to find the others; a test holds the data to that.
+/// Orders the fields of a struct by their numbers. The members of an embedded struct are contiguous and in order, so the
+/// index of the first is enough to find the others; a test checks this for all data.
 fn number(table: &mut Table, id: TypeId) {
     let (first, end) = table.type_of(id).fields;
     let members = table.members(id);

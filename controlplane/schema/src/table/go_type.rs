@@ -1,7 +1,5 @@
 //! Prints a shape the way Go's reflection does, for the texts of errors: `[]v1.Container`, `map[string]string`.
 //!
-//! Owns that text.
-//!
 //! # Invariants
 //! - A package is named by its last element (`core.v1` is `v1`), as Go names it.
 //!

@@ -1,6 +1,4 @@
-//! How groups and versions are ordered where they are listed.
-//!
-//! Owns the grammar of `data/groups.txt`.
+//! The discovery priorities of groups and versions, from `data/groups.txt`.
 //!
 //! # Invariants
 //! - A group or version without a line comes after all that have one.

@@ -1,9 +1,7 @@
-//! The resources and subresources of each group and version.
-//!
-//! Owns the grammar of `data/kinds.txt`.
+//! The resources and subresources of each group and version, from `data/kinds.txt`.
 //!
 //! # Invariants
-//! - Order of the text, which is sorted by group, version and name.
+//! - Resources keep the file's order: by group, version and name.
 
 use super::parse::{ParseError, since};
 use super::{Since, Table};
@@ -23,12 +21,12 @@ pub struct Resource {
     pub namespaced: bool,
     /// The minors that know it.
     pub since: Since,
-    /// The other words of the line: `short=po verbs=get,list storage=v1 ...`.
+    /// The rest of the line: `short=po verbs=get,list storage=v1 ...`.
     pub words: &'static str,
 }
 
 impl Resource {
-    /// A resource that a definition of a custom resource describes. `kind` and `words` are written as in the data.
+    /// The resource of a CRD. `kind` and `attributes` have the data file's syntax.
     pub fn custom(
         (group, version): (&'static str, &'static str),
         name: &'static str,

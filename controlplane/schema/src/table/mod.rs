@@ -1,11 +1,9 @@
 //! The table of Kubernetes types, fields and resources, read once from the text beside this crate.
 //!
-//! Owns the compact arrays and their lookups.
-//!
 //! # Invariants
 //! - Immutable after the first use.
 //! - A name is a slice of the embedded text, never a copy.
-//! - What a minor version lacks is filtered by [`Since`], so the three minors share one table.
+//! - Entries are filtered by [`MinorRange`], so the three minors share one table.
 //!
 //! Source: the struct tags of k8s.io/api, written as text by `controlplane/schema/generate`.
 
@@ -47,7 +45,7 @@ impl Minor {
     pub const OLDEST: Minor = Minor(35);
 }
 
-/// The minors that have a line: both ends inclusive.
+/// The minors in which an entry exists, both ends inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Since {
     pub(crate) first: u8,
@@ -57,13 +55,13 @@ pub struct Since {
 impl Since {
     pub(crate) const ALWAYS: Since = Since { first: 0, last: u8::MAX };
 
-    /// Whether `minor` has it.
+    /// Whether `minor` is in the range.
     pub fn holds(self, minor: Minor) -> bool {
         (self.first..=self.last).contains(&minor.0)
     }
 }
 
-/// What a Go type looks like, one step deep.
+/// The outermost level of a Go type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Shape {
     /// `bool`.
@@ -88,7 +86,7 @@ pub enum Shape {
     Any,
     /// A struct.
     Struct(TypeId),
-    /// A type whose codec is written by hand.
+    /// A type with custom marshalling.
     Special(Special),
     /// A list in JSON, a message with the field `items = 1` in protobuf; the shape of the list.
     Wrapped(ShapeId),
@@ -130,17 +128,17 @@ pub struct Type {
     pub(crate) package: u16,
     /// Whether it embeds TypeMeta, so that kind and apiVersion are its first fields.
     pub is_kind: bool,
-    /// Whether its fields have one owner together.
+    /// Whether it is atomic for server-side apply.
     pub is_atomic: bool,
-    /// Whether it may have other fields than those that are declared, which hold any JSON.
+    /// Whether it accepts undeclared fields, which hold any JSON.
     pub is_open: bool,
     pub(crate) fields: (u32, u32),
     pub(crate) members: (u32, u32),
     pub(crate) numbered: (u32, u32),
-    /// The members that JSON shows even if they are missing, one bit each; all of them if there are more than bits.
+    /// Bit set of the members that JSON emits even if unset; all bits for more than 64 members.
     pub(crate) always: u64,
     pub(crate) since: Since,
-    /// The words of its line behind its name: `union`, `struct=atomic`.
+    /// The rest of its line: `union`, `struct=atomic`.
     pub words: &'static str,
 }
 
@@ -158,7 +156,7 @@ pub struct Field {
     pub(crate) flags: u16,
     /// The minors that have it.
     pub since: Since,
-    /// Merge, list and map rules, defaults: the words of the line that codecs do not need.
+    /// The markers that codecs do not need: patch strategy, list and map type, default.
     pub rules: &'static str,
 }
 
@@ -204,17 +202,17 @@ impl Field {
         self.go.map_or_else(|| first.to_uppercase() + rest, str::to_owned)
     }
 
-    /// A list whose elements have owners of their own, known by their values.
+    /// Whether the list type is `set`.
     pub fn is_set(&self) -> bool {
         self.flags & Self::SET != 0
     }
 
-    /// A list whose elements have owners of their own, known by the fields of the rule `keys`.
+    /// Whether the list type is `map`; the rule `keys` has the key fields.
     pub fn is_keyed(&self) -> bool {
         self.flags & Self::KEYED != 0
     }
 
-    /// Whether a map or struct has one owner here, where the field says so; its type may say it too.
+    /// Whether the field marks its map or struct atomic or granular; none leaves it to the type.
     pub fn is_atomic(&self) -> Option<bool> {
         match self.flags & (Self::ATOMIC | Self::GRANULAR) {
             0 => None,

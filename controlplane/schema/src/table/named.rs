@@ -1,6 +1,4 @@
-//! The names of types in OpenAPI, and the values that a named string may have.
-//!
-//! Owns both.
+//! The OpenAPI names of types, and the values of enums.
 //!
 //! # Invariants
 //! - A name is that of the package that declares the type, wherever it is used.
@@ -16,13 +14,13 @@ impl Table {
         format!("{}.{}", self.package_of(id).model, self.type_of(id).name)
     }
 
-    /// The same for a shape that is a type of its own: a struct, or one whose codec is written by hand.
+    /// The same for a shape that is a struct or has custom marshalling.
     pub fn model_of_shape(&self, id: ShapeId) -> String {
         let (package, name) = self.home(id, self.shapes[id.0 as usize].written);
         format!("{}.{name}", self.packages[usize::from(package)].model)
     }
 
-    /// The package that declares what a shape's package calls `written`, and its name there.
+    /// The declaring package and unqualified name of the type reference `written`.
     fn home<'a>(&self, id: ShapeId, written: &'a str) -> (u16, &'a str) {
         let package = self.shapes[id.0 as usize].package;
         let Some((other, name)) = written.rsplit_once('.') else { return (package, written) };
@@ -32,7 +30,7 @@ impl Table {
 }
 
 impl Schema {
-    /// The values that a string may have, if its type declares them; in the order of the alphabet.
+    /// The values of a string enum, sorted; none for other types.
     pub fn values(self, id: ShapeId) -> Option<impl Iterator<Item = &'static str>> {
         let (_, name) = self.table.shapes[id.0 as usize].written.split_once('(')?;
         let (package, name) = self.table.home(id, name.trim_end_matches(')'));
@@ -42,7 +40,7 @@ impl Schema {
         };
         let mut enums = self.table.enums.iter();
         let (.., words) = enums.find(|(at, known, words)| *at == package && *known == name && held(words))?;
-        // What has spaces, or nothing, stands in quotes; so does no `since=`.
+        // Empty values and values with spaces are quoted; `since=` never is.
         let mut rest = words.trim();
         Some(std::iter::from_fn(move || {
             loop {

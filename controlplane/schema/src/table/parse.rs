@@ -1,9 +1,7 @@
-//! Reads the text of the schema into the table's arrays.
-//!
-//! Owns the grammar of `data/types/*.txt`.
+//! Parses `data/types/*.txt` into the table's arrays.
 //!
 //! # Invariants
-//! - Every name a field uses is declared, or the whole text is refused with the line at fault.
+//! - Every type that a field uses is declared, or parsing fails with the offending line.
 //!
 //! Source: the format is described in `controlplane/schema/generate`.
 
@@ -29,7 +27,7 @@ fn refuse(problem: &'static str, line: &str) -> ParseError {
 const SCHEMA: &str = "JSONSchemaProps";
 const SCHEMAS: &str = "[]JSONSchemaProps";
 
-/// What a name of a package stands for.
+/// A type declared by a package.
 #[derive(Clone, Copy)]
 enum Declared {
     Struct(TypeId),
@@ -38,7 +36,7 @@ enum Declared {
     Wrapped(&'static str),
 }
 
-/// The reading: the table so far, the names and the shapes already seen.
+/// Parser state: the table so far, the names and the shapes already seen.
 struct Reader {
     table: Table,
     declared: HashMap<(u16, &'static str), Declared>,

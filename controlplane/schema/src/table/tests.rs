@@ -1,4 +1,4 @@
-//! What the codecs take for granted about the table, held against all of it.
+//! Checks the codecs' assumptions against the whole table.
 
 use hashbrown::HashSet;
 

@@ -1,7 +1,5 @@
 //! The table as one minor version of Kubernetes sees it.
 //!
-//! Owns what a minor has and what it lacks, and the kinds every group shares.
-//!
 //! # Invariants
 //! - A line of the table that a minor lacks is never shown.
 //!
@@ -9,12 +7,12 @@
 
 use super::{Field, Member, Minor, Resource, Table, TypeId};
 
-/// The table as one minor version sees it: what codecs take.
+/// The table as one minor version sees it; the input of every codec.
 #[derive(Clone, Copy, Debug)]
 pub struct Schema {
     pub(crate) table: &'static Table,
     pub(crate) minor: Minor,
-    /// The group whose kinds a user has defined; empty for none.
+    /// The API group of a CRD; empty for none.
     custom: &'static str,
 }
 
@@ -24,7 +22,7 @@ impl Schema {
         Schema { table: Table::get(), minor, custom: "" }
     }
 
-    /// The same with the kinds of a group that a user has defined: all of them have one type, [`Table::unstructured`].
+    /// Adds a CRD's group. All its kinds have the type [`Table::unstructured`].
     #[must_use]
     pub fn with_custom(self, group: &'static str) -> Schema {
         Schema { custom: group, ..self }
@@ -57,7 +55,7 @@ impl Schema {
         table.type_of(id).since.holds(self.minor).then_some(id)
     }
 
-    /// Whether a group is the one whose custom resources are read; the core group, which has no name, never is.
+    /// Whether this is the CRD's group; the core group, whose name is empty, never is.
     fn is_custom(self, group: &str) -> bool {
         !self.custom.is_empty() && group == self.custom
     }
@@ -138,9 +136,9 @@ const EVERYWHERE: [&str; 7] = [
     "PatchOptions",
 ];
 
-/// Kinds that belong to no group: they say `v1`, and are read whatever they say.
+/// Unversioned kinds: encoded as `v1`, decoded with any `apiVersion`.
 /// Source: apimachinery, pkg/runtime/scheme.go, `Scheme.New`.
 const UNVERSIONED: [&str; 5] = ["Status", "APIVersions", "APIGroup", "APIGroupList", "APIResourceList"];
 
-/// Kinds of meta.k8s.io, in which other objects are asked for.
+/// The kinds of meta.k8s.io that clients can request other objects as.
 const META: [&str; 4] = ["Table", "TableOptions", "PartialObjectMetadata", "PartialObjectMetadataList"];

@@ -1,6 +1,4 @@
-//! Lists put together from stored objects, one after the other.
-//!
-//! Owns the frame of a list in JSON and in protobuf.
+//! Builds list responses in JSON and protobuf from stored objects, item by item.
 //!
 //! # Invariants
 //! - The bytes are those of the encoded list with all items in it.
@@ -13,10 +11,10 @@ use crate::proto::{self, ProtoError};
 use crate::table::{Schema, TypeId};
 use crate::{Object, Text, Value, json};
 
-/// The number of the items in every list.
+/// The field number of `items` in every list.
 const ITEMS: u32 = 2;
 
-/// What a list says besides its items.
+/// A list's metadata.
 #[derive(Clone, Debug, Default)]
 pub struct ListMeta {
     /// The revision the list shows.
@@ -46,7 +44,7 @@ impl ListMeta {
 /// A list in JSON: `kind`, `apiVersion`, `metadata`, `items`.
 pub struct JsonList {
     schema: Schema,
-    /// What follows the items.
+    /// The bytes after the items.
     tail: Vec<u8>,
     shown: Shown,
     out: Vec<u8>,
@@ -78,7 +76,7 @@ impl JsonList {
         json::write_string(kind, &mut tail);
         tail.extend_from_slice(b",\"metadata\":");
         let mut said = meta.object();
-        // To Go this is a map, which says also what is empty.
+        // To Go this is a map, so the empty token is not omitted.
         said.set(Text::fixed("continue"), Value::from(meta.continue_token.as_str()));
         json::write_any(&Value::Object(said), &mut tail);
         tail.extend_from_slice(b"}\n");
@@ -88,7 +86,7 @@ impl JsonList {
     /// Adds a stored object of type `id`.
     ///
     /// # Errors
-    /// The stored bytes are no object; the list is as before.
+    /// The stored bytes are corrupt; the list is unchanged.
     pub fn push(&mut self, id: TypeId, stored: &Bytes, resource_version: &str) -> Result<(), ProtoError> {
         let before = self.out.len();
         if !self.is_empty {
@@ -111,26 +109,25 @@ impl JsonList {
         json::write_object(self.schema, id, object, &mut self.out);
     }
 
-    /// Goes on behind other items, which somebody else has: the beginning of the list is dropped.
+    /// Drops the list's header, to continue after items that were written elsewhere.
     pub fn go_on(&mut self) {
         self.out.clear();
         self.is_empty = false;
     }
 
-    /// What has been written and not been taken yet: a large list is sent in parts, and each part's memory can be used
-    /// again for the next.
+    /// The pending output. A large list is sent in chunks, and this buffer can be reused for each.
     pub fn written(&mut self) -> &mut Vec<u8> {
         &mut self.out
     }
 
-    /// The list, or what is left of it, with the line end the API server sends.
+    /// The remaining output, with the API server's trailing newline.
     pub fn finish(mut self) -> Vec<u8> {
         self.out.append(&mut self.tail);
         self.out
     }
 }
 
-/// A list in protobuf. It begins with its length: one that is to be sent in parts is written twice, first to measure it.
+/// A list in protobuf. It begins with its length, so a streamed list is written twice, first to measure it.
 pub struct ProtobufList {
     schema: Schema,
     api_version: String,
@@ -154,14 +151,14 @@ impl ProtobufList {
         ProtobufList { schema, api_version, kind, shown, out, has_begun: false }
     }
 
-    /// Puts the beginning of the envelope before the list, which has no items so far. `length` is what [`Self::written`] had
-    /// in all when the same list was measured.
+    /// Prepends the envelope's header, before any item is added. `length` is the total that passed through
+    /// [`Self::buffer`] when the same list was measured.
     pub fn begin(&mut self, length: usize) {
         self.out.splice(0..0, proto::head(&self.api_version, &self.kind, length));
         self.has_begun = true;
     }
 
-    /// What has been written and not been taken yet.
+    /// The pending output.
     pub fn written(&mut self) -> &mut Vec<u8> {
         &mut self.out
     }
@@ -169,7 +166,7 @@ impl ProtobufList {
     /// Adds a stored object of type `id`.
     ///
     /// # Errors
-    /// The stored bytes are no object; the list is as before.
+    /// The stored bytes are corrupt; the list is unchanged.
     pub fn push(&mut self, id: TypeId, stored: &Bytes, resource_version: &str) -> Result<(), ProtoError> {
         let held = proto::open(stored)?.raw;
         let held_metadata;

@@ -1,11 +1,10 @@
-//! From stored protobuf to what a client reads, without a tree between them.
+//! Transcodes stored protobuf into responses without building a tree.
 //!
-//! Owns JSON of one stored object or of its metadata alone, the resource version put in on the way, and lists made of such
-//! objects.
+//! Covers objects, their metadata alone, and lists; the resource version is inserted on the way.
 //!
 //! # Invariants
-//! - The answer is byte for byte what decoding to a tree and encoding it gives.
-//! - A message in a form that our encoder never writes goes that longer way.
+//! - The response is byte for byte that of the slow path, which decodes to a tree and encodes it.
+//! - Protobuf in a form that our encoder never writes takes the slow path.
 
 mod list;
 mod part;
@@ -24,16 +23,16 @@ use crate::table::{Schema, TypeId};
 use crate::{Object, Text, Value, json};
 use walk::{Top, Walk};
 
-/// What a stored object is turned into.
+/// The representation of a stored object in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shown {
-    /// The object as a client that asked for it alone reads it.
+    /// The whole object, as a GET returns it.
     Whole,
-    /// An item of a list, which does not say its kind.
+    /// A list item, without `kind` and `apiVersion`.
     Item,
     /// Its metadata, as a `PartialObjectMetadata`.
     Metadata,
-    /// Its metadata as an item of a `PartialObjectMetadataList`, which does say its kind.
+    /// Its metadata as an item of a `PartialObjectMetadataList`, with `kind` and `apiVersion`.
     MetadataItem,
 }
 
@@ -43,10 +42,10 @@ impl Shown {
     }
 }
 
-/// Writes the JSON of a stored object of type `id`, without a line end.
+/// Writes the JSON of a stored object of type `id`, without a trailing newline.
 ///
 /// # Errors
-/// The stored bytes are no object.
+/// The stored bytes are corrupt.
 pub fn to_json(
     schema: Schema,
     id: TypeId,
@@ -73,7 +72,7 @@ pub fn to_json(
     Ok(())
 }
 
-/// The longer way, with a tree.
+/// Writes the JSON from a decoded tree.
 fn by_tree(schema: Schema, id: TypeId, object: &mut Object, top: &Top<'_>, out: &mut Vec<u8>) {
     if !top.resource_version.is_empty() {
         object.child("metadata").set(Text::fixed("resourceVersion"), Value::from(top.resource_version));

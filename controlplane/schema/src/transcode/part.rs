@@ -1,8 +1,7 @@
 //! Single fields of a stored message, read without decoding the rest.
 //!
 //! # Invariants
-//! - A field that is there twice, which no encoder of Kubernetes writes, is an error, so that the caller decodes the whole
-//!   object.
+//! - A duplicate field, which no Kubernetes encoder writes, is an error, so that the caller decodes the whole object.
 
 use super::walk::Unusual;
 use crate::proto::Wire;
@@ -16,7 +15,7 @@ pub struct Part<'a> {
     data: &'a [u8],
 }
 
-/// Not to be read this way; decoding the object says more.
+/// The field cannot be read in place; decode the whole object instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the object has to be decoded as a whole")]
 pub struct NotSimple;
@@ -27,7 +26,7 @@ impl From<Unusual> for NotSimple {
     }
 }
 
-/// A value as it is written.
+/// An undecoded field value.
 enum Written<'a> {
     Number(u64),
     Bytes(&'a [u8]),
@@ -58,7 +57,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// The text in a field; empty where there is none.
+    /// A string field; empty if absent.
     ///
     /// # Errors
     /// [`NotSimple`].
@@ -74,7 +73,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// The whole number or truth value in a field; 0 where there is none.
+    /// An integer or boolean field; 0 if absent.
     ///
     /// # Errors
     /// [`NotSimple`].
@@ -87,7 +86,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// Calls `entry` with each key and value of a map of texts.
+    /// Calls `entry` with each key and value of a string map.
     ///
     /// # Errors
     /// [`NotSimple`].
@@ -125,7 +124,7 @@ impl<'a> Part<'a> {
     fn field(self, name: &str) -> Result<(ShapeId, u32), NotSimple> {
         let found = self.schema.members(self.id).find(|(field, _)| field.name == name);
         match found {
-            // What is embedded has its message in between.
+            // A field of an embedded struct is in a nested message.
             Some((field, member)) if field.number != 0 && member.through.is_none() => {
                 Ok((field.shape, field.number))
             }

@@ -1,9 +1,7 @@
-//! The types whose codec is written by hand, from their messages to JSON.
-//!
-//! Owns that.
+//! Transcodes the types with custom marshalling from protobuf to JSON.
 //!
 //! # Invariants
-//! - The same text as by way of a tree.
+//! - The output equals that of the slow path.
 
 use super::walk::{Done, Unusual, Walk};
 use crate::json::{compact, write_int, write_string};

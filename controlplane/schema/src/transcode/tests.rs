@@ -1,4 +1,4 @@
-//! The way without a tree gives what the way with one gives.
+//! Transcoding gives the same bytes as decoding and encoding.
 
 use super::*;
 use crate::codec::{self, Format};
@@ -26,7 +26,7 @@ fn a_stored_pod_is_shown_as_its_tree_is() {
     out.push(b'\n');
     let expected = codec::encode(schema, Format::Json, id, &with_version(&pod, "42"));
     assert_eq!(String::from_utf8_lossy(&out), String::from_utf8_lossy(&expected));
-    // No fall back to the tree, or the figures of this path are those of the other.
+    // No fallback, or benchmarks of this path would measure the slow one.
     let envelope = proto::open(&stored).expect("an envelope");
     let top = Top { kind: "Pod", api_version: "v1", resource_version: "42", metadata_only: false };
     assert!(

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - Everything but the resource version and the lengths around it stays as it is, byte for byte.
-//! - What is held is copied once.
+//! - The stored bytes are copied once.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ pub(super) const METADATA: u32 = 1;
 /// The number of the message in the envelope.
 const RAW: u32 = 2;
 
-/// What a message is put together from. Its length comes before it, so it is asked for that first.
+/// A part of a message. Its length precedes it on the wire, so it is computed first.
 pub(super) trait Piece {
     fn length(&self) -> usize;
     fn write(&self, out: &mut Vec<u8>);
@@ -32,7 +32,7 @@ impl Piece for &str {
     }
 }
 
-/// A held message in which one field has another value, or is there at all.
+/// A stored message with one field replaced or inserted.
 pub(super) struct Changed<'a, V> {
     before: &'a [u8],
     number: u32,
@@ -52,7 +52,7 @@ impl<V: Piece> Piece for Changed<'_, V> {
     }
 }
 
-/// Finds the field; `value` makes the new value of the old one, which is empty where there is none.
+/// Replaces a field; `value` maps the old value, empty if absent, to the new one.
 fn change<'a, V>(
     held: &'a [u8],
     number: u32,
@@ -77,7 +77,7 @@ fn change<'a, V>(
     Ok(Changed { before: &held[..before], number, value: value(old)?, after: &held[after..] })
 }
 
-/// The message of an object with its resource version; as it is held where the kind has no metadata in protobuf.
+/// An object's message with its resource version; unchanged if the kind has no metadata in protobuf.
 pub(super) enum Versioned<'a> {
     AsHeld(&'a [u8]),
     Changed(Changed<'a, Changed<'a, &'a str>>),
@@ -103,7 +103,7 @@ impl<'a> Versioned<'a> {
     /// The message of an object of type `id`, without an envelope.
     ///
     /// # Errors
-    /// The bytes are no message.
+    /// The message is malformed.
     pub(super) fn new(
         schema: Schema,
         id: TypeId,
@@ -116,10 +116,10 @@ impl<'a> Versioned<'a> {
         }
     }
 
-    /// The same where the metadata have this number.
+    /// The same, given the field number of `metadata`.
     ///
     /// # Errors
-    /// The bytes are no message.
+    /// The message is malformed.
     pub(super) fn at(
         held: &'a [u8],
         number: u32,
@@ -133,7 +133,7 @@ impl<'a> Versioned<'a> {
 /// A stored object of type `id`, envelope included, with this resource version.
 ///
 /// # Errors
-/// The stored bytes are no object.
+/// The stored bytes are corrupt.
 pub fn with_resource_version(
     schema: Schema,
     id: TypeId,
@@ -151,7 +151,7 @@ pub fn with_resource_version(
 /// The metadata alone of a stored object of type `id`, as an enveloped `PartialObjectMetadata`.
 ///
 /// # Errors
-/// The stored bytes are no object.
+/// The stored bytes are corrupt.
 pub fn metadata_to_protobuf(
     schema: Schema,
     id: TypeId,
@@ -198,7 +198,7 @@ pub(super) fn write_field(number: u32, value: &impl Piece, out: &mut Vec<u8>) {
     value.write(out);
 }
 
-/// The length of a field of so many bytes, with what comes before them.
+/// The encoded size of a length-delimited field, with tag and length.
 fn field_length(number: u32, length: usize) -> usize {
     varint_length(u64::from(number) << 3) + varint_length(length as u64) + length
 }

@@ -1,11 +1,11 @@
 //! The walk over a stored message that writes its JSON.
 //!
-//! Owns two passes a message: the first notes where each field is, since the numbers of fields are not in the order of the Go
-//! struct; the second writes them.
+//! Each message takes two passes, since field numbers are not in the order of the Go struct: the first locates the fields,
+//! the second writes them.
 //!
 //! # Invariants
-//! - Anything unusual (a field twice, a run of a list that is broken, keys out of order, a type whose text needs a tree) ends the
-//!   walk, and the caller takes the longer way.
+//! - Anything unusual (a duplicate field, an interrupted repeated field, unsorted keys, a type that needs a tree) ends the
+//!   walk, and the caller takes the slow path.
 
 use crate::json::{TREE_DEPTH_MAX, is_empty, write_bytes, write_float, write_int, write_string, zero};
 use crate::proto::{Wire, read_time, wire_of};
@@ -23,7 +23,7 @@ impl<E: std::error::Error> From<E> for Unusual {
     }
 }
 
-/// What the outermost object says that is not in its message.
+/// The fields of the top-level object that are not in its message.
 pub(super) struct Top<'a> {
     pub(super) kind: &'a str,
     pub(super) api_version: &'a str,
@@ -31,7 +31,7 @@ pub(super) struct Top<'a> {
     pub(super) metadata_only: bool,
 }
 
-/// The members a struct may have here, one bit each; a larger one, of which there is none today, takes the longer way.
+/// Members per struct, one bit each; a larger struct, of which there is none today, takes the slow path.
 const MEMBERS_MAX: usize = 64;
 
 /// Where a field is: from its value, or from the first tag of a run, to its end.
@@ -178,7 +178,7 @@ impl<'a> Walk<'a, '_> {
             let at = schema.position(id, RESOURCE_VERSION).ok_or(Unusual)?;
             found.seen |= 1 << at;
         }
-        // Only what is there, or is shown although it is not.
+        // Only members that are present or always emitted.
         let mut rest = found.seen | table.type_of(id).always;
         while rest != 0 {
             let at = rest.trailing_zeros() as usize;
@@ -246,7 +246,7 @@ impl<'a> Walk<'a, '_> {
         }
     }
 
-    /// Whether a value that is there is empty or zero, as its tag asks.
+    /// Whether `omitempty` or `omitzero` drops a value that is present.
     fn is_left_out(&self, shape: Shape, omits_zero: bool, wire: &Wire<'a>) -> Result<bool, Unusual> {
         let mut wire = wire.clone();
         Ok(match shape {

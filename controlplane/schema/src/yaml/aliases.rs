@@ -1,10 +1,8 @@
-//! What the aliases of a document would cost, found without following them.
-//!
-//! Owns the bound on aliases.
+//! Limits alias expansion, in a precheck before conversion and again for every converted node.
 //!
 //! # Invariants
-//! - Looking ahead takes as long as the text, whatever its aliases would make of it.
-//! - What is refused ahead would be refused by the building too.
+//! - The precheck is linear in the input, however far its aliases would expand.
+//! - A document that the precheck rejects would be rejected by the conversion too.
 //!
 //! Source: go.yaml.in/yaml/v2, decode.go, `allowedAliasRatio`.
 
@@ -13,12 +11,12 @@ use super::node::{Kind, Node};
 /// How much text aliases may repeat: more than an object can have. Go's library counts only nodes.
 const REPEATED_MAX: u64 = 4 << 20;
 
-/// What building a node takes with all that its aliases stand for.
+/// A node's size with all aliases expanded.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Weight {
     nodes: u64,
     text_bytes: u64,
-    /// Something in it may be refused for other reasons, which building finds in their order.
+    /// It may contain other errors, which the conversion must report in order.
     doubtful: bool,
 }
 
@@ -48,7 +46,7 @@ impl Weight {
     }
 }
 
-/// Whether a key merges another mapping, or may be none.
+/// Whether a key is a merge key or may be invalid.
 fn is_unusual(key: &Node) -> bool {
     !matches!(&key.kind, Kind::Scalar { text, .. } if text != "<<")
 }
@@ -83,7 +81,7 @@ impl Tally {
     }
 }
 
-/// Whether building a document would end with too many aliases, as far as can be told without building it.
+/// The precheck: whether converting a document would certainly exceed the alias limit.
 pub(super) fn are_excessive(root: &Node) -> bool {
     let mut tally = Tally::default();
     let mut left = vec![root];

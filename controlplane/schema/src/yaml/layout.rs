@@ -1,13 +1,11 @@
-//! The line a YAML text is written on: column, indentation, and what stands before the next character.
-//!
-//! Owns the output.
+//! The YAML emitter's output and its line state: column, indentation, preceding whitespace.
 //!
 //! # Invariants
 //! - `column` counts characters since the last line end.
 //!
 //! Source: go.yaml.in/yaml/v2, emitterc.go, as far as trees of JSON need it.
 
-/// The column behind which a line is folded at the next space.
+/// The column after which a line is folded at the next space.
 const WIDTH: usize = 80;
 
 /// The output and its state.

@@ -1,10 +1,8 @@
 //! YAML as the API server reads and writes it: converted to JSON first, made from JSON last.
 //!
-//! Owns the conversion both ways.
-//!
 //! # Invariants
 //! - The types of plain scalars are those of YAML 1.1 as Go's library has them (`yes` is true, `0o7` a number).
-//! - What is written is what that library writes, with lines folded behind column 80.
+//! - The output equals that library's, with lines folded after column 80.
 //!
 //! Source: sigs.k8s.io/yaml over go.yaml.in/yaml/v2.
 

@@ -1,6 +1,4 @@
-//! The nodes of a YAML document, before anything is known of their meaning.
-//!
-//! Owns the tree of nodes and its anchors.
+//! The node tree of a YAML document, before scalars are resolved.
 //!
 //! # Invariants
 //! - An alias points at a complete node, or at nothing if it stands inside its own anchor.
@@ -43,8 +41,8 @@ pub(super) struct Reader<'a> {
     depth: usize,
 }
 
-/// Aliases of aliases make a chain as long as the text, and whoever let go of its end would go along all of it, one call inside
-/// the other. So the newest goes first: what it stands for is still held here.
+/// Aliases of aliases form a chain as long as the input, and dropping its end would recurse through all of it. So the newest
+/// node is dropped first, while its target is still referenced here.
 impl Drop for Reader<'_> {
     fn drop(&mut self) {
         self.anchors.clear();
@@ -83,7 +81,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The first document; none if the text has none. It must be let go of before the reader.
+    /// The first document, if any. It must be dropped before the reader.
     pub(super) fn document(&mut self) -> Result<Option<Rc<Node>>, String> {
         let (event, line, name) = self.next()?;
         match event {

@@ -1,8 +1,8 @@
 //! Reads YAML as JSON.
 //!
-//! Owns anchors and the bound on aliases, merge keys, tags, keys that are no strings, duplicate keys. Differences from upstream:
-//! the words of syntax errors, and the characters U+0085, U+2028 and U+2029, which end a line in YAML 1.1 but not in YAML 1.2,
-//! whose parser is used here.
+//! Handles anchors, merge keys, tags, non-string keys and duplicate keys. Differences from upstream: the messages of syntax
+//! errors, and the characters U+0085, U+2028 and U+2029, which end a line in YAML 1.1 but not in YAML 1.2, whose parser is
+//! used here.
 //!
 //! # Invariants
 //! - Only the first document counts.
@@ -29,14 +29,14 @@ use crate::{Object, Text, Value};
 pub struct Converted {
     /// The first document.
     pub json: Vec<u8>,
-    /// What strict decoding says about keys that come twice.
+    /// The strict decoding error for duplicate keys.
     pub duplicates: Option<String>,
 }
 
 /// Converts the first document of a YAML text to JSON.
 ///
 /// # Errors
-/// What is wrong with the text; the words are upstream's except for syntax errors.
+/// Invalid YAML; the messages are upstream's except for syntax errors.
 pub fn to_json(data: &[u8]) -> Result<Converted, String> {
     if let Some(value) = as_json(data) {
         return Ok(Converted { json: encode_any(&value), duplicates: None });
@@ -47,11 +47,11 @@ pub fn to_json(data: &[u8]) -> Result<Converted, String> {
     Ok(Converted { json: encode_any(&value), duplicates })
 }
 
-/// A text that is JSON and means the same as YAML: clients that apply on the server send such, and reading it as JSON
-/// is more than twice as fast. Characters and numbers on which the two may differ are left to the other way.
+/// Fast path for JSON input, which server-side apply clients send: the JSON decoder is more than twice as fast.
+/// Characters and numbers on which the two may differ are left to the YAML parser.
 fn as_json(data: &[u8]) -> Option<Value> {
     let plain = |&byte: &u8| byte == b'\n' || (b' '..=b'~').contains(&byte);
-    // Half of a pair of surrogates is no character to YAML.
+    // YAML rejects surrogate escapes.
     let surrogate = |three: &[u8]| three[..2] == *b"\\u" && matches!(three[2], b'd' | b'D');
     if data.first() != Some(&b'{') || !data.iter().all(plain) || data.windows(3).any(surrogate) {
         return None;
@@ -64,7 +64,7 @@ fn as_json(data: &[u8]) -> Option<Value> {
 /// Whether all numbers are such that YAML reads them as JSON does.
 fn fits(value: &Value) -> bool {
     match value {
-        // Beyond 63 bits YAML has whole numbers where JSON has floats.
+        // Beyond 63 bits YAML has integers where JSON has floats.
         Value::Float(number) => number.abs() < 9e18,
         Value::List(items) => items.iter().all(fits),
         Value::Object(map) => map.iter().all(|(_, value)| fits(value)),
@@ -92,11 +92,11 @@ fn convert(data: &[u8]) -> Result<(Value, Vec<String>), String> {
 
 const EXCESSIVE: &str = "document contains excessive aliasing";
 
-/// Why a document has no value.
+/// A conversion error, by its origin upstream.
 enum Problem {
-    /// Go's YAML library says so.
+    /// From Go's YAML library.
     Yaml(String),
-    /// The conversion to JSON says so.
+    /// From the conversion to JSON.
     Json(String),
 }
 
@@ -412,7 +412,7 @@ mod tests {
             text.push_str(&format!("{next}: &{next} [{}]\n", vec![format!("*{one}"); 9].join(",")));
         }
         check(&text, "yaml: document contains excessive aliasing");
-        // Forty such lines stand for more nodes than could ever be built; what is wrong before them is said first.
+        // Forty such lines expand to more nodes than could ever be built; an earlier error is reported first.
         let bomb = |first: &str| {
             let lines =
                 (1..40).map(|at| format!("a{at}: &a{at} [{}]\n", vec![format!("*a{}", at - 1); 9].join(",")));
@@ -423,7 +423,7 @@ mod tests {
         check(&bomb("? [a]\n: b\n"), "yaml: invalid map key: []interface {}");
     }
 
-    /// Once, a request of 3 MB ended the server.
+    /// Regression: a request of 3 MB crashed the server.
     #[test]
     fn a_chain_of_aliases_as_long_as_the_text_costs_no_stack() {
         let chain = |end: &str| {

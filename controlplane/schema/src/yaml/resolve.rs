@@ -1,6 +1,4 @@
-//! What a plain scalar means in YAML 1.1 as Go's library reads it.
-//!
-//! Owns the implicit types, and when a string must be quoted.
+//! Resolves the type of a plain scalar as Go's YAML 1.1 library does.
 //!
 //! # Invariants
 //! - A text that resolves to anything but a string is quoted when it is written as one.

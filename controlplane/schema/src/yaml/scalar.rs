@@ -1,7 +1,5 @@
 //! One string in the style Go's library would choose: plain, quoted or literal.
 //!
-//! Owns the choice of the style and the writing of each.
-//!
 //! # Invariants
 //! - What is written is read back as the same string.
 //!
@@ -10,7 +8,7 @@
 use super::layout::Layout;
 use super::resolve::is_plain_string;
 
-/// What a string allows.
+/// The styles that a string allows.
 struct Facts {
     multiline: bool,
     plain: bool,

@@ -1,7 +1,5 @@
 //! Writes JSON as YAML, with the keys in the order Go's library gives them.
 //!
-//! Owns blocks and keys.
-//!
 //! # Invariants
 //! - Lists in a struct are not indented.
 //! - An empty list or map is written in one line.
@@ -38,14 +36,14 @@ pub fn from_json(data: &[u8]) -> Vec<u8> {
 /// JSON as a tree whose numbers are still text.
 enum Node<'a> {
     String(Cow<'a, str>),
-    /// A number, a truth value or null.
+    /// A number, a boolean or null.
     Word(&'a [u8]),
     List(Vec<Node<'a>>),
     Map(Vec<(Cow<'a, str>, Node<'a>)>),
 }
 
-/// What is nested deeper than a tree may be, which only JSON kept as written can be, stays JSON: that is YAML too.
-/// What each line is indented by is added up.
+/// Values beyond the depth limit, which only raw JSON can reach, stay JSON: that is YAML too.
+/// `indentation` sums the indentation of all lines.
 fn read<'a>(scan: &mut Scan<'a>, depth: usize, indentation: &mut usize) -> Node<'a> {
     *indentation += 2 * depth;
     match scan.peek() {
@@ -149,8 +147,8 @@ fn number(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Sorts entries by merging. Keys do not have an order that holds for three (`12` < `1a` < `2` < `12`), on which the
-/// sort of the standard library may panic; the order of more than two such keys is chance upstream.
+/// A merge sort. The key order is not transitive (`12` < `1a` < `2` < `12`), on which the standard library's sort may
+/// panic; upstream's order of more than two such keys is random.
 fn sorted<'a>(mut entries: Vec<(Cow<'a, str>, Node<'a>)>) -> Vec<(Cow<'a, str>, Node<'a>)> {
     if entries.len() < 2 {
         return entries;

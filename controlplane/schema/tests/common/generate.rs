@@ -1,7 +1,5 @@
 //! Makes objects of a type: most fields sensible, some of them missing, empty, too large, unknown, twice or wrong.
 //!
-//! Owns the choices.
-//!
 //! # Invariants
 //! - One seed makes one text.
 
@@ -173,7 +171,7 @@ pub(crate) struct Maker<'a> {
 }
 
 impl Maker<'_> {
-    /// A whole object that says its kind.
+    /// A whole object, with its kind.
     pub(crate) fn object(&mut self, api_version: &str, kind: &str, id: TypeId) {
         self.structure(id, 0, &format!("\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\""));
     }
@@ -205,7 +203,7 @@ impl Maker<'_> {
             key(self, name);
             self.value(shape, depth + 1);
             if self.is_wrong() {
-                // The same field again, or one that nobody knows.
+                // A duplicate or an unknown field.
                 match self.random.below(4) {
                     0 => {
                         key(self, name);

@@ -1,6 +1,4 @@
-//! What the suites against upstream's data share: where the data and the oracle are.
-//!
-//! Owns the lookup in the cache that `tests/peers/build.sh` fills.
+//! Locates upstream's test data and the oracle in the cache that `tests/peers/build.sh` fills.
 //!
 //! # Invariants
 //! - A missing peer fails the test with the command that builds it.

@@ -1,6 +1,4 @@
-//! Asks the real serializers of Kubernetes, many cases at once.
-//!
-//! Owns the conversation with `tests/peers/codec`.
+//! Runs batches of cases through Kubernetes' real serializers, in `tests/peers/codec`.
 //!
 //! # Invariants
 //! - One answer for each case, in order.
@@ -14,7 +12,7 @@ pub(crate) struct Case {
     pub(crate) body: Vec<u8>,
 }
 
-/// What a serializer makes of a body.
+/// A serializer's result for a body.
 #[derive(Debug, PartialEq, Clone)]
 pub(crate) enum Answer {
     /// The strict error, and the object in JSON, YAML and protobuf.
