@@ -1,10 +1,10 @@
-//! Clients that mean no good beside one that does: every request of the polite one is answered, and memory stays in bounds.
+//! Abusive clients next to a polite one: every request of the polite one is answered, and memory stays bounded.
 //!
-//! How long its requests take is the machine's, too, and not judged here: `bench/compare.sh --profile kubernetes` measures it beside
-//! a real kube-apiserver (rows `kube-beside-*`). With a part of a name in `KEELSON_TEST_ATTACK` only that attack is tried.
+//! Latency depends on the machine and is not asserted: `bench/compare.sh --profile kubernetes` measures it against a real
+//! kube-apiserver (rows `kube-beside-*`). `KEELSON_TEST_ATTACK` selects one attack by a part of its name.
 //!
-//! Attackers are processes of their own, which take what the server and the polite client leave of the processors: elsewhere they
-//! have machines of their own, and here their own work would be measured.
+//! Attackers are separate processes that get only the CPU time left by the server and the polite client: real ones run on other
+//! machines, and their own work should not be measured.
 //!
 //! Source: the list of attacks in CVE-2023-44487 (resets), CVE-2019-11253 (deep documents, aliases), CVE-2007-6750 (slow heads).
 

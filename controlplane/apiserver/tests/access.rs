@@ -1,5 +1,5 @@
-//! Who may do what: upstream's own packages and a real server said it (`record/access`, `tests/fixtures/kubernetes`), and
-//! tokens that people can take away again.
+//! Authorization, against recordings of upstream's packages and a real server (`record/access`, `tests/fixtures/kubernetes`), and
+//! revocable tokens.
 
 mod common;
 

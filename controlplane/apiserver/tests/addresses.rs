@@ -1,4 +1,4 @@
-//! Addresses and ports of services: exact however many servers give them, and whoever dies on the way.
+//! Allocation of cluster IPs and node ports, with concurrent servers and crashes.
 
 mod common;
 #[path = "common/far.rs"]

@@ -1,4 +1,4 @@
-//! What advisories about Kubernetes describe does not happen here (`docs/security.md`).
+//! Regression tests for Kubernetes security advisories (`docs/security.md`).
 
 mod common;
 

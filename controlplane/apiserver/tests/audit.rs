@@ -1,4 +1,4 @@
-//! What a real kube-apiserver wrote down of requests (`tests/fixtures/kubernetes/audit.json`), and what ours writes.
+//! Audit events, against those of a real kube-apiserver (`tests/fixtures/kubernetes/audit.json`).
 
 mod common;
 

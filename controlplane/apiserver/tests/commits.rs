@@ -1,4 +1,4 @@
-//! What a write relied on is compared when it is written, however much happened since it was judged.
+//! The preconditions of a write are checked again at commit, whatever happened since admission.
 
 mod common;
 

@@ -1,4 +1,4 @@
-//! Many clients change one object on several servers: what was answered is what happened, and who is refused was overtaken.
+//! Concurrent updates of one object on several servers: responses match the stored history, and every conflict is real.
 //!
 //! Source: the rules of resourceVersion (`apiserver/pkg/storage/etcd3/store.go`, `GuaranteedUpdate`) and of who owns a field
 //! (sigs.k8s.io/structured-merge-diff).

@@ -1,4 +1,4 @@
-//! The OpenAPI documents: in which form clients get them, and whether they say what upstream's say.
+//! The OpenAPI documents: their encodings, and their content against upstream's.
 
 mod common;
 

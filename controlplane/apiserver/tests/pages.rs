@@ -1,4 +1,4 @@
-//! Pages of a list, what becomes of lists and watches whose revision is gone, and names in paths.
+//! List pagination, lists and watches at compacted revisions, and names in paths.
 
 mod common;
 

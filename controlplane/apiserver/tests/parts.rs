@@ -1,4 +1,4 @@
-//! Who may write which part of an object: the rules of k8s.io/kubernetes `pkg/registry`.
+//! Which fields each subresource may write: the strategies of k8s.io/kubernetes `pkg/registry`.
 
 mod common;
 

@@ -1,4 +1,4 @@
-//! Long lists that are asked for again: byte for byte what a server says that has kept nothing.
+//! The list cache: a repeated list equals, byte for byte, that of a server with an empty cache.
 
 mod common;
 

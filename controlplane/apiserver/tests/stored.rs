@@ -1,4 +1,4 @@
-//! What a real kube-apiserver keeps in its store (`tests/fixtures/kubernetes/objects.json`), read by ours.
+//! Objects as a real kube-apiserver stores them (`tests/fixtures/kubernetes/objects.json`), read by ours.
 
 mod common;
 

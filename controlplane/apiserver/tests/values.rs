@@ -1,6 +1,6 @@
-//! Quantities, times and numbers that may be strings: who sends an object again changes nothing, in whatever form it is said.
+//! Quantities, times and int-or-strings: resending an object is a no-op, however its values are spelled.
 //!
-//! The forms themselves are held against upstream's by `keelson-schema` and the corpus.
+//! `keelson-schema` and the corpus compare the spellings themselves with upstream's.
 
 mod common;
 

@@ -1,10 +1,8 @@
-//! The API server as its clients in the same process reach it.
-//!
-//! Owns [`InProcess`], which is the client's port on one side and the server on the other.
+//! The loopback transport: [`InProcess`] implements the client's API trait by calling the server in the same process.
 //!
 //! # Invariants
-//! - A request goes through all that a client elsewhere goes through, but for sockets and certificates.
-//! - Nothing of an answer is copied.
+//! - A request takes the same path as a remote client's, except for sockets and certificates.
+//! - Responses are not copied.
 
 use std::sync::Arc;
 

@@ -1,9 +1,8 @@
-//! How a context of a kubeconfig reaches its server.
+//! The server address and credentials of a kubeconfig context.
 //!
 //! # Invariants
-//! - Files are read as the kubeconfig names them, those with a relative name from its own folder.
-//! - What is not supported is refused by name, since a client that knows itself as somebody else than was said is worse than
-//!   none.
+//! - Relative paths are resolved against the kubeconfig's directory.
+//! - Unsupported fields are rejected by name, since running under an unintended identity is worse than failing.
 //!
 //! Source: k8s.io/client-go `tools/clientcmd`.
 
@@ -21,13 +20,13 @@ use crate::document::Document;
 pub struct Connection {
     /// E.g. `https://127.0.0.1:6443`, perhaps with a path.
     pub server: String,
-    /// Who may have signed its certificate, PEM; empty for those whom the machine trusts.
+    /// The CA bundle, PEM; empty for the system's roots.
     pub authority: Vec<u8>,
-    /// The name for which that must be, where it is not the host of the URL.
+    /// `tls-server-name`: the name to verify instead of the URL's host.
     pub server_name: Option<String>,
     /// Certificate of the user and its key, PEM.
     pub certificate: Option<(Vec<u8>, Vec<u8>)>,
-    /// What the user is known by, if it is no certificate.
+    /// The bearer token.
     pub token: Option<Token>,
 }
 
@@ -36,11 +35,11 @@ pub struct Connection {
 pub enum Token {
     /// The token itself.
     Text(String),
-    /// A file that has it, and gets a new one now and then.
+    /// A token file, which may be rotated.
     File(PathBuf),
 }
 
-/// Without what is secret.
+/// Omits the credentials.
 impl fmt::Debug for Connection {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Connection").field("server", &self.server).finish_non_exhaustive()
@@ -51,9 +50,9 @@ impl Connection {
     /// Reads a context of a file; the current one if none is named.
     ///
     /// # Errors
-    /// A file that cannot be read, a context that is not there, or what this does not do.
+    /// An unreadable file, a missing context or an unsupported field.
     pub fn read(file: &Path, context: Option<&str>) -> Result<Connection, Error> {
-        // For whoever enters a cluster, a file that is not there is an empty one.
+        // `Document::read` would treat a missing file as empty.
         std::fs::metadata(file).map_err(|error| Error::Io { doing: "read", path: file.to_owned(), error })?;
         let document = Document::read(file)?;
         let wrong = |why: String| Error::Malformed { path: file.to_owned(), why };
@@ -75,7 +74,7 @@ impl Connection {
         ];
         if let Some((_, field)) = refused.iter().find(|(object, field)| is_set(&object[*field])) {
             return Err(wrong(format!(
-                "{field} is not supported: name an authority, and a certificate or a token"
+                "{field} is not supported: use a certificate-authority, and a client certificate or a token"
             )));
         }
         let folder = file.parent().unwrap_or(Path::new(""));
@@ -94,12 +93,12 @@ impl Connection {
     }
 }
 
-/// Whether a field says something else than where it is absent.
+/// Whether a field has a non-default value.
 fn is_set(value: &Value) -> bool {
     !matches!(value, Value::Null | Value::Bool(false)) && value != ""
 }
 
-/// What a field holds: the content itself, in base64, or the name of a file.
+/// The bytes of a field: inline in `FIELD-data`, or from the file that `FIELD` names.
 fn content(object: &Value, field: &str, folder: &Path) -> Result<Option<Vec<u8>>, String> {
     if let Some(data) = object[format!("{field}-data")].as_str().filter(|data| !data.is_empty()) {
         return BASE64_STANDARD.decode(data).map(Some).map_err(|error| format!("{field}-data: {error}"));

@@ -1,10 +1,8 @@
-//! One kubeconfig file as a tree.
-//!
-//! Owns finding and changing named items in it.
+//! One kubeconfig file as a tree, with lookup and update of its named items.
 //!
 //! # Invariants
-//! - What is not changed stays, known or not.
-//! - A file that is not there is an empty one.
+//! - Untouched fields are preserved, known or not.
+//! - A missing file counts as empty.
 //!
 //! Source: k8s.io/client-go `tools/clientcmd/api/v1`.
 
@@ -27,7 +25,7 @@ impl Document {
     /// Reads a file.
     ///
     /// # Errors
-    /// A file that cannot be read, or is something else.
+    /// The file is unreadable, or not a kubeconfig.
     pub(crate) fn read(path: &Path) -> Result<Document, Error> {
         let text = match std::fs::read(path) {
             Ok(text) => text,
@@ -46,7 +44,7 @@ impl Document {
         self.changed
     }
 
-    /// What a named item of a list holds; the last of equal names counts, as for kubectl.
+    /// The content of a named list item; among duplicates the last counts, as for kubectl.
     pub(crate) fn find(&self, list: &str, name: &str) -> Option<&Value> {
         let items = self.root.get(list)?.as_array()?;
         let item = items.iter().rev().find(|item| item["name"] == name)?;
@@ -106,15 +104,15 @@ fn parse(text: &[u8]) -> Result<Map<String, Value>, String> {
     let root = match serde_json::from_slice(&json).map_err(|error| error.to_string())? {
         Value::Object(root) => root,
         Value::Null => Map::new(),
-        _ => return Err("it holds no fields".to_owned()),
+        _ => return Err("it is not a YAML mapping".to_owned()),
     };
     for list in ["clusters", "users", "contexts"] {
         if !matches!(root.get(list), None | Some(Value::Null | Value::Array(_))) {
-            return Err(format!("`{list}` is no list"));
+            return Err(format!("`{list}` is not a list"));
         }
     }
     match root.get("kind").and_then(Value::as_str) {
         None | Some("Config" | "") => Ok(root),
-        Some(kind) => Err(format!("it is a {kind}")),
+        Some(kind) => Err(format!("its kind is {kind}")),
     }
 }

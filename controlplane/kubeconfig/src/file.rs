@@ -31,7 +31,7 @@ impl Lock {
         {
             let made = fs::create_dir_all(folder);
             made.and_then(|()| give(folder, owner))
-                .map_err(|error| failed("make the folder", folder, error))?;
+                .map_err(|error| failed("create directory", folder, error))?;
         }
         let mut path = file.as_os_str().to_owned();
         path.push(".lock");

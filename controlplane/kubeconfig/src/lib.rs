@@ -1,13 +1,13 @@
-//! A context in the kubeconfig, so that `kubectl` finds a new cluster without being told.
+//! Reads and updates kubeconfig files.
 //!
-//! Owns which files there are ([`Places`]), putting a cluster, a user and a context into them ([`Places::enter`]), and how a
-//! context reaches its server ([`Connection`]).
+//! [`LoadingRules::add_context`] adds a cluster, a user and a context, so that `kubectl` finds a new cluster without flags.
+//! [`Connection`] reads a context's server and credentials.
 //!
 //! # Invariants
 //! - Nothing is written unless every file could be read.
 //! - A file is replaced as a whole or not at all.
-//! - What we do not know stays as it is, comments apart.
-//! - Whoever else keeps the rules of client-go is locked out meanwhile.
+//! - Unknown fields are preserved; comments are not.
+//! - Writers that honor client-go's lock files are excluded during an update.
 //!
 //! Source: k8s.io/client-go `tools/clientcmd`.
 
@@ -22,27 +22,27 @@ use std::path::PathBuf;
 pub use connection::{Connection, Token};
 pub use places::{Environment, Owner, Places};
 
-/// A cluster and how to enter it.
+/// A cluster and the credentials for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Name of cluster, user and context; a number is added where it is taken.
     pub name: String,
     /// E.g. `https://127.0.0.1:6443`.
     pub server: String,
-    /// Certificate of the cluster's authority, PEM.
+    /// The cluster's CA certificate, PEM.
     pub authority: Vec<u8>,
-    /// The file that holds it as long as there is the cluster. Once it does no more, the next cluster may take the name.
+    /// The file that holds the CA while the cluster exists. Once it no longer does, another cluster may reuse the name.
     pub origin: Option<PathBuf>,
     /// Certificate of the user, PEM.
     pub certificate: Vec<u8>,
-    /// Key of that, PEM.
+    /// The user's private key, PEM.
     pub key: Vec<u8>,
 }
 
-/// What was entered.
+/// The outcome of adding a context.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entered {
-    /// The name it has.
+    /// The context's name.
     pub name: String,
     /// The files that changed.
     pub files: Vec<PathBuf>,
@@ -50,12 +50,12 @@ pub struct Entered {
     pub previous: Option<String>,
 }
 
-/// What keeps a context from being entered. Nothing was changed, except where it says so.
+/// A failure to read or update the kubeconfig. Nothing was changed unless the error says so.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nobody knows where the file belongs.
+    /// Neither `$KUBECONFIG` nor a home directory is set.
     #[error(
-        "there is no home directory for a kubeconfig: set HOME or KUBECONFIG, or go without (--no-kubeconfig)"
+        "there is no home directory for a kubeconfig: set HOME or KUBECONFIG, or pass --no-kubeconfig"
     )]
     NoPlace,
     /// A file cannot be read or written.
@@ -68,8 +68,8 @@ pub enum Error {
         /// Why.
         error: io::Error,
     },
-    /// A file is no kubeconfig.
-    #[error("{} is no kubeconfig: {why}; mend or move it, or go without (--no-kubeconfig)", path.display())]
+    /// A file is not a valid kubeconfig.
+    #[error("{} is not a valid kubeconfig: {why}; fix or move it, or pass --no-kubeconfig", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,

@@ -1,9 +1,8 @@
-//! Which files make up the kubeconfig, and which of them takes what.
+//! The files that make up the kubeconfig, and which of them each change is written to.
 //!
 //! # Invariants
 //! - As client-go: the files of `$KUBECONFIG` in their order, each once.
-//! - What is there already is changed where it is, what is new goes to the first file that exists, to the last of the list if
-//!   none does.
+//! - An existing item is updated in its file. A new one goes to the first file that exists, or else to the last of the list.
 //!
 //! Source: k8s.io/client-go `tools/clientcmd/config.go`, `loader.go`.
 
@@ -19,13 +18,13 @@ use crate::document::Document;
 use crate::file::{self, Lock};
 use crate::{Entered, Entry, Error};
 
-/// Under which name a cluster says where it comes from.
+/// The name of the cluster extension that records the CA file.
 const EXTENSION: &str = "keelson";
 
-/// So many names are looked at for one that the cluster has already.
+/// How many numbered names are searched for the cluster's existing entry.
 const NUMBERS: usize = 100;
 
-/// Whose files they are.
+/// The owner of the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     /// User.
@@ -36,14 +35,14 @@ pub struct Owner {
     pub home: PathBuf,
 }
 
-/// What decides on the places.
+/// The environment that determines the files.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     /// `$KUBECONFIG`: a list of files.
     pub kubeconfig: Option<OsString>,
     /// `$HOME`.
     pub home: Option<PathBuf>,
-    /// Who called `sudo`: the files are theirs, not root's.
+    /// The user who ran `sudo`, and who owns the files instead of root.
     pub behind_sudo: Option<Owner>,
 }
 
@@ -54,7 +53,7 @@ pub struct Places {
 }
 
 impl Places {
-    /// The places of an environment.
+    /// The rules for an environment.
     ///
     /// # Errors
     /// Neither a list nor a home directory.
@@ -75,13 +74,13 @@ impl Places {
         Ok(Places { files, owner })
     }
 
-    /// Where new things go.
+    /// The file that new items are written to.
     pub fn default_file(&self) -> &Path {
         let existing = self.files.iter().find(|path| path.exists());
         existing.or(self.files.last()).expect("there is at least one")
     }
 
-    /// Enters a cluster, its user and a context, and makes it the current one.
+    /// Adds a cluster, its user and a context, and makes that the current context.
     ///
     /// # Errors
     /// See [`Error`].
@@ -142,8 +141,7 @@ fn changes(name: &str, entry: &Entry, replaces: bool) -> [Setting; 3] {
     ]
 }
 
-/// The name that the cluster has already; else the name, or with a number the first, that nobody has: neither another cluster
-/// nor a user or context of another.
+/// The cluster's existing name; otherwise the first of `NAME`, `NAME-2`, ... that no other cluster, user or context has.
 fn free_name(documents: &[Document], entry: &Entry) -> String {
     let cluster = |name: &str| documents.iter().find_map(|document| document.find("clusters", name));
     let is_free = |name: &str| match cluster(name) {
@@ -161,12 +159,12 @@ fn free_name(documents: &[Document], entry: &Entry) -> String {
     own.or_else(|| names().find(|name| is_free(name))).expect("numbers do not end")
 }
 
-/// Whether an item is the cluster that is entered. A new authority stands before the old ones in its file.
+/// Whether an item is the cluster being added. After a rotation, the new CA precedes the old ones in the bundle.
 fn is_of(cluster: &Value, entry: &Entry) -> bool {
     authority(cluster).is_some_and(|known| entry.authority.ends_with(&known))
 }
 
-/// Whether a cluster was deleted: the file that held its authority is no more, or holds another one.
+/// Whether a cluster was deleted: its CA file is missing, or holds another CA.
 fn is_gone(cluster: &Value) -> bool {
     let extensions = cluster["extensions"].as_array().map(Vec::as_slice).unwrap_or_default();
     let own = extensions.iter().find(|extension| extension["name"] == EXTENSION);

@@ -1,5 +1,4 @@
-//! Entering a cluster: beside what kubectl makes of the same files (`tests/record.py` wrote it down), and what kubectl
-//! does not do.
+//! Adding a context: compared with kubectl on the same files (recorded by `tests/record.py`), and the cases beyond kubectl.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};

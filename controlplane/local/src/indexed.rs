@@ -1,10 +1,9 @@
-//! Reads that the index of terms answers.
-//!
-//! Owns the way from what a selector seeks to the store's index, and the order to build it.
+//! Lists served from the store's index of terms, which is built on first use.
 //!
 //! # Invariants
-//! - What is read holds everything that reading the whole range would give to the filter, in the same order.
-//! - Who finds no index reads the range. A member without an API server has no index, and pays for none.
+//! - The result includes every match that a full scan would find, in the same order.
+//! - Without an index, the range is scanned.
+//! - A member without an API server has no index, and pays for none.
 
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ use tonic::Status;
 
 use super::{asked_of, kept};
 
-/// The terms of the API server, as the store asks for them.
+/// Adapts the API server's terms to the store's [`Indexer`].
 struct Definition(Arc<Terms>);
 
 impl Indexer for Definition {
@@ -38,7 +37,7 @@ impl Indexer for Definition {
     }
 }
 
-/// Reads what may be sought; none where the range has to be read.
+/// Reads the candidates from the index; none if the range has to be scanned.
 pub(super) fn read(
     state: &AppState,
     view: &dyn View,
@@ -60,11 +59,11 @@ pub(super) fn read(
         };
     let kept: Vec<Kept> = kvs.into_iter().map(kept).collect();
     let last = kept.last().map(|kept| kept.key.clone());
-    // A page that is full says whether any key follows, as it does where all are read.
+    // A full page reports whether any key follows, as a scan does.
     let left = match &last {
-        // What the newest index names is there.
+        // At the current revision, every key in the index exists.
         Some(_) if more && at == 0 => 1,
-        // Every key was sought.
+        // The query matches every key.
         Some(_) if !more && sought.groups.is_empty() => 0,
         Some(last) => {
             let behind = KeyRange { key: [last, &b"\0"[..]].concat().into(), end: range.end };

@@ -1,12 +1,10 @@
 //! The store in this process, as the API server sees it: no second copy of the objects, no messages between the two.
 //!
 //! # Invariants
-//! - As every [`Store`].
+//! - Those of every [`Store`].
 //! - A request reads one applied view.
-//! - A watch is a cursor in the store's own log of events, and holds nothing else. What a selector picks is found by the store's
-//!   index of terms, which the first question begins to build.
-//!
-//! Source: design D17, section 6.
+//! - A watch is a cursor in the store's own event log, and holds nothing else.
+//! - Selectors use the store's index of terms, which the first such list starts to build.
 
 mod indexed;
 mod watch;
@@ -34,7 +32,7 @@ use tonic::Status;
 /// Keys read on the serving thread at most: some hundred microseconds.
 const KEYS_HERE: usize = 64;
 
-/// Cheap to clone.
+/// The [`Store`] of the member in this process. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalStore {
     state: AppState,
@@ -157,12 +155,12 @@ fn read_step(view: &dyn View, step: Step, revision: u64) -> Result<Read, Status>
     Ok(Read { last, kept, left, is_over: false, revision })
 }
 
-/// How a view is asked for a revision: its own costs less.
+/// The revision argument for a view: 0 for its own revision, which is cheaper.
 fn asked_of(view: &dyn View, revision: u64) -> Revision {
     if number(view.revision()) == revision { 0 } else { signed(revision) }
 }
 
-/// A write is done only if its key has this revision.
+/// The comparison that guards a write.
 fn unchanged(write: &Write) -> Compare {
     Compare {
         range: KeyRange::single(Bytes::copy_from_slice(write.key.as_bytes())),

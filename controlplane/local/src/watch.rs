@@ -1,10 +1,8 @@
-//! A watch of the API server as a cursor in the store's log of events.
-//!
-//! Owns the way from the hub's frames to changes.
+//! A watch of the API server as a cursor in the store's event log.
 //!
 //! # Invariants
 //! - Keys and values are shared with the log.
-//! - What is not asked for is not taken, so a slow client holds its cursor alone.
+//! - Events are pulled on demand, so a slow client holds only its cursor.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -30,20 +28,20 @@ pub(super) fn open(state: &AppState, keys: &Keys, after: u64) -> Result<Watch, S
     };
     control.try_create(&request).map_err(|error| StoreError::Failed(error.to_string()))?;
     let cursor = Cursor { stream, after, told: VecDeque::new(), is_over: false };
-    // Without an answer the watch is over, and so is the question.
+    // Fails only if the watch has ended.
     let ask = move || {
         let _ = control.progress();
     };
     Ok(Watch { changes: cursor.boxed(), ask: Box::new(ask) })
 }
 
-/// The changes of one watch. Written by hand, since a thousand of them may be asked for each change.
+/// The changes of one watch. `Stream` is implemented directly, since each change may poll a thousand watches.
 struct Cursor {
     stream: WatchStream,
     after: u64,
-    /// Taken from the log and not yet asked for.
+    /// Events taken from the log and not yet delivered.
     told: VecDeque<Result<Told, StoreError>>,
-    /// Nothing comes behind an error.
+    /// An error ends the stream.
     is_over: bool,
 }
 
@@ -92,7 +90,7 @@ fn change(event: &Event, after: u64) -> Result<Change, StoreError> {
     let is_put = event.kind == EventKind::Put;
     let is_new = is_put && event.kv.create_revision == event.kv.mod_revision;
     if event.prev.is_none() && !is_new {
-        // What it held is compacted already, and nobody can tell whom that concerned.
+        // The previous value is already compacted, so it is unknown which watchers the change concerns.
         return Err(StoreError::Compacted { requested: after, oldest: 0 });
     }
     Ok(Change {

@@ -1,4 +1,4 @@
-//! Addresses of services over every store, a foreign etcd included.
+//! Cluster IP allocation on every store, including an external etcd.
 
 mod common;
 

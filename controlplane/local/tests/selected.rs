@@ -1,7 +1,6 @@
 //! Lists with selectors, with an index of what is selected and without one.
 //!
-//! The store in memory has none and reads everything: both have to say the same at every revision, whoever wrote the
-//! objects and in whatever form.
+//! The in-memory store has no index and scans. Both must agree at every revision, for any writer and any encoding.
 
 mod common;
 

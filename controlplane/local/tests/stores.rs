@@ -1,4 +1,4 @@
-//! What every store of the API server must do, asked of each of them.
+//! The conformance suite of `Store`, run against each implementation.
 
 mod common;
 

@@ -1,10 +1,10 @@
-// Record prints what Kubernetes' own RBAC authorizer answers to generated questions about generated rules: whether
-// somebody may do something and why, and whether they may grant rules to others. The tests of keelson-apiserver replay it.
+// Record prints the decisions of Kubernetes' own RBAC authorizer for generated rules and requests, with their reasons, and the
+// results of its escalation check. The tests of keelson-apiserver replay it.
 //
 //	cd controlplane/apiserver/record/access && go run . ../../tests/recorded/access.jsonl.gz
 //
-// One line is one set of rules, with the questions about it. Inputs come from a fixed seed, so that a new version of the
-// packages shows up as a difference of answers alone.
+// Each line is one set of rules with its requests. Inputs come from a fixed seed, so that a new version of the packages changes
+// only the results.
 package main
 
 import (

@@ -1,11 +1,9 @@
-// Values as upstream's providers seal them, and what upstream says of configurations.
-//
-// Owns: what `tests/recorded/encryption.jsonl` holds. Called by: a developer who records again:
+// Encryption records values encrypted by upstream's providers, and upstream's validation of configurations.
 //
 //	go run . > ../../tests/recorded/encryption.jsonl
 //
-// Invariants: keys and values are made up here; a line has the configuration with everything that upstream made of it. The
-// plug-in of key management is this program's own: it seals a seed by turning it around.
+// Keys and values are made up here. Each line holds one configuration and all of upstream's results for it. The KMS plugin is a
+// fake in this program: it "encrypts" a seed by reversing it.
 package main
 
 import (

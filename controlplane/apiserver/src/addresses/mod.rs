@@ -1,14 +1,13 @@
-//! Addresses and ports of services.
+//! Allocation of cluster IPs and node ports for Services.
 //!
-//! Owns [`Addresses`], the allocator of services.
+//! As in kube-apiserver, a cluster IP is an IPAddress object and all node ports are one RangeAllocation ([`port_allocator`]).
+//! Addresses are reserved before the Service is written and released after it is updated or deleted, each at a revision of its
+//! own ([`crate::store::Transaction`]). Node ports are written in the Service's transaction.
 //!
-//! An address is an IPAddress object, node ports are one RangeAllocation ([`ports`]); both are where kube-apiservers keep theirs.
-//! Addresses are reserved one by one before the service is written, and released one by one after it has changed or gone, each at
-//! a revision of its own ([`crate::store::Transaction`]). Node ports are written in the transaction of the service.
-//!
-//! - An address or a port is one service's, however many servers give them at once: the transaction of the service compares its
+//! # Invariants
+//! - An address or a port belongs to one Service, however many servers allocate at once: the Service's transaction compares its
 //!   reservations.
-//! - A service that is refused leaves no reservation. After a crash the [`repair`] releases what no service has.
+//! - A rejected Service leaves no reservation. After a crash, [`repair`] releases the leaked ones.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/storage`.
 
@@ -51,7 +50,7 @@ impl Allocator for Addresses {
         old: Option<&Object>,
         along: &mut Companions,
     ) -> Result<(), Refusal> {
-        // Who writes the status asks for nothing.
+        // A status update allocates nothing.
         if !attempt.subresource().is_empty() {
             return Ok(());
         }
@@ -141,7 +140,7 @@ async fn release_address(
     Ok(())
 }
 
-/// The ports that are given, and the revision that says so.
+/// The node port allocation and its revision.
 async fn ports(attempt: &Attempt<'_>) -> Result<(Ports, u64), Refusal> {
     let Some(held) = attempt.value(ports::KEY).await? else {
         return Ok((Ports::of(attempt.server.node_ports), 0));
@@ -161,7 +160,7 @@ fn write_ports(attempt: &Attempt<'_>, ports: Ports, before: Ports, after: u64, a
     }
 }
 
-/// Gives a service places for so many addresses; nothing stands in those that are new.
+/// Pads `clusterIPs` with empty strings to `count` entries.
 fn make_room(service: &mut Object, count: usize) {
     let mut all = texts(service, "clusterIPs");
     if all.len() < count {
@@ -170,7 +169,7 @@ fn make_room(service: &mut Object, count: usize) {
     }
 }
 
-/// Sets one of the addresses; the first one stands in a field of its own, too.
+/// Sets one entry of `clusterIPs`; the first is mirrored in `clusterIP`.
 fn set_address(service: &mut Object, at: usize, address: &str) {
     let mut all = texts(service, "clusterIPs");
     address.clone_into(&mut all[at]);

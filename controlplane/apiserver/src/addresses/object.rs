@@ -1,6 +1,4 @@
-//! The object of an address that a service has.
-//!
-//! Owns [`value`], as a kube-apiserver makes it, and [`is_of`].
+//! The IPAddress object of an allocated cluster IP, as kube-apiserver creates it.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator/ipallocator.go` (`createIPAddress`).
 
@@ -18,25 +16,25 @@ use crate::metadata;
 use crate::server::Server;
 use crate::store::Kept;
 
-/// The labels of these objects: who looks after them, and their family.
+/// The labels of these objects: their manager and their IP family.
 const MANAGED: &str = "ipaddress.kubernetes.io/managed-by";
 pub(super) const FAMILY: &str = "ipaddress.kubernetes.io/ip-family";
 const MANAGER: &str = "ipallocator.k8s.io";
 pub(super) const ADDRESS: Kind = Kind { group: "networking.k8s.io", version: "v1", kind: "IPAddress" };
-/// What the server says of such an object, which is all there is in it.
+/// The server's managed fields, which cover the whole object.
 const FIELDS: &str = concat!(
     r#"{"f:metadata":{"f:labels":{".":{},"f:ipaddress.kubernetes.io/ip-family":{},"#,
     r#""f:ipaddress.kubernetes.io/managed-by":{}}},"#,
     r#""f:spec":{"f:parentRef":{".":{},"f:name":{},"f:namespace":{},"f:resource":{}}}}"#
 );
 
-/// A struct of texts.
+/// An object with string fields.
 fn struct_of(fields: &[(&'static str, &str)]) -> Object {
     let fields = fields.iter().map(|(name, value)| (Text::fixed(name), Value::from(*value)));
     Object::from_entries(fields.collect())
 }
 
-/// What is stored for an address that a service has.
+/// The encoded IPAddress for an address of a Service.
 pub(super) fn value(server: &Server, address: IpAddr, service: &Object) -> Vec<u8> {
     let (mut random, now, version) = ([0; 16], server.ambient.now(), ADDRESS.api_version());
     server.ambient.random(&mut random);
@@ -68,17 +66,17 @@ pub(super) fn value(server: &Server, address: IpAddr, service: &Object) -> Vec<u
     codec::encode(schema, Format::Protobuf, id, &object)
 }
 
-/// Whether the object of an address was made for a service, and not by others for themselves.
+/// Whether an IPAddress was created by the Service allocator rather than by a third party.
 pub(super) fn is_managed(address: &Object) -> bool {
     text(address, &["metadata", "labels", MANAGED]) == MANAGER
 }
 
-/// Whether what is stored for an address says that it is this service's.
+/// Whether a stored IPAddress references this Service.
 pub(super) fn is_of(server: &Server, held: &Kept, service: &Object) -> bool {
     kept::read(server.catalog.schema(), &held.value, ADDRESS).is_ok_and(|address| names(&address, service))
 }
 
-/// The same of one that was reserved for the service, not made by others for themselves.
+/// Whether a stored IPAddress references this Service and was created by the allocator.
 pub(super) fn is_reserved_for(server: &Server, held: &Kept, service: &Object) -> bool {
     let address = kept::read(server.catalog.schema(), &held.value, ADDRESS);
     address.is_ok_and(|address| is_managed(&address) && names(&address, service))

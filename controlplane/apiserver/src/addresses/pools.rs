@@ -1,10 +1,8 @@
-//! The addresses a cluster has for its services.
-//!
-//! Owns [`Pools`], the ServiceCIDR objects as they are at one moment, and the keys of IPAddress objects.
+//! The cluster IP allocator, over a snapshot of the ServiceCIDR objects.
 //!
 //! # Invariants
-//! - An address is free where there is no object of its name, or one that this very service does not use.
-//! - An address is given only while the range it is from stands as it was read, so none is given from one that goes.
+//! - An address is free if it has no IPAddress, or one that is reserved for this Service and unused.
+//! - An allocation commits only if its ServiceCIDR is unchanged, so none comes from a terminating one.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator` (`cidrallocator.go`, `ipallocator.go`).
 
@@ -26,9 +24,9 @@ use crate::store::{self, Kept, Keys};
 const RANGES: Qualified<'_> = Qualified { group: "networking.k8s.io", name: "servicecidrs" };
 const SERVICES: Qualified<'_> = Qualified { group: "", name: "services" };
 pub(super) const ADDRESSES: &str = "/registry/ipaddresses/";
-/// The object that says which families there are.
+/// The default ServiceCIDR, which determines the cluster's IP families.
 const DEFAULT: &str = "kubernetes";
-/// So many keys are looked at one by one. Where all of them are there the range is nearly full, and is read as a whole.
+/// Candidates that are read one by one. If all are allocated the range is nearly full, and is listed instead.
 const PROBES: usize = 4;
 
 pub(super) struct Pools {
@@ -38,11 +36,11 @@ pub(super) struct Pools {
 /// An address that can be reserved.
 pub(super) struct Free {
     pub(super) address: IpAddr,
-    /// Revision of the object in whose place the reservation is written; 0 if there is none.
+    /// Revision of the IPAddress that the reservation replaces; 0 if there is none.
     pub(super) after: u64,
 }
 
-/// Why there is no address.
+/// An allocation failure.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoAddress {
     #[error("range is full")]
@@ -55,7 +53,7 @@ pub(super) enum NoAddress {
     NotReady,
     #[error("the provided IP ({0}) is not in the valid range. The range of valid IPs is {1}")]
     Outside(IpAddr, Range),
-    /// What an address is given to must have a name, which is found out here first.
+    /// The Service has no name, which allocation is the first to notice.
     #[error("IPAddress.networking.k8s.io \"{0}\" is invalid: spec.parentRef.name: Required value")]
     Nameless(IpAddr),
     #[error("the store cannot be read")]
@@ -68,7 +66,7 @@ impl From<Refusal> for NoAddress {
     }
 }
 
-/// Where the object of an address is.
+/// The storage key of an IPAddress.
 pub(super) fn key(address: IpAddr) -> String {
     format!("{ADDRESSES}{address}")
 }
@@ -83,20 +81,20 @@ impl Pools {
         Ok(Pools { all: all.collect() })
     }
 
-    /// The families of addresses that services have here, the usual one first.
+    /// The cluster's IP families, primary first.
     pub(super) fn families(&self) -> Vec<&'static str> {
         let default = self.all.iter().find(|(held, _)| text(&held.object, &["metadata", "name"]) == DEFAULT);
         default.map_or_else(|| vec!["IPv4"], |(_, ranges)| ranges.iter().map(Range::family).collect())
     }
 
-    /// The ranges of a family from which addresses are given, each with its object.
+    /// The ready ranges of a family, each with its ServiceCIDR.
     fn ready(&self, family: &str) -> impl Iterator<Item = (&Held, Range)> {
         let ready = self.all.iter().filter(|(held, _)| is_ready(&held.object));
         let all = ready.flat_map(|(held, ranges)| ranges.iter().map(move |range| (held, *range)));
         all.filter(move |(_, range)| range.family() == family)
     }
 
-    /// An address that a service asks for, which is new or follows another.
+    /// Allocates the address that a created or updated Service requests.
     pub(super) async fn claim(
         &self,
         attempt: &Attempt<'_>,
@@ -117,7 +115,7 @@ impl Pools {
         Ok(Free { address, after })
     }
 
-    /// Any address of a family that nobody has.
+    /// Allocates any free address of a family.
     pub(super) async fn draw(
         &self,
         attempt: &Attempt<'_>,
@@ -134,7 +132,7 @@ impl Pools {
         Err(NoAddress::Full)
     }
 
-    /// What a request hears that changes nothing: whether the address could be of use, or one that nobody gets.
+    /// A dry run: checks that the requested address is in range, or returns the network address, which is never allocated.
     pub(super) fn try_out(&self, family: &str, asked: Option<IpAddr>) -> Result<Free, NoAddress> {
         let (_, range) = self.ready(family).next().ok_or(NoAddress::NotReady)?;
         let address = asked.unwrap_or_else(|| range.network());
@@ -145,9 +143,9 @@ impl Pools {
     }
 }
 
-/// Whether an address is reserved for this very service, which does not have it. A request that reserved it died, or is under way:
-/// then only one of both writes the service. Without this the first service of a cluster, whose address is fixed, could not be
-/// made by several servers at once, nor soon after a crash.
+/// Whether an address is reserved for this Service but not in its spec. The reserving request has crashed or is still running; in
+/// the latter case only one of the two writes the Service. Without this, a cluster's first Service, whose address is fixed, could
+/// not be created by several servers at once, nor soon after a crash.
 async fn is_unused(
     attempt: &Attempt<'_>,
     address: IpAddr,
@@ -177,13 +175,13 @@ async fn free(attempt: &Attempt<'_>, range: Range, lot: u64) -> Result<Option<Ip
     Ok(range.candidates(lot).find(|address| !given.contains(address)))
 }
 
-/// The ranges that an object has.
+/// The ranges of a ServiceCIDR.
 pub(super) fn ranges(object: &Object) -> impl Iterator<Item = Range> {
     let ranges = object.object("spec").map(|spec| spec.list("cidrs")).unwrap_or_default();
     ranges.iter().filter_map(|range| Range::parse(range.as_str()?))
 }
 
-/// A range that nothing is said of is ready: whoever judges ranges may not run yet.
+/// A ServiceCIDR without a Ready condition counts as ready: its controller may not be running yet.
 fn is_ready(object: &Object) -> bool {
     let conditions = object.object("status").map(|status| status.list("conditions")).unwrap_or_default();
     let mut conditions = conditions.iter().filter_map(Value::as_object);

@@ -1,11 +1,11 @@
-//! Which ports of nodes services get.
+//! The range that node ports are allocated from.
 //!
 //! Source: k8s.io/apimachinery `util/net/port_range.go`; the default is that of k8s.io/kubernetes `pkg/kubeapiserver/options`.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Ports from one to another, both included.
+/// An inclusive range of ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortRange {
     pub(super) first: u16,
@@ -27,7 +27,7 @@ impl fmt::Display for PortRange {
 impl FromStr for PortRange {
     type Err = String;
 
-    /// Reads `30000-32767`, `30000+2767` or one port; nothing is the default. Says what ranges look like if the text is none.
+    /// Parses `30000-32767`, `30000+2767` or one port; empty means the default. The error describes the expected format.
     fn from_str(text: &str) -> Result<PortRange, String> {
         let text = text.trim();
         if text.is_empty() {

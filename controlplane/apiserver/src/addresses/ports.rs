@@ -1,12 +1,10 @@
-//! Ports of nodes: which are given, and which is next.
-//!
-//! Owns [`Ports`], the content of `/registry/ranges/servicenodeports`.
+//! The node port allocator: the bitmap in `/registry/ranges/servicenodeports`.
 //!
 //! # Invariants
-//! - Pure, the lot is handed in.
-//! - What is given back is free only for the next request.
-//! - A port is given once, whatever the protocol. The value is a RangeAllocation as kube-apiservers keep it, so both can give
-//!   ports beside each other.
+//! - No IO; randomness is passed in.
+//! - A released port is free only for the next request.
+//! - A port is allocated once, whatever the protocol.
+//! - The value is kube-apiserver's RangeAllocation, so both servers can allocate side by side.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/{portallocator,allocator}`.
 
@@ -19,9 +17,9 @@ use keelson_schema::{Object, Schema, Value};
 use super::PortRange;
 use crate::kept;
 
-/// Where they are kept.
+/// The storage key of the allocation.
 pub(super) const KEY: &str = "/registry/ranges/servicenodeports";
-/// What a trial gives before it has given any: there are no such ports.
+/// A dry run allocates upwards from here, outside the default range.
 const NONE_YET: i64 = 32_768;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,11 +27,11 @@ pub(super) struct Ports {
     first: i64,
     given: Vec<bool>,
     returned: Vec<i64>,
-    /// What a trial has given; none if this is none.
+    /// The ports allocated in a dry run; none outside a dry run.
     tried: Option<Vec<i64>>,
 }
 
-/// Why there is no port.
+/// An allocation failure.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum NoPort {
     #[error("provided port is already allocated")]
@@ -51,16 +49,16 @@ impl Ports {
         Ports { first: range.first.into(), given: vec![false; size], returned: Vec::new(), tried: None }
     }
 
-    /// What a stored value says.
+    /// Decodes a stored RangeAllocation.
     ///
     /// # Errors
-    /// It is no such value.
+    /// The value is malformed.
     pub(super) fn read(schema: Schema, value: &Bytes) -> Result<Ports, String> {
         let kept = codec::decode(schema, kept::format(value), value, None, false);
         let kept = kept.map_err(|error| error.to_string())?.object;
         let text = kept.str("range").unwrap_or_default();
         let range = text.parse().ok().filter(|_| !text.is_empty());
-        let mut ports = range.map(Ports::of).ok_or_else(|| format!("{text:?} is no range of ports"))?;
+        let mut ports = range.map(Ports::of).ok_or_else(|| format!("{text:?} is not a valid port range"))?;
         let bits: &[u8] = match kept.get("data") {
             Some(Value::Bytes(bits)) => bits,
             _ => &[],
@@ -73,7 +71,7 @@ impl Ports {
         Ok(ports)
     }
 
-    /// The value to be stored, without what was given back.
+    /// Encodes the allocation, without the released ports.
     pub(super) fn write(&self, schema: Schema) -> Vec<u8> {
         let mut bits = vec![0; self.given.len().div_ceil(8)];
         let count = bits.len();
@@ -93,12 +91,12 @@ impl Ports {
         codec::encode(schema, Format::Protobuf, id, &kept)
     }
 
-    /// The same for a request that changes nothing.
+    /// Switches to dry-run mode.
     pub(super) fn on_trial(self) -> Ports {
         Ports { tried: Some(Vec::new()), ..self }
     }
 
-    /// All that are given.
+    /// All allocated ports.
     pub(super) fn all(&self) -> impl Iterator<Item = i64> {
         let given = self.given.iter().enumerate().filter(|(_, given)| **given);
         given.map(|(at, _)| self.first + at as i64)
@@ -108,7 +106,7 @@ impl Ports {
         self.place(port).is_some_and(|at| self.given[at])
     }
 
-    /// Gives a port that was asked for.
+    /// Allocates a specific port.
     pub(super) fn take(&mut self, port: i64) -> Result<(), NoPort> {
         let is_given = self.has(port);
         if let Some(tried) = &mut self.tried {
@@ -126,7 +124,7 @@ impl Ports {
         Ok(())
     }
 
-    /// Gives a port that is free, one of the lowest only when the others are given.
+    /// Allocates a free port, from the static band only if the rest is full.
     pub(super) fn take_any(&mut self, lot: u64) -> Result<i64, NoPort> {
         if let Some(tried) = &mut self.tried {
             let port = tried.iter().max().copied().unwrap_or(NONE_YET) + 1;
@@ -145,14 +143,14 @@ impl Ports {
         Ok(self.first + at as i64)
     }
 
-    /// Takes a port back once everything is done.
+    /// Releases a port when the allocation is written.
     pub(super) fn give_back(&mut self, port: i64) {
         if self.has(port) {
             self.returned.push(port);
         }
     }
 
-    /// The ports given once the same change is made to `now`; none if one of them was given to another service, or the range is another.
+    /// Reapplies the change since `before` to `now`; none if another Service took one of the ports, or the range differs.
     pub(super) fn changed_onto(&self, before: &Ports, mut now: Ports) -> Option<Ports> {
         if (self.first, self.given.len()) != (now.first, now.given.len()) {
             return None;
@@ -175,7 +173,7 @@ impl fmt::Display for Ports {
     }
 }
 
-/// How many of the lowest ports are for those who choose: a 32nd, at least 16 and at most 128, and none of 16.
+/// Size of the static band, the lowest ports: a 32nd of the range, from 16 to 128; empty for ranges of up to 16.
 fn reserved(size: usize) -> usize {
     if size <= 16 { 0 } else { (size / 32).clamp(16, 128) }
 }

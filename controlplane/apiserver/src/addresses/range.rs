@@ -1,16 +1,16 @@
-//! A range of addresses, and which of them a service gets that wants any.
+//! A service CIDR, and the order in which its addresses are allocated.
 //!
 //! # Invariants
-//! - Pure, the lot is handed in.
-//! - The lowest addresses are given only when the others are, so that people can choose from them.
-//! - The network's own address and, in IPv4, the last one are nobody's.
+//! - No IO; randomness is passed in.
+//! - The lowest addresses (the static band) are allocated last, so that users can pick from them.
+//! - The network address and the IPv4 broadcast address are never allocated.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator` (`calculateRangeOffset`, `ipIterator`).
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Bounds are included.
+/// An inclusive range of IP addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     is_six: bool,
@@ -18,12 +18,12 @@ pub struct Range {
     network: u128,
     first: u128,
     last: u128,
-    /// The first one that is given by lot.
+    /// The first address after the static band.
     drawn: u128,
 }
 
 impl Range {
-    /// The range of a text such as `10.96.0.0/12`; none if it is no such text, or has no room.
+    /// Parses a CIDR such as `10.96.0.0/12`; none if it is malformed or has no usable address.
     pub fn parse(text: &str) -> Option<Range> {
         let (address, prefix) = text.split_once('/')?;
         let (address, prefix): (IpAddr, u32) = (address.parse().ok()?, prefix.parse().ok()?);
@@ -52,12 +52,12 @@ impl Range {
         self.is_six == other.is_six && self.prefix <= other.prefix && begins_inside
     }
 
-    /// The address that only names the network.
+    /// The network address.
     pub(super) fn network(&self) -> IpAddr {
         self.address(self.network)
     }
 
-    /// All addresses, each once: first those that are given by lot, from a place that `lot` decides; then the reserved ones.
+    /// Each address once: the dynamic band, from an offset that `random` picks, then the static band.
     pub(super) fn candidates(&self, lot: u64) -> impl Iterator<Item = IpAddr> + use<> {
         let range = *self;
         let around = move |first: u128, end: u128| {
@@ -89,7 +89,7 @@ fn number(address: IpAddr) -> u128 {
     }
 }
 
-/// How many of the lowest addresses are for those who choose: a sixteenth, at least 16 and at most 256, and none of 16.
+/// Size of the static band: a sixteenth of the range, from 16 to 256; empty for ranges of up to 16.
 fn reserved(size: u128) -> u128 {
     if size <= 16 { 0 } else { (size / 16).clamp(16, 256) }
 }
@@ -100,7 +100,7 @@ mod tests {
 
     use super::*;
 
-    /// First address by lot, the last of all, and how many there are.
+    /// Checks the first dynamic address, the last candidate and their number.
     fn check(text: &str, drawn: &str, last: &str, count: usize) {
         let range = Range::parse(text).unwrap();
         let all: Vec<_> = range.candidates(0).take(count + 1).collect();

@@ -1,10 +1,8 @@
-//! Which addresses and ports a service wants, keeps and gives back.
-//!
-//! Owns [`Change`] of its addresses, and what becomes of its ports.
+//! Decides which cluster IPs and node ports a write to a Service allocates and releases.
 //!
 //! # Invariants
-//! - Pure.
-//! - What an author asks for is given or refused, never replaced.
+//! - No IO.
+//! - A requested address or port is allocated or rejected, never replaced.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/storage/alloc.go`.
 
@@ -20,12 +18,12 @@ use crate::admission::tree::text;
 use crate::field::{Fault, FieldError};
 use crate::refusal::Qualified;
 
-/// What becomes of the addresses of a service.
+/// The change to a Service's cluster IPs.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Change {
-    /// Places in `clusterIPs` that are to be filled, or claimed where an address stands there.
+    /// Indexes into `clusterIPs`; an empty entry gets any free address.
     pub(super) wanted: Vec<usize>,
-    /// Addresses that are free afterwards.
+    /// Addresses to release.
     pub(super) returned: Vec<String>,
 }
 
@@ -50,7 +48,7 @@ pub(super) fn has(service: &Object, address: IpAddr) -> bool {
     held(service).iter().any(|held| families::address(held) == Some(address))
 }
 
-/// What becomes of the addresses when `service`, whose families are settled, is new or follows `old`.
+/// The change on create, or on update from `old`. The IP families of `service` are already resolved.
 pub(super) fn change(service: &Object, old: Option<&Object>) -> Change {
     let families = texts(service, "ipFamilies").len();
     let is_headless =
@@ -81,23 +79,23 @@ fn ports_mut(service: &mut Object) -> impl Iterator<Item = &mut Object> {
     ports.iter_mut().filter_map(Value::as_object_mut)
 }
 
-/// The ports that nodes have for a service, and their place in it.
+/// The `nodePort` of each entry of `spec.ports`.
 fn node_ports(service: &Object) -> Vec<i64> {
     let ports = service.object("spec").map(|spec| spec.list("ports")).unwrap_or_default();
     let ports = ports.iter().filter_map(Value::as_object);
     ports.map(|port| number(port, &["nodePort"])).collect()
 }
 
-/// All ports of nodes that a service holds.
+/// All node ports of a Service, including the health check port.
 pub(super) fn held_ports(service: &Object) -> Vec<i64> {
     let checks = has_checks(service).then(|| number(service, &["spec", "healthCheckNodePort"]));
     node_ports(service).into_iter().chain(checks).filter(|port| *port != 0).collect()
 }
 
-/// Gives the ports of nodes that a service wants which is new or follows `old`.
+/// Allocates and releases node ports on create, or on update from `old`.
 ///
 /// # Errors
-/// A port it asks for is another's or none at all; there is none left.
+/// A requested port is taken or out of range, or the range is full.
 pub(super) fn settle_ports(
     service: &mut Object,
     old: Option<&Object>,
@@ -122,7 +120,7 @@ pub(super) fn settle_ports(
     }
 }
 
-/// Ports of a new service. One port of several protocols is the same at the nodes, too.
+/// Node ports on create. Entries with the same port and different protocols share a node port.
 fn first_ports(service: &mut Object, ports: &mut Ports, lot: &mut dyn FnMut() -> u64) -> Result<(), Refusal> {
     let (name, draws) = (name(service), draws_node_ports(service));
     let asked: Vec<(i64, i64)> =
@@ -156,7 +154,7 @@ fn first_ports(service: &mut Object, ports: &mut Ports, lot: &mut dyn FnMut() ->
     Ok(())
 }
 
-/// Ports of a service that had others, or none.
+/// Node ports on update.
 fn next_ports(
     service: &mut Object,
     old: &Object,
@@ -188,7 +186,7 @@ fn next_ports(
     Ok(())
 }
 
-/// The port at which a balancer asks a node whether it has pods of the service.
+/// Allocates `healthCheckNodePort`, on which a load balancer checks whether a node has pods of the Service.
 fn check_port(service: &mut Object, ports: &mut Ports, lot: &mut dyn FnMut() -> u64) -> Result<(), Refusal> {
     let asked = number(service, &["spec", "healthCheckNodePort"]);
     if asked != 0 {

@@ -1,10 +1,8 @@
-//! Whether an extension server can be asked, as its APIService tells everybody.
-//!
-//! Owns [`tend`], one for each extension server.
+//! The controller for the Available condition of a remote APIService; one runs per extension server.
 //!
 //! # Invariants
 //! - Conditions have upstream's reasons and messages.
-//! - They are written when they change, not when they are looked at.
+//! - A condition is written only when it changes.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/controllers/status/remote`.
 
@@ -25,22 +23,21 @@ use crate::own;
 use crate::server::Server;
 use crate::store::Keys;
 
-/// What goes wrong between this server and another changes no object; it is noticed by asking.
+/// A network failure changes no object, so only polling notices it.
 const EVERY: Duration = Duration::from_secs(30);
-/// The first pause after a failure. Each is twice as long as the one before.
+/// The first delay after a failure; it doubles each time.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Upstream's grow to half a minute. An extension server that is back should not wait for it, and asking costs it little.
+/// Upstream backs off to 30 seconds. A recovered server should not wait that long, and probes are cheap.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// One of several endpoints may be about to go: so many are tried before nobody is there.
+/// Several probes, since one of the endpoints may be terminating.
 const ATTEMPTS: usize = 5;
 
-/// Sees to what is known of an extension server; never ends.
+/// Keeps the availability and discovery of an extension server up to date; never returns.
 pub(super) async fn tend(server: &Server, remote: &Remote) {
     let mut pause = PAUSE;
     loop {
-        // Changes from here on are looked at again.
+        // Changes after this revision trigger another check.
         let revision = server.store.get(&service_key(remote)).await.map(|found| found.revision);
         let is_well = match judged(server, remote).await {
             Ok(condition) => {
@@ -49,7 +46,7 @@ pub(super) async fn tend(server: &Server, remote: &Remote) {
                 discovery::learn(server, remote, is_available).await && is_available && is_told
             }
             Err(why) => {
-                tracing::warn!(name = remote.said.name, why, "an extension server cannot be judged");
+                tracing::warn!(name = remote.said.name, why, "could not check the availability of an APIService");
                 false
             }
         };
@@ -79,10 +76,10 @@ async fn moved(server: &Server, remote: &Remote, revision: u64) {
     change(server, [Keys::Only(service_key(remote)), slices], revision, names_it).await;
 }
 
-/// What is to be said of an extension server.
+/// Computes the Available condition.
 ///
 /// # Errors
-/// The store's, in its words: nothing is known then.
+/// The store failed, so availability is unknown.
 async fn judged(server: &Server, remote: &Remote) -> Result<Condition, String> {
     let no = |reason, message| Ok(Condition::new("Available", false, reason, message));
     let (namespace, name, port) = &remote.said.service;
@@ -126,10 +123,10 @@ fn has_endpoint(slice: &Object, port: &str) -> bool {
             .any(|held| held.str("name").unwrap_or_default() == port && held.get("port").is_some())
 }
 
-/// Asks for what every extension server has.
+/// Requests the discovery document, which every extension server has.
 ///
 /// # Errors
-/// What came of the last attempt.
+/// The error of the last attempt.
 async fn probe(server: &Server, remote: &Remote) -> Result<(), String> {
     let attempt = || async {
         let url = remote.url(server, &remote.root()).await?;
@@ -140,7 +137,7 @@ async fn probe(server: &Server, remote: &Remote) -> Result<(), String> {
             Err(why) => Err(failed(why)),
         }
     };
-    // Upstream makes all at once. Nearly always the first is enough.
+    // Upstream sends all probes at once. The first is nearly always enough.
     let Err(mut last) = attempt().await else { return Ok(()) };
     for answered in future::join_all((1..ATTEMPTS).map(|_| attempt())).await {
         match answered {
@@ -151,21 +148,21 @@ async fn probe(server: &Server, remote: &Remote) -> Result<(), String> {
     Err(last)
 }
 
-/// Writes what is said of an extension server, if that is news. Whether it is said now.
+/// Writes the condition if it has changed. Returns whether the status is up to date.
 async fn tell(server: &Server, remote: &Remote, condition: &Condition) -> bool {
     let name = &remote.said.name;
     let Ok(found) = server.store.get(&format!("{FOLDER}{name}")).await else { return false };
     let held = found.found.and_then(|kept| kept::open(server.catalog.schema(), &kept, KIND).ok());
-    // Who is not there any more is not tended for long.
+    // The APIService was deleted, and this task is about to be stopped.
     let Some(held) = held else { return true };
     let mut judged = held.clone();
     set(&mut judged, condition, &server.ambient.now());
     if judged != held {
-        tracing::info!(name, reason = condition.reason(), "what is said of an extension server changes");
+        tracing::info!(name, reason = condition.reason(), "changing APIService availability");
         let path = format!("{PATH}/{name}/status");
         if let Err(refused) = own::write(server, Method::PUT, &path, KIND, &judged).await {
             if !refused.is_overtaken() {
-                tracing::warn!(name, error = %refused, "the status of an APIService cannot be written");
+                tracing::warn!(name, error = %refused, "could not update APIService status");
             }
             return false;
         }

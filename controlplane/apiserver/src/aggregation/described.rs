@@ -1,10 +1,8 @@
-//! What extension servers say in their OpenAPI documents of version 2, of which clients see one for all servers.
-//!
-//! Owns [`Described`], what one of them says of the version that it serves here.
+//! Downloads the OpenAPI v2 specs of extension servers, which clients see merged into one document.
 //!
 //! # Invariants
-//! - Who asks for the document waits for no extension server.
-//! - One that does not answer is described as before.
+//! - A request for the document never waits for an extension server.
+//! - An unresponsive server keeps its previous spec.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/controllers/openapi/aggregator`.
 
@@ -22,11 +20,11 @@ use super::remote::Remote;
 use crate::answer::word;
 use crate::server::Server;
 
-/// Such a document may be long, and made when it is asked for.
+/// A spec may be large, and built on demand.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How often it is asked for, as upstream's.
+/// As upstream.
 const EVERY: Duration = Duration::from_secs(60);
-/// And after an extension server did not give it.
+/// The delay after a download that returned no spec.
 const AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
@@ -35,11 +33,11 @@ pub(crate) struct Described {
     pub(crate) tag: String,
     /// Its paths, and the types that they need.
     pub(crate) document: Arc<Value>,
-    /// By what the extension server knows the document, if it says so.
+    /// The extension server's ETag, if it sends one.
     known_as: String,
 }
 
-/// Keeps what an extension server says of itself; never ends.
+/// Keeps the spec of an extension server up to date; never returns.
 pub(super) async fn tend(server: &Server, remote: &Remote) {
     loop {
         let before = remote.described();
@@ -50,7 +48,7 @@ pub(super) async fn tend(server: &Server, remote: &Remote) {
     }
 }
 
-/// Asks an extension server for its document; none if it has none, or cannot be asked.
+/// Downloads a spec; none if the server returns none or is unreachable.
 async fn ask(server: &Server, remote: &Remote, before: Option<&Described>) -> Option<Described> {
     let url = remote.url(server, "/openapi/v2").await.ok()?;
     let known = before.map(|before| before.known_as.as_str()).filter(|known| !known.is_empty());
@@ -74,7 +72,7 @@ async fn ask(server: &Server, remote: &Remote, before: Option<&Described>) -> Op
 }
 
 impl Aggregation {
-    /// What extension servers say, in the order in which it is merged: groups by their priority, then by the names of APIServices.
+    /// The specs in merge order: by group priority, then by APIService name.
     pub(crate) fn described(&self) -> Vec<Described> {
         let remotes = self.remotes();
         let highest = |group: &str| {

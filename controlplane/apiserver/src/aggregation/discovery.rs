@@ -1,10 +1,8 @@
-//! What extension servers serve, for the documents that tell of all groups.
-//!
-//! Owns [`Told`], what one of them has told, [`learn`], and the place of their groups among all.
+//! Fetches the discovery documents of extension servers and merges them into this server's.
 //!
 //! # Invariants
-//! - Who asks what there is waits for no extension server.
-//! - One that does not answer is listed with what it told before, as stale.
+//! - A discovery request never waits for an extension server.
+//! - An unresponsive server is listed with its previous resources, marked stale.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/apiserver/handler_discovery.go`, `pkg/controllers/openapiv3`; k8s.io/apiserver
 //! `endpoints/discovery/aggregated`.
@@ -28,15 +26,15 @@ use crate::server::Server;
 
 const FORM: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Of groups that nobody gave any.
+/// Group and version priority, where none is configured.
 const PRIORITIES: (i64, i64) = (1000, 100);
 
-/// What an extension server has told of itself.
+/// The last discovery result of an extension server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Told {
-    /// Its version, as the document of all groups has it.
+    /// Its entry in aggregated discovery.
     version: Option<Object>,
-    /// Whether that is what it says now.
+    /// Whether the last refresh succeeded.
     is_current: bool,
     tag: String,
     /// Names of its OpenAPI documents, and where they are.
@@ -50,7 +48,7 @@ impl Told {
     }
 }
 
-/// Asks an extension server what it serves, if it answers at all; gives whether that is known now.
+/// Refreshes the discovery of an available extension server. Returns whether the cache is current.
 pub(super) async fn learn(server: &Server, remote: &Remote, is_available: bool) -> bool {
     let before = remote.told();
     let resources = if is_available { resources(server, remote, &before).await } else { None };
@@ -62,7 +60,7 @@ pub(super) async fn learn(server: &Server, remote: &Remote, is_available: bool) 
     is_current
 }
 
-/// The resources of its version, and the tag of the document that tells them.
+/// The resources of its version, and the ETag of their document.
 async fn resources(server: &Server, remote: &Remote, before: &Told) -> Option<(Option<Object>, String)> {
     let ask = async |path: &str, headers: &[_]| {
         let url = remote.url(server, path).await.ok()?;
@@ -80,7 +78,7 @@ async fn resources(server: &Server, remote: &Remote, before: &Told) -> Option<(O
             let tag = word(answer.headers(), header::ETAG.as_str()).to_owned();
             Some((version_in(schema, answer.body(), remote)?, tag))
         }
-        // It is from before there was such a document.
+        // The server predates aggregated discovery.
         _ => {
             let answer = ask(&remote.root(), &[(header::ACCEPT, "application/json")]).await?;
             let list = (answer.status() == StatusCode::OK).then(|| decoded(schema, answer.body()))??;
@@ -97,7 +95,7 @@ pub(super) fn objects(list: &[Value]) -> impl Iterator<Item = &Object> {
     list.iter().filter_map(Value::as_object)
 }
 
-/// The version of an extension server in its document of all groups; none if it does not serve it.
+/// The APIService's version in the server's aggregated discovery; the inner none if it is not served.
 fn version_in(schema: Schema, body: &Bytes, remote: &Remote) -> Option<Option<Object>> {
     let document = decoded(schema, body)?;
     let name = |group: &Object| group.at(&["metadata", "name"]).and_then(Value::as_str).map(str::to_owned);
@@ -109,7 +107,7 @@ fn version_in(schema: Schema, body: &Bytes, remote: &Remote) -> Option<Option<Ob
     Some(found.cloned().map(with_kinds))
 }
 
-/// Clients from 1.26 rely on a kind where there is none.
+/// Fills in an empty `responseKind`, which 1.26 clients rely on.
 fn with_kinds(mut version: Object) -> Object {
     let named = |mut object: Object| {
         if object.get("responseKind").is_none() {
@@ -162,7 +160,7 @@ impl Aggregation {
         self.remotes().iter().flat_map(|remote| remote.told().documents.clone()).collect()
     }
 
-    /// Everything that is served here, with what is served elsewhere. A version that an extension server has is its own.
+    /// The local catalog plus the aggregated versions, which replace local ones of the same name.
     pub(crate) fn joined(&self, here: &Catalog) -> Catalog {
         let remotes = self.remotes();
         let mut all = here.groups().to_vec();
@@ -190,9 +188,10 @@ impl Aggregation {
 }
 
 impl Aggregation {
-    /// Groups in the order of their older list. Of two with the same priority that one is first whose APIService is first by name, and
-    /// such names begin with the version: `v1.b.example.com` stands before `v1beta1.a.example.com`. Source: k8s.io/kube-aggregator
-    /// `pkg/apis/apiregistration/v1/helper` (`SortedByGroupAndVersion`).
+    /// Groups in the order of legacy discovery. Equal priorities are ordered by APIService name, which begins with the version:
+    /// `v1.b.example.com` comes before `v1beta1.a.example.com`.
+    ///
+    /// Source: k8s.io/kube-aggregator `pkg/apis/apiregistration/v1/helper` (`SortedByGroupAndVersion`).
     pub(crate) fn by_services<'a>(&self, groups: &'a [Group]) -> Vec<&'a Group> {
         let remotes = self.remotes();
         let mut all: Vec<&Group> = groups.iter().collect();
@@ -214,7 +213,7 @@ fn priorities(remotes: &[Arc<Remote>], group: &str, version: &str) -> (i64, i64)
 }
 
 impl Remote {
-    /// What discovery tells of it.
+    /// Its entry in discovery.
     fn version(&self) -> Version {
         debug_assert_ne!(self.said.group, GROUP);
         let told = self.told();

@@ -1,18 +1,16 @@
-//! Groups that extension servers serve: an APIService says which, and which Service leads there.
+//! The aggregation layer: API groups that an APIService delegates to an extension server.
 //!
-//! Owns [`Aggregation`], what is known of them, and [`run`], which sees to all APIServices.
-//!
-//! | file | what |
+//! | file | content |
 //! |---|---|
-//! | `remote.rs` | what an APIService says of an extension server, and the way there |
-//! | `register.rs` | the APIServices of what this server serves itself |
-//! | `availability.rs` | whether an extension server can be asked |
-//! | `proxy.rs` | its requests, passed on |
-//! | `discovery.rs`, `older.rs` | what it serves, for the documents that tell of all groups |
-//! | `described.rs` | what it says in OpenAPI's document of all servers |
+//! | `remote.rs` | an extension server: its APIService spec and client |
+//! | `autoregister.rs` | the APIServices of built-in groups and CRDs |
+//! | `availability.rs` | the Available condition |
+//! | `proxy.rs` | request proxying |
+//! | `discovery.rs`, `legacy_discovery.rs` | merging of discovery documents |
+//! | `openapi_v2.rs` | download of OpenAPI v2 specs |
 //!
 //! # Invariants
-//! - Where there is no extension server, a request costs one look at a flag.
+//! - Without extension servers, a request costs one load of a flag.
 //! - An APIService is written as any client would write it, and only where something changes, so several servers may do it at
 //!   once.
 //!
@@ -48,15 +46,15 @@ pub(crate) use proxy::pass;
 use register::Register;
 use remote::Remote;
 
-/// Where APIServices are kept.
+/// The storage prefix of APIServices.
 const FOLDER: &str = "/registry/apiregistration.k8s.io/apiservices/";
 const GROUP: &str = "apiregistration.k8s.io";
 const KIND: Kind = Kind { group: GROUP, version: "v1", kind: "APIService" };
-/// The path of all of them.
+/// The URL path of the collection.
 const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
-/// How long until a store is asked again that did not answer.
+/// The delay after a store error.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Whoever installs something writes many objects in a row; they are looked at together.
+/// Installers write many objects in a row; one sync handles them together.
 const TOGETHER: Duration = Duration::from_millis(100);
 
 /// All extension servers.
@@ -67,7 +65,7 @@ pub(crate) struct Aggregation {
     /// Whether there are any.
     any: AtomicBool,
     remotes: RwLock<Remotes>,
-    /// Who this server says it is to them.
+    /// The client certificate that this server presents to them.
     login: RwLock<Arc<Login>>,
 }
 
@@ -77,7 +75,7 @@ impl Aggregation {
         self.any.load(Ordering::Relaxed)
     }
 
-    /// Who answers a request, if it is not this server.
+    /// The extension server that a request is delegated to, if any.
     pub(crate) fn find(&self, asked: &Asked) -> Option<Arc<Remote>> {
         if !self.is_used() {
             return None;
@@ -106,7 +104,7 @@ impl Aggregation {
         Arc::clone(&self.remotes.read())
     }
 
-    /// Takes over what APIServices say. Those that say the same as before stay who they are.
+    /// Updates the extension servers from APIServices. Those with an unchanged spec keep their state.
     fn take(&self, services: &[Object]) {
         let known = self.remotes();
         let found: Vec<Arc<Remote>> =
@@ -120,7 +118,7 @@ impl Aggregation {
 }
 
 impl Server {
-    /// Says by which certificate this server is known to extension servers; from the next request on.
+    /// Sets the client certificate for extension servers, from the next request on.
     pub fn show_to_extensions(&self, login: Login) {
         let login = Arc::new(login);
         if **self.aggregation.login.read() != *login {
@@ -129,15 +127,15 @@ impl Server {
     }
 }
 
-/// Finds out which groups are served elsewhere, so that nobody is told that there are none.
+/// Loads the APIServices at startup, so that no client sees an aggregated group as missing.
 ///
 /// # Errors
-/// The store's.
+/// The store failed.
 pub async fn begin(server: &Server) -> Result<(), Refusal> {
     look(server).await.map(drop)
 }
 
-/// Sees to all APIServices; never ends.
+/// Runs the APIService controllers; never returns.
 pub async fn run(server: &Server) {
     let mut register = Register::default();
     loop {
@@ -149,12 +147,12 @@ pub async fn run(server: &Server) {
             future::pending::<()>().await;
         };
         let others = until_others(server, &remotes, &mut register);
-        // Extension servers that stay are looked at anew, which is rare and does no harm.
+        // The tasks of unchanged servers restart too, which is rare and harmless.
         future::select(Box::pin(others), Box::pin(tended)).await;
     }
 }
 
-/// Follows APIServices and definitions until other extension servers are named.
+/// Syncs APIServices and CRDs until the set of extension servers changes.
 async fn until_others(server: &Server, remotes: &Remotes, register: &mut Register) {
     loop {
         let settled = async {
@@ -169,18 +167,18 @@ async fn until_others(server: &Server, remotes: &Remotes, register: &mut Registe
         match seen {
             Ok(revision) => changed(server, revision).await,
             Err(refused) => {
-                tracing::warn!(error = %refused.message, "APIServices cannot be looked at");
+                tracing::warn!(error = %refused.message, "could not sync APIServices; retrying");
                 server.ambient.sleep(AGAIN).await;
             }
         }
     }
 }
 
-/// All APIServices, and the revision that this shows.
+/// Lists the APIServices, with the list's revision, and updates the extension servers and metrics from them.
 async fn look(server: &Server) -> Result<(Vec<Object>, u64), Refusal> {
     let range = Range::of(Keys::Under(FOLDER.to_owned()));
     let found = server.store.list(range).await.map_err(|error| from_store(&error))?;
-    // What cannot be read is told to whoever asks for it.
+    // Undecodable objects are reported to the clients that read them.
     let open = |kept| kept::open(server.catalog.schema(), kept, KIND).ok();
     let services: Vec<Object> = found.found.kept.iter().filter_map(open).collect();
     server.aggregation.take(&services);
@@ -193,7 +191,7 @@ async fn look(server: &Server) -> Result<(Vec<Object>, u64), Refusal> {
     Ok((services, found.revision))
 }
 
-/// Completes a moment after an APIService or a definition has changed.
+/// Completes shortly after an APIService or a CRD has changed.
 async fn changed(server: &Server, revision: u64) {
     let folders = [FOLDER, definitions::FOLDER].map(|folder| Keys::Under(folder.to_owned()));
     change(server, folders, revision, |_| true).await;
@@ -209,7 +207,7 @@ async fn change<const N: usize>(
 ) {
     let watches = keys.map(|keys| server.store.watch(keys, revision));
     let watches: Result<Vec<Watch>, StoreError> = future::try_join_all(watches).await;
-    // The watch that ends for another reason is followed by a look, too.
+    // A watch that ends for any other reason also triggers a resync.
     let Ok(watches) = watches else { return server.ambient.sleep(AGAIN).await };
     let next = |mut watch: Watch| {
         let counts = &counts;
@@ -226,7 +224,7 @@ async fn change<const N: usize>(
     future::select_all(watches.into_iter().map(next)).await;
 }
 
-/// What comes within a time.
+/// The output of `work`; none on timeout.
 async fn within<T>(server: &Server, time: Duration, work: impl Future<Output = T>) -> Option<T> {
     match future::select(std::pin::pin!(work), server.ambient.sleep(time)).await {
         Either::Left((done, _)) => Some(done),

@@ -1,6 +1,4 @@
-//! What extension servers serve that are from before there was one document for all groups: Kubernetes 1.26.
-//!
-//! Owns [`version()`], which turns their list of a version into what the document has.
+//! Converts the discovery of extension servers that predate aggregated discovery (Kubernetes 1.26).
 //!
 //! Source: k8s.io/apiserver `endpoints/installer.go` (`ConvertGroupVersionIntoToDiscovery`).
 
@@ -8,7 +6,7 @@ use keelson_schema::{Object, Text, Value};
 
 use super::discovery::{kind, objects};
 
-/// An `APIResourceList` as a version in the document of all groups; none if it contradicts itself.
+/// An `APIResourceList` as a version of aggregated discovery; none if it is inconsistent.
 pub(super) fn version(name: &str, list: &Object) -> Option<Object> {
     let has_parent = |said: &&Object| said.str("name").unwrap_or_default().contains('/');
     let (parts, wholes): (Vec<&Object>, Vec<&Object>) = objects(list.list("resources")).partition(has_parent);
@@ -40,7 +38,7 @@ fn resource(said: &Object) -> Object {
     resource
 }
 
-/// Adds what stands below a resource, which is made up if it is not served by itself.
+/// Adds a subresource, with a placeholder for its resource if that is not served itself.
 fn add(found: &mut Vec<Object>, said: &Object) -> Option<()> {
     let (whole, part) = said.str("name")?.split_once('/')?;
     let at = found.iter().position(|held| held.str("resource") == Some(whole)).unwrap_or_else(|| {

@@ -1,9 +1,9 @@
-//! Requests that an extension server answers.
+//! Proxies requests to an extension server.
 //!
 //! # Invariants
-//! - The extension server is told for whom it is asked by this server alone, which shows its certificate, and judges by itself.
-//! - What is said after an upgrade goes through unread.
-//! - A redirection goes no further, since an extension server must not choose whom a client gives its token to.
+//! - Only this server, authenticated by its client certificate, states the user; the extension server does its own authorization.
+//! - Bytes on an upgraded connection pass through unread.
+//! - Redirects are rejected, since an extension server must not choose where a client sends its token.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/apiserver/handler_proxy.go`; k8s.io/apimachinery `util/proxy`; k8s.io/apiserver
 //! `util/proxy`.
@@ -24,11 +24,11 @@ use crate::outgoing::Rest;
 use crate::server::Server;
 use crate::streams::{Call, IN_PATHS, guest, passing, upgrade};
 
-/// What is served is asked for by every client before anything else.
+/// Short, because every client runs discovery before anything else.
 const DISCOVERY_TIME: Duration = Duration::from_secs(5);
 const REDIRECTED: &str = "the backend attempted to redirect this request, which is not permitted";
 
-/// Has an extension server answer. Who asks stands in the extensions of the request.
+/// Proxies a request. The caller's identity is in the request's extensions.
 pub(crate) async fn pass(
     server: &Server,
     remote: &Remote,
@@ -43,7 +43,7 @@ pub(crate) async fn pass(
     let url = match remote.url(server, &format!("{path}{query}")).await {
         Ok(url) => url,
         Err(why) => {
-            tracing::warn!(name = remote.said.name, why, "an extension server has no address");
+            tracing::warn!(name = remote.said.name, why, "could not resolve the service of an APIService");
             return unavailable("service unavailable");
         }
     };
@@ -67,7 +67,7 @@ pub(crate) async fn pass(
     }
 }
 
-/// What a client gets of an answer.
+/// Converts the backend's response for the client.
 fn back(call: &Call<'_>, answer: Response<Incoming>) -> Answer {
     let status = answer.status();
     if status == StatusCode::SWITCHING_PROTOCOLS {
@@ -88,12 +88,12 @@ fn onward(call: &Call<'_>, url: &str, who: &Identity) -> Result<Request<Rest>, h
     let body = if passing::is_upgrade(&headers) {
         guest::nothing()
     } else {
-        // Before anything is added: whoever asks names headers to be left out.
+        // Before identity headers are added: the caller can name headers to be removed.
         passing::strip(&mut headers);
         guest::rest(call.request)
     };
     introduce(&mut headers, who);
-    // The client that sends it writes its own.
+    // The HTTP client sets its own.
     headers.remove(header::HOST);
     let mut passed = Request::builder().method(call.request.method()).uri(url).body(body)?;
     *passed.headers_mut() = headers;

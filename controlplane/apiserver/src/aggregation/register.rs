@@ -1,8 +1,8 @@
-//! The APIServices of what this server serves itself: its own groups, and those that users have defined.
+//! Registers the APIServices of locally served groups: built-in ones and those of CRDs.
 //!
 //! # Invariants
-//! - What somebody has made by hand is theirs.
-//! - APIServices of this server's own groups are put right once, at the start, those of definitions always.
+//! - Manually created APIServices are left alone.
+//! - APIServices of built-in groups are synced once, at startup; those of CRDs continuously.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/controllers/autoregister`, `pkg/controllers/status/local`; k8s.io/kubernetes
 //! `pkg/controlplane/controller/crdregistration`.
@@ -20,11 +20,11 @@ use crate::definitions::settle::{Condition, set};
 use crate::own::{self, Refused};
 use crate::server::Server;
 
-/// By this label an APIService is known as one of these.
+/// The label of automatically managed APIServices.
 const LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 const AT_START: &str = "onstart";
 const ALWAYS: &str = "true";
-/// What custom resources have: everybody else's groups come first.
+/// Group and version priority of CRDs: all other groups come first.
 const OF_DEFINITIONS: (u32, u32) = (1000, 100);
 const DELETE_OPTIONS: Kind = Kind { group: "", version: "v1", kind: "DeleteOptions" };
 
@@ -37,7 +37,7 @@ struct Wanted {
     managed: &'static str,
 }
 
-/// What is to be done with one.
+/// The action that brings an APIService to its desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Act {
     Leave,
@@ -48,17 +48,17 @@ enum Act {
 
 #[derive(Default)]
 pub(super) struct Register {
-    /// Which were there at the start; none before.
+    /// The APIServices that existed at startup; none before the first sync.
     first: Option<HashSet<String>>,
-    /// Which were seen to.
+    /// The APIServices that have been synced.
     done: HashSet<String>,
 }
 
 impl Register {
-    /// Brings the APIServices of this server to where they should be. `held` are all that there are.
+    /// Syncs the local APIServices. `current` lists all existing ones.
     ///
     /// # Errors
-    /// The store's; one that cannot be written is logged, and tried again.
+    /// The store failed, or a write did; the latter is logged, and retried.
     pub(super) async fn settle(&mut self, server: &Server, held: &[Object]) -> Result<(), Refusal> {
         let held: HashMap<&str, &Object> = held.iter().map(|object| (name(object), object)).collect();
         let first =
@@ -74,10 +74,10 @@ impl Register {
             };
             match done {
                 Err(refused) if !refused.is_overtaken() => {
-                    tracing::warn!(name, error = %refused, "an APIService cannot be written");
+                    tracing::warn!(name, error = %refused, "could not sync local APIService");
                     return Err(Refusal::unavailable(refused.to_string()));
                 }
-                // Who was faster is looked at again.
+                // A conflict: the other write triggers another sync.
                 Err(_) => {}
                 Ok(()) => {
                     self.done.insert(name.to_owned());
@@ -92,7 +92,7 @@ fn name(object: &Object) -> &str {
     object.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// What this server serves, by the names of APIServices.
+/// The desired APIServices, by name.
 async fn wanted(server: &Server) -> Result<BTreeMap<String, Wanted>, Refusal> {
     let mut found = BTreeMap::new();
     let mut add = |group: &'static str, version: &'static str, priorities, managed| {
@@ -112,7 +112,7 @@ async fn wanted(server: &Server) -> Result<BTreeMap<String, Wanted>, Refusal> {
     Ok(found)
 }
 
-/// Upstream's table: who manages an APIService, and since when.
+/// Upstream's decision table.
 fn act(wanted: Option<&Wanted>, held: Option<&Object>, is_first: bool, is_done: bool) -> Act {
     if wanted.is_some_and(|wanted| wanted.managed == AT_START) && is_done {
         return Act::Leave;
@@ -195,7 +195,7 @@ async fn write(
     }
 }
 
-/// Says of an APIService without a Service that it can be used, if it does not say so.
+/// Sets Available on an APIService without a Service, unless it is set already.
 async fn judge_local(server: &Server, held: Option<&Object>) -> Result<(), Refused> {
     let Some(held) = held.filter(|held| held.at(&["spec", "service"]).is_none()) else { return Ok(()) };
     let mut judged = held.clone();

@@ -1,4 +1,4 @@
-//! An extension server: what an APIService says of it, and the way there.
+//! An extension API server: its APIService spec, cached state and client.
 //!
 //! # Invariants
 //! - It is reached through the endpoints of its Service, so this machine need not forward the addresses of services.
@@ -24,7 +24,7 @@ use crate::definitions::{fixed, is_true};
 use crate::outgoing::{Peer, Reference};
 use crate::server::Server;
 
-/// What can stand in the name of a header; others are written as in a URL, and so is the sign by which these are known.
+/// Bytes to percent-encode in a header name: the illegal ones, and `%` itself.
 const IN_NAMES: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'!')
     .remove(b'#')
@@ -41,7 +41,7 @@ const IN_NAMES: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'|')
     .remove(b'~');
 
-/// What an APIService says.
+/// The name and spec of an APIService.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Said {
     pub(super) name: String,
@@ -59,12 +59,12 @@ pub(crate) struct Remote {
     pub(super) said: Said,
     is_available: AtomicBool,
     told: RwLock<Arc<Told>>,
-    /// What it says in the older document of all servers.
+    /// Its OpenAPI v2 spec.
     described: RwLock<Option<Described>>,
 }
 
 impl Said {
-    /// None where this server itself is meant, and for the group that says who serves what.
+    /// None for a local APIService, and for `apiregistration.k8s.io` itself.
     fn read(object: &Object) -> Option<Said> {
         let spec = object.object("spec")?;
         let service = spec.object("service")?;
@@ -88,14 +88,14 @@ impl Said {
 }
 
 impl Remote {
-    /// The extension server of an APIService; one of those that are known if it says the same.
+    /// The extension server of an APIService; reuses a known one whose spec is unchanged.
     pub(super) fn read(object: &Object, known: &[Arc<Remote>]) -> Option<Arc<Remote>> {
         let said = Said::read(object)?;
         let held = known.iter().find(|held| held.said.name == said.name);
         let remote = match held {
             Some(held) if held.said == said => Arc::clone(held),
             _ => {
-                // What it serves was told by who stands behind the Service.
+                // Cached documents stay valid as long as the Service is the same.
                 let same = held.filter(|held| held.said.service == said.service);
                 let told = RwLock::new(same.map(|held| held.told()).unwrap_or_default());
                 let described = RwLock::new(same.and_then(|held| held.described()));
@@ -106,7 +106,7 @@ impl Remote {
         Some(remote)
     }
 
-    /// Whether its APIService says that it can be asked.
+    /// Whether its APIService is Available.
     pub(super) fn is_available(&self) -> bool {
         self.is_available.load(Ordering::Relaxed)
     }
@@ -115,7 +115,7 @@ impl Remote {
         self.is_available.store(is_available, Ordering::Relaxed);
     }
 
-    /// What it has told of itself.
+    /// Its cached discovery.
     pub(super) fn told(&self) -> Arc<Told> {
         Arc::clone(&self.told.read())
     }
@@ -132,7 +132,7 @@ impl Remote {
         *self.described.write() = Some(described);
     }
 
-    /// The Service, as others name one.
+    /// The reference to its Service.
     pub(super) fn service(&self) -> Reference<'_> {
         let (namespace, name, port) = &self.said.service;
         Reference { namespace, name, port: *port }
@@ -146,7 +146,7 @@ impl Remote {
         }
     }
 
-    /// Who must be there.
+    /// The TLS settings for connections to it.
     pub(super) fn peer(&self, server: &Server) -> Peer {
         Peer {
             authorities: self.said.authorities.clone(),
@@ -160,17 +160,17 @@ impl Remote {
     /// The URL of a path, at one of the endpoints.
     ///
     /// # Errors
-    /// There is none that is ready.
+    /// No endpoint is ready.
     pub(super) async fn url(&self, server: &Server, path: &str) -> Result<String, String> {
         let (host, port) = self.service().address(&server.caller()).await?;
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         Ok(format!("https://{host}:{port}{path}"))
     }
 
-    /// Asks it for something in the name of this server.
+    /// Sends a GET as `system:kube-aggregator`.
     ///
     /// # Errors
-    /// There is no answer; in Go's words.
+    /// There is no response; the message is Go's.
     pub(super) async fn ask(
         &self,
         server: &Server,
@@ -195,10 +195,10 @@ impl Remote {
     }
 }
 
-/// Says for whom a request is done. Whoever asked was not able to say so: such headers of theirs are gone.
+/// Adds the `X-Remote-*` headers of a user. Any that the caller sent have been removed before.
 pub(super) fn introduce(headers: &mut HeaderMap, who: &Identity) {
     let mut say = |name: &str, value: &str| {
-        // A name may have signs of any language, which Go sends as they are.
+        // Names may contain non-ASCII characters, which Go sends unescaped.
         if let (Ok(name), Ok(value)) =
             (HeaderName::try_from(name.to_ascii_lowercase()), HeaderValue::from_bytes(value.as_bytes()))
         {

@@ -1,10 +1,8 @@
-//! Discovery in one document: the `APIGroupDiscoveryList` of `/api` and `/apis`.
-//!
-//! Owns [`groups`] and its tag.
+//! Aggregated discovery: the `APIGroupDiscoveryList` of `/api` and `/apis`.
 //!
 //! # Invariants
 //! - A resource has its subresources inside.
-//! - The tag changes with the document and with nothing else.
+//! - The ETag changes with the document and with nothing else.
 //!
 //! Source: k8s.io/apiserver `endpoints/discovery/aggregated`.
 
@@ -50,7 +48,7 @@ pub fn groups(catalog: &Catalog, core: bool, edition: Edition) -> Object {
     object
 }
 
-/// The tag of a document: a digest of its JSON without kind and version.
+/// The ETag of a document: a digest of its JSON without kind and version.
 pub fn tag(schema: Schema, mut object: Object) -> String {
     let id = schema.kind("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList").expect("the schema has it");
     object.remove("kind");
@@ -85,7 +83,7 @@ fn version(version: &Version) -> Value {
     for served in &version.resources {
         match served.resource.name.split_once('/') {
             None => found.push(resource(served)),
-            // Its resource stands right before it; one that is not served by itself is made up, without verbs.
+            // A subresource directly follows its resource; if that is not served, it gets a placeholder without verbs.
             Some((name, subresource)) => {
                 if found.last().and_then(|last| last.str("resource")) != Some(name) {
                     found.push(only_subresources(name, served));
@@ -141,11 +139,11 @@ fn add(resource: &mut Object, name: &str, served: &Served) {
     resource.set(Text::fixed("subresources"), Value::List(list));
 }
 
-/// The kind of the answers; group and version only where they are not the resource's.
+/// The `responseKind`; group and version only where they differ from the resource's.
 fn kind(served: &Served) -> Value {
     let resource = served.resource;
     let Kind { group, version, kind } = served.kind;
-    // Of custom resources upstream says both always.
+    // For custom resources upstream always sets both.
     let own = served.custom.is_none() && (group, version) == (resource.group, resource.version);
     let mut object = Object::new();
     for (name, value) in [("group", group), ("version", version)] {

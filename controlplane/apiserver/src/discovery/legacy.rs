@@ -1,9 +1,7 @@
-//! Discovery document by document: `/api`, `/apis`, `/apis/GROUP`, `/apis/GROUP/VERSION`.
-//!
-//! Owns the four documents.
+//! Legacy discovery: the documents `/api`, `/apis`, `/apis/GROUP` and `/apis/GROUP/VERSION`.
 //!
 //! # Invariants
-//! - As upstream, the core ones do not say their version.
+//! - As upstream, the core documents have no `apiVersion`.
 //!
 //! Source: k8s.io/apiserver `endpoints/discovery`; kube-aggregator `pkg/apiserver/handler_apis.go`.
 
@@ -89,12 +87,12 @@ fn resource(served: &Served) -> Value {
     Value::Object(object)
 }
 
-/// Group and version in one word.
+/// `GROUP/VERSION`, or `VERSION` for the core group.
 fn group_version(group: &str, version: &str) -> String {
     if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") }
 }
 
-/// By which clients see that another version is kept: the beginning of a digest of its name.
+/// The `storageVersionHash`, by which clients notice a new storage version.
 fn hash(kind: &Kind) -> String {
     let digest = Sha256::digest(format!("{}/{}/{}", kind.group, kind.version, kind.kind));
     STANDARD.encode(&digest[..8])

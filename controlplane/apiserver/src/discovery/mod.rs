@@ -1,6 +1,4 @@
-//! What a client learns of the server before it asks for objects.
-//!
-//! Owns the legacy documents ([`legacy`]), one per group and version, and the aggregated ones ([`aggregated`]), one for all.
+//! API discovery: [`legacy`] has one document per group and version, [`aggregated`] one for all.
 //!
 //! # Invariants
 //! - Documents follow from the catalog alone.

@@ -1,8 +1,8 @@
-//! Bodies of requests, read whole and no further than they may go.
+//! Reads request bodies into memory, within size limits.
 //!
 //! # Invariants
-//! - A body that says it is too large is not read.
-//! - All bodies together have a limit, and room is taken as bytes arrive, not as they are announced.
+//! - A body whose declared length is far over the limit is not read.
+//! - All bodies share a memory budget, which is charged as bytes arrive, not as they are declared.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers/rest.go` (`limitedReadBody`).
 
@@ -17,16 +17,16 @@ use tokio::task::yield_now;
 
 use crate::Refusal;
 
-/// In which steps room is taken.
+/// The unit of the memory budget.
 const STEP_BYTES: usize = 64 << 10;
 
 pub(super) struct Bodies {
     each_bytes_max: usize,
-    /// Steps that are free.
+    /// The free units.
     room: Arc<Semaphore>,
 }
 
-/// The room a body takes, until it is dropped.
+/// A body's share of the budget, released on drop.
 pub(super) type Room = Option<OwnedSemaphorePermit>;
 
 impl Bodies {
@@ -37,18 +37,18 @@ impl Bodies {
     /// Reads a body.
     ///
     /// # Errors
-    /// One that is too large, breaks off or finds no room.
+    /// The body is too large or truncated, or the budget is exhausted.
     pub(super) async fn whole<B>(&self, mut body: B) -> Result<(Bytes, Room), Refusal>
     where
         B: Body<Data = Bytes> + Unpin,
     {
         let too_large = || Refusal::too_large(&format!("limit is {}", self.each_bytes_max));
-        // Twice the limit is read and thrown away at most: a client that is still sending hears no answer.
+        // Up to twice the limit is drained, since a client that is still sending would miss the response.
         let patience = 2 * self.each_bytes_max;
         if body.size_hint().lower() > patience as u64 {
             return Err(too_large());
         }
-        // What is announced is set aside, and taken up as it arrives.
+        // Capacity is reserved for the declared length, but only touched as bytes arrive.
         let announced =
             usize::try_from(body.size_hint().lower()).unwrap_or_default().min(self.each_bytes_max);
         let (mut first, mut rest, mut bytes, mut rested) = (Bytes::new(), BytesMut::new(), 0, 0);
@@ -56,7 +56,7 @@ impl Bodies {
         while let Some(piece) = next_piece(&mut body).await? {
             bytes += piece.len();
             if bytes - rested > STEP_BYTES {
-                // Whoever sends without a break would keep this thread to itself.
+                // A client that sends without pause would monopolize this thread.
                 rested = bytes;
                 yield_now().await;
             }
@@ -110,7 +110,7 @@ where
     B: Body<Data = Bytes> + Unpin,
 {
     while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
-        let frame = frame.map_err(|_| Refusal::bad_request("the body of the request broke off"))?;
+        let frame = frame.map_err(|_| Refusal::bad_request("could not read the whole request body"))?;
         if let Ok(piece) = frame.into_data() {
             return Ok(Some(piece));
         }

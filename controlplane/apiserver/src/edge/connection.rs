@@ -1,7 +1,7 @@
-//! One connection, from its first byte to its last.
+//! Serves one HTTP connection.
 //!
 //! # Invariants
-//! - A connection that does nothing, or whose client does not take its answers, ends.
+//! - A connection is closed when it is idle, or when its client does not read its responses.
 //!
 //! Source: k8s.io/apiserver `server/secure_serving.go`.
 
@@ -21,7 +21,7 @@ use super::sent::{Sent, Ticket};
 use super::traffic::{Fate, Traffic};
 use crate::access::Identity;
 
-/// A box, because the compiler would make all that is behind it again for each kind of stream, in the crate that has it.
+/// Boxed, or the compiler would instantiate the whole handler for each stream type, in the caller's crate.
 #[inline(never)]
 fn answered(
     edge: Arc<Edge>,
@@ -32,10 +32,10 @@ fn answered(
 }
 
 impl Edge {
-    /// Serves HTTP/1.1 or HTTP/2, whichever the client speaks, until the connection ends. `who` is at its other end, if
-    /// that is known. The stream is readable text: TLS is the caller's.
+    /// Serves HTTP/1.1 or HTTP/2 until the connection ends. `user` is the peer's identity, if known. The stream is plaintext: the
+    /// caller terminates TLS.
     ///
-    /// Once [`crate::server::Server::leave`] was called, the connection ends with the last answer under way.
+    /// Once the server is shutting down, the connection closes after its last pending response.
     ///
     /// # Cancel safety
     /// Dropping it ends the connection and all requests on it.
@@ -51,7 +51,7 @@ impl Edge {
                 if let Some(who) = &who {
                     request.extensions_mut().insert(who.clone());
                 }
-                // Before anything is awaited: a request may be taken back before it is looked at.
+                // Before any await: a request may be reset before it is first polled.
                 let due = edge.server.ambient.uptime() + 2 * edge.limits.request_time;
                 let ticket = Ticket::new(Arc::clone(&edge.server), Some(traffic.begin(due)));
                 let answer = answered(Arc::clone(&edge), request, ticket);
@@ -66,14 +66,14 @@ impl Edge {
             let fate = tokio::select! {
                 ended = connection.as_mut() => {
                     if let Err(error) = ended {
-                        tracing::debug!(%error, "a connection broke off");
+                        tracing::debug!(%error, "connection closed with an error");
                     }
                     return;
                 }
                 fate = traffic.doomed(), if !leaves => fate,
                 () = &mut left, if !told => {
                     told = true;
-                    // Who comes now may ask once: whether the server is ready, for one.
+                    // A new connection still gets one request, such as a readiness probe.
                     if traffic.has_begun() { Fate::Leaves } else { Fate::Stays }
                 }
                 () = &mut look => {
@@ -83,7 +83,7 @@ impl Edge {
             };
             match fate {
                 Fate::Stays => {}
-                // It was asked to leave, had the time for it, and does nothing.
+                // Still idle after the time it had to drain.
                 Fate::Leaves if leaves => return,
                 Fate::Leaves => {
                     leaves = true;

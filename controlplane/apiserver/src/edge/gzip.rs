@@ -1,9 +1,7 @@
-//! Large answers, packed for clients that take them so.
-//!
-//! Owns what is packed, and how.
+//! Gzip compression of large responses.
 //!
 //! # Invariants
-//! - An answer is packed piece by piece while it is sent, so that no large list holds up a thread or exists twice.
+//! - A response is compressed in chunks while it is sent, so that a large list neither blocks a thread nor is held twice.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers/responsewriters` (`writers.go`, `compression.go`), `endpoints/handlers/watch.go`.
 
@@ -20,19 +18,19 @@ use keelson_schema::codec::Format;
 
 use crate::answer::{BrokenOff, Shared, word};
 
-/// Bytes of an answer that is sent as it is, at most.
+/// Responses up to this size are not compressed.
 const PLAIN_BYTES_MAX: usize = 128 << 10;
-/// Packed at once, about half a millisecond of work.
+/// Bytes compressed per step: about half a millisecond of work.
 const STEP_BYTES: usize = 64 << 10;
-/// Events that are packed together if they are there at once.
+/// The maximum number of ready events that are compressed together.
 const EVENTS_MAX: usize = 64;
 
-/// Whether a client takes packed answers. As upstream, a word with a quality is none.
+/// Whether the client accepts gzip. As upstream, a token with a quality value does not count.
 pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
     word(headers, header::ACCEPT_ENCODING.as_str()).split(',').any(|word| word.trim() == "gzip")
 }
 
-/// Whether an answer is packed: it is large, and an object in one of the forms of objects.
+/// Whether to compress a response: it is large, and JSON, YAML or protobuf.
 pub(super) fn is_worthwhile(headers: &HeaderMap, body: &Bytes) -> bool {
     let media_type = word(headers, header::CONTENT_TYPE.as_str()).split(';').next().unwrap_or_default();
     let forms = [Format::Json, Format::Yaml, Format::Protobuf];
@@ -41,13 +39,13 @@ pub(super) fn is_worthwhile(headers: &HeaderMap, body: &Bytes) -> bool {
         && forms.iter().any(|form| form.media_type() == media_type)
 }
 
-/// Says in the headers that the answer is packed.
+/// Sets the headers of a compressed response.
 pub(super) fn tell(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
 }
 
-/// A body that is packed as it is taken.
+/// A body that is compressed as it is read.
 pub(super) struct Packer {
     rest: Bytes,
     /// None once the end is written.
@@ -59,14 +57,14 @@ impl Packer {
         Packer { rest: body, encoder: Some(encoder()) }
     }
 
-    /// The next piece; none at the end.
+    /// The next chunk; none at the end.
     pub(super) fn piece(&mut self) -> Option<Bytes> {
         let mut encoder = self.encoder.take()?;
         if self.rest.is_empty() {
             return encoder.finish().ok().map(Bytes::from);
         }
         let step = self.rest.split_to(self.rest.len().min(STEP_BYTES));
-        // Flushed, so that each step gives something: five bytes in 64 KiB.
+        // Flushed, so that each step has output; this costs five bytes per 64 KiB.
         encoder.write_all(&step).and_then(|()| encoder.flush()).ok()?;
         let packed = std::mem::take(encoder.get_mut());
         self.encoder = Some(encoder);
@@ -74,19 +72,19 @@ impl Packer {
     }
 }
 
-/// Events packed so that each can be read when it arrives.
+/// Compresses watch events so that each can be decoded on arrival.
 pub(super) fn events(events: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
     events.ready_chunks(EVENTS_MAX).map(|events| member(&events)).boxed()
 }
 
-/// The parts of a long answer, each packed by itself.
+/// Compresses each chunk of a streamed response separately.
 pub(super) fn parts(
     parts: BoxStream<'static, Result<Bytes, BrokenOff>>,
 ) -> BoxStream<'static, Result<Bytes, BrokenOff>> {
     parts.map(|part| part.map(|part| member(&[part]))).boxed()
 }
 
-/// The parts of an answer that others get as well.
+/// The chunks of a response that several clients share.
 pub(super) fn shared(parts: Vec<Arc<Shared>>, packed: bool) -> BoxStream<'static, Result<Bytes, BrokenOff>> {
     let part = move |part: Arc<Shared>| match packed {
         true => part.packed(|plain| member(std::slice::from_ref(plain))).clone(),
@@ -95,14 +93,14 @@ pub(super) fn shared(parts: Vec<Arc<Shared>>, packed: bool) -> BoxStream<'static
     stream::iter(parts).map(move |shared| Ok(part(shared))).boxed()
 }
 
-/// Whoever unpacks takes one after the other for a whole.
+/// One gzip member. Decoders read concatenated members as one stream.
 fn member(pieces: &[Bytes]) -> Bytes {
     let mut encoder = encoder();
     for piece in pieces {
         encoder.write_all(piece).expect("a vector takes everything");
     }
-    // Go's reader, when it comes upon the end of a member, looks for the next one before it gives what stands right before the
-    // end: without a flush in between the last event would wait for the one after it.
+    // At the end of a member, Go's reader looks for the next one before it returns the last bytes. Without this flush, the last
+    // event would wait for the one after it.
     encoder.flush().expect("a vector takes everything");
     encoder.finish().expect("a vector takes everything").into()
 }

@@ -1,6 +1,4 @@
-//! What clients may cost.
-//!
-//! Each number has its reason beside it.
+//! Limits on the resources that clients can use, each with its reason.
 //!
 //! Source: the flags and constants of kube-apiserver, where it has them.
 
@@ -16,19 +14,18 @@ pub struct Limits {
     /// Bytes of the head of a request. Upstream takes 1 MiB; the longest URI our parser takes is 64 KiB, and the longest
     /// tokens have a quarter of that.
     pub head_bytes_max: usize,
-    /// `--request-timeout`: from the head of a request to its answer, unless that goes on, as a watch does. As long again
-    /// is given to a client to take the answer.
+    /// `--request-timeout`: from the request's headers to its response, except for long-running requests. The client gets the
+    /// same time again to read the response.
     pub request_time: Duration,
-    /// `--max-requests-inflight`: requests that change nothing.
+    /// `--max-requests-inflight`: read-only requests.
     pub reads_max: usize,
-    /// `--max-mutating-requests-inflight`: the others.
+    /// `--max-mutating-requests-inflight`: mutating requests.
     pub writes_max: usize,
-    /// Whether requests have priorities and wait their turn (`--enable-priority-and-fairness`); the sum of the two numbers
-    /// above is what all of them may be then.
+    /// `--enable-priority-and-fairness`. The total concurrency is then the sum of the two limits above.
     pub fair: bool,
     /// Watches of all clients. Upstream has no limit; this one is what a cluster of 5,000 nodes has, and some 2 GB.
     pub watches_max: usize,
-    /// Accept to the first whole request; upstream's number.
+    /// The time from accept to the first complete request; upstream's number.
     pub first_request_time: Duration,
     /// How long a connection may lie idle: as long as clients written in Go keep theirs.
     pub idle_time: Duration,
@@ -37,13 +34,13 @@ pub struct Limits {
     /// HTTP/2 requests that a client may abandon at once, and a hundredth as many per second from then on. Controllers end
     /// all their watches at once when they stop, and no client has a reason for more.
     pub abandoned_max: u32,
-    /// HTTP/2: bytes of a request on their way.
+    /// HTTP/2: the flow control window of a stream.
     pub stream_window_bytes: u32,
-    /// HTTP/2: bytes of all requests of a connection on their way.
+    /// HTTP/2: the flow control window of a connection.
     pub connection_window_bytes: u32,
-    /// HTTP/2: how often a silent client is asked whether it is there.
+    /// HTTP/2: the interval of keep-alive pings to a silent client.
     pub ping_interval: Duration,
-    /// HTTP/2: how long it may take to say so.
+    /// HTTP/2: the timeout of such a ping.
     pub ping_timeout: Duration,
 }
 

@@ -1,18 +1,15 @@
-//! HTTP: from a stream of bytes to the server and back.
+//! The HTTP layer of the API server, with the limits that protect it.
 //!
-//! Owns [`Edge`], which serves connections, or single requests ([`Requests`]) for a listener that speaks HTTP itself, and all
-//! that protects the server from them.
+//! [`Edge`] serves whole connections, or single requests ([`RequestService`]) for a listener that speaks HTTP itself.
 //!
 //! ```text
-//! stream ── connection ──> request ── time, rights, a place, a body ──> server ──> answer ── packed, counted ──> stream
-//!           (how long,      (`request`)                                                       (`sent`)
-//!            how much)
+//! connection ──> filters (timeout, authentication, flow control, authorization, body) ──> server ──> gzip ──> response_body
 //! ```
 //!
 //! # Invariants
 //! - Nothing is known here of sockets, TLS or certificates.
 //! - Everything a client can make the server hold or wait for has a limit in [`Limits`].
-//! - What goes wrong in one request stays in it.
+//! - A failure in one request affects no other.
 //!
 //! Source: k8s.io/apiserver `server/config.go` (`DefaultBuildHandlerChain`), `server/secure_serving.go`.
 
@@ -43,8 +40,8 @@ use crate::server::Server;
 use bodies::Bodies;
 use places::Places;
 
-/// Told which user a connection is, once that is known: a listener that shares its threads fairly wants to know whose time it is.
-/// Stands in a request's extensions.
+/// A callback in a request's extensions that receives the authenticated user's name, so that a listener can share its threads
+/// fairly among users.
 #[derive(Clone)]
 pub struct Payer(pub Arc<dyn Fn(&str) + Send + Sync>);
 
@@ -82,7 +79,7 @@ impl Edge {
         Arc::new(Edge { server, limits, places, flows, bodies, http })
     }
 
-    /// Follows what the cluster says of the priorities of requests, until it is dropped.
+    /// Keeps the priority and fairness configuration in sync with the cluster's objects, until it is dropped.
     pub async fn follow(self: Arc<Edge>) {
         if let Some(flows) = &self.flows {
             flows.follow(&self.server).await;

@@ -1,8 +1,8 @@
-//! How many requests there may be at once.
+//! Limits on the number of requests in flight.
 //!
 //! # Invariants
-//! - Masters find a place always, so that a cluster that is overrun can be helped.
-//! - What reads, what writes and what watches do not take each other's places.
+//! - `system:masters` is exempt, so that an overloaded cluster can be repaired.
+//! - Reads, writes and watches have separate limits.
 //!
 //! Source: k8s.io/apiserver `server/filters/maxinflight.go`.
 
@@ -21,10 +21,10 @@ pub(super) struct Places {
     watches: Arc<Semaphore>,
 }
 
-/// A place, or the right to do without.
+/// A permit; none for an exempt request over the limit.
 pub(super) type Place = Option<OwnedSemaphorePermit>;
 
-/// There is no place left.
+/// The limit is reached.
 #[derive(Debug)]
 pub(super) struct Full;
 
@@ -38,7 +38,7 @@ impl Places {
             metrics.in_flight(kind).follow(taken);
             places
         };
-        // With priorities these only count.
+        // With priority and fairness, these only feed the metrics.
         let most = |own| if limits.fair { limits.reads_max + limits.writes_max } else { own };
         Places {
             reads: shown("readOnly", most(limits.reads_max)),
@@ -47,7 +47,7 @@ impl Places {
         }
     }
 
-    /// Takes a place until it is dropped. Who may do without one is never refused.
+    /// Acquires a permit. An exempt request is never rejected.
     pub(super) fn take(&self, asked: &Asked, may_do_without: bool) -> Result<Place, Full> {
         let places = match asked {
             asked if asked.is_long_running() => &self.watches,

@@ -1,10 +1,8 @@
-//! One request, from its head to the beginning of its answer.
-//!
-//! Owns the order of the steps around the server.
+//! The filter chain: the steps from a request's headers to the start of its response.
 //!
 //! # Invariants
-//! - Upstream's order: who asks must be known, then there must be a place, then they must have the right, then the body is read.
-//! - A request that takes too long or breaks is answered nevertheless, and no other notices.
+//! - The order is upstream's: authentication, flow control, authorization, then reading the body.
+//! - A request that times out or panics still gets a response, and affects no other.
 //!
 //! Source: k8s.io/apiserver `server/filters` (`timeout.go`, `wrap.go`, `maxinflight.go`), `endpoints/filters` (`audit_init.go`,
 //! `request_deadline.go`).
@@ -37,16 +35,16 @@ use crate::metadata;
 use crate::metrics::Series;
 use crate::streams::Guest;
 
-/// By which a request is found in logs, the client's as well.
+/// Identifies a request in the server's and the client's logs.
 const AUDIT_ID: &str = "audit-id";
-/// The ids of the objects by which a request had its priority.
+/// The UIDs of the request's FlowSchema and priority level.
 const SCHEMA_ID: &str = "x-kubernetes-pf-flowschema-uid";
 const LEVEL_ID: &str = "x-kubernetes-pf-prioritylevel-uid";
-/// How long a request waits for its turn at most; usually a quarter of the time it has.
+/// Caps the time in the queue, which is otherwise a quarter of the request's timeout.
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
 
 impl Edge {
-    /// Answers a request.
+    /// Handles a request.
     pub(super) async fn answer<B>(&self, mut request: Request<B>, mut ticket: Ticket) -> Response<Sent>
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
@@ -59,12 +57,12 @@ impl Edge {
             request.extensions_mut().insert(trail.clone());
         }
         if self.server.aggregation.is_used() {
-            // An extension server writes down the same id.
+            // Extension servers audit the request under the same ID.
             request.headers_mut().insert(AUDIT_ID, audit_id.clone());
         }
         let answered = AssertUnwindSafe(self.timed(request, &mut ticket)).catch_unwind().await;
         let mut answer = answered.unwrap_or_else(|_| {
-            tracing::error!(%method, %uri, ?audit_id, "a request made the server panic");
+            tracing::error!(%method, %uri, ?audit_id, "request handler panicked");
             if let Some(trail) = &trail {
                 trail.panicked();
             }
@@ -117,7 +115,7 @@ impl Edge {
         })
     }
 
-    /// Answers in the time that server and client give.
+    /// Handles a request within the server's and the client's timeout.
     async fn timed<B>(&self, request: Request<B>, ticket: &mut Ticket) -> Answer
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
@@ -153,7 +151,7 @@ impl Edge {
         })
     }
 
-    /// Answers somebody who is known and may ask, if there is a place for the request.
+    /// Runs authentication, flow control and authorization, then the handler.
     async fn admitted<B>(&self, asked: &Asked, request: Request<B>, ticket: &mut Ticket) -> Answer
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
@@ -163,7 +161,7 @@ impl Edge {
         let who = match self.server.known(asked, &parts.headers, &parts.extensions).await {
             Ok(who) => who,
             Err(answer) => {
-                // A connection costs more than a request; who is not known does not keep one (CVE-2023-44487).
+                // A connection costs more than a request, so an unauthenticated client loses it (CVE-2023-44487).
                 if answer.status() == StatusCode::UNAUTHORIZED && is_http2 {
                     ticket.is_last();
                 }
@@ -184,7 +182,7 @@ impl Edge {
         if asked.is_answered_elsewhere() || self.server.aggregation.find(asked).is_some() {
             let running = ticket.series.as_ref().map(|series| self.server.metrics().long_running(series));
             let held = (ticket.place.take(), running.map(Running::new));
-            let body = body.map_err(|_| BrokenOff("the body of the request broke off".to_owned()));
+            let body = body.map_err(|_| BrokenOff("could not read the whole request body".to_owned()));
             let guest = Arc::new(Guest::new(body.boxed_unsync(), held));
             parts.extensions.insert(Arc::clone(&guest));
             ticket.guest = Some(guest);
@@ -205,7 +203,7 @@ impl Edge {
         }
     }
 
-    /// Waits until there is a place for the request.
+    /// Waits until flow control admits the request.
     async fn turn(&self, asked: &Asked, who: &Identity, ticket: &mut Ticket) -> Result<(), Answer> {
         let goes_on = asked.is_long_running();
         let may_do_without = who.is_of(MASTERS) || (self.flows.is_some() && !goes_on);
@@ -227,7 +225,7 @@ impl Edge {
         }
     }
 
-    /// Gives back what is not needed once the answer begins, and tells how the request was counted.
+    /// At the start of the response: sets the flow control headers, releases the seats of streams and records list sizes.
     fn begins(&self, turn: &mut Turn, answer: &mut Answer) {
         if let Some(Class { schema, level }) = &turn.class {
             for (name, id) in [(LEVEL_ID, level), (SCHEMA_ID, schema)] {
@@ -237,7 +235,7 @@ impl Edge {
             }
         }
         let bytes = match answer.body() {
-            // Somebody else's answer may go on for as long as a watch.
+            // A proxied response may last as long as a watch.
             Payload::Events(_) | Payload::Passed(_) => {
                 turn.seat = None;
                 return;
@@ -252,7 +250,7 @@ impl Edge {
         }
     }
 
-    /// Counts the events of an answer, ends them with the server, and gives them the form they travel in.
+    /// Wraps a watch response: metrics, shutdown, and WebSocket or gzip framing.
     fn watched(
         &self,
         asked: &Asked,
@@ -275,7 +273,7 @@ impl Edge {
             let format = if text { Format::Json } else { Format::Protobuf };
             let carried = websocket::carry(request, events, format);
             let place = ticket.place.take();
-            // The connection is no longer HTTP's, so whoever served it is done with it.
+            // The HTTP connection's task ends with the upgrade, so the WebSocket needs its own.
             tokio::spawn(async move {
                 carried.await;
                 drop((running, place));
@@ -283,7 +281,7 @@ impl Edge {
             return answer;
         }
         ticket.running = running;
-        // Lists that come as events are as large as lists; the changes after them are packed along.
+        // Initial events are as large as a list; the changes after them are compressed too.
         if asked.query().flag("sendInitialEvents") == Some(true) && gzip::is_accepted(request.headers()) {
             gzip::tell(&mut parts.headers);
             return Response::from_parts(parts, Payload::Events(gzip::events(events)));
@@ -298,12 +296,12 @@ impl Edge {
     }
 }
 
-/// An id that a client chose may be no text.
+/// A client's audit ID may not be UTF-8.
 fn text(id: &HeaderValue) -> String {
     String::from_utf8_lossy(id.as_bytes()).into_owned()
 }
 
-/// Too many ask at once.
+/// The 429 response.
 fn busy(retry_after: u64) -> Answer {
     let mut answer =
         answer::text(StatusCode::TOO_MANY_REQUESTS, "Too many requests, please try again later.\n");
@@ -311,7 +309,7 @@ fn busy(retry_after: u64) -> Answer {
     answer
 }
 
-/// The time is over. Upstream writes this Status past everything that gives others their form and their kind.
+/// The 504 response. Upstream writes this Status without content negotiation and without a kind.
 fn late(schema: Schema) -> Answer {
     let refusal = Refusal::timeout("request did not complete within the allotted timeout", 0);
     let mut body = answer::bare_status(schema, &refusal);
@@ -319,7 +317,7 @@ fn late(schema: Schema) -> Answer {
     answer::bytes(StatusCode::GATEWAY_TIMEOUT, "text/plain; charset=utf-8", body)
 }
 
-/// What is left of an answer to HEAD: its length.
+/// A response to HEAD keeps only the length of its body.
 fn headless(headers: &mut HeaderMap, source: &Source) -> Source {
     if let Source::Whole(body) = source {
         headers.insert(header::CONTENT_LENGTH, body.len().into());

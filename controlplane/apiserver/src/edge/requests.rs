@@ -1,8 +1,8 @@
-//! Single requests, for a listener that speaks HTTP itself.
+//! The API server as a tower service, for a listener that speaks HTTP itself.
 //!
 //! # Invariants
 //! - A request is answered as on a connection of [`Edge::serve`].
-//! - Who asks stands in its extensions ([`crate::access::Identity`]).
+//! - The caller's identity is in the request's extensions ([`crate::access::Identity`]).
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,10 +1,7 @@
-//! An answer on its way to the client.
-//!
-//! Owns [`Sent`], the body of every answer, and [`Ticket`], which a request holds from its first byte to the last one of its
-//! answer.
+//! The body of every response, and the [`RequestGuard`] that holds a request's resources until its last byte is sent.
 //!
 //! # Invariants
-//! - Whatever becomes of a request, its ticket is given back once: its place is free and its numbers are counted then.
+//! - However a request ends, its guard is dropped once, which releases its permits and records its metrics.
 //!
 //! Source: k8s.io/apiserver `endpoints/metrics` (`MonitorRequest`, `RecordLongRunning`).
 
@@ -30,10 +27,10 @@ use crate::metrics::Series;
 use crate::server::Server;
 use crate::streams::Guest;
 
-/// Handed to the connection at once; the next piece waits until the client took this one.
+/// Bytes handed to the connection at once; the next chunk waits until the client has read this one.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// What there is to send.
+/// The content of a response.
 pub(super) enum Source {
     Whole(Bytes),
     Packed(Packer),
@@ -41,7 +38,7 @@ pub(super) enum Source {
     Parts(BoxStream<'static, Result<Bytes, BrokenOff>>),
 }
 
-/// The body of every answer; see the module.
+/// The body of every response. It is produced chunk by chunk, as the client reads it.
 pub struct Sent {
     source: Source,
     ticket: Ticket,
@@ -100,7 +97,7 @@ impl Body for Sent {
     }
 }
 
-/// One more request whose answer goes on, until it is dropped.
+/// Counts a long-running request in its gauge until it is dropped.
 pub(super) struct Running(Arc<Gauge>);
 
 impl Running {
@@ -119,29 +116,29 @@ impl Drop for Running {
 pub(super) struct Ticket {
     server: Arc<Server>,
     begun: Duration,
-    /// None where others look after the connection.
+    /// None if an outside listener manages the connection.
     passage: Option<Passage>,
-    /// In which series it counts, if in any.
+    /// The request's metric labels, if it is counted.
     pub(super) series: Option<Series>,
-    /// What was answered; 0 if the client left before.
+    /// The status code; 0 if the client disconnected first.
     pub(super) code: u16,
     bytes: u64,
     pub(super) place: Place,
     pub(super) room: Room,
     pub(super) running: Option<Running>,
-    /// What a client takes up whose request somebody else answers.
+    /// The resources of a proxied request.
     pub(super) guest: Option<Arc<Guest>>,
     pub(super) turn: Turn,
 }
 
-/// What a request has of the priorities.
+/// A request's priority and fairness state.
 #[derive(Default)]
 pub(super) struct Turn {
-    /// Under which objects it was counted.
+    /// Its FlowSchema and priority level.
     pub(super) class: Option<Class>,
-    /// Its seats; a watch takes them along, until it has told what existed.
+    /// Its seats; a watch holds them until its initial events are sent.
     pub(super) seat: Option<Seat>,
-    /// By what the next list of the kind is judged.
+    /// The key under which a list's size is recorded, to estimate the cost of the next one.
     pub(super) list: Option<String>,
 }
 
@@ -163,21 +160,21 @@ impl Ticket {
         }
     }
 
-    /// The client has the whole answer.
+    /// Records that the client has the whole response.
     fn taken(&mut self) {
         if let Some(passage) = &mut self.passage {
             passage.taken();
         }
     }
 
-    /// The answer goes on as long as the client wants.
+    /// Removes the response's deadline.
     pub(super) fn goes_on(&self) {
         if let Some(passage) = &self.passage {
             passage.goes_on();
         }
     }
 
-    /// The connection is to take no more requests.
+    /// Stops the connection from accepting more requests.
     pub(super) fn is_last(&self) {
         if let Some(passage) = &self.passage {
             passage.is_last();

@@ -1,9 +1,7 @@
-//! What happens on one connection, as far as its limits need it.
-//!
-//! Owns [`Traffic`] and [`Passage`], the way of one request through it.
+//! Tracks the requests of one connection, for its timeouts and its limit on resets.
 //!
 //! # Invariants
-//! - A passage that ends before its answer was taken was abandoned by the client.
+//! - A request that ends before its response was delivered counts as abandoned by the client.
 //!
 //! Source: CVE-2023-44487 (rapid reset).
 
@@ -14,15 +12,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// What is to become of a connection.
+/// The decision about a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
-    /// It stays.
     #[default]
     Stays,
-    /// It takes no more requests and ends with the last answer.
+    /// Accept no more requests, and close after the last response.
     Leaves,
-    /// It ends at once.
+    /// Close at once.
     Ends,
 }
 
@@ -36,7 +33,7 @@ pub(super) struct Traffic {
 struct State {
     /// Requests that came so far.
     begun: u64,
-    /// Those whose answers are not taken yet, and when that must have happened; none for answers that go on.
+    /// Requests with undelivered responses, and their deadlines; none for long-running ones.
     open: BTreeMap<u64, Option<Duration>>,
     /// Abandoned requests that are not forgiven yet, and until when they were counted.
     abandoned: u32,
@@ -49,7 +46,7 @@ impl Traffic {
         Arc::new(Traffic { state: Mutex::default(), changed: Notify::new(), abandoned_max })
     }
 
-    /// Lets a request in, whose answer must be taken by `due`.
+    /// Registers a request whose response must be delivered by `due`.
     pub(super) fn begin(self: &Arc<Traffic>, due: Duration) -> Passage {
         let mut state = self.state.lock();
         state.begun += 1;
@@ -63,7 +60,7 @@ impl Traffic {
         self.state.lock().begun > 0
     }
 
-    /// Completes when the connection is to leave or to end.
+    /// Completes when the connection is to be drained or closed.
     pub(super) async fn doomed(&self) -> Fate {
         loop {
             let changed = self.changed.notified();
@@ -75,7 +72,7 @@ impl Traffic {
         }
     }
 
-    /// Looks whether anything lasts too long. `seen` is how many requests there had been at the last look.
+    /// Checks for overdue responses and idleness. `seen` is the request count at the previous check.
     pub(super) fn look(&self, now: Duration, seen: &mut u64) -> Fate {
         let state = self.state.lock();
         let late = state.open.values().flatten().any(|due| *due < now);
@@ -110,7 +107,7 @@ impl Traffic {
     }
 }
 
-/// A request under way.
+/// A request in flight.
 pub(super) struct Passage {
     traffic: Arc<Traffic>,
     number: u64,
@@ -118,22 +115,22 @@ pub(super) struct Passage {
 }
 
 impl Passage {
-    /// The answer goes on as long as the client wants.
+    /// Removes the response's deadline.
     pub(super) fn goes_on(&self) {
         self.traffic.state.lock().open.insert(self.number, None);
     }
 
-    /// The client has the whole answer.
+    /// Records that the client has the whole response.
     pub(super) fn taken(&mut self) {
         self.taken = true;
     }
 
-    /// The connection is to take no more requests.
+    /// Stops the connection from accepting more requests.
     pub(super) fn is_last(&self) {
         self.traffic.doom(Fate::Leaves);
     }
 
-    /// Ends at a time.
+    /// Unregisters the request.
     pub(super) fn end(&self, now: Duration) {
         let mut state = self.traffic.state.lock();
         state.open.remove(&self.number);

@@ -1,9 +1,11 @@
-//! The events of a watch on their way to the client.
+//! The event stream of a watch response.
+//!
+//! `Stream` is implemented directly, since each change may poll a thousand watches.
 //!
 //! # Invariants
 //! - Each event is counted.
-//! - A watch ends with the server, and keeps its place among the requests under way until it has told what existed. Written by
-//!   hand, since a thousand of them may be asked for each change.
+//! - A watch ends when the server shuts down.
+//! - A watch holds its flow control seat only while it sends its initial events.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,23 +27,23 @@ pub(super) struct Watched {
     server: Arc<Server>,
     counts: Option<EventCounts>,
     left: BoxFuture<'static, ()>,
-    /// Whom `left` wakes.
+    /// The waker that is registered with `shutdown`.
     asked: Option<Waker>,
     seat: Seated,
 }
 
-/// The place of a watch among the requests under way, as long as it tells what existed.
+/// The flow control seat of a watch.
 enum Seated {
-    /// Nothing was asked for yet.
+    /// Not polled yet.
     New(Option<Seat>),
-    /// Dropped when everything was told.
+    /// Sending initial events; dropping the sender releases the seat.
     Tells {
         _until: oneshot::Sender<()>,
     },
     Done,
 }
 
-/// A client that takes nothing does not keep its place, or a few would have all of them.
+/// A client that does not read loses its seat after this time, or a few such clients would hold all seats.
 const SEAT_TIME: Duration = Duration::from_millis(5);
 
 impl Watched {
@@ -55,7 +57,7 @@ impl Watched {
         Watched { events, server, counts, left, asked: None, seat: Seated::New(seat) }
     }
 
-    /// There was something to tell at once: more may follow.
+    /// An event was ready at once, so more initial events may follow.
     fn tells(&mut self) {
         let Seated::New(seat) = &mut self.seat else { return };
         let Some(seat) = seat.take() else { return };
@@ -85,7 +87,7 @@ impl Stream for Watched {
             return Poll::Ready(event);
         }
         watched.seat = Seated::Done;
-        // Asking again would cost more than the event that was told.
+        // Polling `shutdown` again would cost more than sending the event.
         if watched.asked.as_ref().is_some_and(|asked| asked.will_wake(context.waker())) {
             return Poll::Pending;
         }

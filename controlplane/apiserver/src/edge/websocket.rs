@@ -1,10 +1,8 @@
-//! WebSockets: the handshake, and watches, where an event is a message.
-//!
-//! Owns both.
+//! The WebSocket handshake, and watches over WebSockets, with one message per event.
 //!
 //! # Invariants
-//! - As upstream, only a client that says its origin is let in, and at most one sub-protocol is taken, the one it names.
-//! - What a client sends is read, since it may be its leave, and means nothing.
+//! - As upstream, a watch needs an `Origin` header and may name at most one sub-protocol, which is echoed.
+//! - A watcher's messages are read only to notice that it has closed the connection.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers/watch.go` (`HandleWS`); golang.org/x/net `websocket`, whose `Handler` it is; RFC
 //! 6455.
@@ -28,11 +26,11 @@ use crate::answer::{Answer, Payload, word};
 
 /// Appended to the client's key before it is hashed (RFC 6455, section 1.3).
 const ACCEPT_SALT: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// Bytes of a message of somebody who has something to say, as in golang.org/x/net.
+/// The maximum message size on streams such as exec, as in golang.org/x/net.
 const SAID_BYTES_MAX: usize = 32 << 20;
-/// Bytes of a message that nobody reads.
+/// The maximum message size on watches, where incoming messages are ignored.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
-/// Before each event in protobuf stands its length; a message has one of its own.
+/// The length prefix of a protobuf event, which a WebSocket message does not need.
 const LENGTH_BYTES: usize = 4;
 
 /// Whether a request asks for a WebSocket.
@@ -42,7 +40,7 @@ pub(super) fn is_asked(headers: &HeaderMap) -> bool {
         && word(headers, header::UPGRADE.as_str()).eq_ignore_ascii_case("websocket")
 }
 
-/// The answer that accepts the upgrade for a watch (101), or refuses it.
+/// The response that accepts (101) or rejects the upgrade of a watch.
 pub(super) fn accept(headers: &HeaderMap) -> Answer {
     let protocol = without_token(headers);
     let answer = agreed(headers, &protocol);
@@ -55,7 +53,7 @@ pub(super) fn accept(headers: &HeaderMap) -> Answer {
     if protocol.contains(',') { plain(StatusCode::BAD_REQUEST, "") } else { answer }
 }
 
-/// The answer that accepts the upgrade (101) to a sub-protocol, or to none if it is empty; or one that refuses it.
+/// The response that accepts (101) or rejects an upgrade. `protocol` is the sub-protocol, or empty.
 pub(crate) fn agreed(headers: &HeaderMap, protocol: &str) -> Answer {
     let text = |name: header::HeaderName| word(headers, name.as_str());
     let key = text(header::SEC_WEBSOCKET_KEY);
@@ -100,13 +98,12 @@ where
     WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await
 }
 
-/// The last message of a connection that ends as it should.
+/// The close frame of a normal closure.
 pub(crate) fn farewell() -> Message {
     Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))
 }
 
-/// Sends events until there are no more or the client leaves. Only after the answer of [`accept`] was sent does the
-/// connection change hands.
+/// Sends events until they end or the client disconnects. The upgrade completes only after the response of [`accept`] is sent.
 pub(super) fn carry(
     request: &mut Request<Bytes>,
     mut events: BoxStream<'static, Bytes>,
@@ -116,7 +113,7 @@ pub(super) fn carry(
     async move {
         let stream = match upgrade.await {
             Ok(upgraded) => TokioIo::new(upgraded),
-            Err(error) => return tracing::debug!(%error, "a WebSocket was not opened"),
+            Err(error) => return tracing::debug!(%error, "WebSocket upgrade failed"),
         };
         let mut socket = with_messages_to(stream, MESSAGE_BYTES_MAX).await;
         loop {
@@ -133,7 +130,7 @@ pub(super) fn carry(
                 return;
             }
         }
-        // The error is that the client left first.
+        // Fails only if the client has disconnected.
         socket.send(farewell()).await.ok();
     }
 }

@@ -1,7 +1,7 @@
 //! Path and method of a request as verb, group, version, namespace, resource, name and subresource.
 //!
 //! # Invariants
-//! - No table of kinds is asked.
+//! - No table of kinds is consulted: authorization depends on the result, so it equals upstream's for every path, served or not.
 //!
 //! Source: k8s.io/apiserver `endpoints/request` (`RequestInfoFactory.NewRequestInfo`).
 
@@ -12,13 +12,13 @@ use crate::names;
 use super::options::ListOptions;
 use super::query::Query;
 
-/// What a request asks for. Fields are empty where the path does not say.
+/// The attributes of a request. Fields that the path does not set are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo {
     /// Whether it is about a resource rather than a path of its own such as `/version`.
     pub is_resource: bool,
-    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; the method in small letters if
-    /// it is about no resource; empty for a method without a meaning.
+    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; the lowercase method for a non-resource
+    /// request; empty for an unknown method.
     pub verb: String,
     /// `api` or `apis`.
     pub prefix: String,
@@ -36,7 +36,7 @@ pub struct RequestInfo {
     pub subresource: String,
     /// Name of the object; for a list, the one its field selector demands.
     pub name: String,
-    /// The path behind group, version and namespace.
+    /// The path segments after group, version and namespace.
     pub parts: Vec<String>,
     /// The field selector of a list, watch or deletecollection, as it came.
     pub field_selector: String,
@@ -44,7 +44,7 @@ pub struct RequestInfo {
     pub label_selector: String,
 }
 
-/// Below which `status` and `finalize` are subresources of a namespace and no resources in it.
+/// Subresources of a Namespace, as opposed to resources in it.
 const OF_NAMESPACES: [&str; 2] = ["status", "finalize"];
 
 impl RequestInfo {
@@ -101,7 +101,7 @@ impl RequestInfo {
         Ok(info)
     }
 
-    /// Without a name, a get is a list or a watch, and a delete is one of many.
+    /// Without a name, `get` becomes `list` or `watch`, and `delete` becomes `deletecollection`.
     fn settle_verb(&mut self, query: Query<'_>) {
         if !self.name.is_empty() {
             return;
@@ -109,7 +109,7 @@ impl RequestInfo {
         match self.verb.as_str() {
             "delete" => self.verb = "deletecollection".to_owned(),
             "get" => {
-                // Options that cannot be read make a list without a name, but still a watch if they say so.
+                // Malformed options yield no name, but `watch` still counts.
                 self.verb = if query.flag("watch") == Some(true) { "watch" } else { "list" }.to_owned();
                 let options = ListOptions::parse(query).unwrap_or_default();
                 if let Some(name) = options.fields.exact("metadata.name")

@@ -1,7 +1,7 @@
-//! Which form an answer takes, and which form a body has.
+//! Content negotiation: the media types of responses and of request bodies.
 //!
 //! # Invariants
-//! - Of several acceptable forms the one upstream takes is taken, odd sorting included.
+//! - Among several acceptable types the choice is upstream's, including its odd sorting.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers/negotiation`; github.com/munnerz/goautoneg.
 
@@ -13,12 +13,12 @@ use crate::discovery::aggregated::Edition;
 /// In upstream's order: the first is the default.
 const FORMATS: [Format; 3] = [Format::Json, Format::Yaml, Format::Protobuf];
 
-/// Whether events can follow each other in a form.
+/// Whether a format can carry a watch stream.
 fn is_streamable(format: Format) -> bool {
     format != Format::Yaml
 }
 
-/// Another shape of the same objects.
+/// A transformation of the response, requested with `as=`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     /// Rows and columns for people.
@@ -29,29 +29,29 @@ pub enum Shape {
     PartialObjectMetadataList,
 }
 
-/// What an answer is to look like.
+/// The negotiated representation of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted {
-    /// The form.
+    /// The encoding.
     pub format: Format,
     /// The shape and the version of its group, `v1` or `v1beta1`; none for the objects as they are.
     pub shape: Option<(Shape, String)>,
-    /// Whether lines and indents are wanted by the media type.
+    /// Whether the media type requests pretty-printing.
     pub pretty: bool,
 }
 
-/// Which alternatives an answer has.
+/// The kind of response, which determines the representations on offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// The objects as they are: documents that are no resources, and refusals.
+    /// No transformations: non-resource documents and errors.
     Plain,
-    /// Objects in any shape.
+    /// Objects, in any [`Shape`].
     Shaped,
-    /// Events.
+    /// Watch events.
     Stream,
 }
 
-/// Chooses the form of an answer by the `Accept` header.
+/// Negotiates the representation of a response from the `Accept` header.
 ///
 /// # Errors
 /// Nothing acceptable.
@@ -59,7 +59,7 @@ pub fn accepted(header: &str, choice: Choice) -> Result<Accepted, Refusal> {
     accepted_of(header, choice, false)
 }
 
-/// The same; `is_text` if of the objects themselves there is no protobuf.
+/// The same; `is_text` if the objects themselves have no protobuf encoding.
 ///
 /// # Errors
 /// As above.
@@ -77,10 +77,10 @@ pub(crate) fn accepted_of(header: &str, choice: Choice, is_text: bool) -> Result
     }
 }
 
-/// What upstream's router looks at before anything else: whether a media type is named that the path can give.
+/// The first check of upstream's router: `Accept` must name a media type that the route produces.
 ///
 /// # Errors
-/// None is; `events` says whether the path has them too.
+/// It names none. With `events`, the route also produces watch streams.
 pub fn routed(header: &str, events: bool) -> Result<(), Refusal> {
     let streams = FORMATS.into_iter().filter(|format| events && is_streamable(*format));
     let names = FORMATS.iter().map(|format| format.media_type().to_owned());
@@ -89,7 +89,7 @@ pub fn routed(header: &str, events: bool) -> Result<(), Refusal> {
     among(header, &names)
 }
 
-/// The same for a path that gives `names`.
+/// The same for a route that produces `names`.
 ///
 /// # Errors
 /// As above.
@@ -108,13 +108,13 @@ pub fn among(header: &str, names: &[String]) -> Result<(), Refusal> {
     Err(refusal)
 }
 
-/// Says what would be acceptable.
+/// The 406 error, which lists the supported types.
 fn nothing_acceptable(streams: bool) -> Refusal {
     let types = known_types(streams);
     Refusal::not_acceptable(format!("only the following media types are accepted: {types}"))
 }
 
-/// Which of some subtypes of `application` a client prefers, the first one if it says nothing.
+/// The index of the `application` subtype that the client prefers; the first without an `Accept` header.
 pub fn chosen(header: &str, subtypes: &[String]) -> Option<usize> {
     let header = if header.is_empty() { "*/*" } else { header };
     clauses(header).iter().filter(|clause| ["application", "*"].contains(&clause.kind)).find_map(|clause| {
@@ -122,7 +122,7 @@ pub fn chosen(header: &str, subtypes: &[String]) -> Option<usize> {
     })
 }
 
-/// The form of discovery in one document, if the first alternative that can be answered at all asks for it.
+/// Format and version of aggregated discovery, if the first satisfiable `Accept` clause requests it.
 pub fn aggregated(header: &str) -> Option<(Format, Edition)> {
     for clause in clauses(header) {
         let value =
@@ -145,10 +145,10 @@ pub fn aggregated(header: &str) -> Option<(Format, Edition)> {
     None
 }
 
-/// The form of a body by its `Content-Type` header, JSON if there is none.
+/// The format of a request body, from its `Content-Type`; JSON by default.
 ///
 /// # Errors
-/// A media type that nobody reads.
+/// An unsupported media type.
 pub fn sent(header: &str) -> Result<Format, Refusal> {
     if header.is_empty() {
         return Ok(Format::Json);
@@ -213,7 +213,7 @@ impl<'a> Clause<'a> {
         Some(clause)
     }
 
-    /// Upstream's order, which is none: it says of two wildcards that each comes first.
+    /// Upstream's comparison. It is not a consistent order: each of two clauses can come before the other.
     fn comes_before(&self, other: &Clause<'_>) -> bool {
         self.quality > other.quality
             || (self.kind != "*" && other.kind == "*")
@@ -268,7 +268,7 @@ impl<'a> Clause<'a> {
     }
 }
 
-/// The alternatives in upstream's order, which an insertion sort makes of a comparison that is no order.
+/// The clauses in upstream's order: an insertion sort with its inconsistent comparison.
 fn clauses(header: &str) -> Vec<Clause<'_>> {
     let mut found: Vec<_> =
         header.split(',').filter_map(|text| Clause::parse(text.trim_matches(' '))).collect();

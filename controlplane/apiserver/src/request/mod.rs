@@ -1,7 +1,4 @@
-//! What a request asks for, before anything is looked up.
-//!
-//! Owns the meaning of a path and a method ([`info`]), the options in its query ([`options`]), the forms of body and answer
-//! ([`media`]).
+//! Request parsing: path and method ([`info`]), query options ([`options`]) and media types ([`negotiation`]).
 
 pub mod duration;
 pub mod info;

@@ -1,11 +1,9 @@
-//! The options of a request that stand in its query.
-//!
-//! Owns [`ListOptions`], [`WriteOptions`], [`DeleteOptions`] and their checks.
+//! Parsing and validation of query options: [`ListOptions`], [`WriteOptions`] and [`DeleteOptions`].
 //!
 //! # Invariants
 //! - Unknown parameters are ignored.
-//! - Of a parameter that stands there twice the first counts, except `dryRun`.
-//! - Errors have upstream's words and order.
+//! - The first value of a repeated parameter counts, except for `dryRun`.
+//! - Errors have upstream's messages and order.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1`, `apis/meta/internalversion` (conversion and validation of options).
 
@@ -18,28 +16,28 @@ use super::query::Query;
 /// Bytes of a field manager's name at most.
 const MANAGER_BYTES_MAX: usize = 128;
 
-/// What a list, watch or deletecollection asks for.
+/// The options of a list, watch or deletecollection.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListOptions {
-    /// Which labels objects must have.
+    /// The label selector.
     pub labels: labels::Selector,
-    /// Which fields objects must have.
+    /// The field selector.
     pub fields: fields::Selector,
-    /// Whether changes are wanted rather than a list.
+    /// Whether this is a watch rather than a list.
     pub watch: bool,
-    /// Whether a watch may tell revisions without a change.
+    /// `allowWatchBookmarks`.
     pub bookmarks: bool,
-    /// As it came; empty for the newest.
+    /// Unparsed; empty for the most recent.
     pub resource_version: String,
     /// `Exact`, `NotOlderThan` or empty.
     pub resource_version_match: String,
-    /// After how many seconds the answer should end.
+    /// The timeout of the list or watch.
     pub timeout_seconds: Option<i64>,
     /// Objects at most; 0 for all.
     pub limit: i64,
     /// Token of the page before.
     pub continue_token: String,
-    /// Whether a watch begins with what exists.
+    /// `sendInitialEvents`.
     pub initial_events: Option<bool>,
 }
 
@@ -66,7 +64,7 @@ impl ListOptions {
         })
     }
 
-    /// What does not go together.
+    /// Validates the combination of options.
     pub fn faults(&self) -> Vec<FieldError> {
         let mut faults = Vec::new();
         let mut forbid = |path: &str, why: &str| faults.push(FieldError::new(Fault::Forbidden, path, why));
@@ -118,25 +116,25 @@ impl ListOptions {
     }
 }
 
-/// What a create, update or patch asks for.
+/// The options of a create, update or patch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteOptions {
-    /// As it came; `All` is the only value that is allowed.
+    /// Unparsed; `All` is the only valid value.
     pub dry_run: Vec<String>,
-    /// Who owns the fields that are written.
+    /// The manager of the written fields.
     pub field_manager: String,
     /// `Ignore`, `Warn` or `Strict`; empty for the default.
     pub field_validation: String,
-    /// Whether an apply takes fields from others.
+    /// Whether an apply takes over conflicting fields from other managers.
     pub force: Option<bool>,
 }
 
-/// How a patch is meant, as far as its options depend on it.
+/// The kind of write, which determines the valid options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writing {
     /// Create or update.
     Whole,
-    /// A patch that says what to change.
+    /// Any patch other than an apply.
     Patch,
     /// A server-side apply.
     Apply,
@@ -158,7 +156,7 @@ impl WriteOptions {
         !self.dry_run.is_empty()
     }
 
-    /// What is not allowed.
+    /// Validates the options.
     pub fn faults(&self, writing: Writing) -> Vec<FieldError> {
         let mut faults = Vec::new();
         match writing {
@@ -190,20 +188,20 @@ impl WriteOptions {
     }
 }
 
-/// What a delete asks for; its body may say the same.
+/// The options of a delete, from its query or its body.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteOptions {
-    /// Seconds until the object may go.
+    /// The grace period.
     pub grace_period_seconds: Option<i64>,
-    /// Older form of a policy.
+    /// The deprecated form of `propagation_policy`.
     pub orphan_dependents: Option<bool>,
     /// `Orphan`, `Background` or `Foreground`.
     pub propagation_policy: Option<String>,
     /// As in [`WriteOptions`].
     pub dry_run: Vec<String>,
-    /// Only this very object.
+    /// A precondition on the UID.
     pub uid: Option<String>,
-    /// Only this version of it.
+    /// A precondition on the resource version.
     pub resource_version: Option<String>,
     /// Whether an object that cannot be read may be deleted nevertheless.
     pub unreadable: Option<bool>,
@@ -232,7 +230,7 @@ impl DeleteOptions {
         !self.dry_run.is_empty()
     }
 
-    /// What is not allowed.
+    /// Validates the options.
     pub fn faults(&self) -> Vec<FieldError> {
         let mut faults = Vec::new();
         if let Some(policy) = &self.propagation_policy {
@@ -251,7 +249,7 @@ impl DeleteOptions {
         faults
     }
 
-    /// Deleting what cannot be read goes with nothing else.
+    /// The unsafe deletion of a corrupt object excludes all other options.
     fn unreadable_faults(&self) -> Vec<FieldError> {
         let path = "ignoreStoreReadErrorWithClusterBreakingPotential";
         if self.unreadable != Some(true) {

@@ -22,7 +22,7 @@ impl<'a> Query<'a> {
         self.0.iter().filter(|(known, _)| known == name).map(|(_, value)| value.clone()).collect()
     }
 
-    /// A truth value: everything but `0` and `false` is true.
+    /// A boolean: everything but `0` and `false` is true.
     pub fn flag(&self, name: &str) -> Option<bool> {
         self.first(name).map(|value| !(value == "0" || value.eq_ignore_ascii_case("false")))
     }
@@ -30,7 +30,7 @@ impl<'a> Query<'a> {
     /// A number.
     ///
     /// # Errors
-    /// What is no number of 64 bits, in Go's words.
+    /// Not a 64-bit integer; the message is Go's.
     pub fn number(&self, name: &str) -> Result<Option<i64>, String> {
         let Some(text) = self.first(name) else { return Ok(None) };
         let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -44,10 +44,10 @@ impl<'a> Query<'a> {
     }
 }
 
-/// A number without sign, 0 for no text.
+/// Parses an unsigned integer; 0 for the empty string.
 ///
 /// # Errors
-/// What is no number of 64 bits, in Go's words.
+/// Not a 64-bit integer; the message is Go's.
 pub fn unsigned(text: &str) -> Result<u64, String> {
     if text.is_empty() {
         return Ok(0);

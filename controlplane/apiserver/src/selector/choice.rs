@@ -1,9 +1,9 @@
-//! Which objects a client selects, judged from their stored bytes.
+//! Matches label and field selectors against stored bytes, without decoding where possible.
 //!
 //! # Invariants
-//! - The answer is that of the decoded object.
-//! - An object is decoded only where a field is asked for that its bytes do not say, since that may have a default, or where they
-//!   are in a form that is not written today.
+//! - The result equals that for the decoded object.
+//! - An object is decoded only if a selected field is absent from its bytes and may have a default, or if it is stored in an
+//!   outdated form.
 //!
 //! Source: k8s.io/apiserver `storage/selection_predicate.go`.
 
@@ -22,14 +22,14 @@ pub(crate) struct Choice {
     schema: Schema,
     kind: Kind,
     stored: Kind,
-    /// The fields that can be asked for.
+    /// The kind's selectable fields.
     known: Selectable,
     labels: labels::Selector,
     fields: fields::Selector,
 }
 
 impl Choice {
-    /// What a request for objects of a kind selects; none if that is everything.
+    /// The predicate of a request; none if it matches everything.
     pub(crate) fn new(
         schema: Schema,
         kind: Kind,
@@ -42,7 +42,7 @@ impl Choice {
         (!everything).then_some(Choice { schema, kind, stored: stored.kind, known, labels, fields })
     }
 
-    /// What selected objects can be found by; see [`terms`].
+    /// The index terms that matching objects have; see [`terms`].
     pub(crate) fn sought(&self) -> Vec<Vec<u32>> {
         // Another group may have other names for its fields.
         terms::sought(&self.labels, (self.kind.group == self.stored.group).then_some(&self.fields))
@@ -59,7 +59,7 @@ impl Choice {
         value: &Bytes,
         object: impl FnOnce(&dyn Fn() -> Option<Object>) -> Option<&'a Object>,
     ) -> Option<bool> {
-        // Who asks in another version sees other fields, so only objects of the stored one are shared.
+        // Another version has other fields, so only objects in the storage version are shared.
         if self.kind != self.stored {
             return self.has(value);
         }

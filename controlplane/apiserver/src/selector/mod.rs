@@ -1,7 +1,6 @@
-//! What picks objects out of a list or a watch.
+//! Label and field selection for lists and watches.
 //!
-//! Owns selections among stored objects ([`choice`]) and what an index finds objects by ([`terms`]); the selectors themselves are
-//! those of [`keelson_kinds`].
+//! [`predicate`] matches stored objects and [`terms`] indexes them; the selectors themselves are in [`keelson_kinds`].
 
 pub(crate) mod choice;
 pub(crate) mod selectable;

@@ -1,10 +1,8 @@
-//! Which fields of a kind can be selected, and their values.
-//!
-//! Owns the table of kinds that have more than a name and a namespace.
+//! The fields that field selectors support for each kind, and their values.
 //!
 //! # Invariants
-//! - A field that is not in the table is refused, in the kind's words.
-//! - A missing value is the empty text, `0` or `false`.
+//! - An unsupported field is rejected with upstream's message for the kind.
+//! - A missing value is the empty string, `0` or `false`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/*/v1/conversion.go` (`AddFieldLabelConversionFunc`) and the `ToSelectableFields` of
 //! `pkg/registry`.
@@ -21,11 +19,11 @@ use keelson_schema::go::quoted;
 /// Where a field's value is.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {
-    /// A text.
+    /// A string.
     Text(&'static [&'static str]),
-    /// A text that is filled in where it is missing, be it with a default.
+    /// A string that is filled in, for example by defaulting, if it is missing.
     Filled(&'static [&'static str]),
-    /// A truth value.
+    /// A boolean.
     Flag(&'static [&'static str]),
     /// A number.
     Number(&'static [&'static str]),
@@ -33,14 +31,14 @@ pub(crate) enum Place {
     PodIp,
     /// The component an Event is from.
     EventSource,
-    /// Any JSON that is no list or object, as Go prints it.
+    /// Any JSON scalar, as Go prints it.
     Plain(&'static [&'static str]),
 }
 
 /// A field and where its value is.
 pub(crate) type Field = (&'static str, Place);
 
-/// The fields of a custom resource, in which everything can be selected that its definition names.
+/// The fields of a custom resource: name, namespace and the CRD's `selectableFields`.
 pub(crate) fn custom(
     namespaced: bool,
     paths: impl Iterator<Item = (&'static str, &'static [&'static str])>,
@@ -49,7 +47,7 @@ pub(crate) fn custom(
     own.chain(paths.map(|(path, steps)| (path, Place::Plain(steps)))).collect()
 }
 
-/// What a kind says of a field it does not have.
+/// The wording of a kind's error for an unsupported field.
 #[derive(Clone, Copy, Debug)]
 enum Words {
     /// `field label not supported: spec.x`
@@ -118,7 +116,7 @@ impl Selectable {
     /// Whether the kind has all fields of a selector.
     ///
     /// # Errors
-    /// The first it does not have, in the kind's words.
+    /// The first unsupported field.
     pub(crate) fn check(&self, selector: &Selector) -> Result<(), String> {
         let unknown = selector.terms().iter().find(|term| self.place(&term.field).is_none());
         let Some(field) = unknown.map(|term| term.field.as_str()) else { return Ok(()) };
@@ -138,7 +136,7 @@ impl Selectable {
         })
     }
 
-    /// Whether an object has what a selector asks for.
+    /// Whether an object matches a selector.
     pub(crate) fn matches(&self, selector: &Selector, object: &Object) -> bool {
         selector.terms().iter().all(|term| (self.value(&term.field, object) == term.value) == term.equal)
     }
@@ -146,7 +144,7 @@ impl Selectable {
     /// The same of a stored object in its own version.
     ///
     /// # Errors
-    /// Only the whole object tells.
+    /// The object has to be decoded.
     pub(crate) fn matches_stored(&self, selector: &Selector, object: Part<'_>) -> Result<bool, NotSimple> {
         for term in selector.terms() {
             let place = self.place(&term.field).ok_or(NotSimple)?;
@@ -157,7 +155,7 @@ impl Selectable {
         Ok(true)
     }
 
-    /// All fields of a stored object, where its bytes say them.
+    /// All fields of a stored object, as far as its bytes determine them.
     pub(crate) fn stored_values<'a>(
         &self,
         object: Part<'a>,
@@ -168,7 +166,7 @@ impl Selectable {
     /// The labels of a stored object in its own version.
     ///
     /// # Errors
-    /// Only the whole object tells: two kinds have labels that are filled in.
+    /// The object has to be decoded: two kinds have defaulted labels.
     pub(crate) fn stored_labels<'a>(&self, object: Part<'a>) -> Result<Vec<(&'a str, &'a str)>, NotSimple> {
         let mut labels = Vec::new();
         if let Some(metadata) = object.child("metadata")? {
@@ -222,7 +220,7 @@ impl Selectable {
     }
 }
 
-/// A field's value as the stored bytes say it.
+/// A field's value, read from the stored bytes.
 fn stored_value(place: Place, object: Part<'_>) -> Result<Cow<'_, str>, NotSimple> {
     let inside = |path: &[&'static str]| {
         let (last, path) = path.split_last().ok_or(NotSimple)?;
@@ -271,7 +269,7 @@ const POD: &[Field] = &[
     ("spec.hostNetwork", Place::Flag(&["spec", "hostNetwork"])),
     ("status.phase", Place::Text(&["status", "phase"])),
     ("status.podIP", Place::PodIp),
-    // Upstream knows the word and never has a value.
+    // Upstream accepts this field but never sets it.
     ("status.podIPs", Place::Text(&[])),
     ("status.nominatedNodeName", Place::Text(&["status", "nominatedNodeName"])),
 ];

@@ -1,13 +1,9 @@
-//! What stored objects are found by where a store keeps an index: their labels and selectable fields.
-//!
-//! Owns [`Terms`], which names them as hashes, for objects and for selectors.
+//! Index terms: hashes of the labels and selectable fields of stored objects, and of the selectors that look for them.
 //!
 //! # Invariants
-//! - An object that a selector matches has a term of each group that is sought.
-//! - What the stored bytes do not say may be anything. Only what must be there is sought, so a selector of nothing but `!=` reads
-//!   everything.
-//!
-//! Source: design D17.
+//! - An object that matches a selector has a term of each required group.
+//! - A field that the stored bytes do not determine gets a wildcard term.
+//! - Only positive requirements use the index, so a selector of nothing but `!=` reads everything.
 
 use std::collections::HashMap;
 
@@ -22,7 +18,7 @@ use crate::catalog::{Catalog, Kind, Stored};
 
 /// Changes with what is hashed below.
 const FORMAT: u64 = 1;
-/// Where objects are kept.
+/// The storage prefix.
 const PREFIX: &str = "/registry/";
 
 #[derive(Debug)]
@@ -33,7 +29,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// The terms of everything that is kept.
+    /// The terms of all stored kinds.
     pub fn new(catalog: &Catalog) -> Terms {
         let versions = catalog.groups().iter().flat_map(|group| &group.versions);
         let stored = versions.flat_map(|version| &version.resources).filter_map(|served| served.stored);
@@ -41,17 +37,17 @@ impl Terms {
         Terms { schema: catalog.schema(), kinds }
     }
 
-    /// Differs where an object's terms differ.
+    /// The index version; it changes whenever an object's terms would.
     pub fn version(&self) -> u64 {
         FORMAT << 8 | u64::from(self.schema.minor().0)
     }
 
-    /// What all keys begin with that have terms.
+    /// The prefix of all indexed keys.
     pub fn prefix(&self) -> &'static str {
         PREFIX
     }
 
-    /// Adds the terms of a value; false if it cannot be read without more ado.
+    /// Adds the terms of a value; false if that needs a full decode.
     pub fn add(&self, key: &[u8], value: &Bytes, terms: &mut Vec<u32>) -> bool {
         self.kind(key).is_some_and(|kind| self.add_stored(kind, value, terms).is_ok())
     }
@@ -72,14 +68,14 @@ impl Terms {
         Ok(())
     }
 
-    /// The kind of what is kept under a key.
+    /// The kind stored under a key.
     fn kind(&self, key: &[u8]) -> Option<Kind> {
         let path = std::str::from_utf8(key).ok()?.strip_prefix(PREFIX)?;
         path.match_indices('/').find_map(|(at, _)| self.kinds.get(&path[..at]).copied())
     }
 }
 
-/// What objects must have to be selected: of each group at least one. Fields are those of the kind that is kept.
+/// Groups of terms; a matching object has at least one of each. Fields are those of the stored kind.
 pub fn sought(labels: &labels::Selector, fields: Option<&fields::Selector>) -> Vec<Vec<u32>> {
     let mut groups = Vec::new();
     for requirement in labels.requirements() {
@@ -112,7 +108,7 @@ pub(super) fn stored(schema: Schema, kind: Kind, envelope: &proto::Envelope) -> 
     Ok(Part::new(schema, id, &envelope.raw))
 }
 
-/// Words one after the other, none of which has a zero byte.
+/// Hashes a sequence of strings, none of which contains a zero byte.
 fn hash(words: &[&str]) -> u32 {
     words
         .iter()
@@ -132,7 +128,7 @@ mod tests {
     use crate::request::options::ListOptions;
     use crate::selector::choice::Choice;
 
-    /// Keys and values that a real server keeps.
+    /// Keys and values recorded from a real server's store.
     fn recorded() -> Vec<(String, Bytes)> {
         let text = include_str!("../../../../tests/fixtures/kubernetes/objects.json");
         let exchanges: Vec<serde_json::Value> = serde_json::from_str(text).unwrap();

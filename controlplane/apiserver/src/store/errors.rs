@@ -1,55 +1,55 @@
-//! What keeps a store from answering.
+//! Storage errors.
 //!
 //! Source: k8s.io/apiserver `storage/errors.go`, `storage/etcd3/corrupt_obj_deleter.go`.
 
 use std::fmt;
 
-/// Values that cannot be shown which a list names at most, as upstream's.
+/// The maximum number of corrupt objects that a list reports, as upstream.
 pub const UNREADABLE_MAX: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The revision is gone.
+    /// The revision has been compacted.
     #[error("revision {requested} is compacted, the oldest is {oldest}")]
     Compacted {
-        /// What was asked for.
+        /// The requested revision.
         requested: u64,
-        /// The oldest that can be asked for; 0 where the store does not say it.
+        /// The oldest readable revision; 0 if the store does not report it.
         oldest: u64,
     },
     /// The revision is not reached yet.
     #[error("revision {requested} is ahead, the newest is {newest}")]
     Ahead {
-        /// What was asked for.
+        /// The requested revision.
         requested: u64,
-        /// The newest.
+        /// The current revision.
         newest: u64,
     },
     /// There is no quorum. Nothing was done, and it may be tried again.
     #[error("{0}")]
     Leaderless(String),
-    /// It took too long; a write may have been done, or may still be.
+    /// The request timed out; a write may have been committed, or may still be.
     #[error("{0}")]
     Late(String),
-    /// An object cannot be turned into what is kept of it. Nothing was done.
+    /// An object cannot be converted to its storage version. Nothing was written.
     #[error("{0}")]
     Unconverted(String),
-    /// What is kept cannot be shown as it is asked for: at least one value and at most [`UNREADABLE_MAX`], in the order of their keys.
+    /// Stored values cannot be decoded as requested: at least one and at most [`UNREADABLE_MAX`], in key order.
     #[error("{}", .0.first().map(Unreadable::to_string).unwrap_or_default())]
     Unreadable(Vec<Unreadable>),
-    /// Anything else, in the store's words.
+    /// Any other error, with the store's message.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A value that cannot be shown.
+/// A stored value that cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unreadable {
     /// Its key.
     pub key: String,
     /// The revision of its last change.
     pub revision: u64,
-    /// What is wrong.
+    /// The cause.
     pub why: String,
 }
 

@@ -1,7 +1,7 @@
-//! Leases that many keys share: one for each key would be a write more for each.
+//! The lease manager. Keys with a TTL share leases, since a lease per key would cost an extra write each.
 //!
 //! # Invariants
-//! - A key lives at least as long as was asked for, and at most a twentieth of that, or a minute, longer.
+//! - A key lives at least for its TTL, and at most a twentieth of that, or a minute, longer.
 //!
 //! Source: k8s.io/apiserver `storage/etcd3/lease_manager.go`.
 
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::{Lease, Store, StoreError};
 use crate::server::{Ambient, Sleep};
 
-/// A lease is given to new keys for so long.
+/// How long a lease is reused for new keys, at most.
 const SHARED_SECONDS_MAX: u64 = 60;
 /// Keys of a lease: they are all deleted in one revision when it ends.
 const KEYS_MAX: usize = 1000;
@@ -34,10 +34,10 @@ struct Shared {
 }
 
 impl Leases {
-    /// A lease for a key that is to live so long.
+    /// A lease for a key with this TTL.
     ///
     /// # Errors
-    /// The store grants none.
+    /// The lease grant failed.
     pub async fn lasting(
         &self,
         seconds: u64,
@@ -50,7 +50,7 @@ impl Leases {
         let shared_for = SHARED_SECONDS_MAX.min(seconds / 20);
         let lease = store.lease(seconds + shared_for).await?;
         let ends = ambient.sleep(Duration::from_secs(shared_for));
-        // Two requests may come here at once: each has its lease, and the later one is shared.
+        // Concurrent requests each get a lease; the later one is reused.
         *self.shared.lock() = Some(Shared { lease, seconds, keys: 1, ends });
         Ok(lease)
     }

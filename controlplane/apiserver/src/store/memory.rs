@@ -1,9 +1,9 @@
-//! A store in memory: for tests, and for trying requests without keeping anything.
+//! An in-memory store, for tests and for trying requests without persisting anything.
 //!
 //! # Invariants
-//! - As every [`Store`].
+//! - Those of every [`Store`].
 //! - The whole history is kept, so every past revision can be read until [`Memory::compact`].
-//! - No time passes, so a lease ends by [`Memory::end`] alone.
+//! - No time passes, so a lease expires only through [`Memory::expire`].
 //! - A transaction that writes two objects of one resource panics (see `transaction.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ struct State {
     revision: u64,
     /// The versions of each key, oldest first; a deletion is one without a value.
     keys: BTreeMap<Bytes, Vec<(u64, Option<Bytes>)>>,
-    /// Everything that happened.
+    /// The whole history.
     changes: Vec<Change>,
     watches: Vec<Watcher>,
     /// The oldest revision that can be read.
@@ -69,12 +69,12 @@ impl Memory {
         self.state.lock().change(values);
     }
 
-    /// Forgets what was before a revision.
+    /// Compacts the history before a revision.
     pub fn compact(&self, revision: u64) {
         self.state.lock().oldest = revision;
     }
 
-    /// Ends a lease, as time would.
+    /// Expires a lease.
     pub fn end(&self, lease: Lease) {
         let mut state = self.state.lock();
         let Some(keys) = position(lease).and_then(|at| state.leases.get_mut(at)).map(std::mem::take) else {
@@ -84,7 +84,7 @@ impl Memory {
     }
 }
 
-/// Where the keys of a lease are.
+/// The index of a lease in `State::leases`.
 fn position(lease: Lease) -> Option<usize> {
     usize::try_from(lease).ok()?.checked_sub(1)
 }
@@ -115,7 +115,7 @@ impl State {
         Some(Kept { key: key.clone(), value: value.clone()?, revision: *revision })
     }
 
-    /// The revision that a read shows.
+    /// The revision that a read is served at.
     fn shown(&self, at: At) -> Result<u64, StoreError> {
         let newest = self.revision;
         match at {
@@ -226,7 +226,7 @@ impl Store for Memory {
         let asked = self.state.clone();
         let ask = move || {
             let revision = asked.lock().revision;
-            // What lies ahead of the store is not reached.
+            // A watch from a future revision has no progress to report.
             if revision >= after {
                 let _ = tell.unbounded_send(Ok(Told::Reached(revision)));
             }

@@ -1,10 +1,9 @@
 //! The store as the API server sees it: keys with revisions, and nothing of etcd's protocol.
 //!
-//! Implemented by: [`memory`] for tests, [`remote`] for any etcd, `keelson-local` for the store in the same process.
+//! The implementations are [`memory`] for tests, [`remote`] for any etcd and `keelson-local` for the store in this process.
 //!
 //! # Invariants
-//! - All stores mean the same.
-//! - One suite of tests (`controlplane/local/tests/stores.rs`) asks each of them.
+//! - All implementations have the same semantics: one test suite (`controlplane/local/tests/stores.rs`) runs against each.
 //!
 //! Source: k8s.io/apiserver `storage/etcd3`.
 
@@ -29,41 +28,43 @@ pub use words::{
     Turned, Watch, Write, Written, until_error,
 };
 
-/// Writes that can be done together: what every etcd takes.
+/// The maximum number of writes in a transaction: etcd's default limit.
 pub const WRITES_MAX: usize = 128;
 
+/// The storage interface of the API server.
+///
 /// To ensure correctness:
-/// - a write says which revision of its key it follows, and does nothing if that is not the newest
-/// - writes that are done together have one revision, and nobody sees some of them alone
-/// - a read shows one revision of the whole store, a list too, however many pieces it comes in
-/// - a watch tells every change once, in the order of revisions; one that can no longer do so ends with `Compacted`
+/// - a write names the expected revision of its key, and does nothing if the key has another
+/// - the writes of one commit share a revision and become visible atomically
+/// - a read is a snapshot of the whole store at one revision; so is a list, however many pages it has
+/// - a watch delivers every change once, in revision order; one that can no longer do so ends with `Compacted`
 #[async_trait]
 pub trait Store: Send + Sync {
     /// Reads a key.
     ///
     /// # Errors
-    /// [`StoreError::Ahead`] at once where the store is behind what is asked for; see [`Store::reached`].
+    /// [`StoreError::FutureRevision`], without waiting, if the store is behind `at`; see [`Store::wait_for_revision`].
     async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError>;
 
-    /// Reads a range in pieces. The first is read before this returns.
+    /// Reads a range in pages. The first is read before this returns.
     ///
     /// # Errors
-    /// As for [`Store::read`]; [`StoreError::Compacted`] where the revision is gone.
+    /// As for [`Store::read`]; [`StoreError::Compacted`] if the revision is compacted.
     async fn scan(&self, range: Range) -> Result<Found<Pages>, StoreError>;
 
-    /// Does at most [`WRITES_MAX`] writes of different keys, together or not at all.
+    /// Atomically commits at most [`WRITES_MAX`] writes to distinct keys.
     async fn commit(&self, writes: Vec<Write>) -> Result<Committed, StoreError>;
 
-    /// Every change of some keys after a revision, which may lie ahead.
+    /// Watches some keys for changes after a revision, which may be a future one.
     async fn watch(&self, keys: Keys, after: u64) -> Result<Watch, StoreError>;
 
-    /// The keys that changed after a revision, in order, up to one that is as new as asked. None where the store cannot
-    /// tell, or where they are so many that it is no help.
+    /// The keys that changed after a revision, in order, up to one that satisfies the [`At`]. None if the store cannot tell, or
+    /// if there are too many to be of use.
     async fn changed(&self, _: &Keys, _: u64, _: At) -> Result<Option<Found<Vec<Bytes>>>, StoreError> {
         Ok(None)
     }
 
-    /// A lease that ends after so many seconds.
+    /// Grants a lease with this TTL.
     async fn lease(&self, seconds: u64) -> Result<Lease, StoreError>;
 
     /// Reads a key at its newest revision, after everything acknowledged so far.
@@ -95,21 +96,20 @@ pub trait Store: Send + Sync {
         self.commit(vec![write]).await.map(Written::from)
     }
 
-    /// What becomes of a value that is written. Nothing is.
+    /// Converts a value to its stored form and back, without writing it.
     ///
     /// # Errors
-    /// [`StoreError::Unconverted`] if it cannot be kept, or not be read again.
+    /// [`StoreError::Conversion`] if either direction fails.
     async fn turned(&self, value: &Bytes) -> Result<Turned, StoreError> {
         Ok(Turned { kept: value.clone(), read: value.clone() })
     }
 
-    /// Whether the value of a key lies there in a form that it would not be given today, so that writing it again is worth a
-    /// revision although nothing changes.
+    /// Whether a key's value is stored in an outdated form, so that even a no-op update should rewrite it.
     async fn is_dated(&self, _key: &str) -> Result<bool, StoreError> {
         Ok(false)
     }
 
-    /// Completes once the store is at a revision. Whoever waits decides how long.
+    /// Completes once the store has reached a revision. The timeout is up to the caller.
     async fn reached(&self, revision: u64) -> Result<(), StoreError> {
         let everything = Keys::Under(String::new());
         let mut watch = self.watch(everything, revision.saturating_sub(1)).await?;
@@ -120,7 +120,7 @@ pub trait Store: Send + Sync {
     }
 }
 
-/// Refuses writes that cannot be done together, in etcd's words.
+/// Rejects writes that cannot form one transaction, with etcd's messages.
 ///
 /// # Errors
 /// Too many, or two of one key.

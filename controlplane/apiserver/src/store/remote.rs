@@ -32,7 +32,7 @@ use super::{
     Write, check_writes, until_error,
 };
 
-/// Bytes of an answer at most: values may be large.
+/// The maximum size of a response; values may be large.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Debug)]
@@ -46,13 +46,13 @@ impl Remote {
     /// A store at one of several addresses, e.g. `http://127.0.0.1:2379`. Nothing is connected yet.
     ///
     /// # Errors
-    /// An address that is none.
+    /// A malformed address.
     pub fn new(addresses: &[String]) -> Result<Remote, tonic::transport::Error> {
         let endpoints: Result<Vec<_>, _> = addresses.iter().cloned().map(Endpoint::from_shared).collect();
         Ok(Remote::over(Channel::balance_list(endpoints?.into_iter())))
     }
 
-    /// A store behind a channel, which knows the way and the certificates it takes.
+    /// A store behind a channel that is configured with its endpoints and TLS.
     pub fn over(channel: Channel) -> Remote {
         let watches = WatchClient::new(channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
         let leases = LeaseClient::new(channel.clone());
@@ -60,13 +60,13 @@ impl Remote {
         Remote { client, watches, leases }
     }
 
-    /// Answers a range as of `at`.
+    /// Reads a range at `at`.
     async fn range(&self, request: RangeRequest, at: At) -> Result<(RangeResponse, u64), StoreError> {
         let exactly = if let At::Exactly(revision) = at { revision } else { 0 };
         let request = RangeRequest { serializable: at == At::Any, revision: number(exactly), ..request };
         let answer = self.client.clone().range(request).await;
         let answer = match answer.map_err(|status| failed(&status, exactly)) {
-            // It does not say what the newest is.
+            // etcd's error does not include the current revision.
             Err(StoreError::Ahead { requested, .. }) => {
                 let newest = self.newest().await?;
                 return Err(StoreError::Ahead { requested, newest });
@@ -129,7 +129,7 @@ impl Store for Remote {
         }
         let held = |response: ResponseOp| match response.response {
             Some(Response::ResponseRange(read)) => Ok(read.kvs.into_iter().next().map(kept)),
-            _ => Err(StoreError::Failed("the store answered a read with something else".to_owned())),
+            _ => Err(StoreError::Failed("unexpected response to a range request in a txn".to_owned())),
         };
         reply.responses.into_iter().map(held).collect::<Result<_, _>>().map(Committed::Other)
     }
@@ -143,7 +143,7 @@ impl Store for Remote {
             ..Default::default()
         };
         let request = |union| WatchRequest { request_union: Some(union) };
-        // The stream of requests stays open as long as the changes are wanted, which have a sender too.
+        // The event stream holds a sender too, which keeps the request stream open for as long as it lives.
         let (requests, sent) = mpsc::unbounded();
         let _ = requests.unbounded_send(request(RequestUnion::CreateRequest(create)));
         let told =
@@ -170,7 +170,7 @@ impl Store for Remote {
     }
 }
 
-/// A write is done only if its key has this revision.
+/// The comparison that guards a write.
 fn unchanged(write: &Write) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
@@ -201,7 +201,7 @@ fn operation(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// What a response of a watch tells.
+/// The events of a watch response.
 fn tell(response: WatchResponse, after: u64) -> Vec<Result<Told, StoreError>> {
     if response.canceled {
         return vec![Err(match response.compact_revision {
@@ -220,7 +220,7 @@ fn change(event: Event, after: u64) -> Result<Change, StoreError> {
     let is_put = event.r#type == EventType::Put as i32;
     let is_new = is_put && now.create_revision == now.mod_revision;
     if event.prev_kv.is_none() && !is_new {
-        // What it held is compacted already, and nobody can tell whom that concerned.
+        // The previous value is already compacted, so it is unknown which watchers the change concerns.
         return Err(StoreError::Compacted { requested: after, oldest: 0 });
     }
     let now = kept(now);
@@ -239,7 +239,7 @@ fn number(revision: u64) -> i64 {
     i64::try_from(revision).unwrap_or(i64::MAX)
 }
 
-/// A refusal of the store; what is compacted or ahead is told apart by its words, as every client of etcd does.
+/// Converts a gRPC status. Compacted and future revisions are told apart by the message, as in every etcd client.
 pub fn failed(status: &Status, requested: u64) -> StoreError {
     match (status.code(), status.message()) {
         (Code::OutOfRange, text) if text.contains("compacted") => {

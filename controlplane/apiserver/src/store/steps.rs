@@ -1,9 +1,7 @@
-//! A range read step by step, so that no more than some megabytes of it are held at a time.
-//!
-//! Owns how many keys a step reads, where the next begins, when enough is found.
+//! Reads a range in steps, so that only a few megabytes of it are in memory at a time.
 //!
 //! # Invariants
-//! - All steps are of the revision of the first.
+//! - All steps read at the revision of the first.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -11,40 +9,40 @@ use futures::{StreamExt, stream};
 
 use super::{At, Found, Kept, Page, Pages, Range, StoreError};
 
-/// What values are thought to have before one was read.
+/// The assumed size of a value until one has been read.
 const VALUE_BYTES: usize = 16 << 10;
 /// Keys of a step at most.
 const KEYS_MAX: usize = 4096;
 
-/// What one step is to read.
+/// The request for one step.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// The first key; `end` as etcd writes it.
+    /// The first key.
     pub from: Bytes,
-    /// See `from`.
+    /// etcd's `range_end`.
     pub end: Bytes,
-    /// At most so many.
+    /// The maximum number of keys.
     pub keys: usize,
-    /// As of when.
+    /// The consistency of the read.
     pub at: At,
 }
 
-/// What a step has read.
+/// The result of one step.
 #[derive(Clone, Debug, Default)]
 pub struct Read {
-    /// The values, in the order of their keys; those nobody wants may be left out.
+    /// The values, in key order; those that cannot match the filter may be left out.
     pub kept: Vec<Kept>,
     /// The last key it looked at.
     pub last: Option<Bytes>,
-    /// How many keys lie behind that one.
+    /// The number of keys after `last`.
     pub left: u64,
-    /// Whether none of those can be wanted.
+    /// Whether none of the remaining keys can match.
     pub is_over: bool,
-    /// The revision it shows.
+    /// The revision that was read.
     pub revision: u64,
 }
 
-/// Where a scan is.
+/// The state of a scan.
 struct Scan<R> {
     read: R,
     range: Range,
@@ -56,7 +54,7 @@ struct Scan<R> {
 /// Reads a range with `read`, which answers one step.
 ///
 /// # Errors
-/// Those of the first step; later ones are told in the stream.
+/// Those of the first step; later ones are items of the stream.
 pub async fn scan<R>(range: Range, read: R) -> Result<Found<Pages>, StoreError>
 where
     R: Fn(Step) -> BoxFuture<'static, Result<Read, StoreError>> + Send + Sync + 'static,
@@ -89,13 +87,13 @@ where
 {
     async fn step(&mut self) -> Result<(Page, u64), StoreError> {
         let Range { keys, from, at, filter, .. } = &self.range;
-        // With a filter nobody knows how many keys it takes to find so many values.
+        // With a filter, the number of keys needed to fill the limit is unknown.
         let most = if filter.is_some() { self.keys } else { self.keys.min(self.wanted) };
         let step = Step { from: from.clone(), end: keys.end(), keys: most, at: *at };
         let Read { mut kept, last, mut left, is_over, revision } = (self.read)(step).await?;
         let bytes: usize = kept.iter().map(|kept| kept.key.len() + kept.value.len()).sum();
         if let Some(average) = bytes.checked_div(kept.len()) {
-            // Not by leaps: the next values may be larger.
+            // Grow gradually: the next values may be larger.
             self.keys = (self.range.step_bytes / average.max(1)).clamp(1, KEYS_MAX.min(self.keys * 8));
         }
         if let Some(filter) = filter {

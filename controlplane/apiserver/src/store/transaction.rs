@@ -11,11 +11,11 @@
 //! release a key              one by one
 //! ```
 //!
-//! - A transaction that is not done undoes its reservations.
-//! - A key that many change is no reason for that: the change is made again on what it holds by then ([`Merge`]).
-//! - It is not done if somebody else has taken a reserved key meanwhile.
-//! - After a crash reservations without their transaction stay, and keys that were to be released: the repair of their
-//!   resource frees them.
+//! # Invariants
+//! - A failed transaction undoes its reservations.
+//! - A conflict on a contended key does not fail it: the change is reapplied to the current value ([`Merge`]).
+//! - It fails if another writer has taken a reserved key meanwhile.
+//! - A crash can leak reservations and pending releases; the resource's repair controller frees them.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/storage/transaction.go`.
 
@@ -32,17 +32,17 @@ use crate::uncancelled::Uncancelled;
 #[derive(Clone, Debug)]
 pub(crate) struct Reservation {
     pub(crate) write: Write,
-    /// The undo of the write, if the transaction is not done. A key that is deleted then belongs to this transaction alone.
+    /// Undoes the write if the transaction fails. A key that the undo deletes belongs to this transaction alone.
     pub(crate) undo: Then,
 }
 
-/// How often a change is made again. Each time somebody else's was done.
+/// The maximum number of retries. Each one means that another writer has committed.
 const MERGES_MAX: usize = 1000;
 
-/// The value of a write, from what its key holds by now; none if the change is no longer possible.
+/// Recomputes a write's value from the key's current value; none if the change is no longer possible.
 type Follow = dyn Fn(&Kept) -> Option<Bytes> + Send + Sync;
 
-/// A change of a key that many change.
+/// A change to a contended key, reapplied on conflict.
 #[derive(Clone)]
 pub(crate) struct Merge {
     pub(crate) key: String,
@@ -58,18 +58,18 @@ impl fmt::Debug for Merge {
 #[derive(Clone, Default)]
 pub(crate) struct Transaction {
     pub(crate) reservations: Vec<Reservation>,
-    /// Done together or not at all. The first one is that of the object.
+    /// Committed atomically. The first one writes the object.
     pub(crate) writes: Vec<Write>,
-    /// Those of `writes` that follow other changes of their keys.
+    /// Those of `writes` that are reapplied on conflict.
     pub(crate) merges: Vec<Merge>,
     /// Deletions that follow.
     pub(crate) releases: Vec<Write>,
-    /// Guards, dropped when all is done, such as a turn that others wait for.
+    /// Dropped at the end, such as a lock that other requests wait for.
     pub(crate) held: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Transaction {
-    /// Does all of it, even if the caller is cancelled on the way. What keys hold is told of `writes` alone.
+    /// Runs to completion even if the caller is cancelled. A conflict reports the current values of `writes` only.
     pub(crate) async fn run(self, store: &Arc<dyn Store>) -> Result<Committed, StoreError> {
         if self.reservations.is_empty() && self.releases.is_empty() {
             return commit(&**store, self.writes, &self.merges).await;
@@ -116,7 +116,7 @@ impl Transaction {
                 held.truncate(count);
                 Ok(Committed::Other(held))
             }
-            // It may have been done.
+            // The commit may have succeeded.
             Err(error) => {
                 undo_all(store, undos, object).await;
                 Err(error)
@@ -125,7 +125,7 @@ impl Transaction {
     }
 }
 
-/// Does some writes together, again on what others have written meanwhile as far as `merges` can follow it.
+/// Commits the writes, and retries on conflicts that `merges` can resolve.
 async fn commit(
     store: &dyn Store,
     mut writes: Vec<Write>,
@@ -143,7 +143,7 @@ async fn commit(
     store.commit(writes).await
 }
 
-/// Has writes follow what their keys hold; none if one cannot.
+/// Rebases writes onto the current values; none if one cannot be rebased.
 fn follow(writes: &mut [Write], held: &[Option<Kept>], merges: &[Merge]) -> Option<()> {
     for (write, held) in writes.iter_mut().zip(held) {
         if held.as_ref().map_or(0, |held| held.revision) == write.after {
@@ -170,10 +170,10 @@ async fn undo_all(store: &dyn Store, undos: Vec<Write>, condition: Option<Write>
     }
 }
 
-/// Writes what the repair does otherwise. A key that has changed is somebody else's by now.
+/// A best-effort write, backed up by the repair controller. A key that has changed has a new owner.
 async fn try_write(store: &dyn Store, writes: Vec<Write>) {
     if let Err(error) = store.commit(writes).await {
-        tracing::debug!(%error, "a key without a use is left to the repair");
+        tracing::debug!(%error, "could not release allocation; leaving it to the repair controller");
     }
 }
 
@@ -213,7 +213,7 @@ mod tests {
         let memory = Memory::default();
         memory.commit(vec![put("many", 0)]).await.unwrap();
         let mut change = transaction(0);
-        // Nobody has read the value of now.
+        // The transaction has not read the current value.
         change.writes.push(put("many", 1));
         let value = |held: &Kept| Some([&held.value[..], b"er"].concat().into());
         change.merges.push(Merge { key: "many".into(), value: Arc::new(value) });
@@ -302,7 +302,7 @@ mod tests {
     async fn a_step_that_fails_leaves_nothing_unless_the_object_was_written() {
         for (at, trouble, left) in [
             (0, Trouble::Failed, &[][..]),
-            // Nobody knows its revision: it is left to the repair.
+            // Its revision is unknown, so it is left to the repair controller.
             (0, Trouble::Unanswered, &["a"]),
             (1, Trouble::Failed, &[]),
             (2, Trouble::Failed, &[]),

@@ -1,6 +1,4 @@
-//! The words of a [`super::Store`]: what is asked for, and what is found, written and told.
-//!
-//! Owns plain data with small helpers.
+//! The request, result and event types of a [`super::Store`].
 //!
 //! # Invariants
 //! - A revision is that of the whole store, so it can be compared across keys.
@@ -29,22 +27,22 @@ pub struct Kept {
     pub revision: u64,
 }
 
-/// What a read found.
+/// The result of a read, with the revision it was served at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found<T> {
-    /// What there is.
+    /// The result.
     pub found: T,
-    /// Revision of the store that it shows.
+    /// The store's revision at the read.
     pub revision: u64,
 }
 
-/// How new a read must be.
+/// The consistency of a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum At {
-    /// It shows everything that was acknowledged before, by whichever server.
+    /// Linearizable: includes every write acknowledged before, by any server.
     #[default]
     Newest,
-    /// Whatever this server has: the cheapest. It never goes back.
+    /// Serializable: this server's state, which never moves backwards. The cheapest.
     Any,
     /// Not older than a revision.
     Since(u64),
@@ -52,24 +50,24 @@ pub enum At {
     Exactly(u64),
 }
 
-/// Which keys are meant.
+/// A key or a key prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// Those that begin so; all if it is empty.
+    /// All keys with this prefix, which may be empty.
     Under(String),
-    /// One.
+    /// One key.
     Only(String),
 }
 
 impl Keys {
-    /// The text all of them begin with.
+    /// The prefix, or the key.
     pub fn start(&self) -> &str {
         match self {
             Keys::Under(text) | Keys::Only(text) => text,
         }
     }
 
-    /// Where they end, as etcd writes it: nothing for a single key, a zero byte where there is no end.
+    /// etcd's `range_end`: empty for a single key, a zero byte for no upper bound.
     pub fn end(&self) -> Bytes {
         let Keys::Under(prefix) = self else { return Bytes::new() };
         let mut end = prefix.clone().into_bytes();
@@ -91,38 +89,37 @@ impl Keys {
     }
 }
 
-/// Which values are wanted. Judged where they are read, so that the others are not carried further.
+/// A predicate on values. It runs where they are read, so that the others are not carried further.
 #[derive(Clone)]
 pub struct Filter {
-    /// Whether a value is.
+    /// Whether a value matches.
     pub wants: Arc<dyn Fn(&Bytes) -> bool + Send + Sync>,
-    /// By what a store may find those that are.
+    /// The terms by which a store with an index can find the matches.
     pub sought: Option<Sought>,
 }
 
-/// What all wanted values have, for stores that keep an index of it. Others may have it too.
+/// Index terms that every matching value has. Other values may have them too.
 #[derive(Clone, Debug)]
 pub struct Sought {
-    /// What is in the index.
+    /// The definition of the index.
     pub terms: Arc<Terms>,
-    /// Of each group at least one.
+    /// A match has at least one term of each group.
     pub groups: Arc<[Vec<u32>]>,
 }
 
 impl Filter {
-    /// A filter that only the values themselves answer.
+    /// A filter that uses no index.
     pub fn new(wants: impl Fn(&Bytes) -> bool + Send + Sync + 'static) -> Filter {
         Filter { wants: Arc::new(wants), sought: None }
     }
 
-    /// All values, for ranges that are asked for again and again and mostly hold few of them or none: an index says so without
-    /// reading.
+    /// Matches all values. For ranges that are listed often and are mostly empty or small: the index answers without a scan.
     pub fn few(terms: &Arc<Terms>) -> Filter {
         let sought = Sought { terms: Arc::clone(terms), groups: Arc::new([]) };
         Filter { wants: Arc::new(|_| true), sought: Some(sought) }
     }
 
-    /// Values that have all these words somewhere in their bytes: of the others nothing has to be decoded.
+    /// Matches values whose bytes contain all these strings, so that the others need not be decoded.
     pub fn with(words: &[&str]) -> Filter {
         let finders: Vec<_> = words.iter().map(|word| Finder::new(word).into_owned()).collect();
         Filter::new(move |value| finders.iter().all(|finder| finder.find(value).is_some()))
@@ -135,28 +132,28 @@ impl fmt::Debug for Filter {
     }
 }
 
-/// Which values a list reads.
+/// A list request.
 #[derive(Clone, Debug)]
 pub struct Range {
-    /// Of which keys.
+    /// The keys to list.
     pub keys: Keys,
     /// Only keys from this one on; empty for all.
     pub from: Bytes,
-    /// At most so many; 0 for all.
+    /// The maximum number of values; 0 for all.
     pub limit: u64,
-    /// As of when.
+    /// The consistency of the read.
     pub at: At,
-    /// Only those that it wants.
+    /// Restricts the list to matching values.
     pub filter: Option<Filter>,
-    /// About how much is read at once, and held until it is asked for.
+    /// Approximate bytes read per step, and buffered until they are consumed.
     pub step_bytes: usize,
 }
 
 impl Range {
-    /// What a list reads at once.
+    /// The default of `step_bytes`.
     const STEP_BYTES: usize = 1 << 20;
 
-    /// Everything these keys hold.
+    /// A linearizable list of all these keys.
     pub fn of(keys: Keys) -> Range {
         Range {
             keys,
@@ -174,62 +171,62 @@ impl Range {
 pub struct Page {
     /// In the order of their keys.
     pub kept: Vec<Kept>,
-    /// How many more keys the range has behind the last of these; with a filter only whether there are any.
+    /// The number of keys in the range after this page; with a filter, only zero or non-zero is meaningful.
     pub left: u64,
 }
 
-/// The values of a range in pieces of bounded size, all as of one revision. An error is the last thing.
+/// The values of a range in pages of bounded size, all at one revision. An error ends the stream.
 pub type Pages = BoxStream<'static, Result<Page, StoreError>>;
 
-/// A lease: a key that was written with one goes when it ends. 0 is none.
+/// A lease ID, or 0 for none. Attached keys are deleted when the lease expires.
 pub type Lease = i64;
 
-/// What becomes of a value that is written.
+/// A value after conversion to storage and back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Turned {
-    /// As it is kept; it may be written in this form too.
+    /// The stored form, which is also accepted by writes.
     pub kept: Bytes,
-    /// As it is read.
+    /// The form that a read returns.
     pub read: Bytes,
 }
 
-/// What becomes of a key.
+/// The operation of a [`Write`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Then {
-    /// It holds this from now on.
+    /// Sets the value.
     Put(Bytes, Lease),
-    /// It is gone.
+    /// Deletes the key.
     Delete,
-    /// Nothing: only its revision counts.
+    /// Only compares the key's revision.
     Keep,
 }
 
-/// A write of one key, if that has the revision the writer knows.
+/// A compare-and-swap on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
     /// The key.
     pub key: String,
-    /// Revision of its last change; 0 if it must not exist.
+    /// The expected revision of the key's last change; 0 if it must not exist.
     pub after: u64,
-    /// What becomes of it.
+    /// The operation.
     pub then: Then,
 }
 
-/// What became of several writes that are done together or not at all.
+/// The outcome of an atomic batch of writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Committed {
-    /// All are done, at this revision.
+    /// Committed at this revision.
     Done(u64),
-    /// None is, since a key has another revision; what they hold now, in the order of the writes.
+    /// A comparison failed and nothing was written. Holds the current values, in the order of the writes.
     Other(Vec<Option<Kept>>),
 }
 
-/// What became of one write.
+/// The outcome of one write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Written {
-    /// It was done, at this revision.
+    /// Committed at this revision.
     Done(u64),
-    /// The key has another revision; what it holds now.
+    /// The comparison failed. Holds the current value.
     Other(Option<Kept>),
 }
 
@@ -247,9 +244,9 @@ impl From<Committed> for Written {
 pub struct Change {
     /// Its revision.
     pub revision: u64,
-    /// What the key holds since; none if it was deleted.
+    /// The new value; none after a deletion.
     pub now: Option<Kept>,
-    /// What it held before; none if it did not exist.
+    /// The previous value; none after a creation.
     pub before: Option<Kept>,
 }
 
@@ -261,19 +258,19 @@ impl Change {
     }
 }
 
-/// What a watch tells.
+/// An event of a store watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
     /// A change.
     Change(Change),
-    /// Everything up to a revision was told.
+    /// A progress notification: all changes up to this revision have been delivered.
     Reached(u64),
 }
 
-/// What a watch tells, one thing after the other. An error is the last one.
+/// The events of a watch. An error ends the stream.
 pub type Changes = BoxStream<'static, Result<Told, StoreError>>;
 
-/// The changes up to the first error, whatever may follow it.
+/// Ends a stream after its first error.
 pub fn until_error(told: impl Stream<Item = Result<Told, StoreError>> + Send + 'static) -> Changes {
     stream::unfold(Some(told.boxed()), |told| async {
         let mut rest = told?;
@@ -286,8 +283,8 @@ pub fn until_error(told: impl Stream<Item = Result<Told, StoreError>> + Send + '
 
 /// A watch under way; it ends when `changes` is dropped.
 pub struct Watch {
-    /// What it tells.
+    /// The events.
     pub changes: Changes,
-    /// Asks how far it is: [`Told::Reached`] comes behind the changes up to there.
+    /// Requests a [`StoreEvent::Progress`], which arrives after all changes up to its revision.
     pub ask: Box<dyn Fn() + Send + Sync>,
 }

@@ -1,8 +1,8 @@
-//! What admission sees of a connection: its options, as an object.
+//! Admission of CONNECT requests, whose object is their options. It runs before the backend is looked up.
 //!
 //! # Invariants
-//! - The object has upstream's kind and fields, so that rules and webhooks written for them judge the same.
-//! - What they would change in it is not taken over.
+//! - The object has upstream's kind and fields, so that existing policies and webhooks decide the same.
+//! - Mutations of it are ignored.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers/rest.go` (`ConnectResource`).
 
@@ -16,7 +16,7 @@ use crate::access::Identity;
 use crate::admission::{Attempt, Companions, Operation, Rounds};
 use crate::catalog::Served;
 
-/// Lets plugins refuse a connection.
+/// Runs the admission plugins.
 pub(super) async fn check(call: &Call<'_>, served: &Served) -> Result<(), Refusal> {
     let Call { server, info, query, request } = *call;
     let who = request.extensions().get::<Identity>();

@@ -1,7 +1,7 @@
-//! One request to somebody else, on a connection of its own.
+//! One request to a backend, on a connection of its own.
 //!
 //! # Invariants
-//! - The connection ends with the answer, or becomes what the answer makes of it.
+//! - The connection ends with the response, unless that upgrades it.
 //!
 //! Source: k8s.io/apimachinery `util/proxy/dial.go`.
 
@@ -15,13 +15,13 @@ use super::guest::Rest;
 use super::network::Network;
 use super::pods::Location;
 
-/// Why there is no answer, in Go's words where it has any.
+/// A failed request, with Go's message where there is one.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// Nobody is there, or somebody else.
+    /// The backend is unreachable, or failed verification.
     #[error("{0}")]
     Unreached(String),
-    /// What came was no answer.
+    /// The backend sent no valid response.
     #[error("{}", broken(.0))]
     Broken(#[source] hyper::Error),
 }
@@ -30,12 +30,12 @@ fn broken(error: &hyper::Error) -> String {
     if error.is_incomplete_message() { "EOF".to_owned() } else { error.to_string() }
 }
 
-/// Asks somebody, and gives the head of the answer with its body still to come.
+/// Sends a request, and returns once the response headers have arrived.
 ///
 /// # Errors
 /// See [`CallError`].
 /// # Cancel safety
-/// Dropping it, or the answer, ends the connection.
+/// Dropping the future, or the response, closes the connection.
 pub(super) async fn send(
     network: &dyn Network,
     location: &Location,
@@ -45,7 +45,7 @@ pub(super) async fn send(
 ) -> Result<Response<Incoming>, CallError> {
     let stream = network.connect(&location.peer).await.map_err(CallError::Unreached)?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(CallError::Broken)?;
-    // It ends by itself: with the body of the answer, which is the client's to drop.
+    // The task ends when the response body is dropped.
     tokio::spawn(connection.with_upgrades());
     if !headers.contains_key(HOST)
         && let Ok(host) = HeaderValue::from_str(&location.peer.address())

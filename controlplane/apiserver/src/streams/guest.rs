@@ -1,7 +1,7 @@
-//! What a client still has to say, and what it takes up on this server as long as it does.
+//! The unread body of a proxied request, and the server resources that the request holds.
 //!
 //! # Invariants
-//! - What the client takes up is given back when both are done with it, the answer and the connection it may have become.
+//! - The resources are released when both the response and any upgraded connection have ended.
 
 use std::any::Any;
 use std::fmt;
@@ -17,7 +17,7 @@ use crate::answer::BrokenOff;
 pub(crate) use crate::outgoing::Rest;
 use crate::outgoing::whole;
 
-/// Where a request comes from; stands in its extensions.
+/// The client's IP address, in the request's extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin(pub IpAddr);
 
@@ -38,19 +38,18 @@ impl fmt::Debug for Guest {
     }
 }
 
-/// What the client sends behind the head of its request. Only the first who asks gets it.
+/// The streaming request body. Only the first call gets it.
 pub(crate) fn rest(request: &Request<Bytes>) -> Rest {
     let guest = request.extensions().get::<std::sync::Arc<Guest>>();
     let rest = guest.and_then(|guest| guest.rest.lock().take());
     rest.unwrap_or_else(|| whole(request.body().clone()))
 }
 
-/// No body.
 pub(crate) fn nothing() -> Rest {
     whole(Bytes::new())
 }
 
-/// A body, piece by piece.
+/// A body as a stream of chunks.
 pub(super) fn pieces<B>(body: B) -> futures::stream::BoxStream<'static, Result<Bytes, BrokenOff>>
 where
     B: http_body::Body<Data = Bytes, Error = hyper::Error> + Send + Unpin + 'static,

@@ -1,7 +1,4 @@
-//! Where the kubelet of a node is.
-//!
-//! # Invariants
-//! - A node is asked where it says that it can be reached.
+//! The connection info of a node's kubelet, from the addresses and port in the Node's status.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`GetConnectionInfo`), `pkg/util/node/node.go`
 //! (`GetPreferredNodeAddress`).
@@ -12,7 +9,7 @@ use super::Call;
 use super::network::{Kubelets, Peer, Trust};
 use crate::{Refusal, outgoing};
 
-/// By which a node says that its kubelet speaks WebSocket as the newest clients do.
+/// The declared feature of nodes whose kubelet supports the WebSocket protocols of current clients.
 const WEBSOCKETS: &str = "ExtendWebSocketsToKubelet";
 
 #[derive(Clone, Debug, PartialEq, Eq)]

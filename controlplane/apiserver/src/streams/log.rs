@@ -1,6 +1,4 @@
-//! The log of a container, as its kubelet has it.
-//!
-//! Owns the steps of `log`.
+//! The `pods/log` subresource, streamed from the kubelet.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/rest/log.go`; k8s.io/apiserver `registry/generic/rest` (`streamer.go`,
 //! `response_checker.go`).
@@ -17,7 +15,7 @@ use crate::Refusal;
 use crate::answer::{Answer, Payload};
 use crate::refusal::Details;
 
-/// So much of what a kubelet says about a failure is read.
+/// The maximum size of a kubelet's error body.
 const FAILURE_BYTES_MAX: usize = 50_000;
 
 impl Call<'_> {
@@ -27,7 +25,7 @@ impl Call<'_> {
         let pod = self.object("pods", name).await?;
         let container = self.container(&pod)?;
         let Some(node) = node(&pod) else {
-            // It has not begun anywhere, so there is nothing yet.
+            // An unscheduled pod has no log yet.
             return Ok(plain(StatusCode::NO_CONTENT, Payload::Whole(Default::default())));
         };
         let mut peer = self.kubelet(node).await?.peer;
@@ -63,7 +61,7 @@ fn plain(code: StatusCode, payload: Payload) -> Answer {
     answer
 }
 
-/// What a client is told of a kubelet's refusal.
+/// Converts a kubelet's error response to a Status.
 async fn refused(answer: Response<Incoming>, pod: &str) -> Refusal {
     let code = answer.status().as_u16();
     let words = match Limited::new(answer.into_body(), FAILURE_BYTES_MAX).collect().await {

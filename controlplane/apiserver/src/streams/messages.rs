@@ -1,8 +1,8 @@
-//! Logs through WebSockets: what comes is sent in messages.
+//! Container logs over WebSockets.
 //!
 //! # Invariants
-//! - The first message is empty and says that the connection stands.
-//! - What a client sends is read, since it may be its leave, and means nothing.
+//! - The first message is empty and signals that the connection is established.
+//! - Client messages are read only to notice a close.
 //!
 //! Source: k8s.io/streaming `pkg/httpstream/wsstream/stream.go`.
 
@@ -23,7 +23,7 @@ use crate::edge::websocket;
 /// For clients that take text alone.
 const BASE64: &str = "base64.binary.k8s.io";
 
-/// The sub-protocol that a client wants, of those that are spoken here; empty for none. `None` if it knows only others.
+/// The first supported sub-protocol that the client offers; empty if it offers none, `None` if all are unsupported.
 fn protocol<'a>(call: &Call<'a>) -> Option<&'a str> {
     let mut wanted = passing::protocols(call.request).filter(|protocol| !protocol.is_empty()).peekable();
     if wanted.peek().is_none() {
@@ -32,10 +32,10 @@ fn protocol<'a>(call: &Call<'a>) -> Option<&'a str> {
     wanted.find(|protocol| matches!(*protocol, "binary.k8s.io" | BASE64))
 }
 
-/// Opens the client's WebSocket and sends what comes.
+/// Upgrades the connection and streams the log.
 ///
 /// # Errors
-/// A connection that cannot change hands.
+/// The connection cannot be upgraded.
 pub(super) fn send(
     call: &Call<'_>,
     mut pieces: BoxStream<'static, Result<Bytes, BrokenOff>>,
@@ -65,7 +65,7 @@ pub(super) fn send(
         };
         let left = async { while let Some(Ok(_)) = from_client.next().await {} };
         tokio::select! {
-            // The error is that the client left.
+            // Fails only if the client has disconnected.
             ended = said => drop(ended),
             () = left => {}
         }

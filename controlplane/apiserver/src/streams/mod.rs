@@ -1,17 +1,15 @@
-//! Requests that somebody else answers: the kubelet of a node, a pod, whoever stands behind a service.
-//!
-//! Owns [`Streams`], how they are reached, and which request goes where.
+//! The subresources that a kubelet, pod or Service answers: `log`, `exec`, `attach`, `portforward` and `proxy`.
 //!
 //! ```text
 //! kubectl exec ── SPDY ─────────────────────> upgrade ──> the kubelet's SPDY
-//!              ── WebSocket, v5 ────> shell ──> spdy ───> the same; where the node says it can, straight on
+//!              ── WebSocket, v5 ─> translator ─> spdy ─> the same; passed through if the node supports it
 //! kubectl port-forward ── SPDY in a WebSocket ─> tunnel ─> the kubelet's SPDY
 //! ```
 //!
 //! # Invariants
-//! - Who asks was judged before.
-//! - What they are known by goes no further than this server.
-//! - What is said on a connection is passed on as it is, but for WebSockets, which older kubelets do not speak.
+//! - The caller is already authenticated and authorized.
+//! - The caller's credentials are never forwarded.
+//! - Bytes are forwarded unchanged, except for WebSockets, which older kubelets do not support.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/rest`, `pkg/kubelet/client`; k8s.io/apiserver `util/proxy`.
 
@@ -50,14 +48,14 @@ use crate::request::{Query, RequestInfo};
 use crate::server::Server;
 use crate::{Refusal, kept, names};
 
-/// How those are reached who answer in this server's place.
+/// The network and the kubelet settings for reaching backends.
 pub struct Streams {
     network: Arc<dyn Network>,
     kubelets: Kubelets,
 }
 
 impl Streams {
-    /// By this network, to kubelets as they are configured.
+    /// Reaches backends through `network`.
     pub fn new(network: Arc<dyn Network>, kubelets: Kubelets) -> Streams {
         Streams { network, kubelets }
     }
@@ -75,17 +73,17 @@ impl fmt::Debug for Streams {
     }
 }
 
-/// Whether what stands below an object is answered by somebody else.
+/// Whether a backend answers this subresource.
 pub(crate) fn is_stream(subresource: &str) -> bool {
     matches!(subresource, "log") || is_connection(subresource)
 }
 
-/// Whether what a client sends there is passed on as it comes, rather than read first.
+/// Whether this is a CONNECT subresource, whose request body is streamed rather than read first.
 pub(crate) fn is_connection(subresource: &str) -> bool {
     matches!(subresource, "attach" | "exec" | "portforward" | "proxy")
 }
 
-/// Whether such a request can have this method. That of an upgrade by browsers is GET.
+/// Whether a subresource allows a method. Browsers upgrade with GET.
 pub(crate) fn takes(subresource: &str, method: &Method) -> bool {
     match subresource {
         "log" => *method == Method::GET,
@@ -94,7 +92,7 @@ pub(crate) fn takes(subresource: &str, method: &Method) -> bool {
     }
 }
 
-/// A request that is passed on.
+/// A request to be forwarded.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     pub(crate) server: &'a Server,
@@ -103,10 +101,10 @@ pub(crate) struct Call<'a> {
     pub(crate) request: &'a Request<Bytes>,
 }
 
-/// Passes a request on.
+/// Forwards a request to its backend.
 ///
 /// # Errors
-/// What upstream refuses: nobody there to answer, no such container, no right to create a connection.
+/// As upstream: an unreachable backend, an unknown container, or no `create` permission.
 pub(crate) async fn answer(
     server: &Server,
     served: &Served,
@@ -140,7 +138,7 @@ impl<'a> Call<'a> {
         let found = catalog.find("", "v1", resource);
         let served = found.ok_or_else(|| Refusal::unavailable(format!("{resource} are not served")))?;
         let key = self.key(served, name)?;
-        // As upstream: who asks for a pod hears that there is no such pod, also where its node is missing.
+        // As upstream, NotFound names the requested resource, even if the missing object is the pod's node.
         let asked = Qualified { group: &self.info.group, name: &self.info.resource };
         let held =
             self.server.store.get(&key).await.map_err(|error| Refusal::internal(&error.to_string()))?;
@@ -155,7 +153,7 @@ impl<'a> Call<'a> {
             return Err(Refusal::bad_request(format!("Name parameter invalid: {name}: {}", wrong.join(";"))));
         }
         let namespace = if served.resource.namespaced { self.info.namespace.as_str() } else { "" };
-        let stored = served.stored.ok_or_else(|| Refusal::unavailable("no such object is kept"))?;
+        let stored = served.stored.ok_or_else(|| Refusal::unavailable("the resource has no storage"))?;
         Ok(stored.key(namespace, name))
     }
 }

@@ -1,6 +1,4 @@
-//! The way to others, and what is known of kubelets.
-//!
-//! Owns [`Network`], the port through which connections are made, and [`Peer`], who is to be at their other end.
+//! The [`Network`] trait for dialing backends, and the kubelet client settings.
 //!
 //! # Invariants
 //! - Nothing here knows a socket or a certificate.
@@ -13,35 +11,35 @@ use futures::future::{self, BoxFuture};
 
 pub use crate::outgoing::Stream;
 
-/// How somebody is known to be the one.
+/// The TLS mode of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Trust {
-    /// Not at all, and what is said can be read on the way.
+    /// No TLS.
     Plain,
-    /// Not at all: pods have certificates that nobody can check.
+    /// TLS without verification: the certificates of pods cannot be checked.
     Anybody,
-    /// By the authorities of kubelets. This server shows who it is.
+    /// Verified against the kubelet CA, with this server's client certificate.
     Kubelet,
-    /// Not at all, since the client wants it so. This server shows who it is.
+    /// Unverified at the caller's request, with this server's client certificate.
     UncheckedKubelet,
 }
 
-/// Somebody to be connected to.
+/// A backend to dial.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Peer {
     /// A name or an address.
     pub host: String,
     /// Port.
     pub port: u16,
-    /// Where the host was found when it was judged whether it may be reached. It is looked up only where nobody did: who rules a
-    /// name could have it lead elsewhere meanwhile (CVE-2020-8562).
+    /// The address that passed the proxy's check. If it is set the host is not resolved again, since DNS could return another
+    /// address by then (CVE-2020-8562).
     pub found: Option<IpAddr>,
-    /// Whether TLS is spoken, and who must be there.
+    /// The TLS mode.
     pub trust: Trust,
 }
 
 impl Peer {
-    /// Host and port in one word.
+    /// `HOST:PORT`.
     pub fn address(&self) -> String {
         match self.host.contains(':') {
             true => format!("[{}]:{}", self.host, self.port),
@@ -56,10 +54,10 @@ impl Peer {
 }
 
 pub trait Network: Send + Sync {
-    /// Connects to somebody; with TLS if they speak it.
+    /// Dials a backend, with TLS unless it is [`Trust::Plain`].
     ///
     /// # Errors
-    /// Why not, in Go's words, which clients are told: `dial tcp 192.0.2.7:10250: connect: connection refused`.
+    /// Go's message, which clients see: `dial tcp 192.0.2.7:10250: connect: connection refused`.
     fn connect(&self, peer: &Peer) -> BoxFuture<'static, Result<Box<dyn Stream>, String>>;
 
     /// The addresses of a host.
@@ -69,7 +67,7 @@ pub trait Network: Send + Sync {
     fn resolve(&self, host: &str) -> BoxFuture<'static, Result<Vec<IpAddr>, String>>;
 }
 
-/// A world without others.
+/// A network in which every dial fails.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Nowhere;
 
@@ -85,12 +83,12 @@ impl Network for Nowhere {
     }
 }
 
-/// How kubelets are found from what their nodes say.
+/// The settings for locating a node's kubelet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kubelets {
-    /// Which kinds of addresses of a node are taken, the best first.
+    /// Node address types, in order of preference.
     pub address_types: Vec<String>,
-    /// The port of nodes that do not say theirs.
+    /// The port for nodes that report none.
     pub port: u16,
 }
 

@@ -1,9 +1,7 @@
-//! What a client wants of a container, as parameters.
-//!
-//! Owns [`Shell`] and [`Log`], read from a request and written for a kubelet, which knows them by other names.
+//! The options of `exec`, `attach`, `portforward` and `log`, and their translation to the kubelet's parameters.
 //!
 //! # Invariants
-//! - A kubelet is told nothing that was not understood here.
+//! - Only parameters that were parsed here reach the kubelet.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/v1/zz_generated.conversion.go`, `pkg/registry/core/pod/strategy.go` (`streamParams`,
 //! `LogLocation`).
@@ -17,7 +15,7 @@ use crate::refusal::Qualified;
 use crate::request::Query;
 use crate::request::query::unsigned;
 
-/// What is wanted of `exec` and `attach`.
+/// The options of `exec` and `attach`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shell {
     pub(super) stdin: bool,
@@ -55,10 +53,10 @@ impl Shell {
     }
 }
 
-/// The ports that are to be forwarded, as the kubelet is told them.
+/// The kubelet's query for the ports to forward.
 ///
 /// # Errors
-/// What is no port, in upstream's words.
+/// An invalid port; the message is upstream's.
 pub(super) fn ports(query: Query<'_>) -> Result<String, Refusal> {
     let all = query.all("ports");
     let mut ports = Vec::new();
@@ -77,7 +75,7 @@ pub(super) fn ports(query: Query<'_>) -> Result<String, Refusal> {
     Ok(query.finish())
 }
 
-/// What is wanted of a log.
+/// `PodLogOptions`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Log {
     follow: bool,
@@ -87,15 +85,15 @@ pub(super) struct Log {
     since_time: Option<String>,
     tail_lines: Option<i64>,
     limit_bytes: Option<i64>,
-    /// Whether the kubelet's certificate does not matter.
+    /// `insecureSkipTLSVerifyBackend`.
     pub(super) unchecked: bool,
 }
 
 impl Log {
-    /// Reads and checks what is wanted of the log of a pod.
+    /// Parses and validates the options.
     ///
     /// # Errors
-    /// What cannot be read, or makes no sense.
+    /// Malformed or invalid options.
     pub(super) fn new(query: Query<'_>, pod: &str) -> Result<Log, Refusal> {
         let flag = |name| query.flag(name) == Some(true);
         let number = |name| query.number(name).map_err(Refusal::bad_request);

@@ -1,7 +1,7 @@
-//! Which headers go on to others, and which come back.
+//! Header handling for forwarded requests and their responses.
 //!
 //! # Invariants
-//! - Nobody is told what a client is known by here: tokens, certificates of front proxies, whom it speaks for.
+//! - Credentials are never forwarded: tokens, front proxy headers, impersonation headers.
 //!
 //! Source: k8s.io/apiserver `endpoints/filters/authentication.go`, `impersonation.go`; Go, `net/http/httputil` (`ReverseProxy`).
 
@@ -16,7 +16,7 @@ use crate::access::authenticate::without_token;
 use crate::answer::{Answer, Payload, word};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-/// What concerns one connection only.
+/// Headers that apply to one connection only.
 const OF_A_CONNECTION: [&str; 9] = [
     "connection",
     "proxy-connection",
@@ -29,7 +29,7 @@ const OF_A_CONNECTION: [&str; 9] = [
     "upgrade",
 ];
 
-/// Whether a client asks for something else than HTTP on its connection.
+/// Whether the client requests a protocol upgrade.
 pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
     let values = headers.get_all(header::CONNECTION).into_iter().filter_map(|value| value.to_str().ok());
     values.into_iter().any(|value| value.to_ascii_lowercase().contains("upgrade"))
@@ -48,7 +48,7 @@ pub(super) fn protocols(request: &Request<Bytes>) -> impl Iterator<Item = &str> 
     texts.filter_map(|text| text.to_str().ok()).flat_map(|text| text.split(',')).map(str::trim)
 }
 
-/// The headers of a request as others see them.
+/// The request headers for the backend.
 pub(crate) fn onward(call: &Call<'_>) -> HeaderMap {
     let request = call.request;
     let mut headers = request.headers().clone();
@@ -67,7 +67,7 @@ pub(crate) fn onward(call: &Call<'_>) -> HeaderMap {
         let left = HeaderValue::from_str(&without_token(&headers));
         headers.insert(header::SEC_WEBSOCKET_PROTOCOL, left.expect("it was part of a header"));
     }
-    // HTTP/2 names the host in the address.
+    // HTTP/2 has the host in the URI.
     let host = request.uri().authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok());
     if let Some(host) = host.filter(|_| !headers.contains_key(header::HOST)) {
         headers.insert(header::HOST, host);
@@ -81,7 +81,7 @@ pub(crate) fn onward(call: &Call<'_>) -> HeaderMap {
     headers
 }
 
-/// Takes away what concerns one connection only.
+/// Removes the hop-by-hop headers.
 pub(crate) fn strip(headers: &mut HeaderMap) {
     let named = headers.get_all(header::CONNECTION).into_iter().filter_map(|value| value.to_str().ok());
     let named: Vec<String> =
@@ -91,7 +91,7 @@ pub(crate) fn strip(headers: &mut HeaderMap) {
     }
 }
 
-/// An answer of others, as the client gets it.
+/// Converts a backend's response for the client.
 pub(crate) fn back(answer: Response<Incoming>) -> Answer {
     let (mut parts, body) = answer.into_parts();
     strip(&mut parts.headers);

@@ -1,9 +1,7 @@
-//! Where a container's streams are, and who may open them.
-//!
-//! Owns the steps of `exec`, `attach` and `portforward`.
+//! The pod subresources `exec`, `attach` and `portforward`.
 //!
 //! # Invariants
-//! - Whoever opens a connection may create one, also where the method of the request is GET, as WebSockets have it.
+//! - The caller needs the `create` verb, even if the method is GET, as it is for WebSockets.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go` (`streamLocation`, `validateContainer`),
 //! `pkg/registry/core/pod/rest` (`subresources.go`, `authorize.go`).
@@ -19,7 +17,7 @@ use crate::access::authorize::{Attributes, judge};
 use crate::answer::Answer;
 use crate::refusal::Qualified;
 
-/// Somebody, and what they are asked for.
+/// A backend and a request target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Location {
     pub(super) peer: super::Peer,
@@ -40,7 +38,7 @@ impl Location {
 }
 
 impl Call<'_> {
-    /// A command in a container, or the one that runs there.
+    /// Handles `exec` and `attach`.
     pub(super) async fn shell(&self) -> Result<Answer, Refusal> {
         self.check_may_create().await?;
         let verb = self.info.subresource.as_str();
@@ -56,7 +54,7 @@ impl Call<'_> {
         upgrade::pass(self, &location).await
     }
 
-    /// Ports of a pod.
+    /// Handles `portforward`.
     pub(super) async fn port_forward(&self) -> Result<Answer, Refusal> {
         let ports = options::ports(self.query)?;
         self.check_may_create().await?;

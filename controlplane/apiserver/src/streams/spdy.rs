@@ -1,11 +1,11 @@
 //! As much of SPDY/3.1 as a client of kubelets needs.
 //!
-//! Owns [`Frames`], what a kubelet sends, and the frames this server sends. There is no flow control: neither kubelets nor their
-//! clients have any, and a window that nobody opens would end a stream after 64 KiB.
+//! There is no flow control: neither kubelets nor their clients have any, and a window that is never updated would stall a stream
+//! after 64 KiB.
 //!
 //! # Invariants
-//! - No memory is taken for more than a piece of a frame, however long it says to be.
-//! - Headers that come back mean nothing and are not unpacked.
+//! - At most one chunk of a frame is buffered, whatever length it declares.
+//! - Reply headers are ignored and not decompressed.
 //!
 //! Source: the draft SPDY/3.1, sections 2.2 to 2.6; github.com/moby/spdystream.
 
@@ -22,25 +22,25 @@ const PING: u16 = 6;
 const GOAWAY: u16 = 7;
 const FIN: u8 = 1;
 const HEAD_BYTES: usize = 8;
-/// Of a control frame the first bytes say all that counts.
+/// Only the first bytes of a control frame matter.
 const BODY_BYTES: usize = 4;
-/// What is read at once.
+/// The size of a read.
 const PIECE_BYTES: usize = 32 << 10;
 /// A frame's length has 24 bits; shorter ones let others in between.
 const DATA_BYTES_MAX: usize = 1 << 20;
 
-/// Something a kubelet says.
+/// A frame from the kubelet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// It takes a stream.
+    /// `SYN_REPLY`: a stream is accepted.
     Reply(u32),
     /// Some bytes of a stream, and whether they are its last.
     Data { stream: u32, bytes: Bytes, last: bool },
-    /// It wants no more of a stream.
+    /// `RST_STREAM`.
     Reset(u32),
-    /// Asks whether this side is there, or answers.
+    /// A ping, or its echo.
     Ping(u32),
-    /// It takes no more streams.
+    /// `GOAWAY`: no more streams are accepted.
     GoAway,
 }
 
@@ -48,7 +48,7 @@ pub(super) enum Frame {
 #[derive(Debug, Default)]
 struct Decoder {
     buffer: BytesMut,
-    /// The rest of a frame that nobody needs.
+    /// Bytes of the current frame still to discard.
     skipped: usize,
     /// The stream whose bytes come, how many are left, and whether it ends with them.
     data: Option<(u32, usize, bool)>,
@@ -96,7 +96,7 @@ impl Decoder {
         }
     }
 
-    /// What is there of a data frame.
+    /// The buffered part of a data frame.
     fn piece(&mut self) -> Option<Frame> {
         let (stream, left, fin) = self.data?;
         if self.buffer.is_empty() && left > 0 {
@@ -109,7 +109,7 @@ impl Decoder {
     }
 }
 
-/// What somebody sends, frame by frame.
+/// A reader of frames.
 #[derive(Debug)]
 pub(super) struct Frames<R> {
     from: R,
@@ -136,7 +136,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     }
 }
 
-/// Asks for streams, each with one header. All their headers are packed as one text.
+/// `SYN_STREAM` frames, each with one header. All headers share one zlib stream.
 pub(super) fn open(streams: impl IntoIterator<Item = (u32, &'static str, &'static str)>) -> Vec<u8> {
     let mut packer = Compress::new(Compression::fast(), true);
     let mut frames = Vec::new();
@@ -159,7 +159,7 @@ pub(super) fn open(streams: impl IntoIterator<Item = (u32, &'static str, &'stati
     frames
 }
 
-/// The next part of a packed text, up to a point from which its reader needs nothing more.
+/// Compresses with a sync flush, so that the reader can decode the result without further input.
 fn pack(packer: &mut Compress, text: &[u8]) -> Vec<u8> {
     let mut packed = Vec::with_capacity(2 * text.len() + 64);
     let status = packer.compress_vec(text, &mut packed, FlushCompress::Sync);
@@ -185,7 +185,7 @@ pub(super) fn data(stream: u32, bytes: &[u8], last: bool) -> Vec<u8> {
     frames
 }
 
-/// Asks whether the other side is there, or answers.
+/// A `PING` frame.
 pub(super) fn ping(number: u32) -> Vec<u8> {
     let mut frame = Vec::with_capacity(12);
     frame.put_u16(CONTROL);

@@ -1,8 +1,8 @@
 //! Port forwarding through WebSockets: the client's SPDY is carried in messages.
 //!
 //! # Invariants
-//! - The client's WebSocket is opened only when the kubelet took the connection.
-//! - What is carried is not read.
+//! - The client's WebSocket is accepted only after the kubelet has accepted the upgrade.
+//! - Tunneled bytes are not parsed.
 //!
 //! Source: k8s.io/apiserver `util/proxy/streamtunnel.go`; client-go `tools/portforward` (`tunneling_connection.go`).
 
@@ -19,14 +19,14 @@ use crate::Refusal;
 use crate::answer::{self, Answer, word};
 use crate::edge::websocket;
 
-/// What a sub-protocol begins with that carries SPDY.
+/// The prefix of sub-protocols that tunnel SPDY.
 const PREFIX: &str = "SPDY/3.1+";
-/// By which kubelets are told what is spoken in SPDY.
+/// The header that negotiates the protocol inside SPDY.
 const VERSION: &str = "x-stream-protocol-version";
-/// What is read at once.
+/// The size of a read.
 const PIECE_BYTES: usize = 32 << 10;
 
-/// What a sub-protocol carries, if it is one of these.
+/// The protocol inside a tunneling sub-protocol.
 pub(super) fn carried(protocol: &str) -> Option<&str> {
     protocol.strip_prefix(PREFIX).filter(|carried| carried.ends_with(".k8s.io"))
 }
@@ -66,7 +66,7 @@ pub(super) async fn open(call: &Call<'_>, location: &Location) -> Result<Answer,
     tokio::spawn(async move {
         match futures::try_join!(client, hyper::upgrade::on(answer)) {
             Ok((client, agent)) => carry(TokioIo::new(client), TokioIo::new(agent)).await,
-            Err(error) => tracing::debug!(%error, "a tunnel was not opened"),
+            Err(error) => tracing::debug!(%error, "port-forward tunnel upgrade failed"),
         }
         drop(guest);
     });
@@ -107,6 +107,6 @@ where
         () = upward => {}
         () = downward => {}
     }
-    // The errors are that a side is gone already.
+    // These fail only if a side has disconnected.
     drop((to_client.send(websocket::farewell()).await, to_agent.shutdown().await));
 }

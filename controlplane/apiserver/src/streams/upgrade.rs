@@ -1,8 +1,8 @@
-//! Connections that become something else than HTTP: what client and kubelet say to each other goes through unread.
+//! Proxies upgraded connections, without parsing their bytes.
 //!
 //! # Invariants
-//! - Nothing is promised to the client before the other side agreed.
-//! - When one side is done, both are.
+//! - The client's upgrade is accepted only after the backend has accepted it.
+//! - When one side closes, both are closed.
 //!
 //! Source: k8s.io/apimachinery `util/proxy/upgradeaware.go`.
 
@@ -21,13 +21,13 @@ use super::{Call, call, guest, passing};
 use crate::Refusal;
 use crate::answer::{Answer, Payload};
 
-/// What is read at once, as Go's copies do.
+/// The buffer size of Go's `io.Copy`.
 const PIECE_BYTES: usize = 32 << 10;
 
-/// Asks for what the client asks for, and connects the two.
+/// Forwards the upgrade request, and joins the two connections.
 ///
 /// # Errors
-/// A request for plain HTTP, nobody there, an answer that makes no sense.
+/// The request is not an upgrade, the backend is unreachable, or its response is invalid.
 pub(super) async fn pass(call: &Call<'_>, location: &Location) -> Result<Answer, Refusal> {
     if !passing::is_upgrade(call.request.headers()) {
         return Err(Refusal::bad_request("Upgrade request required"));
@@ -42,7 +42,7 @@ pub(super) async fn pass(call: &Call<'_>, location: &Location) -> Result<Answer,
     }
 }
 
-/// What a client is told of a connection that nobody took.
+/// The client's error for a failed backend request.
 pub(super) fn unreached(error: &CallError) -> Refusal {
     match error {
         CallError::Unreached(why) => Refusal::unclassified(format!("error dialing backend: {why}")),
@@ -50,10 +50,10 @@ pub(super) fn unreached(error: &CallError) -> Refusal {
     }
 }
 
-/// An answer that does not agree: its words, if they say why.
+/// Forwards the error response of a backend that did not upgrade.
 ///
 /// # Errors
-/// An answer that is neither yes nor no.
+/// The response is neither an upgrade nor an error.
 pub(super) fn refused(answer: Response<Incoming>) -> Result<Answer, Refusal> {
     let code = answer.status().as_u16();
     if code < 400 {
@@ -62,7 +62,7 @@ pub(super) fn refused(answer: Response<Incoming>) -> Result<Answer, Refusal> {
     Ok(passing::back(answer))
 }
 
-/// The client's side of a connection, once its answer was sent, and what it holds on this server until then and after.
+/// The client's connection, available once the response is sent, and the resources to hold while it is open.
 pub(super) fn client(call: &Call<'_>) -> Result<(OnUpgrade, Option<Arc<Guest>>), Refusal> {
     let extensions = call.request.extensions();
     let client = extensions.get::<OnUpgrade>().cloned();
@@ -70,10 +70,10 @@ pub(super) fn client(call: &Call<'_>) -> Result<(OnUpgrade, Option<Arc<Guest>>),
     Ok((client, extensions.get::<Arc<Guest>>().cloned()))
 }
 
-/// Makes a client's connection one with that of somebody who has agreed.
+/// Joins the client's connection with that of a backend that has accepted the upgrade.
 ///
 /// # Errors
-/// A client that has no connection of its own.
+/// The client's connection cannot be upgraded.
 pub(crate) fn join(call: &Call<'_>, answer: Response<Incoming>) -> Result<Answer, Refusal> {
     let (client, guest) = client(call)?;
     let mut agreed = Response::new(Payload::Whole(Default::default()));
@@ -82,7 +82,7 @@ pub(crate) fn join(call: &Call<'_>, answer: Response<Incoming>) -> Result<Answer
     tokio::spawn(async move {
         match futures::try_join!(client, hyper::upgrade::on(answer)) {
             Ok((client, agent)) => copy(TokioIo::new(client), TokioIo::new(agent)).await,
-            Err(error) => tracing::debug!(%error, "a connection was not passed on"),
+            Err(error) => tracing::debug!(%error, "could not upgrade proxied connection"),
         }
         drop(guest);
     });
@@ -102,8 +102,8 @@ async fn copy(client: impl AsyncRead + AsyncWrite, agent: impl AsyncRead + Async
         ended = tokio::io::copy_buf(&mut from_agent, &mut to_client) => ended,
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection that was passed on broke off");
+        tracing::debug!(%error, "proxied connection closed with an error");
     }
-    // The errors are that a side is gone already.
+    // These fail only if a side has disconnected.
     drop((to_client.shutdown().await, to_agent.shutdown().await));
 }

@@ -1,4 +1,4 @@
-//! A world in which no time passes unless a test says so, however long the machine takes.
+//! A fake clock that advances only when a test says so.
 
 #![allow(dead_code, reason = "each test needs some of it")]
 
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 /// How far [`Clock::pass_until`] moves at a time.
 const STEP: Duration = Duration::from_millis(100);
-/// More steps than anybody here takes before they wait for something: a TLS handshake, a request and its answer are some dozens.
+/// More yields than any task needs before it blocks: a TLS handshake, a request and its response take a few dozen.
 const TURNS: usize = 200;
 
 #[derive(Default)]
@@ -23,12 +23,12 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Lets time pass: who waits for its end goes on.
+    /// Advances the clock and wakes the sleepers that are due.
     pub(crate) fn advance(&self, time: Duration) {
         self.passed.send_modify(|passed| *passed += time);
     }
 
-    /// Lets time pass until something has happened. In between everybody does what they can.
+    /// Advances the clock until something has happened; other tasks run between the steps.
     pub(crate) async fn pass_until<F: Future>(&self, what: F) -> F::Output {
         let mut what = pin!(what);
         loop {
@@ -52,7 +52,7 @@ impl Ambient for Clock {
     fn sleep(&self, time: Duration) -> Sleep {
         let (mut passed, end) = (self.passed.subscribe(), self.uptime() + time);
         Box::pin(async move {
-            // The error is that the world is gone.
+            // Fails only if the clock was dropped.
             passed.wait_for(|passed| *passed >= end).await.ok();
         })
     }
@@ -65,7 +65,7 @@ impl Ambient for Clock {
     }
 }
 
-/// Lets everybody else on this runtime go on until they wait for something.
+/// Lets the other tasks of this runtime run until they block.
 pub(crate) async fn settle() {
     for _ in 0..TURNS {
         tokio::task::yield_now().await;

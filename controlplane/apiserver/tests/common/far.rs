@@ -1,4 +1,4 @@
-//! A store at a distance: others go on before and after everything that is done there.
+//! A store that yields to other tasks before and after every operation, as a remote one would.
 
 use async_trait::async_trait;
 use keelson_apiserver::store::memory::Memory;

@@ -1,4 +1,4 @@
-//! A server for tests, in a world where nothing happens twice and no time passes, and a world where it does.
+//! Test servers, with a frozen or a real clock.
 
 #![allow(dead_code, reason = "each test needs some of it")]
 
@@ -15,7 +15,7 @@ use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
 use keelson_apiserver::store::Store;
 use keelson_schema::Schema;
 
-/// A world that stands still.
+/// A frozen clock.
 #[derive(Default)]
 pub(crate) struct Still(AtomicU8);
 
@@ -37,7 +37,7 @@ impl Ambient for Still {
     }
 }
 
-/// The machine's clock, and randomness that is none.
+/// The real clock, with deterministic randomness.
 pub(crate) struct World {
     begun: Instant,
     random: AtomicU64,
@@ -79,7 +79,7 @@ pub(crate) fn offering(offer: Offer, store: Arc<dyn Store>, version: &str) -> Se
     within(Arc::new(Still::default()), offer, store, version)
 }
 
-/// The same in another world.
+/// The same with another clock and randomness.
 pub(crate) fn within(world: Arc<dyn Ambient>, offer: Offer, store: Arc<dyn Store>, version: &str) -> Server {
     let options =
         Options { offer, address: "192.0.2.1:6443".to_owned(), version: Bytes::from(version.to_owned()) };
@@ -88,7 +88,7 @@ pub(crate) fn within(world: Arc<dyn Ambient>, offer: Offer, store: Arc<dyn Store
     Server::new(Schema::current(), store, world, options).with_admission(&admission)
 }
 
-/// Makes what services have addresses of in every cluster, and the first that has one.
+/// Creates the default ServiceCIDR and the first Service, which every cluster has.
 #[allow(dead_code, reason = "some tests have no services")]
 pub(crate) async fn with_addresses(server: &Server) {
     let range = r#"{"metadata":{"name":"kubernetes"},"spec":{"cidrs":["10.96.0.0/12"]}}"#;
@@ -103,7 +103,7 @@ pub(crate) async fn with_addresses(server: &Server) {
     }
 }
 
-/// Who may everything.
+/// A cluster administrator.
 pub(crate) fn admin() -> Identity {
     Identity::new("admin", [MASTERS.to_owned()])
 }

@@ -1,4 +1,4 @@
-//! Recorded requests, and how answers are compared with what a real server said.
+//! Replay of recorded requests, and comparison with the recorded responses.
 
 use bytes::Bytes;
 use http::Request;
@@ -37,7 +37,7 @@ pub(crate) fn request(asked: &Value) -> Request<Bytes> {
     request.body(Bytes::from(body)).unwrap()
 }
 
-/// What a run chooses, as the record has it.
+/// Masks run-dependent values as the recording does.
 pub(crate) fn masked(body: &[u8]) -> Vec<u8> {
     let Ok(text) = std::str::from_utf8(body) else { return body.to_vec() };
     // The time that never passes, when pods have to be gone and tokens end, and the time of records.

@@ -1,10 +1,8 @@
-//! Whether two answers agree, and if not, why.
-//!
-//! Owns [`compare`] and the causes by which differences are counted.
+//! Compares two responses, and classifies their differences by cause.
 //!
 //! # Invariants
-//! - Answers agree when code, headers and every byte of the body are equal.
-//! - Nothing that differs is left out, the causes only sort it.
+//! - Responses agree when code, headers and every byte of the body are equal.
+//! - No difference is ignored; causes only group them.
 
 use std::collections::BTreeSet;
 use std::fmt;

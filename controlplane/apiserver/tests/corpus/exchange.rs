@@ -1,12 +1,11 @@
-//! One request and what a real kube-apiserver answered, and the files that hold them.
+//! A request with the response of a real kube-apiserver, and the files that hold them.
 //!
-//! Owns [`Exchange`] and the form of `tests/fixtures/kubernetes/corpus/*.jsonl.zst`: a line of JSON for each exchange, in the
-//! order they were sent, compressed with a window that reaches over the whole file, since most lines differ from earlier ones in
-//! a few characters.
+//! `tests/fixtures/kubernetes/corpus/*.jsonl.zst` has one line of JSON per [`Exchange`], in the order sent. The compression
+//! window spans the whole file, since most lines differ from earlier ones in a few characters.
 //!
 //! # Invariants
 //! - The exchanges of a scene need nothing from another scene.
-//! - What a run chooses is masked (`mask.rs`), or named by [`Request::resolved`].
+//! - Run-dependent values are masked (`mask.rs`), or filled in by [`Request::resolved`].
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -11,7 +11,8 @@
 //! KEELSON_CORPUS=update cargo test ...                     # more agrees: write that down, here and in the published table
 //! ```
 //!
-//! `KEELSON_CORPUS_OF` may name several, with commas between them. `KEELSON_CORPUS_WHAT` narrows all of it to requests whose description has this text (`spec.replicas`).
+//! `KEELSON_CORPUS_OF` takes a comma-separated list. `KEELSON_CORPUS_WHAT` selects the requests whose description contains a
+//! string (`spec.replicas`).
 //!
 //! With a real server, which is built the first time (some minutes):
 //!
@@ -20,12 +21,11 @@
 //! KEELSON_CORPUS=record KEELSON_CORPUS_OF=... ...          # record again, after a change of the generator or a new release
 //! ```
 //!
-//! Owns these commands and the comparison with `agreement.txt`.
+//! Recordings are in `tests/fixtures/kubernetes/corpus`, one file per group and version.
 //!
 //! # Invariants
-//! - An answer agrees when code, headers and every byte of the body are equal, apart from what a run chooses (`mask.rs`).
-//! - What differs counts as differing, whatever it waits for. Recordings are in `tests/fixtures/kubernetes/corpus`, a file for
-//!   each group and version.
+//! - A response agrees when code, headers and every byte of the body are equal, apart from run-dependent values (`mask.rs`).
+//! - Every difference counts, including the known ones.
 
 #[path = "../common/mod.rs"]
 mod common;

@@ -1,9 +1,9 @@
-//! What a run chooses, out of an answer: ids, revisions, times, and what a server draws by lot.
+//! Masks the run-dependent values of a response: IDs, revisions, times and random allocations.
 //!
 //! # Invariants
-//! - Both go through the same patterns, so nothing is hidden on one side alone.
-//! - What a request gave stays where no pattern can take it for a choice (addresses up to 10.96.0.255 and ports up to 30085 are
-//!   never drawn).
+//! - Both servers' responses go through the same patterns, so nothing is hidden on one side alone.
+//! - Values from the request stay where they cannot be mistaken for random ones (addresses up to 10.96.0.255 and ports up to
+//!   30085 are never allocated at random).
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -1,6 +1,4 @@
-//! A real kube-apiserver on a real etcd, asked through `kube-peer ask`.
-//!
-//! Owns the process, which ends with this value.
+//! A real kube-apiserver on a real etcd, behind a `kube-peer ask` process that ends on drop.
 //!
 //! # Invariants
 //! - Answers come back masked.

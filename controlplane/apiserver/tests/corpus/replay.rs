@@ -1,4 +1,4 @@
-//! Sends recorded requests to our server and holds its answers against the recorded ones.
+//! Sends recorded requests to our server and compares its responses with the recorded ones.
 //!
 //! # Invariants
 //! - Each scene has a server and a store of its own, with the namespaces that every cluster has.

@@ -1,7 +1,4 @@
-//! How many answers agree, per resource and kind of request: the file of expectations, the published table, and what to
-//! mend next.
-//!
-//! Owns [`Agreement`] and its two texts.
+//! The [`Agreement`] per resource and kind of request: the file of expectations, the published table, and what to fix next.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

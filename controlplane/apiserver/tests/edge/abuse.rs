@@ -1,4 +1,4 @@
-//! Clients that mean no good: each costs itself more than the server, and others notice nothing.
+//! Abusive clients: each spends more than the server does, and other clients are unaffected.
 //!
 //! Source: the list of attacks in CVE-2023-44487 (resets), CVE-2019-9512 and its kin, CVE-2019-11253 (deep documents).
 

@@ -1,4 +1,4 @@
-//! An extension server behind real connections: what clients send as it comes, and connections that become something else.
+//! An extension server over real connections: streamed request bodies and upgrades.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The pages that say whether the server is well, in upstream's words (k8s.io/apiserver `server/healthz`).
+//! The health endpoints, with upstream's output (k8s.io/apiserver `server/healthz`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

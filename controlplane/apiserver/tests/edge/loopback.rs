@@ -1,4 +1,4 @@
-//! A server on a real socket, in a world where time passes as a test says, and a client of it.
+//! A server on a real socket with a fake clock, and a client for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(crate) struct Loopback {
     pub(crate) server: Arc<Server>,
     pub(crate) address: SocketAddr,
     pub(crate) clock: Arc<Clock>,
-    /// Connections that are not over.
+    /// The open connections.
     pub(crate) open: Arc<AtomicUsize>,
 }
 
@@ -38,7 +38,7 @@ impl Loopback {
         Loopback::for_user(store, limits, Some(crate::common::admin())).await
     }
 
-    /// Serves a store to somebody, or to nobody known.
+    /// Serves a store to a given user, or to an unauthenticated one.
     pub(crate) async fn for_user(store: Arc<dyn Store>, limits: Limits, who: Option<Identity>) -> Loopback {
         Loopback::with_checks(store, limits, who, Vec::new()).await
     }
@@ -107,7 +107,7 @@ impl Loopback {
         (status, String::from_utf8(body.into()).unwrap())
     }
 
-    /// The same of something that ends with its time, which passes meanwhile.
+    /// The same for a request that ends by timeout; advances the clock meanwhile.
     pub(crate) async fn get_to_its_end(&self, path: &str) -> (StatusCode, String) {
         self.clock.pass_until(self.get(path)).await
     }

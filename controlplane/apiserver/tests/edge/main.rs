@@ -1,4 +1,4 @@
-//! HTTP around the API server, over real connections: requests, watches, health, numbers, and clients that mean no good.
+//! The API server's HTTP layer, over real connections: requests, watches, health, metrics and abusive clients.
 
 mod abuse;
 #[path = "../common/clock.rs"]

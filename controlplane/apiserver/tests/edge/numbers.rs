@@ -1,4 +1,4 @@
-//! The numbers of `/metrics`, under the names, labels and buckets of k8s.io/apiserver `endpoints/metrics/metrics.go`.
+//! `/metrics`, with the names, labels and buckets of k8s.io/apiserver `endpoints/metrics/metrics.go`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! HTTP around the server: sizes, times, packing, and what becomes of a request that breaks.
+//! The filter chain: size limits, timeouts, gzip and panics.
 
 use std::io::Read;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Requests that somebody else answers: a kubelet, or a pod, played by this test.
+//! Requests that are forwarded to a fake kubelet or pod.
 
 use std::convert::Infallible;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Watches as clients see them on the wire: chunks, packed members, WebSockets, and how they end.
+//! Watches on the wire: chunks, gzip members, WebSockets, and how they end.
 
 use std::io::Read;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Audit events sent to somebody else, as a real kube-apiserver sends them (`tests/fixtures/kubernetes/audit_webhook.json`).
+//! The audit webhook backend, against a real kube-apiserver (`tests/fixtures/kubernetes/audit_webhook.json`).
 
 use std::sync::Arc;
 use std::time::Duration;

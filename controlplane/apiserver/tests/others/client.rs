@@ -1,4 +1,4 @@
-//! The way to others: whoever is asked harms only the question.
+//! The outgoing HTTP client: a misbehaving server fails only its own request.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Objects of custom resources in several versions, which a webhook turns into each other.
+//! Custom resources with several versions and a conversion webhook.
 
 use std::sync::Arc;
 

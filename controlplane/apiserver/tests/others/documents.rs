@@ -1,4 +1,4 @@
-//! OpenAPI's document of all servers, with what an extension server says of itself.
+//! The OpenAPI v2 document, merged with that of an extension server.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Exchanges with a real kube-apiserver that asked webhooks: the same requests again, and webhooks that say the same.
+//! Replays recordings of a kube-apiserver that called webhooks, with fake webhooks that send the recorded responses.
 
 use std::collections::HashMap;
 use std::sync::Arc;

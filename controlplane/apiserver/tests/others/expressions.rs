@@ -1,4 +1,4 @@
-//! Expressions in configurations of access, against what upstream makes of the same (`record/access/expressions`).
+//! CEL in authentication and authorization configurations, against upstream (`record/access/expressions`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Groups that an extension server serves: when it can be asked, what it is told, and what clients see of it.
+//! API aggregation: availability, proxying and discovery.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

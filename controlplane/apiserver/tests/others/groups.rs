@@ -1,4 +1,4 @@
-//! The order in which groups are told, as a real kube-apiserver has it (`tests/fixtures/kubernetes/groups.json`).
+//! The order of groups in discovery, against a real kube-apiserver (`tests/fixtures/kubernetes/groups.json`).
 
 use futures::future::{self, Either};
 use keelson_apiserver::aggregation;

@@ -1,4 +1,4 @@
-//! Admission webhooks: what a real kube-apiserver asked them, and what it made of their answers
+//! Admission webhooks: the reviews that a real kube-apiserver sent, and how it handled the responses
 //! (`tests/fixtures/kubernetes/webhooks.json`).
 
 use std::sync::Arc;

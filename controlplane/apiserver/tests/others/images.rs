@@ -1,4 +1,4 @@
-//! `ImagePolicyWebhook`: what a real kube-apiserver asked of pods, and what it made of the answers
+//! `ImagePolicyWebhook`: the reviews that a real kube-apiserver sent, and how it handled the responses
 //! (`tests/fixtures/kubernetes/images.json`).
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who judges requests where others than roles have a say, and who is recognised by what a connection shows.
+//! Authorizers other than RBAC, and authentication by a connection's client certificate.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Whoever asks others before it answers: webhooks, issuers of tokens; and nodes, whose rights hang on what stands in the store.
+//! Features that call other servers (webhooks, token issuers, aggregation), and the node authorizer.
 
 mod audits;
 mod client;

@@ -1,4 +1,4 @@
-//! What nodes may: the answers of upstream's authorizer (`record/access/nodes`) to 18,000 questions about 300 clusters.
+//! The node authorizer, against upstream's decisions (`record/access/nodes`) for 18,000 requests in 300 clusters.
 
 use std::io::Read;
 use std::sync::Arc;

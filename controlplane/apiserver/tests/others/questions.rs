@@ -1,5 +1,5 @@
-//! Conversion webhooks: what a real kube-apiserver asked one, and what it made of its answers
-//! (`tests/fixtures/kubernetes/conversions.json`). `scale` in versions with other paths is among it.
+//! Conversion webhooks: the reviews that a real kube-apiserver sent, and how it handled the responses
+//! (`tests/fixtures/kubernetes/conversions.json`). Includes `scale` in versions with different paths.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Tokens that others issue or know: upstream's answers (`record/access/tokens`), keys that change, and a webhook.
+//! OIDC and webhook token authentication: upstream's results (`record/access/tokens`), and key rotation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! Others who answer, in memory: a server with a certificate, and the way to it.
+//! A fake TLS server in memory, and the network that reaches it.
 
 use std::io;
 use std::sync::Arc;
@@ -22,12 +22,12 @@ use tokio_rustls::TlsAcceptor;
 
 use super::clock::Clock;
 
-/// What somebody was asked, and how it is answered.
+/// The fake server's request handler.
 type Answer = Box<dyn Fn(&Request<Bytes>) -> Option<Response<Bytes>> + Send + Sync>;
 
 pub(crate) struct Others {
     acceptor: TlsAcceptor,
-    /// The certificate, as PEM: nobody else signed it.
+    /// The self-signed certificate, PEM.
     pub(crate) authority: String,
     answer: Answer,
     /// Moves on where somebody waits for nothing.
@@ -39,7 +39,7 @@ pub(crate) struct Others {
 }
 
 impl Others {
-    /// Somebody who answers; none stands for no answer at all.
+    /// A server with this handler; none means that it never responds.
     pub(crate) fn new(
         answer: impl Fn(&Request<Bytes>) -> Option<Response<Bytes>> + Send + Sync + 'static,
     ) -> Arc<Others> {
@@ -61,14 +61,14 @@ impl Others {
         })
     }
 
-    /// Somebody who never says anything, while time passes only as a test says.
+    /// A server that never responds, with a clock that only the test advances.
     pub(crate) fn silent() -> Arc<Others> {
         let others = Arc::into_inner(Others::new(|_| None)).expect("nobody else has it");
         Arc::new(Others { silent: true, ..others })
     }
 }
 
-/// The way to them, whatever the address, but for the port 1.
+/// Every address reaches the fake server, except port 1.
 pub(crate) struct Way(pub(crate) Arc<Others>);
 
 impl Network for Way {
@@ -81,7 +81,7 @@ impl Network for Way {
             *others.connections.lock() += 1;
             let (near, far) = tokio::io::duplex(64 << 10);
             tokio::spawn(async move {
-                // Whoever does not trust the certificate goes away.
+                // A client that does not trust the certificate disconnects.
                 let Ok(stream) = others.acceptor.accept(far).await else { return };
                 let serve = service_fn(|request| answered(&others, request));
                 http1::Builder::new().serve_connection(TokioIo::new(stream), serve).await.ok();
@@ -109,7 +109,7 @@ async fn answered(others: &Others, request: Request<Incoming>) -> Result<Respons
     }
 }
 
-/// An answer of JSON.
+/// A JSON response.
 pub(crate) fn json(body: &Value) -> Response<Bytes> {
     Response::builder().header("Content-Type", "application/json").body(body.to_string().into()).unwrap()
 }

@@ -1,4 +1,4 @@
-//! Values that lie sealed in the store: as upstream seals them, and with nobody above noticing.
+//! Encryption at rest: compatible with upstream, and invisible to the layers above.
 
 #[path = "../common/clock.rs"]
 mod clock;

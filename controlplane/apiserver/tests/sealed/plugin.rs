@@ -1,5 +1,4 @@
-//! A key management service: gRPC by hand, as little of it as upstream's interface needs. It seals seeds by turning them
-//! around, as the one of `record/encryption` does.
+//! A fake KMS plugin with minimal gRPC. It "encrypts" seeds by reversing them, like the one in `record/encryption`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
-// Expressions records what Kubernetes' own code makes of the expressions in configurations of access: which files it refuses and
-// in which words, whom the claims of a token speak for, and which requests a webhook is asked about. The tests of
-// keelson-apiserver replay it.
+// Expressions records how Kubernetes' own code handles CEL in authentication and authorization configurations: which files it
+// rejects and with which messages, how claims map to users, and which requests match a webhook. The tests of keelson-apiserver
+// replay it.
 //
 //	cd controlplane/apiserver/record/access && go run ./expressions ../../tests/recorded/expressions.json
 package main

@@ -1,9 +1,9 @@
-// Nodes records what Kubernetes' own node authorizer answers to generated questions of nodes about generated pods, volumes and
-// what else stands between a node and an object. The tests of keelson-apiserver replay it.
+// Nodes records the decisions of Kubernetes' own node authorizer for generated requests and generated graphs of pods, volumes
+// and related objects. The tests of keelson-apiserver replay it.
 //
 //	cd controlplane/apiserver/record/access && go run ./nodes ../../tests/recorded/nodes.jsonl.gz
 //
-// One line is one cluster, with the questions about it. Inputs come from a fixed seed.
+// Each line is one cluster with its requests. Inputs come from a fixed seed.
 package main
 
 import (

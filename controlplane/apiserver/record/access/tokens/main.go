@@ -1,9 +1,9 @@
-// Tokens records whom Kubernetes' own authenticator of OpenID Connect takes for whom: tokens that are signed in every way, and
-// such as are not good, under several configurations. The tests of keelson-apiserver replay it.
+// Tokens records the results of Kubernetes' own OIDC authenticator for tokens of every signing algorithm and for invalid ones,
+// under several configurations. The tests of keelson-apiserver replay it.
 //
 //	cd controlplane/apiserver/record/access && go run ./tokens ../../tests/recorded/tokens.json
 //
-// The keys are made for each recording, so all tokens differ then; the answers must not.
+// Keys are generated for each recording, so all tokens differ then; the results must not.
 package main
 
 import (

@@ -1,9 +1,9 @@
-//! Addresses and the services that say they have them.
+//! Repair of mismatches between IPAddress objects and the cluster IPs of Services.
 //!
 //! # Invariants
-//! - An address is the service's that its object names.
-//! - Of two services with one address the other must be made anew, which only its author can do.
-//! - An address is released only while its service is as it was seen, so none loses one that it has just been given.
+//! - An address belongs to the Service that its IPAddress references.
+//! - Another Service with the same address must be recreated, which only its author can do.
+//! - An address is released only if its Service is unchanged since the snapshot, so a new allocation is never lost.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/ipallocator/controller/repairip.go`.
 
@@ -21,10 +21,10 @@ use crate::server::Server;
 use crate::store::{Then, Write};
 
 const CONTROLLER: &str = "ipallocator-repair-controller";
-/// How long an address is left to a service that does not have it: as long as the request that reserved it can last.
+/// How long an unused reservation is left alone: the longest that the reserving request can last.
 const GRACE_SECONDS: i64 = 60;
 
-/// Everything that is wrong between services and addresses.
+/// The repair steps for all Services and IPAddresses.
 pub(super) fn judge(server: &Server, services: &[Seen], held: &[Seen], ranges: &[Seen]) -> Vec<Step> {
     let by_name: HashMap<(&str, &str), &Seen> =
         services.iter().map(|service| (place(&service.object), service)).collect();
@@ -46,7 +46,7 @@ struct Look<'a> {
 }
 
 impl Look<'_> {
-    /// What is wrong with an address that a service says it has.
+    /// Checks one cluster IP of a Service.
     fn service(&self, service: &Seen, said: &str) -> Option<Step> {
         let tell = |reason, action, note| Some(finding(&service.object, reason, action, note));
         let Some(address) = families::address(said) else {
@@ -87,7 +87,7 @@ impl Look<'_> {
         (!is_marked).then(|| Step { finding: None, writes: self.make(service, address, held.revision) })
     }
 
-    /// The object of an address, in the place of another if there is one, while the service is as it was seen.
+    /// Writes that create or replace an IPAddress, provided that the Service is unchanged.
     fn make(&self, service: &Seen, address: IpAddr, after: u64) -> Vec<Write> {
         let value = object::value(self.server, address, &service.object);
         vec![
@@ -96,7 +96,7 @@ impl Look<'_> {
         ]
     }
 
-    /// What is wrong with an address that was given to somebody.
+    /// Checks one IPAddress.
     fn address(&self, held: &Seen) -> Option<Step> {
         if !object::is_managed(&held.object) {
             return None;
@@ -139,14 +139,13 @@ impl Look<'_> {
         Some(Step { finding, writes })
     }
 
-    /// For how many seconds an object has been there.
+    /// The age of an object, in seconds.
     fn age(&self, object: &Object) -> i64 {
         let seconds = |text: &str| time::parse(text, Precision::Second).map_or(0, |instant| instant.seconds);
         seconds(&self.server.ambient.now()) - seconds(text(object, &["metadata", "creationTimestamp"]))
     }
 }
 
-/// Namespace and name.
 fn place(object: &Object) -> (&str, &str) {
     (text(object, &["metadata", "namespace"]), text(object, &["metadata", "name"]))
 }

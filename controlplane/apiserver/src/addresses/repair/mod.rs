@@ -1,11 +1,11 @@
-//! Puts right what others left: services whose addresses are nobody's or somebody else's, addresses and ports without a service.
+//! The repair controller for cluster IPs and node ports: missing, duplicate and leaked allocations.
 //!
-//! Owns [`Repair`]: one look at everything of one revision, then a transaction for each thing that is wrong.
+//! A pass lists everything at one revision, then commits one transaction per problem.
 //!
 //! # Invariants
-//! - An address is reserved before its service is written, so one that is younger than a request can last is left alone, and a
-//!   port must be unused for several looks.
-//! - What changed since the look is not touched.
+//! - An address is reserved before its Service is written, so one that is younger than the request timeout is left alone.
+//! - A port is released only after it was unused for several passes.
+//! - Objects that changed since the list are not touched.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/{ipallocator,portallocator}/controller`.
 
@@ -30,43 +30,43 @@ const SERVICES: &str = "/registry/services/specs/";
 const SERVICE: Kind = Kind { group: "", version: "v1", kind: "Service" };
 const RANGE: Kind = Kind { group: "networking.k8s.io", version: "v1", kind: "ServiceCIDR" };
 
-/// Something that was wrong, to be told as an Event.
+/// A problem to report as an Event.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
-    /// Who says it.
+    /// The reporting controller.
     pub controller: &'static str,
     /// The object it is about.
     pub about: Object,
-    /// In one word.
+    /// The Event's reason.
     pub reason: &'static str,
-    /// What was being done.
+    /// The Event's action.
     pub action: &'static str,
-    /// In a sentence.
+    /// The Event's message.
     pub note: String,
 }
 
-/// What is to be done, and told once it is.
+/// The writes of one repair, and the Event to report once they are committed.
 #[derive(Debug, PartialEq)]
 struct Step {
     finding: Option<Finding>,
     writes: Vec<Write>,
 }
 
-/// An object of the look.
+/// An object of the snapshot.
 struct Seen {
     key: String,
     revision: u64,
     object: Object,
 }
 
-/// What is kept is how often ports were found without a service.
+/// The state between passes: for how many passes each port has been without a Service.
 #[derive(Debug, Default)]
 pub struct Repair {
     unused: BTreeMap<i64, u32>,
 }
 
 impl Repair {
-    /// Looks at everything once, and puts right what is wrong; gives what people should know.
+    /// Runs one pass, and returns the Events to report.
     ///
     /// # Errors
     /// The store cannot be read or written.
@@ -101,7 +101,7 @@ impl Repair {
 async fn look(server: &Server, folder: &str, kind: Kind, at: At) -> Result<(Vec<Seen>, u64), Refusal> {
     let range = Range { at, ..Range::of(Keys::Under(folder.to_owned())) };
     let page = server.store.list(range).await.map_err(|error| from_store(&error))?;
-    // What cannot be read is named where somebody asks for it.
+    // Undecodable objects are reported to the clients that read them.
     let seen = page.found.kept.iter().filter_map(|kept| {
         let object = kept::open(server.catalog.schema(), kept, kind).ok()?;
         Some(Seen { key: String::from_utf8_lossy(&kept.key).into_owned(), revision: kept.revision, object })

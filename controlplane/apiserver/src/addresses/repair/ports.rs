@@ -1,8 +1,8 @@
-//! Ports of nodes and the services that say they have them.
+//! Repair of mismatches between the node port allocation and the ports of Services.
 //!
 //! # Invariants
-//! - A port that a service has is never given again.
-//! - One that none has is free after several looks.
+//! - A port that a Service uses is never allocated again.
+//! - A leaked port is released after several passes.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/portallocator/controller/repair.go`.
 
@@ -16,11 +16,11 @@ use crate::server::Server;
 use crate::store::{Then, Write};
 
 const CONTROLLER: &str = "portallocator-repair-controller";
-/// So many looks find a port without a service, and then it is free: somebody may be about to write it.
+/// A port without a Service is not released at once: its Service may be about to be written.
 const LOOKS: u32 = 3;
 
-/// What is wrong between services and ports. `stored` is what is kept, as of a revision; `unused` counts looks. What is kept
-/// gets the range of this server: only here all services are known, and so which ports of a new range they have.
+/// The repair steps for node ports. `stored` is the allocation at revision `after`; `unused` counts passes. The allocation is
+/// rebuilt with this server's range: only here are all Services known, and so which ports of a new range they use.
 pub(super) fn judge(
     server: &Server,
     services: &[Seen],
@@ -67,7 +67,7 @@ pub(super) fn judge(
     steps
 }
 
-/// A port stands there once however many protocols it has, and again where a protocol has it twice.
+/// The node ports of a Service. A port appears once for all its protocols, and again if one protocol uses it twice.
 fn ports_of(service: &Seen) -> Vec<i64> {
     let number = |value: Option<&Value>| value.and_then(Value::as_i64).unwrap_or_default();
     let spec = service.object.object("spec");

@@ -1,8 +1,8 @@
 //! The ciphers of upstream's providers.
 //!
 //! # Invariants
-//! - A nonce is drawn anew for every value.
-//! - What was changed is not opened, except by CBC, which cannot tell.
+//! - Every value gets a new random nonce.
+//! - Tampered values fail to decrypt, except with CBC, which is not authenticated.
 //!
 //! Source: k8s.io/apiserver `storage/value/encrypt/{aes,secretbox}`.
 
@@ -21,11 +21,11 @@ const GCM_NONCE: usize = 12;
 const BLOCK: usize = 16;
 const BOX_NONCE: usize = 24;
 const TAG: usize = 16;
-/// What a key for one value is derived from, beside the seed.
+/// Length of the HKDF info that, with the seed, derives the key for one value.
 const INFO: usize = 32;
 
 pub(super) enum Cipher {
-    /// AES-GCM; the key of the store is authenticated, so that a value opens nowhere else.
+    /// AES-GCM. The storage key is authenticated data, so a value decrypts under no other storage key.
     Gcm(Box<LessSafeKey>),
     /// AES-CBC.
     Cbc(Box<(PaddedBlockEncryptingKey, PaddedBlockDecryptingKey)>),
@@ -35,7 +35,7 @@ pub(super) enum Cipher {
     Derived(Box<Prk>),
 }
 
-/// What keeps a value from being opened, in upstream's words.
+/// A decryption failure, with upstream's message.
 pub(super) type Unreadable = &'static str;
 
 const TOO_SHORT: Unreadable = "the stored data was shorter than the required size";
@@ -75,7 +75,7 @@ impl Cipher {
         (seed.len() >= INFO).then(|| Cipher::Derived(Box::new(Prk::new_less_safe(HKDF_SHA256, seed))))
     }
 
-    /// Seals a value behind what `out` holds. `place` is its key in the store.
+    /// Encrypts a value and appends it to `out`.
     pub(super) fn seal(&self, place: &[u8], value: &[u8], random: Random<'_>, out: &mut Vec<u8>) {
         match self {
             Cipher::Gcm(key) => seal_gcm(key, place, value, random, out),
@@ -97,14 +97,14 @@ impl Cipher {
                 out.extend_from_slice(&nonce);
                 let mut sealed = value.to_vec();
                 let tag = key.encrypt_in_place_detached(&nonce.into(), b"", &mut sealed);
-                // Of NaCl's form: the tag comes first.
+                // NaCl's layout: the tag comes first.
                 out.extend_from_slice(&tag.expect("values are smaller than the cipher's limit"));
                 out.extend_from_slice(&sealed);
             }
         }
     }
 
-    /// Opens what [`Cipher::seal`] made, here or upstream.
+    /// Decrypts the output of [`Cipher::encrypt`], or of upstream's provider.
     pub(super) fn open(&self, place: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Unreadable> {
         match self {
             Cipher::Gcm(key) => open_gcm(key, place, sealed),

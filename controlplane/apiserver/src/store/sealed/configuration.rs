@@ -1,10 +1,8 @@
-//! Upstream's EncryptionConfiguration: which resources are sealed by whom.
-//!
-//! Owns its form and its checks.
+//! Parsing and validation of upstream's EncryptionConfiguration: which providers encrypt which resources.
 //!
 //! # Invariants
-//! - Keys are in no error and in no text made for debugging.
-//! - What upstream refuses is refused, in its words.
+//! - Keys appear in no error and in no debug output.
+//! - Configurations that upstream rejects are rejected, with the same messages.
 //!
 //! Source: k8s.io/apiserver `apis/apiserver/v1/types_encryption.go`, `apis/apiserver/validation/validation_encryption.go`.
 
@@ -83,7 +81,7 @@ impl fmt::Debug for Key {
 #[serde(deny_unknown_fields)]
 pub(super) struct Nothing {}
 
-/// A program that keeps the keys.
+/// The configuration of a KMS plugin.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct Service {
@@ -108,20 +106,20 @@ impl Service {
 const SINGLE: &str =
     "more than one provider specified in a single element, should split into different list elements";
 
-/// How upstream shows a provider that says nothing.
+/// An empty provider, as upstream prints it.
 const NO_PROVIDER: &str = r#"{"AESGCM":null,"AESCBC":null,"Secretbox":null,"Identity":null,"KMS":null}"#;
 
 impl Configuration {
     /// Reads and checks the text of a file.
     ///
     /// # Errors
-    /// What is wrong, without any key.
+    /// An invalid configuration. The message contains no key.
     pub(super) fn parse(text: &[u8]) -> Result<Configuration, String> {
-        let json = yaml::to_json(text).map_err(|_| "it is no YAML".to_owned())?.json;
+        let json = yaml::to_json(text).map_err(|_| "not valid YAML".to_owned())?.json;
         let found: Configuration = serde_json::from_slice(&json).map_err(|error| without_values(&error))?;
         let meant = ("apiserver.config.k8s.io/v1", "EncryptionConfiguration");
         if (found.api_version.as_str(), found.kind.as_str()) != meant {
-            return Err(format!("it is no EncryptionConfiguration of {}", meant.0));
+            return Err(format!("expected an EncryptionConfiguration of {}", meant.0));
         }
         let faults = found.faults();
         if faults.is_empty() { Ok(found) } else { Err(aggregate(&faults)) }
@@ -152,7 +150,7 @@ impl Configuration {
     }
 }
 
-/// What the parser says, but for values: one of them may be a key in the wrong place.
+/// The parser's message without the values: one of them may be a misplaced key.
 fn without_values(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let text = text.rsplit_once(" at line ").map_or(text.as_str(), |(text, _)| text);
@@ -304,7 +302,7 @@ impl Faults {
             }
             Some(("unix", path)) if path.starts_with('/') => {}
             Some(("unix", _)) => {
-                self.invalid(&field("endpoint"), endpoint, "it needs the whole path of a socket")
+                self.invalid(&field("endpoint"), endpoint, "the socket path must be absolute")
             }
             scheme => {
                 let scheme = scheme.map_or("", |(scheme, _)| scheme);

@@ -1,15 +1,13 @@
-//! A store whose values are sealed where they lie: encryption at rest.
+//! Encryption at rest, as a wrapper around another store.
 //!
-//! ```text
-//! server ── Sealed ── seal ──> store        who seals which keys: Rules, from a configuration
-//!                  <── open ──              who is asked when a value names an unknown key: KeySource
-//! ```
+//! [`Rules`] map storage keys to providers. When a value names an unknown encryption key, they are reloaded from the
+//! [`KeySource`].
 //!
 //! # Invariants
-//! - Above it nobody sees a sealed value, below it nobody sees an open one.
-//! - Ranges of keys whose values are kept as they are pass through untouched.
-//! - Filters judge what was opened.
-//! - A value that cannot be opened is an error, never left out.
+//! - The layers above see only plaintext; for encrypted resources, the store below sees only ciphertext.
+//! - Unencrypted key ranges pass through untouched.
+//! - Filters run on decrypted values.
+//! - A value that cannot be decrypted is an error, never skipped.
 //!
 //! Source: k8s.io/apiserver `storage/etcd3/store.go`, `storage/value`.
 
@@ -35,20 +33,20 @@ use super::{
 };
 use crate::server::Ambient;
 
-/// Folders whose keys live by leases, which a second writing would take from them.
+/// Folders whose keys have leases, which a rewrite would detach.
 const PASSING: [&str; 2] = ["/events/", "/masterleases/"];
 
-/// Who knows the newest rules, where several servers share their keys.
+/// The source of the current rules, for servers that share their encryption keys.
 #[async_trait]
 pub trait KeySource: Send + Sync {
-    /// The rules as they are now.
+    /// The current rules.
     ///
     /// # Errors
-    /// A store that does not answer, or keys that this server is not given.
+    /// The store is unavailable, or this server has no access to the keys.
     async fn newest(&self, store: &dyn Store) -> Result<Rules, StoreError>;
 }
 
-/// Cheap to clone.
+/// A store that encrypts values at rest. Cheap to clone.
 #[derive(Clone)]
 pub struct Sealed {
     inner: Arc<dyn Store>,
@@ -57,12 +55,12 @@ pub struct Sealed {
     ambient: Arc<dyn Ambient>,
 }
 
-/// What became of a rewriting.
+/// The outcome of a re-encryption.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Renewed {
-    /// Values that were sealed anew.
+    /// Values re-encrypted.
     pub written: usize,
-    /// All that there are.
+    /// Values examined.
     pub found: usize,
 }
 
@@ -85,21 +83,21 @@ impl Sealed {
         Ok(Sealed { source: Some(source), ..Sealed::new(inner, rules, ambient) })
     }
 
-    /// Takes other rules from now on.
+    /// Replaces the rules.
     pub fn follow(&self, rules: Rules) {
         *self.rules.write() = Arc::new(rules);
     }
 
-    /// The rules as they are.
+    /// The current rules.
     pub fn rules(&self) -> Arc<Rules> {
         Arc::clone(&self.rules.read())
     }
 
-    /// Seals anew every value that would be written in another way today. It can be broken off at any place, and begun
-    /// again: what is done stays done. What goes by itself is left to go.
+    /// Re-encrypts every stale value. It can be interrupted and restarted without losing progress. Keys with leases are left to
+    /// expire.
     ///
     /// # Errors
-    /// A value that cannot be opened, or the store's.
+    /// A value cannot be decrypted, or the store fails.
     pub async fn renew(&self) -> Result<Renewed, StoreError> {
         let mut renewed = Renewed::default();
         let goes = |keys: &Keys| PASSING.iter().any(|folder| keys.start().ends_with(folder));
@@ -126,7 +124,7 @@ impl Sealed {
             let write = Write { key, after: kept.revision, then: Then::Put(kept.value, 0) };
             match self.commit(vec![write]).await? {
                 Committed::Done(_) => return Ok(true),
-                // Somebody else wrote it; by the rules of today, unless that server has not heard of them.
+                // A concurrent write. It used the current rules, unless that server has not loaded them yet.
                 Committed::Other(_) => match self.inner.get(&String::from_utf8_lossy(&held.key)).await?.found
                 {
                     Some(newer) => held = newer,
@@ -136,7 +134,7 @@ impl Sealed {
         }
     }
 
-    /// A value as it was before it was sealed, and whether it would be sealed in another way today.
+    /// The decrypted value, and whether it is stale.
     async fn opened(&self, kept: &Kept) -> Result<(Kept, bool), StoreError> {
         let rules = self.rules();
         let Some(chain) = rules.chain(&kept.key) else { return Ok((kept.clone(), false)) };
@@ -169,7 +167,7 @@ impl Sealed {
         Ok(self.rules())
     }
 
-    /// A write as the store below gets it.
+    /// Encrypts the value of a write.
     async fn sealed(&self, rules: &Rules, write: &Write) -> Result<Write, StoreError> {
         let (Then::Put(value, lease), Some(chain)) = (&write.then, rules.chain(write.key.as_bytes())) else {
             return Ok(write.clone());
@@ -190,7 +188,7 @@ impl Sealed {
         })
     }
 
-    /// One step of a list, opened.
+    /// One step of a list, decrypted.
     async fn read_step(&self, keys: Keys, step: Step) -> Result<Read, StoreError> {
         let limit = u64::try_from(step.keys).unwrap_or(u64::MAX);
         let range = Range { from: step.from, limit, at: step.at, ..Range::of(keys) };
@@ -255,7 +253,7 @@ impl Store for Sealed {
     }
 
     async fn watch(&self, keys: Keys, after: u64) -> Result<Watch, StoreError> {
-        // Rules that are followed may come to concern these keys while somebody watches.
+        // Reloaded rules may start to cover these keys during the watch.
         let is_sealed = self.source.is_none() || self.rules().concern(&keys);
         let Watch { changes, ask } = self.inner.watch(keys, after).await?;
         if !is_sealed {

@@ -1,9 +1,9 @@
-//! A program beside the server that keeps the keys: version 2 of upstream's key management service.
+//! Envelope encryption with a KMS v2 plugin.
 //!
 //! # Invariants
-//! - The program seals seeds, never values.
-//! - A seed lives as long as the program names the same key.
-//! - Where it does not answer, values are read on and written for three minutes more.
+//! - The plugin encrypts seeds, never values.
+//! - A seed is used for as long as the plugin reports the same key ID.
+//! - While the plugin is unavailable, reads continue, and writes continue for three minutes.
 //!
 //! Source: k8s.io/apiserver `storage/value/encrypt/envelope/kmsv2`; k8s.io/kms `apis/v2/api.proto`.
 
@@ -26,20 +26,20 @@ use super::providers::Opened;
 use crate::metadata;
 use crate::server::Ambient;
 
-/// How often the program is asked which key it has.
+/// How often the plugin's status is polled.
 const ASKED_EVERY: Duration = Duration::from_secs(60);
-/// The same where it did not answer well.
+/// The same after a failure.
 const ASKED_AGAIN: Duration = Duration::from_secs(10);
-/// How long values are written after the last good answer.
+/// How long a seed is used for writes after the last successful probe.
 const WRITES_ON: Duration = Duration::from_secs(180);
-/// Bytes of a key's name, and of a sealed seed, at most.
+/// The maximum size of a key ID, and of an encrypted seed.
 const WORD_BYTES_MAX: usize = 1024;
-/// Seeds that are remembered; each start of a server makes one.
+/// The size of the seed cache; each server start generates a seed.
 const SEEDS_MAX: usize = 4096;
 /// A seed from which the keys of values are derived, as opposed to a key for all of them.
 const OF_SEED: i32 = 1;
 
-/// What is stored.
+/// The stored envelope.
 #[derive(Clone, PartialEq, Message)]
 struct Sealed {
     #[prost(bytes = "vec", tag = "1")]
@@ -110,18 +110,18 @@ pub(super) struct Plugin {
     timeout: Duration,
     ambient: Arc<dyn Ambient>,
     writing: Mutex<Writing>,
-    /// By what is stored of them.
+    /// Decrypted seeds, by [`cache_key`].
     seeds: Mutex<HashMap<[u8; 32], Arc<Cipher>>>,
 }
 
-/// With what values are written.
+/// The seed that encrypts new values, and the plugin's health.
 #[derive(Clone, Default)]
 struct Writing {
-    /// All but the value.
+    /// The envelope without its value, and the cipher.
     form: Option<Arc<(Sealed, Arc<Cipher>)>>,
-    /// When the program is asked again.
+    /// Uptime at which the plugin is probed again.
     ask_at: Duration,
-    /// Until when values are written.
+    /// Uptime after which writes fail.
     ends: Duration,
     fault: String,
 }
@@ -140,24 +140,24 @@ impl Plugin {
         }
     }
 
-    /// What its values begin with.
+    /// The prefix of its stored values.
     pub(super) fn prefix(&self) -> &[u8] {
         &self.prefix
     }
 
-    /// Whether it answers and has a key.
+    /// Checks the plugin's health.
     ///
     /// # Errors
-    /// Upstream's words for what is wrong.
+    /// It is unhealthy; the message is upstream's.
     pub(super) async fn check(&self) -> Result<(), String> {
         let writing = self.now().await;
         if writing.fault.is_empty() { Ok(()) } else { Err(writing.fault) }
     }
 
-    /// Seals a value.
+    /// Encrypts a value.
     ///
     /// # Errors
-    /// The program has not answered for too long.
+    /// The plugin has been unhealthy for too long.
     pub(super) async fn seal(
         &self,
         place: &[u8],
@@ -172,10 +172,10 @@ impl Plugin {
         Ok([self.prefix.as_slice(), &sealed.encode_to_vec()].concat())
     }
 
-    /// Opens what follows the prefix.
+    /// Decrypts the bytes after the prefix.
     ///
     /// # Errors
-    /// It is damaged, or the program does not open its seed.
+    /// The value is corrupt, or the plugin does not decrypt its seed.
     pub(super) async fn open(&self, place: &[u8], stored: &[u8]) -> Result<Opened, String> {
         let sealed = Sealed::decode(stored).map_err(|error| error.to_string())?;
         check(&sealed)?;
@@ -192,7 +192,7 @@ impl Plugin {
         Ok(Opened { value: value.into(), dated })
     }
 
-    /// Has a seed opened.
+    /// Has the plugin decrypt a seed, and caches it.
     async fn learn(&self, sealed: &Sealed, mark: [u8; 32]) -> Result<Arc<Cipher>, String> {
         let request = DecryptRequest {
             ciphertext: sealed.seed.clone(),
@@ -205,7 +205,7 @@ impl Plugin {
             .await
             .map_err(|why| format!("failed to decrypt DEK, error: {why}"))?;
         let made = if sealed.kind == OF_SEED { Cipher::derived } else { Cipher::gcm };
-        let cipher = made(&answer.plaintext).map(Arc::new).ok_or("the plug-in gave a key of another size")?;
+        let cipher = made(&answer.plaintext).map(Arc::new).ok_or("KMS plugin returned a key of invalid size")?;
         self.remember(mark, &cipher);
         Ok(cipher)
     }
@@ -218,7 +218,7 @@ impl Plugin {
         seeds.insert(mark, Arc::clone(cipher));
     }
 
-    /// With what values are written now; asks the program if it is time to.
+    /// The write state, after probing the plugin if a probe is due.
     async fn now(&self) -> Writing {
         let now = self.ambient.uptime();
         {
@@ -226,7 +226,7 @@ impl Plugin {
             if writing.ask_at > now {
                 return writing.clone();
             }
-            // Others go on with what there is, unless there is nothing.
+            // Concurrent writers keep using the current seed, if there is one.
             if writing.form.is_some() {
                 writing.ask_at = now + ASKED_AGAIN;
             }
@@ -239,7 +239,7 @@ impl Plugin {
                 *writing = Writing { form: Some(form), ask_at, ends, fault: String::new() };
             }
             Err(fault) => {
-                tracing::warn!(plugin = self.name, fault, "the key management service does not answer well");
+                tracing::warn!(plugin = self.name, error = fault, "KMS plugin is unhealthy");
                 writing.fault = format!("kmsv2 Provider {} is not healthy, error: {fault}", self.name);
                 writing.ask_at = now + ASKED_AGAIN;
             }
@@ -247,7 +247,7 @@ impl Plugin {
         writing.clone()
     }
 
-    /// Asks which key there is, and has a new seed sealed if it is another than before.
+    /// Gets the plugin's status, and has a new seed encrypted if the key ID has changed.
     async fn ask(&self) -> Result<Arc<(Sealed, Arc<Cipher>)>, String> {
         let status: StatusResponse = self.call("Status", StatusRequest {}).await.map_err(|why| {
             format!(
@@ -274,7 +274,7 @@ impl Plugin {
             .await
             .map_err(|why| format!("failed to encrypt DEK, error: {why}"))?;
         if answer.key_id != status.key_id {
-            return Err("the key changed while a seed was sealed".to_owned());
+            return Err("the KMS key ID changed while encrypting the DEK seed".to_owned());
         }
         let EncryptResponse { ciphertext, key_id, annotations } = answer;
         let form = Sealed { value: Vec::new(), key_id, seed: ciphertext, annotations, kind: OF_SEED };
@@ -309,7 +309,7 @@ impl Plugin {
     }
 }
 
-/// By what a seed is known: everything that is stored of it.
+/// A digest of everything that is stored about a seed.
 fn mark(sealed: &Sealed) -> [u8; 32] {
     let form = Sealed { value: Vec::new(), ..sealed.clone() };
     Sha256::digest(form.encode_to_vec()).into()

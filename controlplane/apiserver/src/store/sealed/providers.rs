@@ -1,8 +1,8 @@
-//! What seals and opens values: providers in an order, as a configuration lists them.
+//! The chain of encryption providers for a resource, in the order of the configuration.
 //!
 //! # Invariants
 //! - The first provider writes, all of them read.
-//! - A value says by its first bytes who wrote it, in upstream's words, so that a real kube-apiserver reads it.
+//! - A value's prefix names its provider in upstream's format, so that a real kube-apiserver can read it.
 //!
 //! Source: k8s.io/apiserver `storage/value/transformer.go`, `server/options/encryptionconfig/config.go`.
 
@@ -14,32 +14,32 @@ use super::ciphers::{Cipher, Random};
 use super::plugin::Plugin;
 use crate::field::aggregate;
 
-/// What every sealed value begins with.
+/// The prefix of every encrypted value.
 const SEALED: &[u8] = b"k8s:enc:";
 
 #[derive(Default)]
 pub(super) struct Chain(Vec<Provider>);
 
-/// One of them.
+/// An encryption provider.
 pub(super) enum Provider {
-    /// Values as they are.
+    /// No encryption.
     Identity,
     /// Keys with their names; the first writes.
     Keys {
-        /// What its values begin with.
+        /// The prefix of its stored values.
         prefix: &'static str,
         /// `name:` and the key.
         keys: Vec<(String, Cipher)>,
     },
-    /// A program that keeps the keys.
+    /// A KMS plugin.
     Plugin(Arc<Plugin>),
 }
 
-/// What a stored value holds.
+/// The plaintext of a stored value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Opened {
     pub(super) value: Bytes,
-    /// It would be written in another way today.
+    /// Whether a write would now use another provider or key.
     pub(super) dated: bool,
 }
 
@@ -48,12 +48,12 @@ impl Chain {
         Chain(providers)
     }
 
-    /// Adds those of a later entry of the configuration.
+    /// Appends the providers of a later entry of the configuration.
     pub(super) fn extend(&mut self, more: Chain) {
         self.0.extend(more.0);
     }
 
-    /// The plug-ins in it.
+    /// The KMS plugins in the chain.
     pub(super) fn plugins(&self) -> impl Iterator<Item = &Arc<Plugin>> {
         self.0.iter().filter_map(|provider| match provider {
             Provider::Plugin(plugin) => Some(plugin),
@@ -61,10 +61,10 @@ impl Chain {
         })
     }
 
-    /// Seals a value for a place of the store.
+    /// Encrypts a value with the first provider.
     ///
     /// # Errors
-    /// A plug-in that does not answer.
+    /// The KMS plugin is unavailable.
     pub(super) async fn seal(
         &self,
         place: &[u8],
@@ -85,10 +85,10 @@ impl Chain {
         }
     }
 
-    /// Opens what is stored at a place.
+    /// Decrypts a stored value.
     ///
     /// # Errors
-    /// Nobody can, in upstream's words.
+    /// No provider can decrypt it; the message is upstream's.
     pub(super) async fn open(&self, place: &[u8], stored: &Bytes) -> Result<Opened, String> {
         let mut faults: Vec<String> = Vec::new();
         for (at, provider) in self.0.iter().enumerate() {
@@ -119,7 +119,7 @@ impl Chain {
     }
 }
 
-/// Names may be prefixes of each other, and a name may stand there twice: every key that fits is tried.
+/// Tries every key whose name matches, since names may repeat or be prefixes of each other.
 fn with_keys(keys: &[(String, Cipher)], place: &[u8], stored: &[u8]) -> Result<Opened, String> {
     let mut faults = Vec::new();
     for (at, (name, cipher)) in keys.iter().enumerate() {

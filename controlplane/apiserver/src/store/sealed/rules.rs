@@ -1,8 +1,8 @@
-//! Which keys of the store hold sealed values, and who seals them.
+//! The mapping from storage keys to the providers that encrypt their values.
 //!
 //! # Invariants
-//! - Never changed, only replaced.
-//! - A key whose values are not sealed costs one look into a small table.
+//! - Rules are immutable; a reload replaces them.
+//! - An unencrypted key costs one lookup in a small table.
 //!
 //! Source: k8s.io/apiserver `server/options/encryptionconfig/config.go` (`transformerFromOverrides`),
 //! `server/storage/storage_factory.go`.
@@ -24,9 +24,9 @@ use crate::offer::Offer;
 use crate::server::Ambient;
 use crate::store::{Keys, Write};
 
-/// What the keys of all objects begin with, unless it is said otherwise.
+/// The default storage prefix.
 const USUAL: &str = "/registry";
-/// Values that no client reads, below folders of their own; upstream's names for them.
+/// Folders of resources without a REST API, with upstream's resource names.
 const HIDDEN: [(&str, &str); 3] = [
     ("masterleases", "apiserveripinfo"),
     ("ranges/serviceips", "serviceipallocations"),
@@ -35,30 +35,30 @@ const HIDDEN: [(&str, &str); 3] = [
 
 #[derive(Default)]
 pub struct Rules {
-    /// What the keys of all objects begin with, with a slash at the end.
+    /// The storage prefix, with a trailing slash.
     prefix: String,
     chains: Vec<Arc<Chain>>,
-    /// By folder: which chain.
+    /// Index into `chains`, by folder.
     folders: HashMap<String, Option<usize>>,
-    /// By group and resource, for folders that no table has: `*` for any.
+    /// The same by group and resource (`*` for any), for folders that are not in `folders`.
     resources: HashMap<(String, String), usize>,
-    /// Other keys, with the chain of theirs; they may lie among the objects.
+    /// Additional keys and their chains; they may be under the storage prefix.
     others: Vec<(String, usize)>,
-    /// What must hold when a sealed value is written.
+    /// A precondition of every encrypted write.
     pub(super) condition: Option<Write>,
 }
 
-/// A configuration that cannot be used; no key is in the text.
+/// An unusable configuration. The message contains no key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct RulesError(String);
 
 impl Rules {
-    /// The rules of an EncryptionConfiguration (YAML or JSON). `prefix` is what the keys of all objects begin with. The keys
-    /// of service accounts are sealed as Secrets are: who has them reads all of those.
+    /// The rules of an EncryptionConfiguration (YAML or JSON), for a storage prefix. Service account signing keys are encrypted
+    /// like Secrets, since they give access to all Secrets.
     ///
     /// # Errors
-    /// What upstream refuses.
+    /// A configuration that upstream rejects.
     pub fn of(text: &[u8], prefix: &str, ambient: &Arc<dyn Ambient>) -> Result<Rules, RulesError> {
         let configuration = Configuration::parse(text).map_err(RulesError)?;
         let mut found: Vec<((String, String), Chain)> = Vec::new();
@@ -91,13 +91,13 @@ impl Rules {
             ..Rules::default()
         };
         rules.folders = rules.folders();
-        // Under a prefix of its own everything of a cluster lies below that.
+        // With a custom prefix, all of a cluster's keys are under it.
         let above = rules.prefix.trim_end_matches('/');
         let accounts = format!("{}{ACCOUNT_KEYS}", if above == USUAL { "" } else { above });
         Ok(rules.with(&accounts, "secrets"))
     }
 
-    /// The same with one more key, or folder if it ends with a slash, whose values are sealed as those of a resource.
+    /// Adds a key, or a folder if it ends with a slash, that is encrypted like `resource`.
     #[must_use]
     pub fn with(mut self, key: &str, resource: &str) -> Rules {
         let (group, resource) = configuration::split(resource);
@@ -107,36 +107,36 @@ impl Rules {
         self
     }
 
-    /// The same with something that must hold when a sealed value is written.
+    /// Adds a precondition to every encrypted write.
     #[must_use]
     pub fn under(mut self, condition: Write) -> Rules {
         self.condition = Some(condition);
         self
     }
 
-    /// Seals a value for a key of the store, for who keeps it outside of [`super::Sealed`].
+    /// Encrypts a value for a storage key, for callers that bypass [`super::EncryptedStore`].
     ///
     /// # Errors
-    /// Nobody seals it, or a plug-in does not answer.
+    /// No provider covers the key, or the KMS plugin is unavailable.
     pub async fn seal(&self, key: &str, value: &Bytes, ambient: &dyn Ambient) -> Result<Bytes, RulesError> {
         let random = |bytes: &mut [u8]| ambient.random(bytes);
-        let chain = self.chain(key.as_bytes()).ok_or_else(|| RulesError(format!("nobody seals {key}")))?;
+        let chain = self.chain(key.as_bytes()).ok_or_else(|| RulesError(format!("no encryption provider for {key}")))?;
         chain.seal(key.as_bytes(), value, &random).await.map_err(RulesError)
     }
 
-    /// Opens what [`Rules::seal`] made.
+    /// Decrypts the output of [`Rules::encrypt`].
     ///
     /// # Errors
     /// None of the keys fits.
     pub async fn open(&self, key: &str, sealed: &Bytes) -> Result<Bytes, RulesError> {
-        let chain = self.chain(key.as_bytes()).ok_or_else(|| RulesError(format!("nobody opens {key}")))?;
+        let chain = self.chain(key.as_bytes()).ok_or_else(|| RulesError(format!("no encryption provider for {key}")))?;
         chain.open(key.as_bytes(), sealed).await.map(|opened| opened.value).map_err(RulesError)
     }
 
-    /// Whether all programs that keep keys answer.
+    /// Checks the health of all KMS plugins.
     ///
     /// # Errors
-    /// What the first says that does not.
+    /// The error of the first unhealthy plugin.
     pub async fn check(&self) -> Result<(), String> {
         for chain in &self.chains {
             for plugin in chain.plugins() {
@@ -146,7 +146,7 @@ impl Rules {
         Ok(())
     }
 
-    /// What the keys of all sealed values begin with.
+    /// The keys and prefixes whose values are encrypted.
     pub(super) fn sealed(&self) -> Vec<Keys> {
         let folders = self.folders.iter().filter(|(_, chain)| chain.is_some());
         let folders = folders.map(|(folder, _)| Keys::Under(format!("{}{folder}/", self.prefix)));
@@ -157,7 +157,7 @@ impl Rules {
         folders.chain(others).collect()
     }
 
-    /// Who seals the value of a key; none if it is kept as it is.
+    /// The providers for a key; none if it is stored unencrypted.
     pub(super) fn chain(&self, key: &[u8]) -> Option<&Arc<Chain>> {
         if self.chains.is_empty() {
             return None;
@@ -178,13 +178,13 @@ impl Rules {
         let known = second.and_then(|second| self.folders.get(text(&path[..second])?));
         let at = match known.or_else(|| self.folders.get(first_folder)) {
             Some(known) => *known,
-            // The objects of custom resources lie below their group.
+            // Custom resources are stored under their group.
             None => self.named(first_folder, text(&path[first + 1..second.unwrap_or(path.len())])?),
         };
         at.map(|at| &self.chains[at])
     }
 
-    /// Whether some of these keys may hold sealed values.
+    /// Whether some of these keys may hold encrypted values.
     pub(super) fn concern(&self, keys: &Keys) -> bool {
         let start = keys.start();
         match keys {
@@ -212,7 +212,7 @@ impl Rules {
     }
 }
 
-/// A folder, and the group and the name of what lies in it.
+/// A storage folder, with the group and name of its resource.
 type Folder = (&'static str, &'static str, &'static str);
 
 /// The folders of every resource that the schema knows, whether it is served or not.

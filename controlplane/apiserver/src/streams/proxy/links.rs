@@ -1,8 +1,8 @@
-//! Pages whose links are to lead through a proxy.
+//! Rewrites the links in proxied HTML so that they point through the proxy.
 //!
 //! # Invariants
-//! - Only the values of links change, everything else stays byte for byte, also what is no proper HTML.
-//! - The text of scripts has no tags.
+//! - Only link values change; everything else, including malformed HTML, stays byte for byte.
+//! - The content of scripts is not parsed for tags.
 //!
 //! Source: k8s.io/apimachinery `util/proxy/transport.go` (`rewriteHTML`, `atomsToAttrs`).
 
@@ -15,7 +15,7 @@ use flate2::write::{DeflateEncoder, GzEncoder};
 
 use super::urls::Urls;
 
-/// A page that unpacks to more is none.
+/// The maximum decompressed size of a page.
 const PAGE_BYTES_MAX: u64 = 64 << 20;
 
 /// Which attributes of an element are links.
@@ -44,10 +44,10 @@ fn links_of(element: &str) -> &'static [&'static str] {
 const TEXTS: [&str; 9] =
     ["iframe", "noembed", "noframes", "noscript", "script", "style", "textarea", "title", "xmp"];
 
-/// A page, packed as it was.
+/// Rewrites a page, and keeps its content encoding.
 ///
 /// # Errors
-/// What cannot be unpacked.
+/// The page cannot be decompressed.
 pub(super) fn rewrite(page: &[u8], packing: &str, urls: &Urls) -> io::Result<Vec<u8>> {
     let unpacked = |reader: &mut dyn Read| {
         let mut text = Vec::new();
@@ -87,7 +87,7 @@ fn with_links(page: &[u8], urls: &Urls) -> Vec<u8> {
 struct Reader<'a> {
     page: &'a [u8],
     at: usize,
-    /// So much of the page stands in `out`.
+    /// The length of the page's prefix that is already in `out`.
     written: usize,
     out: Vec<u8>,
 }
@@ -171,7 +171,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The characters that stand in links for themselves only in disguise.
+/// Decodes the HTML entities that occur in links.
 fn unescaped(text: &str) -> Cow<'_, str> {
     if !text.contains('&') {
         return text.into();

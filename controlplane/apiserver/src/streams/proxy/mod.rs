@@ -1,9 +1,7 @@
-//! Proxies: requests that a node, a pod or whoever stands behind a service answers as if it were here.
-//!
-//! Owns the way there and back.
+//! The `proxy` subresource of nodes, pods and Services.
 //!
 //! # Invariants
-//! - Only addresses of the cluster are asked, never this machine's own or those of one link.
+//! - Only cluster addresses are dialed, never loopback or link-local ones.
 //! - Links in pages lead back through the proxy.
 //!
 //! Source: k8s.io/apimachinery `util/proxy` (`upgradeaware.go`, `transport.go`); Go, `net/http/httputil` (`ReverseProxy`).
@@ -24,7 +22,7 @@ use crate::Refusal;
 use crate::answer::{Answer, BrokenOff, Payload, word};
 use urls::Urls;
 
-/// What Go leaves as it is in a path.
+/// The bytes that Go percent-encodes in a path.
 pub(crate) const IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -41,7 +39,7 @@ pub(crate) const IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'@');
 /// A page that is longer is passed on as it is.
 const PAGE_BYTES_MAX: usize = 8 << 20;
-/// Nobody else's pages may speak with this server as they are allowed to with their own.
+/// Removed from responses: a backend's CORS policy must not apply to this server.
 const CORS: [&str; 4] = [
     "access-control-allow-credentials",
     "access-control-allow-headers",
@@ -50,7 +48,7 @@ const CORS: [&str; 4] = [
 ];
 
 impl Call<'_> {
-    /// Has somebody else answer.
+    /// Proxies the request.
     pub(super) async fn proxy(&self) -> Result<Answer, Refusal> {
         let peer = self.place().await?;
         let whole = percent_decode_str(self.request.uri().path()).decode_utf8_lossy();
@@ -81,13 +79,13 @@ impl Call<'_> {
     }
 }
 
-/// The path that is asked for behind a proxy.
+/// The path to request from the backend.
 pub(super) fn behind(call: &Call<'_>) -> String {
     let path = call.request.uri().path();
     inner(&call.info.parts, path.ends_with('/') || path.to_ascii_lowercase().ends_with("%2f"))
 }
 
-/// It without any way out.
+/// Normalizes the path, so that `..` cannot escape it.
 fn inner(parts: &[String], is_folder: bool) -> String {
     let rest = parts.get(3..).unwrap_or_default().join("/");
     if rest.is_empty() {
@@ -107,7 +105,7 @@ fn to_folder(uri: &http::Uri) -> Answer {
     answer
 }
 
-/// Makes what somebody answers lead back through the proxy.
+/// Rewrites the redirects and links of a response to point through the proxy.
 async fn rewritten(mut answer: Answer, urls: &Urls) -> Result<Answer, Refusal> {
     let headers = answer.headers_mut();
     for name in CORS {
@@ -141,10 +139,10 @@ async fn rewritten(mut answer: Answer, urls: &Urls) -> Result<Answer, Refusal> {
 
 type Pieces = BoxStream<'static, Result<Bytes, BrokenOff>>;
 
-/// All of a page.
+/// Buffers a page.
 ///
 /// # Errors
-/// One that is too long or breaks off, piece by piece as it came.
+/// The page is too long or truncated; the error is the unchanged stream.
 async fn whole(mut pieces: Pieces) -> Result<Bytes, Pieces> {
     let mut page = BytesMut::new();
     while let Some(piece) = pieces.next().await {

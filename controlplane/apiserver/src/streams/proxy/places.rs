@@ -1,9 +1,7 @@
-//! Who answers behind a proxy.
-//!
-//! Owns the way from the name in a path, `scheme:name:port`, to an address.
+//! Resolves the `scheme:name:port` of a proxy path to a backend address.
 //!
 //! # Invariants
-//! - Behind a service only those are asked who are pods of its namespace with the address they have.
+//! - A Service endpoint is used only if it references a pod in the same namespace that has its address.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go`, `node/strategy.go`, `service/storage/storage.go`
 //! (`ResourceLocation`); k8s.io/apiserver `util/proxy/proxy.go` (`RandomEndpoint`).
@@ -41,7 +39,7 @@ impl<'a> Name<'a> {
         if self.scheme == "https" { Trust::Anybody } else { Trust::Plain }
     }
 
-    /// Somebody at a host; the usual port of the scheme where none is named.
+    /// The backend at a host; the port defaults to the scheme's.
     fn at(&self, host: &str, port: &str) -> Result<Peer, Refusal> {
         let usual = if self.scheme == "https" { 443 } else { 80 };
         let port = if port.is_empty() { Ok(usual) } else { port.parse() };
@@ -54,7 +52,7 @@ impl<'a> Name<'a> {
 }
 
 impl Call<'_> {
-    /// Who is meant.
+    /// The backend that the request names.
     pub(super) async fn place(&self) -> Result<Peer, Refusal> {
         let (resource, text) = (self.info.resource.as_str(), &self.info.name);
         let one = resource.strip_suffix('s').unwrap_or(resource);
@@ -136,7 +134,7 @@ impl Call<'_> {
         Err(Refusal::unavailable(format!("no endpoints available for service {service}")))
     }
 
-    /// The address of an endpoint, if it is ready and the pod it says it is.
+    /// The address of an endpoint, if it is ready and matches the pod that it references.
     async fn pod_address(&self, endpoint: &Object) -> Result<Option<String>, Refusal> {
         if endpoint.at(&["conditions", "ready"]).and_then(Value::as_bool) == Some(false) {
             return Ok(None);
@@ -151,7 +149,7 @@ impl Call<'_> {
         Ok(Some(address.to_owned()))
     }
 
-    /// Whether a pod is more than played.
+    /// Fails for a pod on a simulated node.
     async fn check_runs(&self, pod: &Object) -> Result<(), Refusal> {
         let Some(node) = node(pod) else { return Ok(()) };
         self.server.caller().check_node(node).await.map_err(Refusal::unavailable)
@@ -163,7 +161,7 @@ fn addresses(pod: &Object) -> impl Iterator<Item = &str> {
     all.iter().filter_map(|one| one.as_object()?.str("ip"))
 }
 
-/// Whether an address can be somebody's in the cluster: not this machine's own, and not of one link or group.
+/// Whether an address may be proxied to: not loopback, unspecified, link-local, broadcast or multicast.
 fn is_reachable(address: IpAddr) -> bool {
     let address = address.to_canonical();
     let of_link = match address {

@@ -1,4 +1,4 @@
-//! Where links lead that somebody behind a proxy writes.
+//! Rewrites a backend's URLs to point through the proxy.
 //!
 //! Source: k8s.io/apimachinery `util/proxy/transport.go` (`rewriteURL`); Go, `path` (`Join`).
 
@@ -6,14 +6,14 @@
 pub(super) struct Urls {
     /// The path up to the proxy.
     pub(super) prefix: String,
-    /// Host and port behind it.
+    /// The backend's host and port.
     pub(super) theirs: String,
     /// Host and port by which the client reaches this server.
     pub(super) ours: String,
 }
 
 impl Urls {
-    /// The same place by way of the proxy; elsewhere nothing changes.
+    /// Rewrites a URL; those of other hosts are unchanged.
     pub(super) fn through(&self, url: &str) -> String {
         let (scheme, rest) = scheme(url);
         let (host, rest) = match rest.strip_prefix("//") {
@@ -31,7 +31,7 @@ impl Urls {
     }
 }
 
-/// What stands before the first colon, if it can be a scheme, and the rest behind it.
+/// Splits off the scheme, if there is one.
 fn scheme(url: &str) -> (&str, &str) {
     let is_scheme = |text: &str| {
         text.starts_with(|first: char| first.is_ascii_alphabetic())
@@ -40,7 +40,7 @@ fn scheme(url: &str) -> (&str, &str) {
     url.split_once(':').filter(|(scheme, _)| is_scheme(scheme)).unwrap_or(("", url))
 }
 
-/// Two paths as one that begins with a slash, without empty steps and steps back; a slash at its end stays.
+/// Joins two paths into a clean absolute one; a trailing slash stays.
 pub(super) fn join(one: &str, other: &str) -> String {
     let mut steps: Vec<&str> = Vec::new();
     for step in one.split('/').chain(other.split('/')) {

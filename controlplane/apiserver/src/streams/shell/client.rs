@@ -1,9 +1,7 @@
-//! From a client to a kubelet.
-//!
-//! Owns [`Client`], what a client sends.
+//! The client-to-kubelet direction of the stream translator.
 //!
 //! # Invariants
-//! - Nothing is sent on a stream that the kubelet has not taken, where it would be lost.
+//! - Nothing is sent on a stream before the kubelet has accepted it, or it would be lost.
 //!
 //! Source: client-go `tools/remotecommand` (`v2.go`, `v3.go`); k8s.io/streaming `pkg/httpstream/wsstream/conn.go`.
 
@@ -19,27 +17,27 @@ use crate::streams::spdy;
 
 pub(super) struct Client<'a> {
     pub(super) ambient: &'a dyn Ambient,
-    /// What each stream of the kubelet is for.
+    /// The channel of each SPDY stream.
     pub(super) channels: &'a [u8],
-    /// Its questions whether this side is there.
+    /// The kubelet's pings, to be echoed.
     pub(super) asked: mpsc::Receiver<u32>,
 }
 
 impl Client<'_> {
-    /// Gives a kubelet what a client says, until it leaves.
+    /// Forwards the client's messages until it disconnects.
     ///
     /// # Errors
-    /// The kubelet does not take its streams.
+    /// The kubelet does not accept the streams in time.
     pub(super) async fn listen(
         mut self,
         mut from_client: impl Messages<Item = Result<Message, SocketError>> + Unpin,
         mut to_kubelet: impl AsyncWrite + Unpin,
         is_ready: oneshot::Receiver<()>,
     ) -> Result<(), &'static str> {
-        // Bytes for a stream that is not taken yet would be lost.
+        // Bytes for a stream that is not accepted yet would be lost.
         match future::select(is_ready, self.ambient.sleep(STREAMS_TIME)).await {
             Either::Left((Ok(()), _)) => {}
-            // The other direction says what happened.
+            // The other direction reports the error.
             Either::Left((Err(_), _)) => future::pending().await,
             Either::Right(_) => return Err("Timeout occurred"),
         }
@@ -69,7 +67,7 @@ impl Client<'_> {
         }
     }
 
-    /// What a message means to the kubelet. `open` are the channels that have not ended.
+    /// The SPDY frame for a message. `open` lists the channels that are not closed.
     fn frame(&self, message: &[u8], open: &mut Vec<u8>) -> Option<Vec<u8>> {
         let (channel, bytes, last) = match *message {
             [CLOSE, channel] => (channel, &[][..], true),

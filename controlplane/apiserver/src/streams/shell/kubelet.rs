@@ -1,10 +1,8 @@
-//! From a kubelet to a client.
-//!
-//! Owns [`Kubelet`], what a kubelet sends.
+//! The kubelet-to-client direction of the stream translator.
 //!
 //! # Invariants
-//! - It ends when everything that the command says has come, and how it ended.
-//! - A connection that is lost before is no success.
+//! - It ends once the command's whole output and its exit status have arrived.
+//! - Losing the connection before that is an error.
 //!
 //! Source: client-go `tools/remotecommand` (`v2.go`).
 
@@ -21,15 +19,15 @@ use crate::streams::spdy::{Frame, Frames};
 
 pub(super) struct Kubelet<'a, R> {
     frames: Frames<R>,
-    /// What each of its streams is for.
+    /// The channel of each SPDY stream.
     channels: &'a [u8],
     version: &'a str,
-    /// Its questions whether this side is there.
+    /// The kubelet's pings, for the other direction to echo.
     pings: mpsc::Sender<u32>,
-    /// To be told when it has taken all streams, and how many it has.
+    /// Signalled once the kubelet has accepted all streams.
     ready: Option<oneshot::Sender<()>>,
     taken: usize,
-    /// What it says in the end.
+    /// The content of the error stream.
     status: BytesMut,
 }
 
@@ -45,7 +43,7 @@ impl<'a, R: AsyncRead + Unpin> Kubelet<'a, R> {
         Kubelet { frames, channels, version, pings, ready, taken: 0, status }
     }
 
-    /// Gives a client what a command says, and in the end how it went; none if the client is gone.
+    /// Forwards the command's output and returns its outcome; none if the client has disconnected.
     pub(super) async fn listen(mut self, to_client: &mut (impl Sink<Message> + Unpin)) -> Option<Outcome> {
         let mut open = self.channels.to_vec();
         open.retain(|channel| matches!(*channel, STDOUT..=ERROR));
@@ -60,7 +58,7 @@ impl<'a, R: AsyncRead + Unpin> Kubelet<'a, R> {
         Some(outcome(&self.status, self.version))
     }
 
-    /// Does what a frame is for; gives the channel that ends with it.
+    /// Handles a frame, and returns the channel that it closes.
     async fn hear<S>(&mut self, frame: Frame, to_client: &mut S) -> Result<Option<u8>, S::Error>
     where
         S: Sink<Message> + Unpin,
@@ -71,7 +69,7 @@ impl<'a, R: AsyncRead + Unpin> Kubelet<'a, R> {
             Frame::Reply(_) => {
                 self.taken += 1;
                 if let Some(ready) = self.ready.take_if(|_| self.taken == channels.len()) {
-                    // The error is that the client is gone.
+                    // Fails only if the client has disconnected.
                     ready.send(()).ok();
                 }
             }

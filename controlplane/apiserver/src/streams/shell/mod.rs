@@ -1,9 +1,9 @@
-//! Commands in containers over WebSockets, for kubelets that speak only SPDY.
+//! The stream translator: `exec` and `attach` over WebSockets, for kubelets that speak only SPDY.
 //!
 //! # Invariants
-//! - A message is a channel's number and its bytes, a channel of the client is a stream of the kubelet.
-//! - The client is told how it ended on the channel of errors, always, as a Status. What comes and what goes do not wait for each
-//!   other, since a command may write while it reads.
+//! - A message is a channel number followed by data; each channel maps to one SPDY stream.
+//! - The client always gets the outcome as a Status on the error channel.
+//! - The two directions never wait for each other, since a command may write while it reads.
 //!
 //! Source: k8s.io/apiserver `util/proxy/streamtranslator.go`, `websocket.go`; client-go `tools/remotecommand` (`v2.go` to
 //! `v5.go`).
@@ -40,9 +40,9 @@ use client::Client;
 use kubelet::Kubelet;
 use outcome::{Outcome, reason};
 
-/// The sub-protocol whose clients say when a channel ends.
+/// The sub-protocol that can close single channels.
 const PROTOCOL: &str = "v5.channel.k8s.io";
-/// What kubelets are offered; the first they know is taken.
+/// The protocols offered to kubelets, in order of preference.
 const OFFERED: [&str; 5] =
     [PROTOCOL, "v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io"];
 const STDIN: u8 = 0;
@@ -50,26 +50,25 @@ const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
 const ERROR: u8 = 3;
 const RESIZE: u8 = 4;
-/// With the number of a channel behind it: nothing more comes there.
+/// Closes the channel whose number follows.
 const CLOSE: u8 = 255;
-/// So long a kubelet may take for the streams it is asked for.
 const STREAMS_TIME: Duration = Duration::from_secs(30);
-/// Keeps connections through others alive.
+/// Keeps connections through proxies alive.
 const PING_EVERY: Duration = Duration::from_secs(5);
-/// Of what a kubelet says in the end, so much is read.
+/// The maximum size of a kubelet's final status.
 const STATUS_BYTES_MAX: usize = 1 << 20;
-/// Questions of a kubelet whether this side is there that wait for an answer; the others were asked in vain.
+/// The maximum number of queued pings; further ones are dropped.
 const PINGS_MAX: usize = 8;
 
-/// Whether clients of a sub-protocol are understood here.
+/// Whether the translator supports a sub-protocol.
 pub(super) fn is_spoken(protocol: &str) -> bool {
     protocol == PROTOCOL
 }
 
-/// Takes the client's WebSocket, and has a kubelet do what is wanted.
+/// Accepts the client's WebSocket and starts a session with the kubelet.
 ///
 /// # Errors
-/// A connection that cannot change hands. What is wrong later is told through the WebSocket.
+/// The connection cannot be upgraded. Later errors are sent over the WebSocket.
 pub(super) fn translate(call: &Call<'_>, location: Location, wanted: Shell) -> Result<Answer, Refusal> {
     let agreed = websocket::agreed(call.request.headers(), PROTOCOL);
     if agreed.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -91,7 +90,7 @@ pub(super) fn translate(call: &Call<'_>, location: Location, wanted: Shell) -> R
     Ok(agreed)
 }
 
-/// A command with a client.
+/// One `exec` or `attach` session.
 struct Session {
     schema: Schema,
     network: Arc<dyn Network>,
@@ -104,10 +103,10 @@ impl Session {
     async fn run(&self, client: OnUpgrade) {
         let client = match client.await {
             Ok(client) => websocket::open(TokioIo::new(client)).await,
-            Err(error) => return tracing::debug!(%error, "a WebSocket was not opened"),
+            Err(error) => return tracing::debug!(%error, "WebSocket upgrade failed"),
         };
         let (mut to_client, from_client) = client.split();
-        // Says that the connection stands.
+        // An empty message signals that the connection is established.
         let first = match &self.wanted {
             wanted if wanted.stdout => STDOUT,
             wanted if wanted.stderr => STDERR,
@@ -129,11 +128,11 @@ impl Session {
             Ok(()) => br#"{"metadata":{},"status":"Success"}"#.to_vec(),
             Err(refusal) => answer::bare_status(self.schema, &refusal),
         };
-        // The errors are that the client left.
+        // These fail only if the client has disconnected.
         drop((to_client.send(message(ERROR, &status)).await, to_client.send(websocket::farewell()).await));
     }
 
-    /// A connection with the kubelet, and what it speaks.
+    /// Connects to the kubelet; also returns the negotiated protocol.
     async fn connect(&self) -> Result<(TokioIo<Upgraded>, String), String> {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));

@@ -1,4 +1,4 @@
-//! How a command ended.
+//! The exit status of a remote command.
 //!
 //! Source: client-go `tools/remotecommand/v4.go`; k8s.io/apiserver `util/proxy/streamtranslator.go` (`codeExitToStatusError`);
 //! k8s.io/streaming `pkg/httpstream/spdy/roundtripper.go`.
@@ -14,7 +14,7 @@ use crate::refusal::Cause;
 /// How a command ended.
 pub(super) type Outcome = Result<(), Box<Refusal>>;
 
-/// Why a kubelet does not take a connection.
+/// The message in a kubelet's response that rejects an upgrade.
 pub(super) fn reason(words: &Bytes) -> String {
     let status: Option<Value> = serde_json::from_slice(words).ok();
     let told = |name: &str| {
@@ -26,7 +26,7 @@ pub(super) fn reason(words: &Bytes) -> String {
     told("message").or_else(|| told("error")).unwrap_or_else(words)
 }
 
-/// What a kubelet says in the end, as the client is told it.
+/// Converts the kubelet's error stream to the outcome for the client.
 pub(super) fn outcome(status: &[u8], version: &str) -> Outcome {
     if status.is_empty() {
         return Ok(());

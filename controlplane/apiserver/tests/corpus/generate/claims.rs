@@ -1,7 +1,7 @@
-//! Claims for devices: who shares them out, and who speaks for them.
+//! The status of ResourceClaims: device allocation, device status, and the permissions for them.
 //!
 //! # Invariants
-//! - What is made here goes at the end.
+//! - Every object created here is deleted at the end.
 
 use serde_json::{Value, json};
 

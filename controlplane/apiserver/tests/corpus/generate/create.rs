@@ -1,4 +1,4 @@
-//! Creations that are tried and not kept: every field of a kind, there and not there, good and bad.
+//! Dry-run creates: every field of a kind, present and absent, valid and invalid.
 //!
 //! # Invariants
 //! - What the real server accepts stays in the object, so that fields deep inside others are reached.

@@ -1,4 +1,4 @@
-//! The fields of an object, those it has and those it could have, and what can be put in their places.
+//! The present and possible fields of an object, and candidate values for them.
 //!
 //! # Invariants
 //! - Fields and their types come from the schema's data, so a new field is covered without a line here.

@@ -1,8 +1,8 @@
-//! Objects that are kept: created, read in every way, watched, changed, deleted.
+//! The lifecycle of stored objects: create, every kind of read, watch, update, delete.
 //!
 //! # Invariants
-//! - What is listed in all namespaces or without one is narrowed by a label, since a server has objects of its own.
-//! - Nothing is left.
+//! - Cluster-wide lists have a label selector, since a server has objects of its own.
+//! - No object is left behind.
 
 use keelson_schema::codec::Format;
 use serde_json::{Value, json};

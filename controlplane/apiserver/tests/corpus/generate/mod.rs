@@ -1,7 +1,6 @@
-//! Makes the requests of the corpus and has them answered by a real server.
+//! Generates the requests of the corpus and sends them to a real server.
 //!
-//! Owns [`Scene`], the requests for one resource; their order is that of the modules below: `create.rs` (each field, in many
-//! ways), `life.rs` (objects that are kept, read, changed and deleted), `below.rs` (subresources).
+//! A [`Scene`] is the requests for one resource, in this order: `create.rs`, `lifecycle.rs`, `subresources.rs`.
 //!
 //! # Invariants
 //! - Requests follow from the objects in `bases.json`, the schema's data, the seed and the answers of the real server, which

@@ -1,4 +1,4 @@
-//! Numbers that follow from a seed.
+//! A seeded random number generator.
 //!
 //! # Invariants
 //! - One seed makes one corpus, on every machine.
