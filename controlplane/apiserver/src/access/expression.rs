@@ -1,10 +1,8 @@
-//! Expressions that configurations of access hold.
-//!
-//! Owns [`Expression`], and the one variable it sees ([`Variable`]).
+//! CEL expressions of the authentication and authorization configuration; each sees one [`Variable`].
 //!
 //! # Invariants
-//! - What cannot be compiled never gets here, since the configuration is refused.
-//! - An evaluation asks nobody and has an end.
+//! - An expression always compiles, since the configuration is rejected otherwise.
+//! - Evaluation makes no external calls, and its cost is bounded.
 //!
 //! Source: k8s.io/apiserver `authentication/cel/mapper.go`, `authorization/cel/matcher.go`.
 
@@ -55,7 +53,7 @@ impl<'a> Scope<'a> for Variable<'a> {
     }
 }
 
-/// A list of texts.
+/// A CEL list of strings.
 pub(super) fn texts<'a>(texts: &[String]) -> Value<'a> {
     Value::list(texts.iter().map(|text| Value::text(text.as_str())).collect())
 }

@@ -1,11 +1,8 @@
-//! Acting as another.
-//!
-//! Owns the headers `Impersonate-*` and who may send them.
+//! Impersonation: the `Impersonate-*` headers and their authorization.
 //!
 //! # Invariants
-//! - There are two ways to be allowed: by the verb `impersonate` on a user, each group and whatever else is named.
-//! - Or for single requests, by a verb for the kind of user and one for what is done as them. The second never leads to the
-//!   masters.
+//! - Legacy impersonation needs the verb `impersonate` on the user, each group and everything else that is named.
+//! - Constrained impersonation needs one verb for the kind of user and one for the action. It never grants `system:masters`.
 //!
 //! Source: k8s.io/apiserver `endpoints/filters/impersonation`.
 
@@ -23,30 +20,30 @@ use crate::audit::Trail;
 use crate::names;
 use crate::server::Server;
 
-/// The group of users, and of what else there is to say about them.
+/// The API group of the impersonation resources.
 const GROUP: &str = "authentication.k8s.io";
-/// From so many values on it is asked first whether all are allowed.
+/// From this many values on, a wildcard check is tried first.
 const MANY: usize = 4;
 
-/// A kind of user somebody may act as, in the order in which they are tried.
+/// Impersonation modes, in the order in which they are tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
-    /// The node on which the service account that asks runs.
+    /// The node on which the requesting service account runs.
     AssociatedNode,
     ArbitraryNode,
     ServiceAccount,
     UserInfo,
-    /// Anybody, for everything they may.
+    /// Any user, with all of their permissions.
     Whole,
 }
 
 const MODES: [Mode; 5] =
     [Mode::AssociatedNode, Mode::ArbitraryNode, Mode::ServiceAccount, Mode::UserInfo, Mode::Whole];
 
-/// Who the request is judged for: who asks, or whom they name.
+/// The user that the request is authorized as: the caller, or the impersonated user.
 ///
 /// # Errors
-/// Headers that name no user; somebody who may not be another.
+/// The headers name no user, or impersonation is forbidden.
 pub(super) async fn effective(
     server: &Server,
     who: Identity,
@@ -72,7 +69,7 @@ pub(super) async fn effective(
     Err(first.unwrap_or_else(|| Refusal::internal("all impersonation modes failed")))
 }
 
-/// Whom the headers name.
+/// The identity in the `Impersonate-*` headers.
 fn wanted(headers: &HeaderMap) -> Result<Option<Identity>, Refusal> {
     let first = |name: &str| texts(headers, name).into_iter().next().unwrap_or_default();
     let wanted = Identity {
@@ -104,7 +101,7 @@ fn wanted(headers: &HeaderMap) -> Result<Option<Identity>, Refusal> {
 }
 
 impl Mode {
-    /// What verbs call it; empty for the whole.
+    /// The mode's name in verbs; empty for the legacy mode.
     fn name(self) -> &'static str {
         match self {
             Mode::AssociatedNode => "associated-node",
@@ -115,7 +112,7 @@ impl Mode {
         }
     }
 
-    /// The verb of the right to be somebody in this way; empty for the whole.
+    /// The verb that permits this mode; empty for the legacy mode.
     fn verb(self) -> String {
         match self.name() {
             "" => String::new(),
@@ -123,7 +120,7 @@ impl Mode {
         }
     }
 
-    /// Whether it is the way to become somebody.
+    /// Whether the mode applies to the requested identity.
     fn fits(self, wanted: &Identity, who: &Identity) -> bool {
         let plain = wanted.uid.is_empty() && wanted.groups.is_empty() && wanted.extra.is_empty();
         let (node, account) = (node(&wanted.user), account(&wanted.user));
@@ -137,25 +134,25 @@ impl Mode {
     }
 }
 
-/// The node on which the pod runs that speaks for a service account, if its token says so.
+/// The node name in a service account's token, if it has one.
 pub(crate) fn node_of_account(who: &Identity) -> Option<&str> {
     let [name] = who.extra.get("authentication.kubernetes.io/node-name")?.as_slice() else { return None };
     account(&who.user).map(|_| name.as_str())
 }
 
-/// The node that a user is.
+/// The node name in a node's username.
 fn node(user: &str) -> Option<&str> {
     user.strip_prefix("system:node:").filter(|name| names::dns_subdomain(name).is_empty())
 }
 
-/// Namespace and name of the service account that a user is.
+/// Namespace and name in a service account's username.
 fn account(user: &str) -> Option<(&str, &str)> {
     let (namespace, name) = user.strip_prefix("system:serviceaccount:")?.split_once(':')?;
     let is_one = names::dns_label(namespace).is_empty() && names::dns_subdomain(name).is_empty();
     is_one.then_some((namespace, name))
 }
 
-/// Somebody tries to be another in one of the ways.
+/// An impersonation request under one mode.
 struct Attempt<'a> {
     server: &'a Server,
     who: &'a Identity,
@@ -197,13 +194,13 @@ impl Attempt<'_> {
         authorize::refusal(self.who, asked, why)
     }
 
-    /// To be something that is named.
+    /// The attributes for impersonating one named user, group, UID or extra.
     fn to(&self, group: &str, resource: &str, name: &str) -> Attributes {
         let verb = if self.is_whole() { "impersonate".to_owned() } else { self.mode.verb() };
         Attributes::to(&verb, group, resource, name)
     }
 
-    /// The group of users and groups, which was another once.
+    /// The API group of `users` and `groups`: the core group in the legacy mode.
     fn group(&self) -> &'static str {
         if self.is_whole() { "" } else { GROUP }
     }
@@ -282,7 +279,6 @@ impl Attempt<'_> {
     }
 }
 
-/// What is wrong with what is said of a user besides name and groups.
 fn extra_fault(extra: &BTreeMap<String, Vec<String>>) -> Option<&'static str> {
     let is_path = |key: &str| {
         key.split_once('/')

@@ -1,12 +1,9 @@
-//! Who asks, and whether they may.
-//!
-//! Owns [`Identity`], how it is found out ([`authenticate`]), acting as another ([`impersonate`]), the judgement ([`authorize`]),
-//! questions about both ([`review`]) and the roles every cluster has ([`boot`]).
+//! Access control: authentication, impersonation, authorization, the review APIs and the default RBAC policy ([`boot`]).
 //!
 //! # Invariants
-//! - Who is not known is told so, whatever they ask for.
-//! - What is not allowed is refused before it is said whether it exists.
-//! - Nothing that was derived from the store is used unless the store shows that it still holds.
+//! - An unauthenticated caller gets 401, whatever the request.
+//! - A forbidden request is rejected before it can reveal whether the object exists.
+//! - Data cached from the store is used only after the store confirms that it is current.
 //!
 //! Source: k8s.io/apiserver `authentication`, `authorization`.
 
@@ -35,30 +32,31 @@ use authenticate::Tokens;
 use authorize::{Authorizer, Roles};
 pub(crate) use remembered::{Remembered, digest};
 
-/// The group of those who may do everything.
+/// The superuser group.
 pub const MASTERS: &str = "system:masters";
-/// The group of everybody who is known.
+/// The group of all authenticated users.
 pub const AUTHENTICATED: &str = "system:authenticated";
-/// The group of everybody else.
+/// The group of anonymous requests.
 pub const UNAUTHENTICATED: &str = "system:unauthenticated";
-/// Who shows nothing.
+/// The user of requests without credentials.
 pub const ANONYMOUS: &str = "system:anonymous";
 
-/// Who asks. A listener that knows puts it into the request's extensions.
+/// The caller's identity (upstream's `user.Info`). A listener that authenticates the connection puts it in the request's
+/// extensions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     /// Name of the user.
     pub user: String,
-    /// What tells users of one name apart; often empty.
+    /// Distinguishes users of the same name; often empty.
     pub uid: String,
-    /// Groups of the user; [`AUTHENTICATED`] is one of everybody's.
+    /// Groups of the user, normally including [`AUTHENTICATED`].
     pub groups: Vec<String>,
-    /// What else is known, e.g. the pod of a service account.
+    /// Extra attributes, e.g. the pod of a service account.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl Identity {
-    /// A user who is known, of some groups.
+    /// An authenticated user with these groups.
     pub fn new(user: impl Into<String>, groups: impl IntoIterator<Item = String>) -> Identity {
         let mut groups: Vec<String> = groups.into_iter().collect();
         if !groups.iter().any(|group| group == AUTHENTICATED) {
@@ -67,7 +65,7 @@ impl Identity {
         Identity { user: user.into(), groups, ..Identity::default() }
     }
 
-    /// Somebody who shows nothing, where that is allowed.
+    /// The anonymous user.
     pub fn anonymous() -> Identity {
         Identity {
             user: ANONYMOUS.to_owned(),
@@ -76,7 +74,7 @@ impl Identity {
         }
     }
 
-    /// With the group of everybody who is known, unless somebody said already whether they are.
+    /// Adds [`AUTHENTICATED`], unless the user is anonymous or already in that group or in [`UNAUTHENTICATED`].
     pub(crate) fn known(mut self) -> Identity {
         if self.user != ANONYMOUS && !self.is_of(AUTHENTICATED) && !self.is_of(UNAUTHENTICATED) {
             self.groups.push(AUTHENTICATED.to_owned());
@@ -90,34 +88,34 @@ impl Identity {
     }
 }
 
-/// In a request's extensions: a certificate was shown that says nothing about its user.
+/// Request extension: the client presented a certificate that does not authenticate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stranger;
 
-/// In a request's extensions: the common name of a proxy that may say for whom it asks.
+/// Request extension: the common name of a front proxy's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FrontProxy(pub String);
 
-/// What a server knows of users and rights besides what is in the store.
+/// A server's authenticator and authorizers.
 pub(crate) struct Access {
     pub(crate) roles: Roles,
-    /// Who judges requests, in this order.
+    /// The authorizer chain, in order.
     pub(crate) authorizers: RwLock<Arc<[Authorizer]>>,
     pub(crate) tokens: Tokens,
 }
 
 impl Access {
-    /// Those who judge now: a file may name others while the server runs.
+    /// The current chain: the configuration file may be reloaded.
     pub(crate) fn authorizers(&self) -> Arc<[Authorizer]> {
         Arc::clone(&self.authorizers.read())
     }
 }
 
 impl Server {
-    /// Who a request is done for.
+    /// The user that a request runs as.
     ///
     /// # Errors
-    /// Nobody known; somebody who may not be whom they name.
+    /// Authentication failed, or impersonation is forbidden.
     pub(crate) async fn recognised(
         &self,
         asked: &Asked,
@@ -140,10 +138,10 @@ impl Server {
         impersonate::effective(self, who, headers, asked, trail).await
     }
 
-    /// A signed token of a service account, with these claims: for whoever writes tokens into Secrets.
+    /// Signs a service account token with these claims, for token Secrets.
     ///
     /// # Errors
-    /// A store that does not answer; no key to sign with.
+    /// An unavailable store; no key to sign with.
     pub async fn sign(&self, claims: &Value) -> Result<String, Refusal> {
         let token = self.access.tokens.keys(self).await?.sign(claims);
         token.ok_or_else(|| Refusal::internal("there is no key to sign with"))

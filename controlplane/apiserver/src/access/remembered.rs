@@ -1,8 +1,8 @@
-//! Answers of others, for a short time.
+//! A cache of webhook responses with a TTL per entry.
 //!
 //! # Invariants
-//! - A question is kept as its digest alone, so no token stays in memory.
-//! - There are so many answers at most.
+//! - Keys are digests, so no token stays in memory.
+//! - The number of entries is bounded.
 //!
 //! Source: k8s.io/apiserver `authentication/token/cache`.
 
@@ -12,7 +12,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-/// Answers that are kept at most.
 const ANSWERS_MAX: usize = 32 << 10;
 
 pub(crate) struct Remembered<T>(Mutex<HashMap<[u8; 32], (Duration, T)>>);
@@ -23,7 +22,7 @@ impl<T> Default for Remembered<T> {
     }
 }
 
-/// A question of several parts. What must not be guessed begins with a secret of this server.
+/// A cache key from several parts. A key that must not be guessable begins with a secret of this server.
 pub(crate) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; 32] {
     let mut digest = Sha256::new();
     for part in parts {
@@ -34,12 +33,12 @@ pub(crate) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; 32] 
 }
 
 impl<T: Clone> Remembered<T> {
-    /// The answer to a question, if it was given not too long ago. `now` never goes back.
+    /// The cached value, unless it has expired. `now` is monotonic.
     pub(crate) fn get(&self, question: &[u8; 32], now: Duration) -> Option<T> {
         self.0.lock().get(question).filter(|(end, _)| *end > now).map(|(_, answer)| answer.clone())
     }
 
-    /// Keeps an answer for some time.
+    /// Caches a value for `time`.
     pub(crate) fn keep(&self, question: [u8; 32], answer: T, now: Duration, time: Duration) {
         if time.is_zero() {
             return;

@@ -1,13 +1,11 @@
-//! The allocators there are.
-//!
-//! Owns their list.
+//! The list of allocators.
 //!
 //! Source: upstream has them in the storage of their kinds (`BeginCreate`, `BeginUpdate`, `AfterDelete`).
 
 use super::Allocator;
 use crate::addresses::Addresses;
 
-/// In the order in which they are asked.
+/// All allocators, in the order in which they run.
 pub(super) fn all() -> Vec<Box<dyn Allocator>> {
     vec![Box::new(Addresses)]
 }

@@ -1,9 +1,7 @@
-//! What somebody tries, as plugins see it.
-//!
-//! Owns [`Attempt`] and its reads of the store.
+//! A request as admission plugins see it, and their reads of the store.
 //!
 //! # Invariants
-//! - What one attempt reads is never older than what it read first, which shows everything acknowledged before.
+//! - The first read of an attempt sees every acknowledged write; later reads are never older than it.
 //!
 //! Source: k8s.io/apiserver `admission/attributes.go`, `admission/errors.go`.
 
@@ -29,26 +27,26 @@ use crate::rest::{from_store, own_status};
 use crate::server::Server;
 use crate::store::{At, Filter, Found, Kept, Keys, Range, StoreError};
 
-/// Values up to this size are remembered once they were read; larger ones would take much for what is seldom the same.
+/// Largest value that is cached decoded; larger ones would cost much memory for few hits.
 const REMEMBERED_BYTES_MAX: usize = 4096;
-/// Lists up to this length are of classes, limits and quotas.
+/// Longest list whose objects are cached: enough for classes, limit ranges and quotas.
 const REMEMBERED_LIST_MAX: usize = 100;
 
-/// What is done with an object.
+/// The operation being admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// It is new, or something is made below an object.
+    /// Creation of an object, or a POST to a subresource.
     Create,
-    /// It follows another.
+    /// Update or patch.
     Update,
-    /// It is to go.
+    /// Deletion.
     Delete,
-    /// A stream to something below it begins.
+    /// A connection to a streaming subresource.
     Connect,
 }
 
 impl Operation {
-    /// As rules and reviews have it.
+    /// The name in rules and AdmissionReviews.
     pub(super) fn name(self) -> &'static str {
         match self {
             Operation::Create => "CREATE",
@@ -61,41 +59,41 @@ impl Operation {
 
 pub(crate) struct Attempt<'a> {
     pub(crate) server: &'a Server,
-    /// The versions in which the objects can be asked for.
+    /// The versions in which the resource is served.
     pub(crate) versions: &'a [Version],
     pub(crate) who: &'a Identity,
     pub(crate) operation: Operation,
-    /// The resource, or what stands below it: `pods`, `deployments/scale`. Its `kind` is that of the objects.
+    /// The resource or subresource: `pods`, `deployments/scale`. Its `kind` is that of the objects.
     pub(crate) served: &'a Served,
-    /// As the path says it: a new object without a path of its own has its name in its metadata.
+    /// Parsed from the path. On create the name is only in the object's metadata.
     pub(crate) info: &'a RequestInfo,
     pub(crate) query: Query<'a>,
     pub(crate) request: &'a Request<Bytes>,
     pub(crate) dry_run: bool,
     /// The options of a deletion.
     pub(crate) deletion: Option<&'a DeleteOptions>,
-    /// The revision its first read showed; 0 before.
+    /// The newest revision read so far; 0 before the first read.
     pub(crate) seen: AtomicU64,
-    /// What policies and webhooks changed so far.
+    /// Reinvocation state of mutating policies and webhooks.
     pub(crate) rounds: Rounds,
 }
 
-/// In a request's extensions, where somebody keeps record of requests: what plugins want to have written down, by key.
+/// Request extension, present when auditing is on: the plugins' audit annotations.
 #[derive(Clone, Debug, Default)]
 pub struct Annotations(pub Arc<Mutex<BTreeMap<String, String>>>);
 
 impl Attempt<'_> {
-    /// Whether this is about objects of a resource, or what stands below them: `("apps", "deployments/scale")`.
+    /// Whether the request is for this resource or subresource: `("apps", "deployments/scale")`.
     pub(crate) fn is_of(&self, group: &str, name: &str) -> bool {
         self.served.resource.group == group && self.served.resource.name == name
     }
 
-    /// The schema, with the kinds of the group if users have defined them.
+    /// The schema, including the group's custom kinds.
     pub(crate) fn schema(&self) -> Schema {
         self.served.schema(self.server.catalog.schema())
     }
 
-    /// Without what stands below it.
+    /// The resource, without the subresource.
     pub(crate) fn resource(&self) -> Qualified<'static> {
         self.served.qualified()
     }
@@ -105,12 +103,12 @@ impl Attempt<'_> {
         self.served.resource.name.split_once('/').map_or("", |(_, below)| below)
     }
 
-    /// Empty for what is in none.
+    /// Empty for cluster-scoped resources.
     pub(crate) fn namespace(&self) -> &str {
         if self.served.resource.namespaced { &self.info.namespace } else { "" }
     }
 
-    /// A refusal as plugins word it.
+    /// A Forbidden error, as upstream's `admission.NewForbidden`.
     pub(crate) fn forbidden(&self, object: Option<&Object>, why: &str) -> Refusal {
         let said = |field| object.and_then(|object| object.at(&["metadata", field])).and_then(Value::as_str);
         let name = Some(self.info.name.as_str()).filter(|name| !name.is_empty());
@@ -118,7 +116,7 @@ impl Attempt<'_> {
         Refusal::forbidden(self.resource(), name, why)
     }
 
-    /// The resource of a kind, whether users have defined it or not. `api_version` is a group and a version.
+    /// The resource of a built-in or custom kind. `api_version` is a group and a version.
     pub(crate) async fn resource_of(&self, api_version: &str, kind: &str) -> Result<Option<Served>, Refusal> {
         let (group, name) = api_version.split_once('/').unwrap_or(("", api_version));
         let whole = |version: &Version| {
@@ -132,13 +130,13 @@ impl Attempt<'_> {
         Ok(defined.and_then(|definition| whole(definition.version(name)?)))
     }
 
-    /// Whether who asks may do something else as well. Who cannot be judged may not.
+    /// Whether the caller is authorized for another action; false if authorization fails.
     pub(crate) async fn may(&self, asked: &Attributes) -> bool {
         judge(self.server, self.who, asked).await.is_ok_and(|judged| judged.allowed)
     }
 
-    /// Whether who asks may do something in the name of a signer of certificates: a right counts for one, or for all of its
-    /// domain. Source: k8s.io/kubernetes `pkg/certauthorization`.
+    /// Whether the caller has a verb on a certificate signer, by its name or by `domain/*`.
+    /// Source: k8s.io/kubernetes `pkg/certauthorization`.
     pub(crate) async fn may_for_signer(&self, verb: &str, signer: &str) -> bool {
         let domain = signer.split('/').next().unwrap_or_default();
         for name in [signer, &format!("{domain}/*")] {
@@ -149,7 +147,7 @@ impl Attempt<'_> {
         false
     }
 
-    /// Has something written down with the request, if anybody does.
+    /// Adds an audit annotation, if auditing is on.
     pub(crate) fn annotate(&self, key: &str, value: impl Into<String>) {
         if let Some(Annotations(kept)) = self.request.extensions().get() {
             kept.lock().insert(key.to_owned(), value.into());
@@ -157,9 +155,9 @@ impl Attempt<'_> {
     }
 }
 
-/// Everybody who is to be asked, at the places of upstream's handlers.
+/// The admission steps, at the same points as in upstream's handlers.
 impl Attempt<'_> {
-    /// Nothing that was done counts any more.
+    /// Clears all state for a retry.
     pub(crate) fn begin_again(&self) {
         self.look_again();
         self.rounds.clear();
@@ -170,12 +168,12 @@ impl Attempt<'_> {
         self.seen.store(0, Ordering::Relaxed);
     }
 
-    /// Whether any plugin wants to see it: else nothing need be prepared.
+    /// Whether any plugin handles the request; if not, nothing needs to be prepared.
     pub(crate) fn is_of_concern(&self) -> bool {
         self.server.admission.concerns(self)
     }
 
-    /// Lets plugins change an object as its client sent it.
+    /// Runs mutating admission.
     pub(crate) async fn admit(
         &self,
         object: Option<&mut Object>,
@@ -185,7 +183,7 @@ impl Attempt<'_> {
         self.server.admission.admit(self, object, old, along).await
     }
 
-    /// Gives an object what there is only once.
+    /// Allocates unique values for the object, such as addresses.
     pub(crate) async fn allocate(
         &self,
         object: &mut Object,
@@ -195,7 +193,7 @@ impl Attempt<'_> {
         self.server.admission.allocate(self, object, old, along).await
     }
 
-    /// Has an object judged that is about to be written, or to go.
+    /// Runs validating admission, just before the write or deletion.
     pub(crate) async fn validate(
         &self,
         object: Option<&Object>,
@@ -205,13 +203,13 @@ impl Attempt<'_> {
         self.server.admission.validate(self, object, old, along).await
     }
 
-    /// Takes back what an object had that goes.
+    /// Releases the allocations of a deleted object.
     pub(crate) async fn release(&self, old: &Object, along: &mut Companions) -> Result<(), Refusal> {
         self.server.admission.release(self, old, along).await
     }
 }
 
-/// An object that is kept, and the key and revision a decision about it relies on.
+/// A decoded stored object, with the key and revision that a decision relies on.
 pub(crate) struct Held {
     pub(crate) key: String,
     pub(crate) revision: u64,
@@ -220,7 +218,7 @@ pub(crate) struct Held {
 }
 
 impl Attempt<'_> {
-    /// An object, if there is such a one. `namespace` is empty for a kind without.
+    /// Reads an object. `namespace` is empty for a cluster-scoped kind.
     pub(crate) async fn get(
         &self,
         resource: Qualified<'_>,
@@ -240,7 +238,7 @@ impl Attempt<'_> {
         kept.iter().map(|kept| self.opened(kept, kind, stored, are_few)).collect()
     }
 
-    /// What all keys hold that begin with `prefix`.
+    /// The stored values under `prefix`.
     pub(crate) async fn values(&self, prefix: &str) -> Result<Vec<Kept>, Refusal> {
         let Server { store, terms, .. } = self.server;
         let range = Range { filter: Some(Filter::few(terms)), ..Range::of(Keys::Under(prefix.to_owned())) };
@@ -252,7 +250,7 @@ impl Attempt<'_> {
         Ok(self.see(page.map_err(|error| from_store(&error))?).kept)
     }
 
-    /// What a key holds.
+    /// The stored value of a key.
     pub(crate) async fn value(&self, key: &str) -> Result<Option<Kept>, Refusal> {
         let store = &self.server.store;
         let found = match store.read(key, self.at()).await {
@@ -262,7 +260,7 @@ impl Attempt<'_> {
         Ok(self.see(found.map_err(|error| from_store(&error))?))
     }
 
-    /// Puts another status in the place of one that was read, with the object of this attempt. The server owns what it changes.
+    /// Writes another object's status along with this request's object. The server is the field manager of the change.
     pub(crate) fn change_status(
         &self,
         resource: Qualified<'_>,
@@ -277,21 +275,21 @@ impl Attempt<'_> {
         along.replace(self.server.catalog.schema(), path, held, &object);
     }
 
-    /// A resource in the version that is preferred.
+    /// A resource in its preferred version.
     fn preferred(&self, resource: Qualified<'_>) -> Option<&Served> {
         let versions = &self.server.catalog.group(resource.group)?.versions;
         let mut all = versions.iter().flat_map(|version| &version.resources);
         all.find(|served| served.resource.name == resource.name)
     }
 
-    /// The version of a resource that is preferred, and the key of an object or what those of all begin with.
+    /// A resource's preferred kind, its storage, and the object's key (the key prefix if `name` is empty).
     fn place(&self, resource: Qualified<'_>, namespace: &str, name: &str) -> Option<(Kind, Stored, String)> {
         let served = self.preferred(resource)?;
         let stored = served.stored?;
         Some((served.kind, stored, stored.key(namespace, name)))
     }
 
-    /// `is_asked_often` is for objects on which other decisions will rest, too.
+    /// `is_cacheable` is for objects that other requests will read too.
     fn opened(&self, kept: &Kept, kind: Kind, stored: Stored, is_asked_often: bool) -> Result<Held, Refusal> {
         let open = || kept::open(self.server.catalog.schema(), kept, kind).map(Arc::new);
         let is_remembered = is_asked_often && kept.value.len() <= REMEMBERED_BYTES_MAX;

@@ -1,8 +1,9 @@
-//! What goes along with the write of an object.
+//! The extra writes and conditions that accompany the write of an object.
 //!
 //! # Invariants
-//! - A key stands there once, with the oldest revision that anybody relied on, so that it holds only if all of them were right.
-//! - No two objects of one resource are written in one transaction ([`Transaction`]).
+//! - Each key appears once, with the oldest revision that any plugin relied on, so the transaction succeeds only if all of their
+//!   reads are still current.
+//! - No two objects of one resource are written in one [`Transaction`].
 
 use std::any::Any;
 use std::sync::Arc;
@@ -14,8 +15,7 @@ use super::attempt::Held;
 use crate::kept;
 use crate::store::{Kept, Merge, Reservation, Then, Transaction, Write};
 
-/// Further writes and conditions of the transaction that writes an object, writes before and after it, and what its author is
-/// told.
+/// Extra writes and conditions of an object's transaction, writes before and after it, and warnings for the client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Companions {
     reservations: Vec<Reservation>,
@@ -24,7 +24,7 @@ pub(crate) struct Companions {
     releases: Vec<Write>,
     /// For the client.
     pub(crate) warnings: Vec<String>,
-    /// What is to last until the transaction is done, such as a turn that others wait for.
+    /// Guards that live until the transaction is done, such as a quota lock.
     held: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -40,7 +40,7 @@ impl Companions {
         }
     }
 
-    /// Adds a write of a key that many change: `value` makes the same change of what it holds by then.
+    /// Adds a write to a contended key: `value` reapplies the change to the key's current value.
     pub(crate) fn merge(
         &mut self,
         write: Write,
@@ -50,13 +50,13 @@ impl Companions {
         self.add(write);
     }
 
-    /// The object is written only while another one is as it was read.
+    /// Makes the write conditional on another object being unchanged.
     pub(crate) fn rely_on(&mut self, held: &Held) {
         self.add(Write { key: held.key.clone(), after: held.revision, then: Then::Keep });
     }
 
-    /// Puts another object in the place of one that was read: in the same transaction, or before it if that writes an object of
-    /// the resource already. `path` is where the object of the transaction is kept.
+    /// Replaces an object that was read: in the same transaction, or before it if that already writes an object of the same
+    /// resource. `path` is the storage path of the transaction's main object.
     pub(crate) fn replace(&mut self, schema: Schema, path: &str, held: &Held, object: &Object) {
         let put = |object: &Object| Then::Put(kept::seal(schema, &held.stored, object).into(), 0);
         let write = Write { key: held.key.clone(), after: held.revision, then: put(object) };
@@ -81,7 +81,7 @@ impl Companions {
         self.releases.push(Write { key, after, then: Then::Delete });
     }
 
-    /// Has something last until the transaction is done.
+    /// Holds a guard until the transaction is done.
     pub(crate) fn hold(&mut self, lasting: impl Any + Send + Sync) {
         self.held.push(Arc::new(lasting));
     }
@@ -98,7 +98,7 @@ impl Companions {
         }
     }
 
-    /// Hands over what the client is told, each thing once.
+    /// Moves the warnings into `warnings`, without duplicates.
     pub(crate) fn tell(&mut self, warnings: &mut Vec<String>) {
         for warning in self.warnings.drain(..) {
             if !warnings.contains(&warning) {

@@ -1,8 +1,8 @@
-//! The file that says how plugins of admission are set.
+//! The `AdmissionConfiguration` file (`--admission-control-config-file`).
 //!
 //! # Invariants
-//! - A field that nobody knows is an error, since it was meant to protect something.
-//! - What is said of plugins that are set elsewhere is kept for them.
+//! - An unknown field is an error, since it was meant to protect something.
+//! - The configuration of other plugins is passed on as JSON.
 //!
 //! Source: k8s.io/apiserver `admission/config.go`, `apis/apiserver`, `admission/plugin/resourcequota/apis`;
 //! k8s.io/pod-security-admission `admission/api`.
@@ -24,7 +24,7 @@ use super::plugins::settings::{
 use super::settings::Settings;
 use crate::names;
 
-/// A file that cannot be followed.
+/// An invalid configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigurationError(String);
@@ -48,16 +48,16 @@ struct File {
 struct Entry {
     #[serde(default)]
     name: String,
-    /// A file that says it.
+    /// A file with the plugin's configuration.
     #[serde(default)]
     path: String,
     configuration: Option<serde_json::Value>,
 }
 
-/// Takes what a file says of plugins, YAML or JSON.
+/// Applies a YAML or JSON file to `settings`.
 ///
 /// # Errors
-/// What it says means nothing, or a file it names cannot be read.
+/// The file is invalid, or a file that it references cannot be read.
 pub fn read(settings: &mut Settings, text: &Bytes, files: Files<'_>) -> Result<(), ConfigurationError> {
     let whole = value(text)?;
     if whole.get("podNodeSelectorPluginConfig").is_some() {
@@ -83,12 +83,12 @@ fn value(text: &Bytes) -> Result<serde_json::Value, ConfigurationError> {
     serde_json::from_slice(&json).map_err(|error| ConfigurationError(error.to_string()))
 }
 
-/// Reads what says of itself that it is one of these groups and kinds.
+/// Decodes a document whose group and kind must be among `kinds`.
 fn typed<T: DeserializeOwned>(
     mut said: serde_json::Value,
     kinds: &[(&str, &str)],
 ) -> Result<T, ConfigurationError> {
-    let fields = said.as_object_mut().ok_or_else(|| ConfigurationError("it is no object".to_owned()))?;
+    let fields = said.as_object_mut().ok_or_else(|| ConfigurationError("expected an object".to_owned()))?;
     let mut take =
         |name| fields.remove(name).and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default();
     let (kind, version) = (take("kind"), take("apiVersion"));
@@ -97,7 +97,7 @@ fn typed<T: DeserializeOwned>(
         let known: Vec<String> = kinds.iter().map(|(group, kind)| format!("{kind} of {group}")).collect();
         return Err(wrong(
             "kind",
-            format!("{kind:?} of {version:?} is none that is known: {}", known.join(", ")),
+            format!("{kind:?} of {version:?} is not supported; expected: {}", known.join(", ")),
         ));
     }
     serde_json::from_value(said).map_err(|error| ConfigurationError(error.to_string()))
@@ -134,7 +134,7 @@ fn apply(
                 let text = serde_json::Value::from(values).to_string();
                 match json::decode_any(&text.into()) {
                     Ok(keelson_schema::Value::List(items)) => Ok(items),
-                    other => Err(ConfigurationError(format!("{other:?} is no list"))),
+                    other => Err(ConfigurationError(format!("{other:?} is not a list"))),
                 }
             };
             settings.tolerations =
@@ -211,7 +211,7 @@ impl PodSecurity {
     }
 }
 
-/// Refuses names that are none, or stand there twice.
+/// Rejects invalid and duplicate names.
 fn each(field: &str, all: &[String], faults: impl Fn(&str) -> Vec<String>) -> Result<(), ConfigurationError> {
     let mut seen = BTreeSet::new();
     for (at, name) in all.iter().enumerate() {

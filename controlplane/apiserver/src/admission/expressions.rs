@@ -1,10 +1,7 @@
-//! Expressions of policies and webhooks, evaluated for a request.
-//!
-//! Owns [`Expression`], what it can name ([`Inputs`]), what it may cost ([`Run`]), and the conditions that policies and webhooks
-//! have alike ([`Conditions`]).
+//! CEL evaluation for admission policies and webhooks: inputs, cost budgets and match conditions.
 //!
 //! # Invariants
-//! - An evaluation never waits: where it asks the authorizer, it ends, the question is answered, and it begins again.
+//! - An evaluation never blocks: when it needs the authorizer it stops, and restarts once the decision is cached.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/cel/{activation,composition}.go`, `admission/plugin/webhook/matchconditions`.
 
@@ -28,14 +25,14 @@ use crate::access::authorize::{self, Attributes, Judgement};
 use crate::field::aggregate;
 use crate::selector::{fields, labels};
 
-/// What the expressions of a policy may cost for one object and its parameters.
+/// Cost budget of a policy for one object and its parameters.
 pub(super) const BUDGET: u64 = 10_000_000;
-/// The same for conditions.
+/// Cost budget of match conditions.
 pub(super) const CONDITIONS_BUDGET: u64 = BUDGET / 4;
 const SPENT: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
-/// An expression, and what became of compiling it.
+/// An expression with its program or compilation error.
 #[derive(Debug)]
 pub(super) struct Expression {
     pub(super) text: String,
@@ -54,7 +51,7 @@ impl Expression {
     }
 }
 
-/// What a request must fulfil for a policy or a webhook to be asked.
+/// The `matchConditions` of a policy or webhook.
 #[derive(Debug, Default)]
 pub(super) struct Conditions {
     all: Vec<Expression>,
@@ -76,7 +73,7 @@ impl Conditions {
         self.all.is_empty()
     }
 
-    /// Whether a request fulfils them. They do not see its namespace.
+    /// Whether a request matches. Conditions cannot see `namespaceObject`.
     ///
     /// # Errors
     /// None is false, and some could not be evaluated: what follows is up to the failure policy.
@@ -119,7 +116,7 @@ impl Stop {
 
 pub(super) type Ended<T> = Result<T, Stop>;
 
-/// What the authorizer was asked, and what it said.
+/// The authorization decisions made so far for a request's expressions, and the one still pending.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     known: Mutex<HashMap<Question, Decision>>,
@@ -137,7 +134,7 @@ impl Judge for Answers {
 }
 
 impl Answers {
-    /// Evaluates, again with every answer of the authorizer, until none is missing. `evaluate` ends with [`Stop::Asks`] only.
+    /// Repeats an evaluation until no decision is missing. `evaluate` fails only with [`Stop::NeedsAuthorization`].
     pub(super) async fn complete<T>(
         &self,
         attempt: &Attempt<'_>,
@@ -152,7 +149,7 @@ impl Answers {
         }
     }
 
-    /// Answers the question that an evaluation ended with.
+    /// Authorizes the check that stopped the last evaluation.
     async fn find_out(&self, attempt: &Attempt<'_>) -> Result<(), Refusal> {
         let Some(question) = self.asked.lock().take() else { return Ok(()) };
         let who = match &question.account {
@@ -172,7 +169,7 @@ impl Answers {
             namespace: question.namespace.to_string(),
             name: question.name.to_string(),
             path: question.path.as_deref().unwrap_or_default().to_owned(),
-            // What cannot be read narrows nothing.
+            // A malformed selector narrows nothing.
             fields: fields::Selector::parse(&question.fields).unwrap_or_default(),
             labels: labels::Selector::parse(&question.labels).unwrap_or_default(),
         };
@@ -192,17 +189,17 @@ pub(super) struct Objects<'a> {
     pub(crate) old: Option<&'a Object>,
     pub(crate) parameters: Option<&'a Object>,
     pub(crate) namespace: Option<&'a Object>,
-    /// See `seen.rs`.
+    /// See `versioned.rs`.
     pub(crate) request: Option<&'a Object>,
 }
 
-/// What expressions can name.
+/// The values of the CEL variables.
 #[derive(Clone, Debug)]
 pub(super) struct Inputs<'a> {
     schema: Schema,
     objects: Objects<'a>,
     answers: &'a Answers,
-    /// What the request itself is about, as a question to the authorizer.
+    /// The authorization check for the request's own resource.
     about: Question,
 }
 
@@ -231,7 +228,7 @@ impl<'a> Inputs<'a> {
     }
 }
 
-/// Evaluates expressions one after the other, within one budget; variables are found out once.
+/// Evaluates expressions in sequence within one budget; each variable is evaluated once.
 pub(super) struct Run<'a> {
     inputs: &'a Inputs<'a>,
     variables: &'a [(String, Expression)],
@@ -239,7 +236,7 @@ pub(super) struct Run<'a> {
     authorizer: bool,
     left: u64,
     known: RefCell<HashMap<&'a str, Outcome<'a>>>,
-    /// What variables cost since it was counted last.
+    /// Cost of the variables evaluated since the budget was last charged.
     spent: Cell<u64>,
 }
 
@@ -258,7 +255,7 @@ impl<'a> Run<'a> {
         self.left
     }
 
-    /// The value of an expression, or what is told of it.
+    /// The value of an expression, or its error message.
     pub(super) fn evaluate(&mut self, expression: &Expression) -> Ended<Result<Value<'a>, String>> {
         let compiled = match &expression.compiled {
             Ok(compiled) => compiled,

@@ -1,10 +1,8 @@
-//! Which requests a policy, a binding or a webhook is for.
-//!
-//! Owns [`Matched`], and the name and the namespace of a request as all of them see it.
+//! Matches requests against the rules and selectors of policies, bindings and webhooks.
 //!
 //! # Invariants
-//! - An object is seen in the version of the request or else, if that is wanted, in the first one that the rules name.
-//! - An error about a selector counts only where the rules match.
+//! - An object is presented in the request's version or else, with `matchPolicy: Equivalent`, in the first that the rules name.
+//! - A selector error counts only if the rules match.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/webhook/predicates`, `admission/plugin/policy/matching`.
 
@@ -27,17 +25,17 @@ const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 /// The object and the old one.
 pub(super) type Pair<'o> = (Option<&'o Object>, Option<&'o Object>);
 
-/// What is found out about a request once for all who are asked together.
+/// Lookups for one request, shared by the policies or webhooks that run together.
 #[derive(Debug, Default)]
 pub(super) struct Known<'a> {
     equivalents: OnceLock<Vec<&'a Served>>,
     namespace: OnceCell<Option<Arc<Object>>>,
-    /// What the authorizer said to their expressions.
+    /// Authorization decisions for their expressions.
     pub(super) answers: Answers,
 }
 
 impl<'a> Known<'a> {
-    /// Other resources that show the same objects.
+    /// Equivalent resources: other groups or versions of the same objects.
     fn equivalents(&self, attempt: &Attempt<'a>) -> &[&'a Served] {
         self.equivalents.get_or_init(|| {
             if attempt.served.custom.is_none() {
@@ -49,7 +47,7 @@ impl<'a> Known<'a> {
         })
     }
 
-    /// The namespace that [`namespace`] names, if there is such a one.
+    /// The Namespace object for [`namespace`], if it exists.
     async fn namespace(&self, attempt: &Attempt<'a>, name: &str) -> Result<Option<&Object>, Refusal> {
         let read = || async {
             let found = attempt.get(NAMESPACES, "", name).await;
@@ -67,7 +65,7 @@ impl<'a> Known<'a> {
     }
 }
 
-/// The path has the name, but for what is new.
+/// The object's name: from the path or, on create, from its metadata.
 pub(super) fn name<'a>(attempt: &'a Attempt<'_>, object: Option<&'a Object>) -> &'a str {
     let said = || object.and_then(|object| object.at(&["metadata", "name"])).and_then(Value::as_str);
     match attempt.info.name.as_str() {
@@ -88,12 +86,12 @@ pub(super) struct Matched {
     /// None for all requests.
     rules: Option<Vec<Rule>>,
     excluded: Vec<Rule>,
-    /// Whether other ways to write the same objects count, too.
+    /// `matchPolicy: Equivalent`.
     takes_equivalents: bool,
 }
 
 impl Matched {
-    /// What a webhook says of itself.
+    /// The rules and selectors of a webhook.
     pub(super) fn of_webhook(hook: &Object) -> Matched {
         Matched::new(hook, Some(Rule::all_of(hook, "rules")), Vec::new())
     }
@@ -115,10 +113,10 @@ impl Matched {
         }
     }
 
-    /// The resource as which the object is seen; none if this is for other requests.
+    /// The matched resource, which decides the object's version; `None` if the request does not match.
     ///
     /// # Errors
-    /// Outside: the store's. Inside: a selector is wrong, or there is no such namespace.
+    /// Outer: a store error. Inner: a selector is wrong, or there is no such namespace.
     pub(super) async fn matches<'a>(
         &self,
         attempt: &Attempt<'a>,
@@ -132,7 +130,7 @@ impl Matched {
         if selected == Ok(false) {
             return Ok(Ok(None));
         }
-        // In upstream's order, whose first error is what a client is told.
+        // In upstream's order, since the client gets the first error.
         Ok(match self.in_namespace(attempt, object, known).await? {
             Ok(false) => Ok(None),
             Ok(true) => selected.map(|_| Some(served)).map_err(|why| Refusal::internal(why)),
@@ -155,7 +153,7 @@ impl Matched {
         }
     }
 
-    /// The resource that rules name: the one of the request, or another way to write the same objects.
+    /// The resource that the rules match: the request's, or an equivalent one.
     fn named<'a>(
         &self,
         attempt: &Attempt<'a>,
@@ -200,14 +198,14 @@ impl Matched {
     }
 }
 
-/// Operations and the resources with which they are done.
+/// Upstream's `NamedRuleWithOperations`.
 #[derive(Debug)]
 struct Rule {
     operations: Vec<String>,
     groups: Vec<String>,
     versions: Vec<String>,
     resources: Vec<String>,
-    /// Of objects; none for all.
+    /// Resource names; empty for all.
     names: Vec<String>,
     /// `*`, `Cluster` or `Namespaced`.
     scope: String,
@@ -232,13 +230,13 @@ impl Rule {
         }
     }
 
-    /// Whether the request is among it, were it one for `served`.
+    /// Whether the rule matches the request, taken as a request for `served`.
     fn matches(&self, attempt: &Attempt<'_>, served: &Served, object: Option<&Object>) -> bool {
         let has = |list: &[String], wanted: &str| list.iter().any(|held| held == "*" || held == wanted);
         let resource = served.resource;
         let (kind, below) = resource.name.split_once('/').unwrap_or((resource.name, ""));
         let in_scope = match self.scope.as_str() {
-            // A namespace is in none.
+            // Namespace objects are cluster-scoped.
             "Namespaced" => !attempt.namespace().is_empty(),
             "Cluster" => attempt.namespace().is_empty(),
             scope => scope == "*",

@@ -1,11 +1,12 @@
-//! Admission: what a cluster wants of objects beyond the rules of their kinds.
+//! Admission control: the [`Plugin`] and [`Allocator`] traits, and the chain that runs them.
 //!
-//! Owns [`Plugin`], [`Allocator`] and the order in which they are asked ([`Admission`]).
+//! The order is upstream's: mutating plugins, allocators, the kind's strategy and validation, and validating plugins just before
+//! the write.
 //!
 //! # Invariants
-//! - Whatever a decision relied on or takes away goes into the transaction that writes the object, or is reserved before it
-//!   ([`Companions`]).
-//! - If one of those keys is another by then, all begins again, so decisions are exact however many servers there are.
+//! - Everything that a decision read or consumes joins the transaction that writes the object, or is reserved before it
+//!   ([`TxnExtras`]).
+//! - If one of those keys has changed, the request is retried from the start, so decisions are exact with any number of servers.
 //!
 //! Source: k8s.io/apiserver `admission`; k8s.io/kubernetes `pkg/kubeapiserver/options/plugins.go`.
 
@@ -42,18 +43,18 @@ pub use settings::Settings;
 use crate::Refusal;
 use crate::kept::Readings;
 
-/// One of upstream's admission plugins, or what users add.
+/// An admission plugin.
 ///
 /// To ensure correctness:
-/// - a plugin is asked again, from the start, when the transaction did not hold; it keeps nothing between two questions
-/// - what a decision relied on in the store is added to `along`, unless upstream's is as loose
+/// - a plugin runs again from the start after a transaction conflict; it keeps no state between runs
+/// - store reads that a decision relied on are added to `extras`, unless upstream's plugin is as loose
 #[async_trait]
 pub(crate) trait Plugin: Send + Sync {
-    /// Whether it has anything to do here. Cheap: asked for every write.
+    /// Whether the plugin handles this request. Must be cheap: it runs for every write.
     fn concerns(&self, attempt: &Attempt<'_>) -> bool;
 
-    /// Changes or refuses what a client sent. `object` is none for deletions, `old` for creations. Who has nothing to say to
-    /// deletions and adds nothing to `along` has [`Plugin::change`] instead.
+    /// The mutating phase. `object` is `None` on delete, `old` on create. A plugin that ignores deletions and needs no `extras`
+    /// implements [`Plugin::admit_object`] instead.
     async fn admit(
         &self,
         attempt: &Attempt<'_>,
@@ -65,7 +66,7 @@ pub(crate) trait Plugin: Send + Sync {
         self.change(attempt, object, old).await
     }
 
-    /// Changes or refuses an object that a client sent.
+    /// Mutates or rejects the object of a request.
     async fn change(
         &self,
         _attempt: &Attempt<'_>,
@@ -75,7 +76,7 @@ pub(crate) trait Plugin: Send + Sync {
         Ok(())
     }
 
-    /// Refuses what would be written, complete as it is now; or has [`Plugin::check`] do so, as above.
+    /// The validating phase, on the final object. By default it calls [`Plugin::validate_object`].
     async fn validate(
         &self,
         attempt: &Attempt<'_>,
@@ -87,7 +88,7 @@ pub(crate) trait Plugin: Send + Sync {
         self.check(attempt, object, old).await
     }
 
-    /// Refuses an object that would be written.
+    /// Accepts or rejects the final object.
     async fn check(
         &self,
         _attempt: &Attempt<'_>,
@@ -98,13 +99,13 @@ pub(crate) trait Plugin: Send + Sync {
     }
 }
 
-/// What gives objects something of which there is one only, such as an address. No option turns it off.
+/// Allocates unique values to objects, such as addresses. It cannot be disabled.
 #[async_trait]
 pub(crate) trait Allocator: Send + Sync {
-    /// Whether it has anything to do here. Cheap: asked for every write.
+    /// Whether the allocator handles this request. Must be cheap: it runs for every write.
     fn concerns(&self, attempt: &Attempt<'_>) -> bool;
 
-    /// Between the plugins' changes and the rules of the kind. `old` is none for creations.
+    /// Runs after mutating admission and before the kind's strategy. `old` is `None` on create.
     async fn allocate(
         &self,
         attempt: &Attempt<'_>,
@@ -113,7 +114,7 @@ pub(crate) trait Allocator: Send + Sync {
         along: &mut Companions,
     ) -> Result<(), Refusal>;
 
-    /// When an object really goes, by a deletion or with its last finalizer.
+    /// Runs when an object is removed from the store, by a deletion or with its last finalizer.
     async fn release(
         &self,
         attempt: &Attempt<'_>,
@@ -122,14 +123,14 @@ pub(crate) trait Allocator: Send + Sync {
     ) -> Result<(), Refusal>;
 }
 
-/// Objects whose reading is remembered at most.
+/// Limit on cached decoded objects.
 const READ_MAX: usize = 1000;
 
-/// Who is asked, in order.
+/// The admission chain.
 pub struct Admission {
     plugins: Vec<Box<dyn Plugin>>,
     allocators: Vec<Box<dyn Allocator>>,
-    /// What the objects say that decisions rest on: namespaces, classes, limits.
+    /// Cache of the objects that plugins read: namespaces, classes, limit ranges.
     readings: Readings<Arc<Object>>,
 }
 
@@ -141,12 +142,12 @@ impl Admission {
         Admission { plugins, allocators: allocators::all(), readings: Readings::new(READ_MAX) }
     }
 
-    /// Whether anybody wants to see what is tried.
+    /// Whether any plugin handles the request.
     pub(crate) fn concerns(&self, attempt: &Attempt<'_>) -> bool {
         self.plugins.iter().any(|plugin| plugin.concerns(attempt))
     }
 
-    /// Everybody's changes; all are asked a second time if a policy or a webhook changed what they had seen.
+    /// The mutating phase; all plugins are reinvoked once if a policy or webhook changed the object.
     pub(crate) async fn admit(
         &self,
         attempt: &Attempt<'_>,
@@ -174,7 +175,7 @@ impl Admission {
         Ok(())
     }
 
-    /// Everybody's judgement.
+    /// The validating phase.
     pub(crate) async fn validate(
         &self,
         attempt: &Attempt<'_>,

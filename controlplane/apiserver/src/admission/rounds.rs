@@ -1,11 +1,8 @@
-//! Who is asked again.
-//!
-//! Owns [`Rounds`], what policies and webhooks did to the object in one attempt.
+//! Reinvocation of mutating policies and webhooks.
 //!
 //! # Invariants
-//! - There are two rounds at most.
-//! - In the second only those policies and webhooks are asked that want it, that were asked in the first, and after which
-//!   something changed.
+//! - There are at most two rounds.
+//! - The second runs only those with `reinvocationPolicy: IfNeeded` that ran in the first and after which the object changed.
 //!
 //! Source: k8s.io/apiserver `admission/reinvocation.go`, `admission/plugin/{policy,webhook}/mutating/reinvocationcontext.go`.
 
@@ -17,7 +14,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub(crate) struct Rounds(Mutex<State>);
 
-/// Who changes objects as users want it.
+/// The two kinds of user-defined mutators.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Users {
     Policies,
@@ -28,17 +25,17 @@ pub(super) enum Users {
 struct State {
     is_second: bool,
     is_changed: bool,
-    /// By [`Users`].
+    /// Indexed by [`Mutators`].
     turns: [Turns; 2],
 }
 
 #[derive(Debug, Default)]
 struct Turns {
-    /// Those that want to come again and were asked since the last change.
+    /// Those with `IfNeeded` that ran since the last change.
     asked: HashSet<String>,
-    /// Those that are asked again.
+    /// Those that run in the second round.
     due: HashSet<String>,
-    /// What they left behind.
+    /// The object after the last of them.
     left: Option<Object>,
 }
 
@@ -58,12 +55,12 @@ impl Rounds {
         begins
     }
 
-    /// Forgets everything, for an attempt that begins anew.
+    /// Clears the state for a retry.
     pub(crate) fn clear(&self) {
         *self.0.lock() = State::default();
     }
 
-    /// Which round it is, from 0 on; what others changed since the first counts.
+    /// Returns the round, from 0. Changes by other plugins since the first round also cause reinvocation.
     pub(super) fn begin(&self, whose: Users, object: Option<&Object>) -> usize {
         let mut state = self.0.lock();
         let (is_second, turns) = (state.is_second, &mut state.turns[whose as usize]);
@@ -73,25 +70,25 @@ impl Rounds {
         usize::from(is_second)
     }
 
-    /// Whether one of them is asked in this round.
+    /// Whether a policy or webhook runs in this round.
     pub(super) fn is_due(&self, whose: Users, id: &str) -> bool {
         let state = self.0.lock();
         !state.is_second || state.turns[whose as usize].due.contains(id)
     }
 
-    /// One of them changed the object.
+    /// Records that the object was mutated.
     pub(super) fn changed(&self, whose: Users) {
         let mut state = self.0.lock();
         state.turns[whose as usize].call_again();
         state.is_changed = true;
     }
 
-    /// One of them was asked that wants to come again.
+    /// Records that a policy or webhook with `IfNeeded` ran.
     pub(super) fn asked(&self, whose: Users, id: &str) {
         self.0.lock().turns[whose as usize].asked.insert(id.to_owned());
     }
 
-    /// All of them were asked.
+    /// Records the object at the end of a round.
     pub(super) fn end(&self, whose: Users, object: Option<&Object>) {
         self.0.lock().turns[whose as usize].left = object.cloned();
     }
@@ -113,7 +110,7 @@ mod tests {
         assert!(rounds.next());
         assert_eq!(rounds.begin(Users::Policies, None), 1);
         assert!(rounds.is_due(Users::Policies, "again") && !rounds.is_due(Users::Policies, "once"));
-        // Of the webhooks nobody was asked.
+        // No webhook ran.
         assert!(!rounds.is_due(Users::Webhooks, "again"));
         rounds.changed(Users::Policies);
         assert!(!rounds.next());

@@ -1,9 +1,7 @@
-//! A request as policies and webhooks see it.
-//!
-//! Owns [`Seen`], and what reviews and the variable `request` say alike.
+//! A request in the version that a policy or webhook matched, for AdmissionReviews and the CEL variable `request`.
 //!
 //! # Invariants
-//! - The fields are there that upstream's review would have.
+//! - It has the same fields as upstream's `AdmissionRequest`.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/cel/condition.go` (`CreateAdmissionRequest`),
 //! `admission/plugin/webhook/request/admissionreview.go`.
@@ -21,7 +19,7 @@ use crate::kept;
 use crate::metadata;
 use crate::request::options::{DeleteOptions, WriteOptions};
 
-/// What expressions can name.
+/// The converted objects and the request, for CEL.
 pub(super) struct Seen<'s> {
     pub(super) object: Option<Cow<'s, Object>>,
     old: Option<Cow<'s, Object>>,
@@ -39,7 +37,7 @@ impl<'s> Seen<'s> {
     ) -> Seen<'s> {
         let mut request = request(attempt, served, object);
         request.set(Text::fixed("uid"), Value::from(""));
-        // They stand in variables of their own.
+        // The objects are separate variables.
         request.set(Text::fixed("object"), Value::Null);
         request.set(Text::fixed("oldObject"), Value::Null);
         let options = match attempt.operation {

@@ -1,8 +1,8 @@
-//! Which plugins are on, and how they are set.
+//! The enabled admission plugins and their configuration.
 //!
 //! # Invariants
-//! - Names are upstream's.
-//! - Who names a plugin both as on and as off is told so.
+//! - Plugin names are upstream's.
+//! - A plugin that is both enabled and disabled is an error.
 //!
 //! Source: k8s.io/apiserver `server/options/admission.go`.
 
@@ -17,28 +17,27 @@ use super::plugins::settings::{EventLimit, ImagePolicy, Limited, PodSecuritySett
 /// The default is upstream's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Plugins that are on besides the usual ones.
+    /// Plugins enabled in addition to the default ones.
     pub enabled: Vec<String>,
     /// Plugins that are off.
     pub disabled: Vec<String>,
-    /// For how long pods stay on a node that is not ready, if they say nothing.
+    /// Default `tolerationSeconds` for a node that is not ready.
     pub not_ready_seconds: i64,
-    /// The same for a node out of reach.
+    /// Default `tolerationSeconds` for an unreachable node.
     pub unreachable_seconds: i64,
-    /// What `PodSecurity` asks for where namespaces say nothing, and whom it leaves alone.
+    /// Defaults and exemptions of `PodSecurity`.
     pub pod_security: PodSecuritySettings,
-    /// What `ResourceQuota` lets pass only where a quota counts it.
+    /// `limitedResources` of `ResourceQuota`.
     pub limited: Vec<Limited>,
-    /// What `EventRateLimit` limits.
+    /// Limits of `EventRateLimit`.
     pub event_limits: Vec<EventLimit>,
-    /// For `PodNodeSelector`: by namespace, the labels its pods may ask for; those of all others under
-    /// `clusterDefaultNodeSelector`.
+    /// Allowed selectors of `PodNodeSelector` by namespace; the default selector is under `clusterDefaultNodeSelector`.
     pub node_selectors: BTreeMap<String, String>,
-    /// What `PodTolerationRestriction` adds and allows where namespaces say nothing.
+    /// Cluster-wide settings of `PodTolerationRestriction`.
     pub tolerations: TolerationSettings,
-    /// Whom `ImagePolicyWebhook` asks; without it that plugin cannot be on.
+    /// The backend of `ImagePolicyWebhook`, which that plugin requires.
     pub image_policy: Option<ImagePolicy>,
-    /// What the file of `--admission-control-config-file` says of other plugins, as JSON, by their names.
+    /// Other plugins' sections of `--admission-control-config-file`, as JSON, by name.
     pub others: BTreeMap<String, Bytes>,
 }
 
@@ -61,12 +60,12 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The names that plugins can have, in the order in which they are asked.
+    /// All plugin names, in the order in which the plugins run.
     pub fn names() -> impl Iterator<Item = &'static str> {
         ALL.iter().map(|entry| entry.name)
     }
 
-    /// What is wrong with them, in upstream's words.
+    /// The errors in the settings, with upstream's messages.
     pub fn faults(&self) -> Vec<String> {
         let unknown = |flag: &'static str, names: &[String]| {
             let unknown = names.iter().filter(|name| !Settings::names().any(|known| known == name.as_str()));

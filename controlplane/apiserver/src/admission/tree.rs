@@ -1,9 +1,7 @@
-//! Short ways through the objects that plugins look at and change.
-//!
-//! Owns what several plugins need to read and change nested fields.
+//! Helpers that read and change nested fields of objects.
 //!
 //! # Invariants
-//! - The entries of a map stay in the order of their keys, as the codecs leave them.
+//! - Map entries stay sorted by key, as the codecs leave them.
 
 use keelson_schema::{Object, Text, Value};
 
@@ -12,7 +10,7 @@ pub(crate) fn text<'a>(object: &'a Object, path: &[&str]) -> &'a str {
     object.at(path).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Whether something is true that is not where nothing is said.
+/// The boolean at a path; false if unset.
 pub(crate) fn is_true(object: &Object, path: &[&str]) -> bool {
     object.at(path).and_then(Value::as_bool).unwrap_or_default()
 }
@@ -53,7 +51,7 @@ pub(crate) fn entries<'a>(
         .map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))
 }
 
-/// Adds an item to a list, which is made if there is none.
+/// Appends to a list, creating it if needed.
 pub(crate) fn push(object: &mut Object, name: &'static str, item: Value) {
     match object.get_mut(name) {
         Some(Value::List(items)) => items.push(item),
@@ -61,7 +59,7 @@ pub(crate) fn push(object: &mut Object, name: &'static str, item: Value) {
     }
 }
 
-/// Sets an entry of a map, at its place.
+/// Sets a map entry, keeping the keys sorted.
 pub(crate) fn insert(map: &mut Object, key: &str, value: Value) {
     if let Some(held) = map.get_mut(key) {
         *held = value;

@@ -1,16 +1,16 @@
-//! What an answer says, read from its bytes.
+//! Decodes response bodies for audit events.
 //!
 //! # Invariants
-//! - An answer in any form is written down as the JSON that it would have been.
-//! - What cannot be read is left out.
+//! - A response in any encoding is logged as JSON.
+//! - An undecodable body is omitted.
 
 use bytes::Bytes;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, Value, json, proto};
 
-/// The fields of a Status that are written down; all of them are short.
+/// The fields of a Status that are logged; all are short.
 const OF_STATUS: [&str; 5] = ["status", "message", "reason", "details", "code"];
-/// Where an object says its kind, in JSON with or without lines.
+/// The prefix of a JSON object, compact or indented, that contains its `kind`.
 const HEAD_BYTES: usize = 64;
 
 fn format(media_type: &str) -> Option<Format> {
@@ -22,7 +22,7 @@ fn has_early(body: &[u8], word: &[u8]) -> bool {
     body[..body.len().min(HEAD_BYTES)].windows(word.len()).any(|found| found == word)
 }
 
-/// The Status that a body is, if it is one.
+/// The body as a Status, if it is one.
 pub(super) fn status(schema: Schema, media_type: &str, body: &Bytes) -> Option<Object> {
     let format = format(media_type)?;
     let is_one = match format {
@@ -46,11 +46,11 @@ pub(super) fn status(schema: Schema, media_type: &str, body: &Bytes) -> Option<O
     Some(status)
 }
 
-/// A body as JSON; `owners` says whether it shows who owns which field.
+/// A body as JSON.
 pub(super) fn as_json(schema: Schema, media_type: &str, body: &Bytes, owners: bool) -> Option<Bytes> {
     let format = format(media_type)?;
     if format == Format::Json && owners {
-        // Other documents are no objects: versions, OpenAPI.
+        // Documents such as the version or OpenAPI are not API objects.
         return has_early(body, b"\"kind\"").then(|| body.clone());
     }
     let mut decoded = codec::decode(schema, format, body, None, false).ok()?;
@@ -69,7 +69,6 @@ fn items(value: &mut Value) -> Option<&mut Vec<Value>> {
     if let Value::List(items) = value { Some(items) } else { None }
 }
 
-/// Leaves out who owns which field.
 pub(super) fn disown(object: &mut Object) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");

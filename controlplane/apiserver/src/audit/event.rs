@@ -1,9 +1,7 @@
-//! One event, as it is written.
-//!
-//! Owns [`Event`] and its two forms: an object of `audit.k8s.io/v1` in a line of JSON, and the older line of words.
+//! An audit event and its two formats: a line of `audit.k8s.io/v1` JSON, and the legacy text line.
 //!
 //! # Invariants
-//! - Bytes are those of upstream's encoder.
+//! - The bytes equal those of upstream's encoder.
 //!
 //! Source: k8s.io/apiserver `apis/audit/v1/types.go`, `audit/format.go`.
 
@@ -22,7 +20,7 @@ pub enum Format {
     /// An object per line.
     #[default]
     Json,
-    /// Words, without objects and annotations.
+    /// One line of text, without objects and annotations.
     Legacy,
 }
 
@@ -34,7 +32,7 @@ pub(super) struct Event {
     pub(super) verb: String,
     pub(super) user: Identity,
     pub(super) impersonated: Option<Identity>,
-    /// By which verb somebody might act as another, where that is not the older one.
+    /// The verb of constrained impersonation; empty for the legacy mode.
     pub(super) constraint: String,
     pub(super) sources: Vec<String>,
     pub(super) agent: String,
@@ -63,7 +61,7 @@ pub(super) struct About {
 }
 
 impl Event {
-    /// The event as a line with its end.
+    /// The event as a line, including the newline.
     pub(super) fn line(&self, format: Format, schema: Schema, stage: Stage, time: &str) -> Vec<u8> {
         match format {
             Format::Json => self.json(schema, stage, time),
@@ -71,7 +69,7 @@ impl Event {
         }
     }
 
-    /// The same without what clients sent and were sent.
+    /// The event truncated: without request and response objects.
     pub(super) fn without_objects(&self) -> Event {
         let mut event = Event { request: None, response: None, ..self.clone() };
         event.annotations.insert("audit.k8s.io/truncated".to_owned(), "true".to_owned());
@@ -202,7 +200,7 @@ impl Writer {
         self.raw(name, |out| json::write_string(text, out));
     }
 
-    /// A text that is left out if it is empty.
+    /// A string field that is omitted if empty.
     fn some(&mut self, name: &str, text: &str) {
         if !text.is_empty() {
             self.text(name, text);

@@ -1,16 +1,14 @@
-//! The record of who asked for what, and what became of it.
-//!
-//! Owns [`Audit`], a policy with the place where events go, and [`Trail`], what is written down of one request ([`event`]).
+//! Audit logging: a policy with its backends ([`Audit`]), and the state of one request ([`AuditContext`]).
 //!
 //! ```text
-//! begin ── received ── judged, given ── answered ───────────────── done
+//! begin ── received ── authorized ───── response ───────────────── done
 //!          RequestReceived              ResponseStarted (streams)  ResponseComplete
 //! ```
 //!
 //! # Invariants
-//! - Without an audit a request costs one look.
-//! - Which requests are written down, and how much of them, only the [`Policy`] says.
-//! - An event is written before the answer it is about has ended.
+//! - With auditing off, a request costs one check.
+//! - Only the [`Policy`] decides which requests are logged, and at which level.
+//! - An event is written before its response has ended.
 //!
 //! Source: k8s.io/apiserver `audit`, `endpoints/filters/audit.go`.
 
@@ -36,26 +34,26 @@ use crate::server::Ambient;
 
 pub use crate::streams::Origin as Sender;
 
-/// Completes when events were taken, or were not: false if the request must not go on for it.
+/// Completes when a backend has accepted an event or failed; false if the request must then fail.
 pub type Delivery = BoxFuture<'static, bool>;
 
-/// Where events go.
+/// An audit backend.
 pub trait Sink: Send + Sync {
-    /// Takes a line with its end. What cannot be kept is the sink's to tell. Gives what the request has to wait for, if anything.
+    /// Takes a line with its newline; the sink logs its own failures. Returns a delivery if the request must wait for it.
     fn take(&self, line: &[u8]) -> Option<Delivery>;
 
-    /// Bytes of a line at most. Of a longer one the objects are left out.
+    /// Maximum line size; a longer event is written without its objects.
     fn line_bytes_max(&self) -> usize {
         usize::MAX
     }
 
-    /// Completes when everything was taken or given up, since no more will come.
+    /// Flushes at shutdown: completes when every event is delivered or dropped.
     fn finish(&self) -> Delivery {
         Box::pin(future::ready(true))
     }
 }
 
-/// A place for events, and the form that they have there.
+/// A backend and its format.
 pub type Output = (Format, Box<dyn Sink>);
 
 pub struct Audit {
@@ -66,12 +64,12 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// An audit by a policy, whose events are written to each of these places.
+    /// Creates an audit log that writes to each of `outputs`.
     pub fn new(policy: Policy, outputs: Vec<Output>, ambient: Arc<dyn Ambient>) -> Arc<Audit> {
         Arc::new(Audit { policy, outputs, schema: Schema::current(), ambient })
     }
 
-    /// Waits until everything was taken or given up, once the server answers nobody any more.
+    /// Flushes all backends, once the server has stopped serving.
     pub async fn finish(&self) {
         future::join_all(self.outputs.iter().map(|(_, sink)| sink.finish())).await;
     }

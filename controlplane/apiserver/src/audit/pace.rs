@@ -1,29 +1,28 @@
-//! So much at once, and then so much a second.
+//! A token bucket for audit batches; pure, with the time passed in.
 //!
 //! # Invariants
-//! - Pure, the time is handed in.
-//! - Who is told to wait has the turn that comes then.
+//! - A caller that is told to wait has already reserved its token.
 //!
-//! Source: client-go `util/flowcontrol` (a bucket of tokens).
+//! Source: client-go `util/flowcontrol` (token bucket).
 
 use std::time::Duration;
 
 pub(super) struct Pace {
-    /// The time of one turn.
+    /// Interval between tokens.
     each: Duration,
-    /// How far turns may be ahead of their time.
+    /// The burst, as time by which tokens may be taken early.
     ahead: Duration,
-    /// When the next turn would be if none was ahead.
+    /// When the next token would be due without a burst.
     next: Duration,
 }
 
 impl Pace {
-    /// A turn takes `each`, but `burst` of them come at once after a pause.
+    /// One token every `each`, with a bucket of `burst`.
     pub(super) fn new(each: Duration, burst: u32) -> Pace {
         Pace { each, ahead: each * burst.saturating_sub(1), next: Duration::ZERO }
     }
 
-    /// Takes a turn; gives how long to wait for it.
+    /// Reserves a token; returns how long to wait for it.
     pub(super) fn step(&mut self, now: Duration) -> Duration {
         let turn = self.next.max(now);
         self.next = turn + self.each;

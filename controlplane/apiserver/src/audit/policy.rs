@@ -1,10 +1,7 @@
-//! Which requests are written down, and how much of them.
-//!
-//! Owns [`Policy`], the file that says so and its checks.
+//! The audit policy file: parsing, validation and evaluation.
 //!
 //! # Invariants
-//! - The first rule that fits decides.
-//! - Where none does, nothing is written.
+//! - The first matching rule decides; without one, nothing is logged.
 //!
 //! Source: k8s.io/apiserver `audit/policy`, `apis/audit/validation`.
 
@@ -20,16 +17,16 @@ use crate::field::{Fault, FieldError, aggregate};
 use crate::files::or_default;
 use crate::names;
 
-/// How much is written.
+/// The audit level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
     #[default]
     None,
-    /// Who, what, when and with which result.
+    /// User, verb, resource, time and status.
     Metadata,
-    /// The object of the request too.
+    /// Also the request object.
     Request,
-    /// That of the answer too.
+    /// Also the response object.
     RequestResponse,
 }
 
@@ -46,11 +43,11 @@ impl Level {
     }
 }
 
-/// When something is written.
+/// The stage of a request at which an event is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     RequestReceived,
-    /// Of answers that go on alone.
+    /// For long-running requests.
     ResponseStarted,
     ResponseComplete,
     Panic,
@@ -81,7 +78,7 @@ pub struct Policy {
 #[error("{0}")]
 pub struct PolicyError(String);
 
-/// What is written of a request.
+/// The policy's result for one request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extent {
     pub(super) level: Level,
@@ -155,7 +152,7 @@ impl Policy {
     /// Reads the text of a policy file, YAML or JSON.
     ///
     /// # Errors
-    /// What upstream refuses. Unknown fields are logged and left out, as upstream does.
+    /// A policy that upstream rejects. Unknown fields are logged and ignored, as upstream does.
     pub fn parse(text: &[u8]) -> Result<Policy, PolicyError> {
         let json = yaml::to_json(text).map_err(|why| PolicyError(format!("failed decoding: {why}")))?.json;
         let said: Said =
@@ -173,7 +170,7 @@ impl Policy {
         }
         let unknown = said.unknown();
         if !unknown.is_empty() {
-            tracing::warn!(fields = unknown.join(", "), "the audit policy has fields that mean nothing");
+            tracing::warn!(fields = unknown.join(", "), "ignoring unknown fields in the audit policy");
         }
         Ok(Policy::of(said))
     }
@@ -192,7 +189,7 @@ impl Policy {
         Policy { rules, omit_stages, omit_managed_fields }
     }
 
-    /// What is written of a request; `who` is none where nobody is known.
+    /// Evaluates the policy for a request; `caller` is `None` if it is unauthenticated.
     pub(super) fn extent(&self, who: Option<&Identity>, asked: &Attributes) -> Extent {
         let found = self.rules.iter().find(|rule| rule.said.fits(who, asked));
         found.map(|rule| rule.extent.clone()).unwrap_or_else(|| Extent {
@@ -207,7 +204,7 @@ fn stages(names: &[String]) -> Vec<Stage> {
     STAGES.iter().filter(|(name, _)| names.iter().any(|held| held == name)).map(|(_, stage)| *stage).collect()
 }
 
-/// Whether a list says nothing, or has this.
+/// Whether a list is empty or contains the value.
 fn allows(list: &[String], wanted: &str) -> bool {
     list.is_empty() || list.iter().any(|held| held == wanted)
 }
@@ -246,7 +243,7 @@ impl Resources {
     }
 }
 
-/// `pods` are pods alone, `pods/log` their logs, `pods/*` pods with everything below them, `*/scale` the scale of all.
+/// `pods` matches pods alone, `pods/log` their logs, `pods/*` pods and all their subresources, `*/scale` every scale.
 fn is_meant(held: &str, asked: &Attributes) -> bool {
     let (resource, below) = (asked.resource.as_str(), asked.subresource.as_str());
     let is_whole = match held.strip_prefix(resource) {
@@ -259,7 +256,7 @@ fn is_meant(held: &str, asked: &Attributes) -> bool {
 }
 
 impl Said {
-    /// The names of fields that no policy has.
+    /// The paths of unknown fields.
     fn unknown(&self) -> Vec<String> {
         let mut found: Vec<String> = self.unknown.keys().cloned().collect();
         for (at, rule) in self.rules.iter().enumerate() {

@@ -1,10 +1,8 @@
-//! What is written down of one request, from its head to the end of its answer.
-//!
-//! Owns [`Trail`], which travels in the request's extensions.
+//! The audit state of one request, carried in its extensions until the response ends.
 //!
 //! # Invariants
-//! - Nothing is written before it is known who asks, or that nobody is.
-//! - Each stage is written once, also where the client leaves early.
+//! - Nothing is written before authentication has succeeded or the request is rejected.
+//! - Each stage is written once, even if the client disconnects.
 //!
 //! Source: k8s.io/apiserver `audit/{context,request}.go`, `endpoints/filters/{audit,authn_audit}.go`.
 
@@ -28,7 +26,7 @@ use crate::access::authorize::{Attributes, Judgement};
 use crate::answer::{Answer, Payload, word};
 use crate::asked::Asked;
 
-/// Bytes of the client's name for itself that are kept.
+/// A longer user agent is truncated.
 const AGENT_BYTES_MAX: usize = 1024;
 
 /// Cheap to clone.
@@ -38,18 +36,17 @@ pub(crate) struct Trail(Arc<Inner>);
 struct Inner {
     audit: Arc<Audit>,
     state: Mutex<State>,
-    /// What the request has to wait for.
+    /// Pending deliveries to blocking backends.
     deliveries: Mutex<Vec<Delivery>>,
 }
 
 #[derive(Default)]
 struct State {
     event: Event,
-    /// None until it is known who asks.
+    /// `None` until the policy is evaluated, after authentication.
     extent: Option<Extent>,
-    /// Whether the answer goes on as long as the client wants.
     goes_on: bool,
-    /// The request was refused before anybody was known; only the beginning of the answer is written.
+    /// The request was rejected without a user; only `ResponseStarted` is written.
     is_early: bool,
     is_over: bool,
 }
@@ -71,39 +68,39 @@ impl Trail {
         Trail(Arc::new(Inner { audit: Arc::clone(audit), state, deliveries: Mutex::default() }))
     }
 
-    /// Waits for those who must have what was written so far; false if one did not take it and the request is not to be done.
+    /// Waits for blocking backends; false if a strict one failed and the request must be rejected.
     pub(crate) async fn delivered(&self) -> bool {
         let deliveries = std::mem::take(&mut *self.0.deliveries.lock());
         if deliveries.is_empty() { true } else { join_all(deliveries).await.into_iter().all(|taken| taken) }
     }
 
-    /// What was asked for.
+    /// The request URI.
     pub(crate) fn uri(&self) -> String {
         self.0.state.lock().event.uri.clone()
     }
 
-    /// It is known who asks.
+    /// Records the authenticated caller and writes `RequestReceived`.
     pub(crate) fn received(&self, asked: &Asked, who: &Identity) {
         let state = &mut *self.0.state.lock();
         state.judge(&self.0.audit, asked, Some(who));
         self.0.write(state, Stage::RequestReceived);
     }
 
-    /// The request is refused before it is known who asks, or because nobody is.
+    /// Records a rejection before or by authentication.
     pub(crate) fn refused_early(&self, asked: &Asked) {
         let state = &mut *self.0.state.lock();
         state.judge(&self.0.audit, asked, None);
         state.is_early = true;
     }
 
-    /// The request is done for another than who sent it.
+    /// Records the impersonated user.
     pub(crate) fn impersonated(&self, who: &Identity, constraint: &str) {
         let mut state = self.0.state.lock();
         state.event.impersonated = Some(who.clone());
         constraint.clone_into(&mut state.event.constraint);
     }
 
-    /// It was judged whether they may.
+    /// Records the authorization decision.
     pub(crate) fn judged(&self, judged: &Judgement) {
         if !judged.allowed && !judged.error.is_empty() {
             return self.remark("authorization.k8s.io/reason", "internal error");
@@ -112,13 +109,13 @@ impl Trail {
         self.remark("authorization.k8s.io/reason", &judged.reason);
     }
 
-    /// Adds an annotation; one that is there stays.
+    /// Adds an annotation, unless the key is already set.
     pub(crate) fn remark(&self, name: &str, text: &str) {
         let mut state = self.0.state.lock();
         state.event.annotations.entry(name.to_owned()).or_insert_with(|| text.to_owned());
     }
 
-    /// The object of the body, complete as it will be judged.
+    /// Records the request's object, as admission will see it.
     pub(crate) fn given(&self, id: TypeId, object: &Object) {
         let state = &mut *self.0.state.lock();
         if state.level() < Level::Metadata {
@@ -157,7 +154,7 @@ impl Trail {
         }
     }
 
-    /// The answer begins; gives it back, to be sent. What it says last is written when it ends.
+    /// Records a response and returns it for sending. `ResponseComplete` is written when its body ends.
     pub(crate) fn answered(&self, answer: Answer) -> Answer {
         let level = self.0.state.lock().level();
         if level == Level::None {
@@ -259,7 +256,6 @@ impl State {
         self.extent.as_ref().map_or(Level::None, |extent| extent.level)
     }
 
-    /// Whether it is left out who owns which field.
     fn omits_owners(&self) -> bool {
         self.extent.as_ref().is_some_and(|extent| extent.omit_managed_fields)
     }
@@ -304,7 +300,7 @@ impl Inner {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.left_early();
-        // Nobody waits for the end of an answer that came in pieces.
+        // No request waits for the last event of a streamed response.
         let deliveries = std::mem::take(self.deliveries.get_mut());
         if let (false, Ok(runtime)) = (deliveries.is_empty(), Handle::try_current()) {
             runtime.spawn(join_all(deliveries));
@@ -313,7 +309,7 @@ impl Drop for Inner {
 }
 
 impl Inner {
-    /// Writes what is left to be said of a client that left before it was answered.
+    /// Writes the remaining stages for a client that disconnected before the response.
     fn left_early(&mut self) {
         let mut state = std::mem::take(self.state.get_mut());
         if state.is_over || state.extent.is_none() {
@@ -331,16 +327,16 @@ impl Inner {
     }
 }
 
-/// Writes the last stage when an answer that comes in pieces is dropped.
+/// Writes `ResponseComplete` when a streamed response is dropped.
 struct Ending {
     trail: Trail,
     media_type: String,
-    /// The pieces, if all of them are written.
+    /// The chunks, if the response body is logged.
     parts: Option<Vec<Bytes>>,
 }
 
 impl Ending {
-    /// The stream holds it.
+    /// Makes the stream's closure own the guard.
     fn stays(&self) {}
 
     fn take(&mut self, part: Option<&Bytes>) {
@@ -368,7 +364,7 @@ fn agent(text: &str) -> String {
     }
 }
 
-/// The addresses a request says it came through, and the one it did come from. Only the last is certain.
+/// Source IPs: those in forwarding headers, then the peer's address. Only the last is trustworthy.
 fn sources(headers: &HeaderMap, sender: Option<IpAddr>) -> Vec<String> {
     let address = |text: &str| text.trim().parse::<IpAddr>().ok();
     let mut found: Vec<IpAddr> = word(headers, "x-forwarded-for").split(',').filter_map(address).collect();

@@ -1,10 +1,8 @@
-//! Events sent to somebody else, in batches or one by one.
-//!
-//! Owns [`Webhook`], a [`Sink`], and the loop behind it.
+//! The audit webhook backend, batched or blocking.
 //!
 //! # Invariants
-//! - In batches no request waits, whatever becomes of them: what finds no room is lost, which is told.
-//! - Batches under way are bounded, as are the events that wait.
+//! - In batch mode no request waits: events that overflow the buffer are dropped, with a log line.
+//! - Buffered events and batches in flight are bounded.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/audit/{webhook,buffered,truncate}`; the numbers are those of `server/options/audit.go`.
 
@@ -23,25 +21,25 @@ use super::{Delivery, Sink};
 use crate::outgoing::{Network, Outgoing, Peer};
 use crate::server::Ambient;
 
-/// How long an answer may take; upstream's client tells whom it asks.
+/// Timeout of one call; upstream's client also sends it in the query.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
-/// How often a batch is sent until somebody takes it.
+/// Attempts per batch.
 const ATTEMPTS: usize = 5;
-/// Batches under way at once. Upstream has no limit, and its own note that it should: with the usual pauses a batch that nobody
-/// takes is there for minutes, ten new ones every second.
+/// Limit on batches in flight. Upstream has none, and notes that it should: with the default backoff a failing batch lives for
+/// minutes, while ten new ones start every second.
 const UNDER_WAY_MAX: u32 = 16;
-/// What an event alone begins with and one in a list does not.
+/// The prefix of a standalone event, which list items omit.
 const KIND: &[u8] = br#"{"kind":"Event","apiVersion":"audit.k8s.io/v1","#;
 const LIST: &[u8] = br#"{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":["#;
 
-/// Whom events are sent to, and how.
+/// The configuration of the audit webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookSettings {
-    /// Where.
+    /// The webhook's URL.
     pub url: String,
-    /// How they are known.
+    /// TLS settings and credentials.
     pub peer: Peer,
-    /// The first pause after a failure; later ones grow.
+    /// Delay before the first retry; later delays grow.
     pub pause: Duration,
     /// Whether requests wait.
     pub mode: Mode,
@@ -49,27 +47,27 @@ pub struct WebhookSettings {
     pub event_bytes_max: Option<usize>,
 }
 
-/// Who waits for whom.
+/// `--audit-webhook-mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Nobody waits.
+    /// Events are buffered; requests do not wait.
     Batch(Batches),
-    /// A request waits until its events are taken, or nobody takes them.
+    /// A request waits until its events are delivered or have failed.
     Blocking,
-    /// The same, and a request whose beginning nobody takes is not done.
+    /// As `Blocking`, and a request fails if its `RequestReceived` event does.
     BlockingStrict,
 }
 
-/// How events are put together.
+/// The settings of batch mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Batches {
-    /// Events that wait at most.
+    /// Maximum number of buffered events.
     pub waiting_max: usize,
-    /// Events of a batch at most.
+    /// Maximum events per batch.
     pub events_max: usize,
-    /// After this time a batch is sent however few it has.
+    /// Maximum wait before a partial batch is sent.
     pub time_max: Duration,
-    /// The time of one batch, and how many come at once after a pause; none for any number.
+    /// Interval between batches, and burst; `None` for no throttling.
     pub pace: Option<(Duration, u32)>,
 }
 
@@ -89,13 +87,13 @@ pub struct Webhook {
     caller: Arc<Caller>,
     mode: Mode,
     waiting: Option<mpsc::Sender<Waiting>>,
-    /// Whether it was told that events are lost.
+    /// Whether the current overflow has been logged.
     loses: AtomicBool,
 }
 
 enum Waiting {
     Event(Bytes),
-    /// Somebody wants to know when everything before was sent.
+    /// Signals when all earlier events are sent.
     Last(oneshot::Sender<()>),
 }
 
@@ -106,7 +104,7 @@ struct Caller {
 }
 
 impl Webhook {
-    /// Begins to send; must be called where tasks can run.
+    /// Starts the backend; needs a Tokio runtime.
     pub fn new(settings: WebhookSettings, network: Arc<dyn Network>, ambient: Arc<dyn Ambient>) -> Webhook {
         let mode = settings.mode;
         let caller = Arc::new(Caller { outgoing: Outgoing::new(network), ambient, settings });
@@ -134,7 +132,7 @@ impl Sink for Webhook {
             Err(_) if !self.loses.swap(true, Ordering::Relaxed) => {
                 tracing::error!(
                     url = self.caller.settings.url,
-                    "audit events are lost: too many wait to be sent"
+                    "dropping audit events: the webhook buffer is full"
                 );
             }
             Err(_) => {}
@@ -156,7 +154,7 @@ impl Sink for Webhook {
     }
 }
 
-/// Puts events together and sends them, until nobody writes any more.
+/// Batches and sends events until the channel closes.
 async fn run(caller: Arc<Caller>, batches: Batches, mut waiting: mpsc::Receiver<Waiting>) {
     let under_way = Arc::new(Semaphore::new(UNDER_WAY_MAX as usize));
     let mut pace = batches.pace.map(|(each, burst)| Pace::new(each, burst));
@@ -188,7 +186,7 @@ async fn run(caller: Arc<Caller>, batches: Batches, mut waiting: mpsc::Receiver<
         }
         if let Some(last) = last {
             drop(under_way.acquire_many(UNDER_WAY_MAX).await);
-            // Whoever asked may be gone.
+            // The waiter may be gone.
             let _ = last.send(());
         }
     }
@@ -201,7 +199,7 @@ impl Caller {
         if line.len() > most {
             tracing::error!(
                 bytes = line.len(),
-                "an audit event is lost: it is too large even without its objects"
+                "dropping audit event: it is too large even without its objects"
             );
             return None;
         }
@@ -209,7 +207,7 @@ impl Caller {
         Some(line.strip_prefix(KIND).map_or(line.to_vec(), |rest| [b"{", rest].concat()).into())
     }
 
-    /// Sends events until somebody takes them; says whether somebody did.
+    /// Sends a batch with retries; returns whether it was accepted.
     async fn deliver(&self, events: Vec<Bytes>) -> bool {
         let body = Bytes::from([LIST, &events.join(&b","[..]), b"]}\n"].concat());
         let mut pause = self.settings.pause;
@@ -219,7 +217,7 @@ impl Caller {
                 Err(why) => why,
             };
             if attempt == ATTEMPTS {
-                tracing::error!(events = events.len(), why, "audit events are lost: nobody takes them");
+                tracing::error!(events = events.len(), why, "dropping audit events: the webhook failed");
                 break;
             }
             self.ambient.sleep(pause).await;
@@ -240,6 +238,6 @@ impl Caller {
             .map_err(|error| error.to_string())?;
         let answer = self.outgoing.send(&*self.ambient, peer, request, ANSWER_TIME).await;
         let status = answer.map_err(|error| error.to_string())?.status();
-        if status.is_success() { Ok(()) } else { Err(format!("it answers {status}")) }
+        if status.is_success() { Ok(()) } else { Err(format!("the webhook returned {status}")) }
     }
 }

@@ -1,10 +1,8 @@
-//! Seats that a level does not need, lent to those that do.
-//!
-//! Owns [`Demand`], what a level needed lately, and [`share`], which divides all seats anew.
+//! Seat borrowing between priority levels.
 //!
 //! # Invariants
-//! - No level has fewer seats than it keeps for itself, nor more than it may borrow.
-//! - What is left is divided in proportion to what was needed.
+//! - A level's seats stay between its lower and upper limit.
+//! - The remainder is divided in proportion to recent demand.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol/apf_controller.go` (`updateBorrowingLocked`), `conc_alloc.go`.
 
@@ -12,24 +10,24 @@ use std::time::Duration;
 
 use super::level::Limits;
 
-/// How much of an older need counts after ten seconds: half of it after five minutes.
+/// Smoothing coefficient per ten seconds: a half-life of five minutes.
 const MEMORY: f64 = 0.977;
-/// Every level counts a little.
+/// Keeps every level's target above zero.
 const TARGET_MIN: f64 = 0.001;
-/// How often the proportion is halved in; more than the digits it has.
+/// Bisection steps; more than an `f64` has bits of precision.
 const STEPS: usize = 64;
 
-/// What a level needed, and what it may have.
+/// A level's demand and limits for one period.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Need {
     is_exempt: bool,
     limits: Limits,
-    /// The most that was needed at once, as far as the level must have it.
+    /// The peak demand, as far as the level is entitled to it.
     least: usize,
     target: f64,
 }
 
-/// Seats taken and wanted over time.
+/// Seat demand (executing and waiting) over time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     since: Duration,
@@ -56,7 +54,7 @@ impl Demand {
         Demand { since: now, at: now, seats: 0.0, most: 0.0, sums: (0.0, 0.0), smooth: 0.0 }
     }
 
-    /// So many seats are taken and wanted from now on.
+    /// Records the current demand.
     pub(super) fn set(&mut self, now: Duration, seats: usize) {
         self.pass(now);
         self.seats = real(seats);
@@ -70,7 +68,7 @@ impl Demand {
         self.sums.1 += passed * self.seats * self.seats;
     }
 
-    /// What was needed since this was asked last.
+    /// Ends the period and returns its demand.
     pub(super) fn need(&mut self, now: Duration, is_exempt: bool, limits: Limits) -> Need {
         self.pass(now);
         let time = now.saturating_sub(self.since).as_secs_f64();
@@ -107,13 +105,13 @@ pub(super) fn share(needs: &[Need]) -> Vec<usize> {
     needs.iter().map(|need| if need.is_exempt { need.least } else { count(seats(need)) }).collect()
 }
 
-/// What a level has at a proportion of its target.
+/// A level's seats at a proportion of its target.
 fn at(need: &Need, proportion: f64) -> f64 {
     let wanted = proportion * need.target.max(TARGET_MIN);
     wanted.min(real(need.limits.max)).max(real(need.least))
 }
 
-/// The proportion at which all levels together have `total` seats. Their sum grows with it, so it is found by halving.
+/// The proportion at which all levels together have `total` seats. The sum is monotonic, so bisection finds it.
 fn proportion(needs: &[Need], total: f64) -> f64 {
     let sum = |proportion: f64| needs.iter().map(|need| at(need, proportion)).sum::<f64>();
     let (mut low, mut high) = (0.0, (total + 1.0) / TARGET_MIN);

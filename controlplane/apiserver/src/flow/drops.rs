@@ -1,7 +1,7 @@
-//! After how long to try again, for who was turned away.
+//! The adaptive `Retry-After` of rejected requests.
 //!
 //! # Invariants
-//! - The time doubles while many are turned away, and falls by a second at a time.
+//! - It doubles while many requests are rejected, and falls by one second at a time.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol/dropped_requests_tracker.go`.
 
@@ -11,7 +11,7 @@ const SECONDS_MAX: u64 = 32;
 
 #[derive(Clone, Debug)]
 pub(super) struct Drops {
-    /// Seconds with how many were turned away in them; the last is the present one.
+    /// Rejections per second; the last entry is the current second.
     seconds: VecDeque<(u64, u64)>,
     wait: u64,
     raised: Option<u64>,
@@ -24,7 +24,7 @@ impl Default for Drops {
 }
 
 impl Drops {
-    /// One more, in this second; gives the seconds to wait.
+    /// Records a rejection; returns the seconds to wait.
     pub(super) fn count(&mut self, second: u64) -> u64 {
         match self.seconds.back_mut() {
             Some((last, count)) if *last == second => {

@@ -1,4 +1,4 @@
-//! Tests of priorities: whose turn it is, and how many go at once.
+//! Tests of API Priority and Fairness: classification, dispatch order and concurrency limits.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use super::queues::{Deal, Queues, dealt};
 use super::*;
 use crate::server::Sleep;
 
-/// A clock that is set by hand, in milliseconds. Nobody waits in it for ever.
+/// A manual clock in milliseconds. A sleep longer than zero never ends.
 #[derive(Default)]
 struct Clock(AtomicU64);
 

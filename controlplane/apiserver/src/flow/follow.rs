@@ -1,10 +1,8 @@
-//! The objects that say which requests have which priority.
-//!
-//! Owns following them, and telling in each FlowSchema whether its level is there.
+//! The configuration controller: watches FlowSchemas and PriorityLevelConfigurations, and sets the `Dangling` condition.
 //!
 //! # Invariants
-//! - Both kinds are taken over together.
-//! - What cannot be read leaves everything as it is.
+//! - Both kinds are applied together.
+//! - A failed read leaves the configuration unchanged.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol/apf_controller.go`.
 
@@ -26,21 +24,21 @@ use crate::server::Server;
 use crate::store::{Keys, Range, StoreError, Told};
 
 const GROUP: &str = "flowcontrol.apiserver.k8s.io";
-/// How often seats are lent anew, as upstream.
+/// The borrowing adjustment period, as upstream's.
 const LEND_EVERY: Duration = Duration::from_secs(10);
 /// Several objects are often written one after the other.
 const SETTLE: Duration = Duration::from_millis(100);
-/// After a store that did not answer.
+/// Delay after a store error.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// Upstream's name for who writes the conditions.
+/// Upstream's field manager for the condition.
 const MANAGER: &str = "api-priority-and-fairness-config-consumer-v1";
 
 impl Flows {
-    /// Follows the objects of the cluster until it is dropped.
+    /// Applies configuration changes until the future is dropped.
     pub(crate) async fn follow(&self, server: &Server) {
         loop {
             if let Err(error) = self.follow_until_change(server).await {
-                tracing::debug!(%error, "cannot follow the priorities of requests; trying again");
+                tracing::debug!(%error, "cannot watch the flow control configuration; retrying");
                 self.ambient.sleep(AGAIN_AFTER).await;
             }
         }
@@ -83,7 +81,7 @@ async fn read(server: &Server, kind: &'static str) -> Result<(Vec<Object>, u64),
     Ok((found.found.kept.iter().filter_map(open).collect(), found.revision))
 }
 
-/// Tells in a FlowSchema whether its level is there, unless it says so.
+/// Updates a FlowSchema's `Dangling` condition, unless it is current.
 async fn tell(server: &Server, schema: &Object, levels: &[Object]) {
     let text = |object: &Object, path: &[&str]| {
         object.at(path).and_then(Value::as_str).unwrap_or_default().to_owned()
@@ -124,6 +122,6 @@ async fn tell(server: &Server, schema: &Object, levels: &[Object]) {
     let Ok(request) = request else { return };
     let code = server.answer(&request).await.status();
     if !code.is_success() {
-        tracing::warn!(flow_schema = name, %code, "cannot tell in a FlowSchema whether its level is there");
+        tracing::warn!(flow_schema = name, %code, "failed to set the FlowSchema's Dangling condition");
     }
 }

@@ -1,10 +1,8 @@
-//! A level of priority: its seats, and who waits for one.
-//!
-//! Owns [`Level`], [`Seat`] and what a PriorityLevelConfiguration says.
+//! A priority level: its configuration, its seats and its waiting requests.
 //!
 //! # Invariants
-//! - A seat is given back when it is dropped, also by who left while waiting.
-//! - Whoever can go is woken in the same step.
+//! - A seat is released on drop, also if the client left while waiting.
+//! - Requests that can then be dispatched are woken in the same step.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol/apf_controller.go`.
 
@@ -23,12 +21,12 @@ use super::numbers::Runs;
 use super::queues::{Deal, Id, Queues};
 use crate::server::Ambient;
 
-/// What an object says of a level.
+/// The spec of a PriorityLevelConfiguration.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Setting {
     /// Without limits.
     is_exempt: bool,
-    /// Parts of all seats.
+    /// `nominalConcurrencyShares`.
     pub(super) shares: f64,
     /// Percent of its seats that others may have while it does not need them.
     lends: f64,
@@ -37,7 +35,7 @@ pub(super) struct Setting {
     deal: Deal,
 }
 
-/// Seats of a level: as it should have, and between which numbers that may move.
+/// A level's nominal seats, and the bounds for borrowing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Limits {
     pub(super) nominal: usize,
@@ -46,7 +44,7 @@ pub(super) struct Limits {
 }
 
 impl Setting {
-    /// Reads a PriorityLevelConfiguration: its name, its uid and what it says.
+    /// Reads a PriorityLevelConfiguration: name, UID and spec.
     pub(super) fn of(object: &Object) -> Option<(String, String, Setting)> {
         let (metadata, spec) = (object.object("metadata")?, object.object("spec")?);
         let is_exempt = spec.str("type") == Some("Exempt");
@@ -72,18 +70,18 @@ impl Setting {
         Some((text("name"), text("uid"), setting))
     }
 
-    /// That of masters.
+    /// The mandatory `exempt` level.
     pub(super) fn exempt() -> Setting {
         Setting { is_exempt: true, shares: 0.0, lends: 0.0, borrows: None, deal: Deal::default() }
     }
 
-    /// That of what no other level is for: nobody waits in it.
+    /// The mandatory `catch-all` level, which does not queue.
     pub(super) fn catch_all() -> Setting {
         Setting { is_exempt: false, shares: 5.0, ..Setting::exempt() }
     }
 }
 
-/// Numbers of objects are 32 bits wide.
+/// These API fields are 32 bits wide.
 fn small(number: i64) -> f64 {
     f64::from(i32::try_from(number).unwrap_or(i32::MAX))
 }
@@ -109,7 +107,7 @@ struct State {
     is_exempt: bool,
     limits: Limits,
     queues: Queues,
-    /// Who waits to be told.
+    /// Wakes queued requests on dispatch.
     waiting: HashMap<Id, oneshot::Sender<()>>,
     demand: Demand,
     drops: Drops,
@@ -121,7 +119,7 @@ pub(crate) struct Seat {
     level: Arc<Level>,
     ambient: Arc<dyn Ambient>,
     id: Id,
-    /// Counts it while it is taken.
+    /// Counts the request as executing in the metrics.
     pub(super) runs: Option<Runs>,
 }
 
@@ -149,7 +147,7 @@ impl Level {
         Level { uid, state: Mutex::new(state) }
     }
 
-    /// Takes over what an object says; what is under way goes on.
+    /// Applies a configuration; requests in flight continue.
     pub(super) fn set(&self, now: Duration, setting: Setting, limits: Limits) {
         let mut state = self.state.lock();
         state.is_exempt = setting.is_exempt;
@@ -167,7 +165,7 @@ impl Level {
         state.go_on(now);
     }
 
-    /// What the level needed since it was asked last.
+    /// The level's demand since the last call.
     pub(super) fn need(&self, now: Duration) -> Need {
         let mut state = self.state.lock();
         let (is_exempt, limits) = (state.is_exempt, state.limits);
@@ -182,15 +180,15 @@ impl Level {
         (nominal * 15).div_ceil(100).min(by_hand).max(1)
     }
 
-    /// One more request was turned away; gives after how many seconds to try again.
+    /// Records a rejection; returns the `Retry-After` in seconds.
     pub(super) fn dropped(&self, now: Duration) -> u64 {
         self.state.lock().drops.count(now.as_secs())
     }
 
-    /// Waits for seats, at most for `patience`.
+    /// Waits for seats, at most for `wait_max`.
     ///
     /// # Errors
-    /// There are none, in upstream's words: no place to wait, nobody waits here, or the time is over.
+    /// Upstream's reason: `queue-full`, `concurrency-limit` or `time-out`.
     pub(super) async fn enter(
         self: &Arc<Level>,
         ambient: &Arc<dyn Ambient>,
@@ -215,7 +213,7 @@ impl Level {
         };
         match future::select(told, ambient.sleep(patience)).await {
             Either::Left(_) => Ok(seat),
-            // Its turn may have come at the same moment.
+            // It may have been dispatched at the same moment.
             Either::Right(_) => {
                 let runs = self.state.lock().queues.is_running(seat.id);
                 runs.then_some(seat).ok_or("time-out")
@@ -225,11 +223,11 @@ impl Level {
 }
 
 impl State {
-    /// Lets everybody go whose turn it is.
+    /// Dispatches as many requests as possible.
     fn go_on(&mut self, now: Duration) {
         while let Some(id) = self.queues.next(now) {
             if let Some(tell) = self.waiting.remove(&id) {
-                // Who is gone gives the seat back by itself.
+                // A cancelled request releases its seat on drop.
                 let _ = tell.send(());
             }
         }

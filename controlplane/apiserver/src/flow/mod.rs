@@ -1,17 +1,16 @@
-//! Whose turn it is: priorities of requests, and fairness among those of one priority.
+//! API Priority and Fairness.
 //!
-//! Absent on purpose: seats for what watches of an object cost after a write, since an event is encoded once here, however many
-//! there are.
+//! Deliberately absent: extra seats for the watch events of a write, since an event is encoded once for all watchers.
 //!
 //! ```text
-//! request ── schema ── level ── hand of queues ── the shortest ── its turn ── seats ── answered
-//!            (who, what)        (by flow)                         (429 where it takes too long)
+//! request ── schema ── level ── hand of queues ── the shortest ── dispatch ── seats ── response
+//!            (user, resource)   (by flow)                         (429 where it takes too long)
 //! ```
 //!
 //! # Invariants
-//! - A request belongs to the first flow that fits ([`schema`]), and that to a level with seats of its own ([`level`]), so that
-//!   nobody fills more than a few of the queues of one level ([`queues`]).
-//! - Masters never wait.
+//! - A request belongs to the first matching FlowSchema ([`schema`]), and that to a priority level with its own seats
+//!   ([`priority_level`]), so a flow fills at most a few queues of one level ([`queue_set`]).
+//! - `system:masters` never waits.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol`, KEP-1040.
 
@@ -43,16 +42,16 @@ use level::{Level, Limits, Setting};
 use numbers::{Counts, Waits};
 use schema::FlowSchema;
 
-/// Upstream's name of the level without limits, and of its flow.
+/// The name of the mandatory unlimited level and of its FlowSchema.
 const EXEMPT: &str = "exempt";
-/// The same of what is left.
+/// The name of the mandatory fallback level and of its FlowSchema.
 const CATCH_ALL: &str = "catch-all";
 /// Bytes of a list that are worth a seat.
 const SEAT_BYTES: u64 = 100_000;
 /// Seats of a request at most.
 const SEATS_MAX: u64 = 10;
 
-/// Under which objects a request was counted. Clients are told the ids, which say nothing of names.
+/// The UIDs of the objects that a request matched. Clients get these, which do not reveal the names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Class {
     /// Of the FlowSchema.
@@ -61,7 +60,7 @@ pub(crate) struct Class {
     pub(crate) level: String,
 }
 
-/// It is not their turn, and will not be soon.
+/// A request rejected with 429.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Busy {
     pub(crate) class: Class,
@@ -79,7 +78,7 @@ pub(crate) struct Flows {
     numbers: Numbers,
 }
 
-/// What the objects of the cluster say.
+/// The current configuration.
 struct Rules {
     /// In the order in which they are tried.
     schemas: Vec<(FlowSchema, Arc<Counts>)>,
@@ -87,7 +86,7 @@ struct Rules {
 }
 
 impl Flows {
-    /// Flows with the two levels that there always are.
+    /// Starts with the two mandatory levels.
     pub(crate) fn new(total: usize, ambient: Arc<dyn Ambient>, numbers: Numbers) -> Flows {
         let rules = RwLock::new(Arc::new(Rules { schemas: Vec::new(), levels: HashMap::new() }));
         let flows = Flows { ambient, total, rules, lists: Mutex::default(), numbers };
@@ -95,7 +94,7 @@ impl Flows {
         flows
     }
 
-    /// Waits for a request's turn, for `patience` at most.
+    /// Classifies a request and waits for its seats, at most for `wait_max`.
     pub(crate) async fn enter(
         &self,
         who: &Identity,
@@ -135,12 +134,12 @@ impl Flows {
         usize::try_from(seats).unwrap_or(1).min(most.max(1))
     }
 
-    /// Remembers how long a list was.
+    /// Records a list's size, for the seat estimate of the next one.
     pub(crate) fn learn(&self, list: String, bytes: u64) {
         self.lists.lock().insert(list, bytes);
     }
 
-    /// Takes over the objects of the cluster: levels that are there keep what is under way.
+    /// Applies the cluster's configuration; existing levels keep their requests.
     fn take_over(&self, levels: &[Object], schemas: &[Object]) {
         let mut settings: Vec<(String, String, Setting)> = levels.iter().filter_map(Setting::of).collect();
         for (name, setting) in [(EXEMPT, Setting::exempt()), (CATCH_ALL, Setting::catch_all())] {
@@ -192,7 +191,7 @@ impl Flows {
     }
 }
 
-/// By what the lists of a kind are known, if the request is for one.
+/// The key under which a list's size is recorded; `None` if the request lists nothing.
 pub(crate) fn list(asked: &Asked) -> Option<String> {
     let info = &asked.info;
     let is_list = matches!(info.verb.as_str(), "list" | "watch") && info.name.is_empty();
@@ -205,7 +204,7 @@ pub(crate) fn list(asked: &Asked) -> Option<String> {
     })
 }
 
-/// A number for a flow, by which its queues are dealt.
+/// A flow's hash, for shuffle sharding.
 fn flow_id(schema: &str, apart: &str) -> u64 {
     let sum = Sha256::new().chain_update(schema).chain_update([0]).chain_update(apart).finalize();
     u64::from_le_bytes(*sum.first_chunk().expect("a sum has 32 bytes"))

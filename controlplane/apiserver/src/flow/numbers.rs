@@ -1,10 +1,9 @@
-//! How much waits, runs and is turned away, by flow and level.
+//! The `apiserver_flowcontrol_*` metrics, and guards that count a request while they live.
 //!
-//! Owns [`Numbers`], the families `apiserver_flowcontrol_*`, and guards that count while they live. Absent on purpose: upstream's
-//! samples for every nanosecond, and the inner values of its queues.
+//! Deliberately absent: upstream's per-nanosecond samples, and the internal values of its queues.
 //!
 //! # Invariants
-//! - Labels are names of objects of the cluster.
+//! - Label values are names of the cluster's objects.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol/metrics`.
 
@@ -18,7 +17,7 @@ use super::level::Limits;
 
 /// Upstream's buckets, in seconds.
 const SECONDS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
-/// Upstream's word for a client that left before its turn.
+/// Upstream's reason for a client that left before dispatch.
 const CANCELLED: &str = "cancelled";
 
 #[derive(Clone)]
@@ -42,49 +41,49 @@ impl Numbers {
         Numbers {
             dispatched: registry.counters(
                 "apiserver_flowcontrol_dispatched_requests_total",
-                "Requests whose turn came.",
+                "Requests dispatched by API Priority and Fairness.",
                 flow,
             ),
             rejected: registry.counters(
                 "apiserver_flowcontrol_rejected_requests_total",
-                "Requests that were turned away, and why.",
+                "Requests rejected by API Priority and Fairness, by reason.",
                 &["flow_schema", "priority_level", "reason"],
             ),
             waiting: registry.gauges(
                 "apiserver_flowcontrol_current_inqueue_requests",
-                "Requests that wait for their turn.",
+                "Requests waiting in queues.",
                 flow,
             ),
             waited: registry.histograms(
                 "apiserver_flowcontrol_request_wait_duration_seconds",
-                "How long requests waited, by whether their turn came.",
+                "Time that requests spent in queues, by whether they were executed.",
                 &["execute", "flow_schema", "priority_level"],
                 Box::from(SECONDS),
             ),
             running: registry.gauges(
                 "apiserver_flowcontrol_current_executing_requests",
-                "Requests under way; of watches, those that tell what existed.",
+                "Requests executing; watches count while they send their initial events.",
                 flow,
             ),
             seats: registry.gauges(
                 "apiserver_flowcontrol_current_executing_seats",
-                "Seats that those take.",
+                "Seats occupied by executing requests.",
                 flow,
             ),
             nominal: limit(
                 "apiserver_flowcontrol_nominal_limit_seats",
-                "Seats that a level is meant to have.",
+                "Nominal seats of a priority level.",
             ),
-            least: limit("apiserver_flowcontrol_lower_limit_seats", "Seats that a level keeps for itself."),
+            least: limit("apiserver_flowcontrol_lower_limit_seats", "Minimum seats of a priority level."),
             most: limit(
                 "apiserver_flowcontrol_upper_limit_seats",
-                "Seats of a level with all it may borrow.",
+                "Maximum seats of a priority level, with borrowing.",
             ),
-            now: limit("apiserver_flowcontrol_current_limit_seats", "Seats that a level has now."),
+            now: limit("apiserver_flowcontrol_current_limit_seats", "Current seats of a priority level."),
         }
     }
 
-    /// Those of one FlowSchema, looked up once.
+    /// The metrics of one FlowSchema, looked up once.
     pub(super) fn of(&self, schema: &str, level: &str) -> Arc<Counts> {
         let flow = &[schema, level];
         Arc::new(Counts {
@@ -112,7 +111,7 @@ impl Numbers {
     }
 }
 
-/// The numbers of one flow.
+/// The metrics of one FlowSchema.
 pub(super) struct Counts {
     dispatched: Arc<Counter>,
     waiting: Arc<Gauge>,
@@ -125,7 +124,7 @@ pub(super) struct Counts {
     level: String,
 }
 
-/// A request that waits. Dropped before its turn, it counts as one whose client left.
+/// Counts a queued request; if dropped before dispatch, as cancelled.
 pub(super) struct Waits {
     counts: Arc<Counts>,
     since: Duration,
@@ -138,7 +137,7 @@ impl Waits {
         Waits { counts, since, is_over: false }
     }
 
-    /// Its turn has come.
+    /// Counts the request as dispatched.
     pub(super) fn runs(mut self, now: Duration, seats: usize) -> Runs {
         self.is_over = true;
         let counts = Arc::clone(&self.counts);
@@ -150,7 +149,7 @@ impl Waits {
         Runs { counts, seats }
     }
 
-    /// It is turned away, for one of upstream's reasons.
+    /// Counts the request as rejected, for one of upstream's reasons.
     pub(super) fn ends(mut self, now: Duration, reason: &str) {
         self.is_over = true;
         self.counts.refused.observe_duration(now.saturating_sub(self.since));
@@ -173,7 +172,7 @@ impl Counts {
     }
 }
 
-/// A request under way.
+/// Counts an executing request.
 pub(super) struct Runs {
     counts: Arc<Counts>,
     seats: f64,

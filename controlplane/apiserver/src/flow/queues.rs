@@ -1,12 +1,11 @@
-//! The queues of one level: who goes next.
-//!
-//! Owns [`Queues`], a pure core.
+//! Fair queuing with shuffle sharding for one priority level; pure, with the time passed in.
 //!
 //! # Invariants
-//! - A flow is dealt a hand of the queues and takes the emptiest of them, so that two flows rarely share all.
-//! - Of the queues the one goes next that has had least, as if each had had its share of the seats all the time.
-//! - A queue without requests earns nothing meanwhile. Other than upstream, a queue may always run one request of one seat, also
-//!   where all seats are taken: whoever asks for little does not wait until the lists of others are written.
+//! - A flow is dealt a hand of queues and joins the emptiest, so two flows rarely share all of theirs.
+//! - The queue with the earliest virtual finish time is served next.
+//! - An idle queue accumulates no credit.
+//! - Unlike upstream, a queue may always run one single-seat request, even if all seats are taken, so that small requests do not
+//!   wait for other flows' lists.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol/fairqueuing/queueset` (its package comment has the reasons),
 //! `util/shufflesharding`.
@@ -14,13 +13,13 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-/// What a request is thought to take on one seat until it is known, in seconds.
+/// The assumed service time of a request, until the real one is known.
 const GUESS: f64 = 0.003;
 
-/// How requests of a level wait.
+/// The `queuing` section of a priority level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Deal {
-    /// Queues; 0 where nobody waits.
+    /// Number of queues; 0 rejects instead of queuing.
     pub(super) queues: usize,
     /// How many of them a flow is dealt.
     pub(super) hand: usize,
@@ -28,22 +27,22 @@ pub(super) struct Deal {
     pub(super) length_max: usize,
 }
 
-/// By what a request is known here.
+/// Identifies a request within its queue set.
 pub(super) type Id = u64;
 
 /// Work is in seat-seconds.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     deal: Deal,
-    /// Seats for all; none for no limit.
+    /// The concurrency limit in seats; `None` for no limit.
     limit: Option<usize>,
     queues: Vec<Queue>,
     requests: HashMap<Id, Request>,
-    /// Work that each queue with requests could have had since the beginning.
+    /// Virtual time (upstream's R): the work that each active queue could have received so far.
     progress: f64,
     /// When that was brought up to date.
     at: Duration,
-    /// The queue that went last.
+    /// The queue that was served last.
     last: usize,
     arrivals: Id,
     seats: Seats,
@@ -58,7 +57,7 @@ struct Seats {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<Id>,
-    /// Work of those.
+    /// Estimated work of the waiting requests.
     work: f64,
     running: usize,
     /// The progress at which its next request is due.
@@ -70,9 +69,9 @@ struct Request {
     /// None where there are no queues.
     queue: Option<usize>,
     seats: usize,
-    /// The progress when it came.
+    /// The progress at its arrival.
     came: f64,
-    /// Since when it runs.
+    /// Time of dispatch.
     since: Option<Duration>,
 }
 
@@ -92,12 +91,12 @@ impl Queues {
         self.seats.taken + self.seats.wanted
     }
 
-    /// Whether a request goes on.
+    /// Whether a request is executing.
     pub(super) fn is_running(&self, id: Id) -> bool {
         self.requests.get(&id).is_some_and(|request| request.since.is_some())
     }
 
-    /// Changes how requests wait. Queues that are too many stay until they are empty.
+    /// Applies a configuration. Surplus queues stay until they are empty.
     pub(super) fn set(&mut self, deal: Deal) {
         self.deal = deal;
         let queues = self.queues.len().max(deal.queues);
@@ -111,7 +110,7 @@ impl Queues {
         self.limit = seats;
     }
 
-    /// A request comes; none if it must go away again. It runs once [`Queues::next`] has given it.
+    /// Enqueues a request; `None` if it is rejected. It runs once [`QueueSet::next`] has returned it.
     pub(super) fn arrive(&mut self, now: Duration, flow: u64, seats: usize) -> Option<Id> {
         self.pass(now);
         let id = self.arrivals;
@@ -142,7 +141,7 @@ impl Queues {
         Some(id)
     }
 
-    /// The next request whose turn it is; it runs from now on.
+    /// Dispatches the next request, if any can run.
     pub(super) fn next(&mut self, now: Duration) -> Option<Id> {
         self.pass(now);
         if self.seats.wanted == 0 || self.limit == Some(0) {
@@ -168,7 +167,7 @@ impl Queues {
         Some(id)
     }
 
-    /// Of the queues whose next request is such a one, the queue that is due first, and the seats of that request.
+    /// Among the queues whose head satisfies `is_such`, the one due first, and the seats of its head.
     fn first(&self, is_such: impl Fn(&Queue, &Request) -> bool) -> Option<(usize, usize)> {
         let count = self.queues.len();
         let mut first: Option<(f64, usize, usize)> = None;
@@ -195,7 +194,7 @@ impl Queues {
         let queue = &mut self.queues[at];
         if let Some(since) = request.since {
             queue.running -= 1;
-            // It was charged for what was guessed.
+            // Corrects the estimate that was charged at dispatch.
             let took = now.saturating_sub(since).as_secs_f64();
             queue.due += real(request.seats) * (took - GUESS);
         } else {
@@ -206,7 +205,7 @@ impl Queues {
         self.trim();
     }
 
-    /// Whether there are seats. What is wider than all of them runs alone.
+    /// Whether enough seats are free. A request wider than the limit runs alone.
     fn fits(&self, seats: usize) -> bool {
         match self.limit {
             None => true,
@@ -226,7 +225,7 @@ impl Queues {
         }
     }
 
-    /// Nothing is due before it came: a queue saves no time that it could not use.
+    /// A request is never due before its arrival, so a queue cannot save up unused time.
     fn bound(&mut self, at: usize) {
         if let Some(first) = self.queues[at].waiting.front() {
             let came = self.requests[first].came;
@@ -234,7 +233,7 @@ impl Queues {
         }
     }
 
-    /// Of the queues that a flow is dealt, the one with the least work. Each time another is looked at first.
+    /// The queue with the least work in a flow's hand. The starting point rotates, to break ties.
     fn emptiest(&self, flow: u64) -> usize {
         let hand = dealt(flow, self.deal.queues, self.deal.hand.max(1));
         let from = usize::try_from(self.arrivals % hand.len() as u64).unwrap_or_default();
@@ -253,7 +252,7 @@ impl Queues {
     }
 }
 
-/// Different cards of a deck, drawn by a number: the same for the same number.
+/// Deals distinct cards from a deck, deterministically from a hash.
 pub(super) fn dealt(mut number: u64, deck: usize, hand: usize) -> Vec<usize> {
     let mut drawn: Vec<usize> = Vec::with_capacity(hand);
     for left in (deck.saturating_sub(hand) + 1..=deck).rev() {

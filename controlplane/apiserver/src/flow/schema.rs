@@ -1,7 +1,4 @@
-//! Which requests are a flow, and of which level.
-//!
-//! # Invariants
-//! - Pure.
+//! FlowSchema matching: a request's priority level and flow distinguisher, as pure functions.
 //!
 //! Source: k8s.io/apiserver `util/flowcontrol/rule.go`.
 
@@ -26,7 +23,7 @@ pub(super) struct FlowSchema {
     rules: Vec<Rule>,
 }
 
-/// What tells the flows of one schema apart.
+/// The `distinguisherMethod`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Apart {
     Nothing,
@@ -56,7 +53,7 @@ struct Resources {
     groups: Vec<String>,
     resources: Vec<String>,
     namespaces: Vec<String>,
-    /// Whether what is in no namespace is meant too.
+    /// `clusterScope`.
     cluster: bool,
 }
 
@@ -87,12 +84,12 @@ impl FlowSchema {
         }
     }
 
-    /// That of masters, who never wait.
+    /// The mandatory `exempt` schema, for `system:masters`.
     pub(super) fn exempt() -> FlowSchema {
         FlowSchema::own(EXEMPT, 1, Apart::Nothing, &[MASTERS])
     }
 
-    /// That of everybody else.
+    /// The mandatory `catch-all` schema.
     pub(super) fn catch_all() -> FlowSchema {
         FlowSchema::own(CATCH_ALL, 10_000, Apart::User, &[UNAUTHENTICATED, AUTHENTICATED])
     }
@@ -110,12 +107,10 @@ impl FlowSchema {
         FlowSchema { level: name.clone(), name, uid, precedence, apart, rules: vec![rule] }
     }
 
-    /// Whether a request is of this flow.
     pub(super) fn fits(&self, who: &Identity, asked: &Attributes) -> bool {
         self.rules.iter().any(|rule| rule.fits(who, asked))
     }
 
-    /// What tells this request's flow from others of the schema.
     pub(super) fn tells_apart<'a>(&self, who: &'a Identity, asked: &'a Attributes) -> &'a str {
         match self.apart {
             Apart::Nothing => "",

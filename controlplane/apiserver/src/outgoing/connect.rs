@@ -1,8 +1,8 @@
-//! Connections to others: a stream of bytes, and TLS on it.
+//! Outgoing connections: dialing and the TLS handshake.
 //!
 //! # Invariants
-//! - TLS always, but for URLs that say `http`.
-//! - HTTP/1.1, so that requests spread over those behind a name.
+//! - TLS is used unless the URL's scheme is `http`.
+//! - The protocol is HTTP/1.1, so that requests spread over the backends behind a name.
 //!
 //! Source: k8s.io/apiserver `util/webhook/client.go`.
 
@@ -22,7 +22,7 @@ use tower::Service;
 
 use super::Network;
 
-/// What bytes go through.
+/// A bidirectional byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -64,7 +64,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// What is said of somebody who cannot be reached, in Go's words.
+/// A dial error with Go's message.
 fn unreached(host: &str, port: u16, error: &io::Error) -> io::Error {
     let why = match error.kind() {
         io::ErrorKind::NotFound => return io::Error::other(format!("dial tcp: lookup {host}: no such host")),
@@ -78,7 +78,7 @@ fn unreached(host: &str, port: u16, error: &io::Error) -> io::Error {
     io::Error::other(format!("dial tcp {host}:{port}: {why}"))
 }
 
-/// There is nothing to tell hyper of it.
+/// There is no connection metadata for hyper.
 impl Connection for Box<dyn Stream> {
     fn connected(&self) -> Connected {
         Connected::new()

@@ -1,8 +1,8 @@
-//! Who this server says it is to others: a file like a kubeconfig.
+//! The server's credentials for webhooks, from a kubeconfig file.
 //!
 //! # Invariants
-//! - A user is found by the host and port that is called, or by the end of its name behind `*.`.
-//! - Files are read by whoever has them, at the start.
+//! - A user is selected by the host and port that is called, or by a `*.` wildcard.
+//! - Referenced files are read once, through the function passed in.
 //!
 //! Source: k8s.io/apiserver `util/webhook/authentication.go`; client-go `tools/clientcmd/api/v1`.
 
@@ -19,12 +19,12 @@ use serde_json::Value;
 
 use super::Peer;
 
-/// A file that says too little, or something that is not supported.
+/// An incomplete or unsupported kubeconfig.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CredentialsError(String);
 
-/// What is shown to a peer.
+/// The client credentials for one peer.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Login {
     /// Certificate and key, as PEM.
@@ -38,11 +38,11 @@ pub struct Credentials {
     users: HashMap<String, Arc<Login>>,
     /// The user of the current context.
     current: Option<Arc<Login>>,
-    /// Where the current context leads, and who must be there.
+    /// URL and TLS settings of the current context's cluster.
     server: Option<(String, Peer)>,
 }
 
-/// Without what is secret.
+/// Omits the secrets.
 impl fmt::Debug for Login {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = (self.certificate.is_some(), self.authorization.is_some());
@@ -64,7 +64,7 @@ impl Credentials {
     /// Reads a file; `read` gives the content of those it names.
     ///
     /// # Errors
-    /// No kubeconfig, a file that cannot be read, or what this server does not do.
+    /// The kubeconfig is malformed or uses an unsupported feature, or a file cannot be read.
     pub fn new(
         text: &Bytes,
         read: impl Fn(&str) -> Result<Vec<u8>, String>,
@@ -88,7 +88,7 @@ impl Credentials {
             None => None,
             Some(cluster) => {
                 if cluster["insecure-skip-tls-verify"] == true {
-                    return Err(refused(&"insecure-skip-tls-verify: name the authority instead"));
+                    return Err(refused(&"insecure-skip-tls-verify: not supported, set certificate-authority"));
                 }
                 let peer = Peer {
                     authorities: content(&cluster, "certificate-authority", &read)?.unwrap_or_default(),
@@ -102,7 +102,7 @@ impl Credentials {
         Ok(Credentials { users, current, server })
     }
 
-    /// Reads a file by its name; those it names stand beside it unless they say where.
+    /// Reads a kubeconfig by name; relative paths in it are resolved against its directory.
     ///
     /// # Errors
     /// As [`Credentials::new`].
@@ -118,12 +118,12 @@ impl Credentials {
         })
     }
 
-    /// Where the current context leads: a URL, and who must be there.
+    /// URL and TLS settings of the current context's cluster.
     pub fn server(&self) -> Option<(&str, &Peer)> {
         self.server.as_ref().map(|(url, peer)| (url.as_str(), peer))
     }
 
-    /// What is shown to a host at a port.
+    /// The credentials for a host and port.
     pub(crate) fn login(&self, host: &str, port: u16) -> Arc<Login> {
         let full = format!("{host}:{port}");
         let alone = (port == 443).then_some(host);
@@ -139,7 +139,7 @@ fn refused(why: &dyn fmt::Display) -> CredentialsError {
     CredentialsError(why.to_string())
 }
 
-/// What a field holds: the content itself, in base64, or the name of a file.
+/// The content of a field: base64 in `<name>-data`, or the file that `<name>` names.
 fn content(
     object: &Value,
     name: &str,
@@ -157,7 +157,7 @@ fn content(
 fn login(user: &Value, read: &impl Fn(&str) -> Result<Vec<u8>, String>) -> Result<Login, CredentialsError> {
     for name in ["exec", "auth-provider", "as"] {
         if !user[name].is_null() {
-            return Err(refused(&format!("{name} is not supported: name a certificate or a token")));
+            return Err(refused(&format!("{name} is not supported: use a certificate or a token")));
         }
     }
     let text = |name: &str| user[name].as_str().filter(|text| !text.is_empty());

@@ -1,10 +1,7 @@
-//! What kept an answer from coming, in the words of Go's client.
-//!
-//! Owns [`CallError`] and the texts.
+//! Errors of outgoing requests. The messages are those of Go's client, which users look up in their webhooks' documentation.
 //!
 //! # Invariants
-//! - People look for these words in the documentation of their webhooks.
-//! - A URL stands in them, a body or a credential never.
+//! - A message may contain a URL, but never a body or a credential.
 //!
 //! Source: Go, `net/http`, `net/url`, `crypto/x509`.
 
@@ -21,13 +18,13 @@ use rustls::CertificateError;
 #[error("{text}")]
 pub struct CallError {
     text: String,
-    /// Whether the time was over.
+    /// Whether the request timed out.
     pub is_late: bool,
-    /// Whether the connection broke, which happens to a server that starts anew.
+    /// Whether the connection broke, as when the peer restarts.
     pub is_reset: bool,
 }
 
-/// What a request was, for errors about it.
+/// A request's method and URL, as the prefix of its errors.
 pub(super) struct Asked(String);
 
 impl Asked {
@@ -50,10 +47,10 @@ impl Asked {
         CallError { text, is_late: true, is_reset: false }
     }
 
-    /// An answer that began and did not end.
+    /// A failure while reading the response body.
     pub(super) fn broken(&self, error: &(dyn Error + 'static)) -> CallError {
         let cause = if error.is::<LengthLimitError>() {
-            "the answer is too long".to_owned()
+            "the response is too large".to_owned()
         } else {
             format!(
                 "unexpected error when reading response body. Please retry. Original error: {}",
@@ -76,7 +73,7 @@ pub(super) fn cause(error: &(dyn Error + 'static)) -> String {
         if let Some(error) = innermost.downcast_ref::<rustls::Error>() {
             return tls(error);
         }
-        // An error of the system may hold another, which its chain does not show.
+        // An `io::Error` may wrap an error that `source` skips.
         let inner = innermost.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         let next = inner.map(|inner| inner as &(dyn Error + 'static)).or_else(|| innermost.source());
         match next {
@@ -89,7 +86,7 @@ pub(super) fn cause(error: &(dyn Error + 'static)) -> String {
 fn tls(error: &rustls::Error) -> String {
     let rustls::Error::InvalidCertificate(error) = error else { return format!("tls: {error}") };
     let why = match error {
-        // One that another authority of the same name signed.
+        // `BadSignature`: signed by another CA of the same name.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "certificate signed by unknown authority".to_owned()
         }

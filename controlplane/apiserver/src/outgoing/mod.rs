@@ -1,11 +1,9 @@
-//! Requests that the server sends to others: to webhooks, to whoever issues tokens, and those that extension servers answer.
-//!
-//! Owns [`Network`], what they take from the world, [`Peer`], who is asked, and [`Outgoing`], the client.
+//! The HTTP client for webhooks, OIDC issuers and aggregated API servers.
 //!
 //! # Invariants
-//! - An answer is bounded in size and time, unless it is passed on to a client as it comes.
-//! - A redirection is an answer like any other, since whoever is asked must not choose whom this server talks to.
-//! - What is sent and what comes back stands in no log.
+//! - A response is bounded in size and time, unless it is streamed on to a client.
+//! - Redirects are not followed, since a peer must not choose where this server connects.
+//! - Requests and responses are never logged.
 //!
 //! Source: k8s.io/apiserver `util/webhook`.
 
@@ -49,25 +47,25 @@ use crate::answer::BrokenOff;
 use crate::server::Ambient;
 use connect::Connector;
 
-/// The largest answer that is read: a patch of all that a request may carry, in base64, and some words.
+/// The largest response that is read: a base64 patch of the maximum request size, plus a margin.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Peers whose connections are kept at most, as upstream's.
+/// Limit on peers with pooled connections, as upstream's.
 const PEERS_MAX: usize = 200;
-/// Connections to one peer that are kept while nobody needs them.
+/// Limit on idle connections per peer.
 const IDLE_MAX: usize = 8;
-/// How long they are kept; Go's client has the same.
+/// Idle timeout, as in Go's client.
 const IDLE_TIME: Duration = Duration::from_secs(90);
 
-/// What the client takes from the world.
+/// The client's interface to the network.
 pub trait Network: Send + Sync {
-    /// Connects to a port of a host, which is a name or an address. A name that nobody knows is `NotFound`.
+    /// Connects to a host, given by name or address. An unresolvable name is `NotFound`.
     fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>;
 
-    /// The authorities that this machine trusts, for peers that nobody names any for.
+    /// The system's root CAs, for peers without a CA bundle.
     fn authorities(&self) -> Vec<CertificateDer<'static>>;
 }
 
-/// A world without others.
+/// A network in which every host is unreachable.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Nowhere;
 
@@ -81,22 +79,22 @@ impl Network for Nowhere {
     }
 }
 
-/// How somebody is reached, and known to be the one.
+/// The connection settings for one remote server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Peer {
-    /// Who may have signed the certificate, as PEM; without any, those whom the machine trusts.
+    /// CA certificates as PEM; if empty, the system's roots.
     pub authorities: Bytes,
-    /// What the certificate must be for, where it is not the host of the URL.
+    /// TLS server name; if empty, the host of the URL.
     pub name: String,
     /// Host and port to connect to, where they are not those of the URL.
     pub address: Option<(String, u16)>,
-    /// Whether anybody there is taken for the one.
+    /// Whether any server certificate is accepted.
     pub is_unchecked: bool,
-    /// Who this server says it is.
+    /// This server's client credentials.
     pub login: Arc<Login>,
 }
 
-/// The body of a request on its way to somebody else.
+/// The body of an outgoing request.
 pub(crate) type Rest = UnsyncBoxBody<Bytes, BrokenOff>;
 
 pub struct Outgoing {
@@ -111,15 +109,15 @@ impl Default for Outgoing {
 }
 
 impl Outgoing {
-    /// A client in a world.
+    /// Creates a client on a network.
     pub fn new(network: Arc<dyn Network>) -> Outgoing {
         Outgoing { network, clients: Mutex::default() }
     }
 
-    /// Sends a request and gives the whole answer, whatever its status.
+    /// Sends a request and returns the whole response, whatever its status.
     ///
     /// # Errors
-    /// Nobody there, somebody else there, an answer that is too long or comes too late.
+    /// Connection or TLS failure, an oversized response, or a timeout.
     pub async fn send(
         &self,
         ambient: &dyn Ambient,
@@ -127,7 +125,7 @@ impl Outgoing {
         mut request: Request<Bytes>,
         within: Duration,
     ) -> Result<Response<Bytes>, CallError> {
-        // What is secret is not told in the open; client-go leaves it out, too.
+        // Credentials are not sent over plain HTTP; client-go omits them too.
         if request.uri().scheme_str() != Some("http") {
             peer.login.add_to(request.headers_mut());
         }
@@ -149,12 +147,12 @@ impl Outgoing {
         }
     }
 
-    /// Sends a request whose body may still be on its way, and gives the answer as soon as it begins.
+    /// Sends a request with a streaming body; returns as soon as the response headers arrive.
     ///
     /// # Errors
-    /// Why there is none, in Go's words.
+    /// The failure, with Go's message.
     /// # Cancel safety
-    /// Dropping it, or the answer before its end, ends the connection.
+    /// Dropping the future, or the response before its end, closes the connection.
     pub(crate) async fn pass(
         &self,
         peer: &Peer,
@@ -190,7 +188,7 @@ impl Outgoing {
     }
 }
 
-/// A body that is there.
+/// A body that is already in memory.
 pub(crate) fn whole(body: Bytes) -> Rest {
     Full::new(body).map_err(|never| match never {}).boxed_unsync()
 }

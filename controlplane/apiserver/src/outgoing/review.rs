@@ -1,10 +1,8 @@
-//! A question to somebody else: an object is sent, and comes back with an answer.
-//!
-//! Owns [`Outgoing::ask`] and what is said of answers that are none.
+//! Review calls to webhooks: an object is posted, and returned with a status or response.
 //!
 //! # Invariants
-//! - The object that comes back has the kind that was sent.
-//! - The words for everything else are those of upstream's client.
+//! - The returned object has the kind that was sent.
+//! - Anything else is an error with the message of upstream's client.
 //!
 //! Source: client-go `rest/request.go`; k8s.io/apimachinery `api/errors` (`NewGenericServerResponse`).
 
@@ -22,15 +20,15 @@ use crate::metadata;
 use crate::server::Ambient;
 use keelson_schema::go::quoted;
 
-/// So much of an answer in words is told on.
+/// Bytes of a text response that are quoted in an error.
 const WORDS_BYTES_MAX: usize = 2048;
 
-/// How often somebody is asked who fails.
+/// Attempts per review, including retries.
 const ATTEMPTS: usize = 5;
-/// How long the first pause is where nothing else is said.
+/// Default delay before the first retry.
 pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 
-/// The kind of a question.
+/// Group, version and kind of a review.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Form {
     pub(crate) group: &'static str,
@@ -39,7 +37,7 @@ pub(crate) struct Form {
 }
 
 impl Form {
-    /// As whom upstream asks.
+    /// Upstream's user agent for this kind.
     fn agent(self) -> &'static str {
         match self.group {
             "admission.k8s.io" | "apiextensions.k8s.io" => "kube-apiserver-admission",
@@ -48,7 +46,7 @@ impl Form {
         }
     }
 
-    /// An object that says its kind.
+    /// The object with `apiVersion` and `kind` set.
     fn of(self, object: &Object) -> Object {
         let Form { group, version, kind } = self;
         let mut object = object.clone();
@@ -58,19 +56,19 @@ impl Form {
     }
 }
 
-/// An answer that is none.
+/// A failed review call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AskError {
-    /// Nobody answered.
+    /// No response.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// Another status than success, or something that is no such object.
+    /// An error status, or a body that is not the expected object.
     #[error("{text}")]
     Refused { status: u16, text: String },
 }
 
 impl Outgoing {
-    /// Sends an object to a URL and gives the one that comes back.
+    /// Posts a review and returns the decoded response.
     pub(crate) async fn ask(
         &self,
         ambient: &dyn Ambient,
@@ -95,7 +93,7 @@ impl Outgoing {
         read(schema, form, &answer)
     }
 
-    /// The same several times while there is hope, with pauses that grow from the first.
+    /// As [`Outgoing::review`], with retries of transient errors and exponential backoff from `pause`.
     pub(crate) async fn insist(
         &self,
         ambient: &dyn Ambient,
@@ -117,7 +115,6 @@ impl Outgoing {
 }
 
 impl AskError {
-    /// Whether somebody who asks again may be answered.
     fn may_pass(&self) -> bool {
         match self {
             AskError::Call(error) => error.is_reset,
@@ -142,7 +139,7 @@ fn read(schema: Schema, form: Form, answer: &Response<Bytes>) -> Result<Object, 
         )));
     }
     let default = TypeMeta { group: form.group.into(), version: form.version.into(), kind: form.kind.into() };
-    // What does not say that it is JSON may be YAML.
+    // A body that is not declared as JSON may be YAML.
     let is_json = media_type.is_none_or(|found| found.starts_with("application/json"));
     let format =
         if is_json || body.trim_ascii_start().starts_with(b"{") { Format::Json } else { Format::Yaml };
@@ -156,13 +153,13 @@ fn read(schema: Schema, form: Form, answer: &Response<Bytes>) -> Result<Object, 
     Ok(decoded.object)
 }
 
-/// Upstream's client names its list of kinds by the line that made it.
+/// Upstream names its scheme after the source line that created it.
 fn undecodable(why: String) -> String {
     let is_unknown = why.starts_with("no kind ") || why.starts_with("no version ");
     if is_unknown { format!(r#"{why} in scheme "pkg/runtime/scheme.go:111""#) } else { why }
 }
 
-/// The message of an answer that is a Status of its own.
+/// The message of a response that is a failure Status.
 fn said(schema: Schema, body: &Bytes) -> Option<String> {
     let default = TypeMeta { group: String::new(), version: "v1".to_owned(), kind: String::new() };
     let decoded = codec::decode(schema, Format::Json, body, Some(&default), false).ok()?;
@@ -170,7 +167,7 @@ fn said(schema: Schema, body: &Bytes) -> Option<String> {
     failed.then(|| decoded.object.get("message").and_then(Value::as_str).unwrap_or_default().to_owned())
 }
 
-/// What is said of an answer with a status that nobody expects.
+/// Upstream's generic message for an unexpected status code.
 fn unexpected(answer: &Response<Bytes>) -> String {
     let media_type = word(answer.headers(), header::CONTENT_TYPE.as_str());
     let is_text = media_type.is_empty() || media_type.starts_with("text/");

@@ -1,11 +1,8 @@
-//! Where those are who stand behind a service.
-//!
-//! Owns [`Reference`] and the way to an address, and the [`slices`] it leads by.
+//! Resolves a Service to an endpoint address.
 //!
 //! # Invariants
-//! - A request goes to one of the endpoints that are ready, of the first family of addresses if there is one, so it arrives
-//!   without any forwarding of the service's own address.
-//! - Where there is none, that is said at once.
+//! - A request goes straight to a ready endpoint, preferably of the first IP family, so the cluster IP need not be routable.
+//! - Without a ready endpoint the call fails at once.
 //!
 //! Source: k8s.io/apiserver `util/proxy` (`ResolveEndpoint`).
 
@@ -29,15 +26,15 @@ pub(crate) struct Reference<'a> {
 }
 
 impl Reference<'_> {
-    /// The name under which its certificate is made out.
+    /// The DNS name that its certificate must have.
     pub(crate) fn host(&self) -> String {
         format!("{}.{}.svc", self.name, self.namespace)
     }
 
-    /// Somebody behind the service.
+    /// The address of a ready endpoint.
     ///
     /// # Errors
-    /// Upstream's words for a service without anybody.
+    /// Upstream's message for a missing service, port or endpoint.
     pub(crate) async fn address(&self, caller: &Caller) -> Result<(String, u16), String> {
         let Reference { namespace, name, port } = *self;
         let key = format!("/registry/services/specs/{namespace}/{name}");
@@ -70,7 +67,7 @@ impl Reference<'_> {
     }
 }
 
-/// The slices with the endpoints of a service.
+/// The EndpointSlices of a service.
 pub(crate) async fn slices(
     schema: Schema,
     store: &dyn Store,
@@ -87,14 +84,14 @@ pub(crate) async fn slices(
     Ok(found.iter().filter_map(|kept| kept::open(schema, kept, SLICE).ok()).filter(of_service).collect())
 }
 
-/// A number by which one of several is taken.
+/// A random number for choosing an endpoint.
 pub(crate) fn lot(ambient: &dyn Ambient) -> usize {
     let mut lot = [0; 4];
     ambient.random(&mut lot);
     u32::from_le_bytes(lot) as usize
 }
 
-/// Somebody behind a service.
+/// A ready endpoint of a service.
 struct Endpoint<'a> {
     address: &'a str,
     port: u16,

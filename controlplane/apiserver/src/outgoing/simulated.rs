@@ -1,9 +1,7 @@
-//! Nodes that only play their pods.
-//!
-//! Owns [`IsSimulated`], and the check before a connection.
+//! The check for simulated nodes before a connection.
 //!
 //! # Invariants
-//! - Nobody connects to such a node or to its pods, since whoever is at their addresses is a stranger.
+//! - The server never connects to a simulated node or its pods, since their addresses may belong to unrelated hosts.
 
 use keelson_schema::Object;
 
@@ -14,7 +12,7 @@ use crate::kept;
 
 const NODE: Kind = Kind { group: "", version: "v1", kind: "Node" };
 
-/// Tells a simulated node by its name, and by its object if it still has one.
+/// Recognizes a simulated node by its name, and by its object if it still has one.
 pub type IsSimulated = fn(&str, Option<&Object>) -> bool;
 
 /// The check of a cluster without simulated nodes.
@@ -22,7 +20,7 @@ pub(crate) fn never(_: &str, _: Option<&Object>) -> bool {
     false
 }
 
-/// Why nobody connects to a node or its pods.
+/// The error for a connection to a simulated node or its pods.
 pub(crate) fn reason(node: &str) -> String {
     let node = keelson_schema::go::quoted(node);
     format!("node {node} is simulated: its pods are played, not run, and nothing can connect to them")
@@ -32,7 +30,7 @@ impl Caller {
     /// Whether the pods of a node can be reached.
     ///
     /// # Errors
-    /// It is simulated, or the store does not tell.
+    /// The node is simulated, or cannot be read.
     pub(crate) async fn check_node(&self, name: &str) -> Result<(), String> {
         let found = self.store.get(&format!("/registry/minions/{name}")).await;
         let found = found.map_err(|error| error.to_string())?.found;

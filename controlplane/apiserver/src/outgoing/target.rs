@@ -1,9 +1,7 @@
-//! Where a webhook is, and the way there.
-//!
-//! Owns [`Target`], as configurations and definitions name one, and [`Caller`], with which one is asked.
+//! The `clientConfig` of an admission or conversion webhook, and its resolution to a URL and a peer.
 //!
 //! # Invariants
-//! - A caller outlives the request that made it, since watches ask, too.
+//! - A [`WebhookClient`] can outlive the request that created it, since watches call webhooks too.
 //!
 //! Source: k8s.io/apiserver `util/webhook/client.go`.
 
@@ -24,7 +22,7 @@ pub(crate) enum Target {
     Service { namespace: String, name: String, port: u16, path: String },
 }
 
-/// What it takes to ask somebody.
+/// The parts of the server that a webhook call needs.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) schema: Schema,
@@ -36,7 +34,6 @@ pub(crate) struct Caller {
 }
 
 impl Server {
-    /// Who asks others in the name of this server.
     pub(crate) fn caller(&self) -> Caller {
         Caller {
             schema: self.catalog.schema(),
@@ -50,7 +47,7 @@ impl Server {
 }
 
 impl Target {
-    /// Reads a `clientConfig`, and who may have signed the certificate there.
+    /// Reads a `clientConfig`: the target and its CA bundle.
     pub(crate) fn read(client: &Object) -> (Target, Bytes) {
         let authorities = match client.get("caBundle") {
             Some(Value::Bytes(bytes)) => bytes.clone(),
@@ -69,10 +66,10 @@ impl Target {
         (target, authorities)
     }
 
-    /// The URL, which ends with `query`, and who must be there.
+    /// The URL, which ends with `query`, and the connection settings.
     ///
     /// # Errors
-    /// There is nobody.
+    /// The URL is malformed, or the service cannot be resolved.
     pub(crate) async fn reach(
         &self,
         caller: &Caller,

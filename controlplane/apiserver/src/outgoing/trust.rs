@@ -1,10 +1,8 @@
-//! Whether somebody is who they should be, and who this server says it is.
-//!
-//! Owns the settings of TLS for a [`Peer`].
+//! The TLS configuration for a [`Peer`]: server verification and client certificate.
 //!
 //! # Invariants
-//! - A certificate is checked against the authorities that are named, or else against the machine's.
-//! - One that is itself among those named is trusted, since people make a single one for their webhook and name it.
+//! - A certificate is verified against the CA bundle or, without one, against the system's roots.
+//! - A certificate that is itself in the bundle is trusted, since webhooks often use a single self-signed one.
 //!
 //! Source: Go, `crypto/x509` (`Verify`).
 
@@ -22,13 +20,13 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::Peer;
 
-/// Authorities or credentials that cannot be used.
+/// An unusable CA bundle or client certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
-    /// Upstream's words.
+    /// The CA bundle is not PEM; the message is upstream's.
     #[error("unable to load root certificates: unable to parse bytes as PEM block")]
     Authorities,
-    /// The certificate and key to show.
+    /// The client certificate or its key is invalid.
     #[error("the client certificate cannot be used: {0}")]
     Identity(String),
 }
@@ -65,12 +63,11 @@ pub(super) fn settings(
 
 #[derive(Debug)]
 struct Verifier {
-    /// None where nobody is trusted.
+    /// `None` without any usable root.
     chain: Option<Arc<WebPkiServerVerifier>>,
-    /// Those that are named, which are trusted even where they are no authority.
+    /// The bundle's certificates, trusted even if they are not CAs.
     named: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
-    /// Whether no certificate is looked at.
     takes_anybody: bool,
 }
 
@@ -89,7 +86,7 @@ impl Verifier {
     }
 }
 
-/// Checks what an authority's signature would not say: name and time.
+/// Checks name and validity period of a directly trusted certificate.
 fn check_itself(certificate: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
     verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
     let unreadable = |_| Error::from(CertificateError::BadEncoding);

@@ -1,10 +1,8 @@
-//! Tokens of service accounts: signed by the cluster, worth something only while their account is there.
-//!
-//! Owns where the keys are, and the checks of signature, issuer and audience.
+//! Service account token authentication: the signing keys, and the checks of signature, issuer and audience.
 //!
 //! # Invariants
-//! - Without files the servers of a cluster share one value of the store.
-//! - The first that needs it makes it, and a key that is taken out of it is worth nothing on any server from then on.
+//! - Without key files, all servers of a cluster share one stored key set; the first server that needs it creates it.
+//! - A key that is removed from the set is invalid on every server from then on.
 //!
 //! Source: k8s.io/kubernetes `pkg/serviceaccount/jwt.go`.
 
@@ -19,15 +17,15 @@ use crate::Refusal;
 use crate::access::authorize::listed;
 use crate::server::Server;
 
-/// Where the store has the keys. Whoever reads this can speak for every service account, so it is sealed as Secrets are.
+/// Store key of the signing keys. They can mint a token for any service account, so they are encrypted like Secrets.
 pub(crate) const ACCOUNT_KEYS: &str = "/keelson/service-account-keys";
-/// How often the keys are looked for while others make them: once is enough, unless somebody deletes them again.
+/// Reads of the key set while other servers create it: one retry is enough, unless it is deleted again.
 const ATTEMPTS: usize = 3;
 
-/// Who a token speaks for to one of `audiences`; none if it is no token of a service account of this cluster.
+/// Authenticates a token for one of `audiences`; `None` if it is not a service account token of this cluster.
 ///
 /// # Errors
-/// Upstream's words for what is wrong with it.
+/// The token is invalid; the message is upstream's.
 pub(super) async fn check(
     tokens: &Tokens,
     server: &Server,
@@ -60,11 +58,11 @@ pub(super) async fn check(
     Ok(Some(Shown { who, audiences: shared }))
 }
 
-/// The parts of a signed token, nothing of which is proven yet.
+/// A parsed JWT whose signature is not checked yet.
 pub(super) struct Read<'a> {
     pub(super) header: Value,
     pub(super) claims: Value,
-    /// What is signed.
+    /// The signing input: header and claims.
     pub(super) message: &'a str,
     pub(super) signature: Vec<u8>,
 }
@@ -80,10 +78,10 @@ impl Read<'_> {
 }
 
 impl Tokens {
-    /// The keys as they are now.
+    /// The current signing keys.
     ///
     /// # Errors
-    /// A store that does not answer, or that holds something else.
+    /// The store is unavailable, or the stored value is not a key set.
     pub(crate) async fn keys(&self, server: &Server) -> Result<Arc<Keys>, Refusal> {
         if let Some(keys) = &self.settings.keys {
             return Ok(Arc::clone(keys));
@@ -93,7 +91,7 @@ impl Tokens {
             let found = server.store.get(ACCOUNT_KEYS).await.map_err(|error| internal(&error))?.found;
             let Some(kept) = found else {
                 let made = Keys::made().map_err(|error| internal(&error))?;
-                // Whoever was faster made the keys of all.
+                // If another server created them first, its keys win.
                 server.store.put(ACCOUNT_KEYS, 0, made.into()).await.map_err(|error| internal(&error))?;
                 continue;
             };
@@ -104,6 +102,6 @@ impl Tokens {
             }
             return Ok(Arc::clone(&known.1));
         }
-        Err(Refusal::internal("the keys of service accounts do not stay"))
+        Err(Refusal::internal("the service account signing keys keep being deleted from the store"))
     }
 }

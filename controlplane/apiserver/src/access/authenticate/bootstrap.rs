@@ -1,9 +1,6 @@
-//! The tokens with which nodes join.
+//! Bootstrap token authentication, for nodes that join.
 //!
-//! Owns what such a token is.
-//!
-//! # Invariants
-//! - Each is a Secret of `kube-system` that says what the token is good for and until when.
+//! Each token is a Secret in `kube-system` that holds its usages and its expiration.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/auth/authenticator/token/bootstrap`; k8s.io/cluster-bootstrap `token/util`,
 //! `util/secrets`.
@@ -17,13 +14,13 @@ use super::{is_equal, lookup};
 use crate::access::Identity;
 use crate::server::Server;
 
-/// The group of all who join; others begin with it and a colon.
+/// The group of every bootstrap token; extra groups begin with it and a colon.
 const GROUP: &str = "system:bootstrappers";
 
-/// Who a token speaks for; none if it is no such token, or not good any more.
+/// The token's user; `None` if it is not a bootstrap token or no longer valid.
 ///
 /// # Errors
-/// A store that does not answer.
+/// An unavailable store.
 pub(super) async fn check(server: &Server, token: &str) -> Result<Option<Identity>, String> {
     let of = |text: &str, bytes: usize| {
         text.len() == bytes && text.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase())
@@ -59,7 +56,6 @@ fn holder(held: &Object, id: &str, secret: &str, now: i64) -> Option<Identity> {
     })
 }
 
-/// Whether a group is one that such a token may give.
 fn is_extra(group: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
     let rest =

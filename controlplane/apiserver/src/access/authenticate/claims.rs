@@ -1,8 +1,7 @@
-//! What a service account token says, and whether it still holds.
+//! The claims of service account tokens, and their validation.
 //!
 //! # Invariants
-//! - A token is worth nothing once its account, or what it is bound to, is gone or another of the same name.
-//! - That is looked up anew each time.
+//! - A token is invalid once its account or its bound object is deleted or recreated. Both are looked up on every use.
 //!
 //! Source: k8s.io/kubernetes `pkg/serviceaccount/claims.go`.
 
@@ -17,7 +16,7 @@ use crate::server::Server;
 
 /// Seconds by which clocks may differ.
 const LEEWAY: i64 = 60;
-/// What a token can be bound to: claims, and their resources.
+/// Kinds of bound objects, as claim and resource.
 const BOUND: [(&str, &str); 3] = [("secret", "secrets"), ("pod", "pods"), ("node", "nodes")];
 
 /// An object by name and uid.
@@ -27,22 +26,22 @@ pub(crate) struct Named {
     pub(crate) uid: String,
 }
 
-/// What goes into a new token.
+/// The claims of a new token.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
     pub(crate) issuer: String,
     pub(crate) audiences: Vec<String>,
     pub(crate) namespace: String,
     pub(crate) account: Named,
-    /// By the name of the claim.
+    /// Bound objects, by claim name.
     pub(crate) bound: BTreeMap<&'static str, Named>,
     /// The token's own id.
     pub(crate) id: String,
     /// Seconds since 1970.
     pub(crate) now: i64,
-    /// Seconds that it is good for.
+    /// Lifetime in seconds.
     pub(crate) lifetime: i64,
-    /// After how many seconds its use is to be noted; none for never.
+    /// Seconds until `warnafter`, from which on the token counts as stale; `None` for never.
     pub(crate) warn_after: Option<i64>,
 }
 
@@ -70,10 +69,10 @@ impl Claims {
     }
 }
 
-/// Who a token speaks for, whose signature and audience are right.
+/// The user of a token whose signature and audience are verified.
 ///
 /// # Errors
-/// Upstream's words for what does not hold any more.
+/// The token is no longer valid; the message is upstream's.
 pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, String> {
     let now = super::now(server);
     check_times(claims, now)?;
@@ -83,7 +82,7 @@ pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, 
     let (namespace, account) = (text(&own["namespace"]), named(&own["serviceaccount"]));
     check_account(server, &namespace, &account, now).await?;
     for (claim, resource) in BOUND {
-        // The node of a pod is told, and not looked at.
+        // A pod's node is informational and not validated.
         if own[claim].is_object() && (claim != "node" || !own["pod"].is_object()) {
             check_bound(server, (claim, resource), &namespace, &named(&own[claim]), now).await?;
         }
@@ -104,7 +103,7 @@ pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, 
     Ok(who)
 }
 
-/// The user that a service account is.
+/// The identity of a service account.
 pub(super) fn account_identity(namespace: &str, account: &Named) -> Identity {
     Identity {
         user: format!("system:serviceaccount:{namespace}:{}", account.name),
@@ -157,7 +156,7 @@ async fn check_bound(
     if is_past(lookup::metadata(&found, "deletionTimestamp"), now) { Err(invalid()) } else { Ok(()) }
 }
 
-/// Whether something was to be gone by now.
+/// Whether a timestamp is in the past by more than the leeway.
 fn is_past(time: &str, now: i64) -> bool {
     time::parse(time, Precision::Second).is_ok_and(|end| end.seconds < now - LEEWAY)
 }

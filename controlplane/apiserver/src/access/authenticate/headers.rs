@@ -1,10 +1,9 @@
-//! What headers say of who sends a request.
+//! Credentials in request headers: bearer tokens and front proxy headers.
 //!
-//! Owns where tokens stand, and the headers of those who vouch for others.
+//! Browsers cannot set `Authorization` on a WebSocket, so there the token may be sent as a subprotocol.
 //!
 //! # Invariants
-//! - Browsers cannot set `Authorization` for a WebSocket, so there a token may be one of the sub-protocols.
-//! - It is none itself.
+//! - The WebSocket handshake never echoes the token as a subprotocol.
 //!
 //! Source: k8s.io/apiserver `authentication/request` (`bearertoken`, `websocket/protocol.go`, `headerrequest`).
 
@@ -16,13 +15,13 @@ use percent_encoding::percent_decode_str;
 use crate::access::Identity;
 use crate::answer::word;
 
-/// What a sub-protocol begins with that is a token.
+/// Prefix of the subprotocol that carries a token.
 const PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
 /// The token of a request.
 ///
 /// # Errors
-/// Sub-protocols that are meant to have a token and do not.
+/// A malformed token subprotocol.
 pub(super) fn token(headers: &HeaderMap) -> Result<Option<String>, &'static str> {
     let mut words = word(headers, header::AUTHORIZATION.as_str()).trim().splitn(3, ' ');
     if words.next().is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer"))
@@ -60,18 +59,18 @@ pub(crate) fn without_token(headers: &HeaderMap) -> String {
     protocols(headers).filter(|protocol| !protocol.starts_with(PROTOCOL)).collect::<Vec<_>>().join(",")
 }
 
-/// In which headers proxies say for whom they ask. Names are in small letters.
+/// The headers in which a front proxy passes the user (`--requestheader-*`). Header names are lowercase.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProxyHeaders {
-    /// Common names of the proxies; all that an authority of theirs signed if there are none.
+    /// Allowed common names of proxies; if empty, any certificate of the front proxy CA.
     pub names: Vec<String>,
-    /// The first that is there has the name of the user.
+    /// Username headers; the first one present wins.
     pub users: Vec<String>,
-    /// The same for the uid.
+    /// UID headers; the first one present wins.
     pub uids: Vec<String>,
-    /// All of them have groups.
+    /// Group headers; all of them count.
     pub groups: Vec<String>,
-    /// What headers begin with whose rest names something else that is known.
+    /// Prefixes of the headers for `extra`; the rest of the name is the key.
     pub extra_prefixes: Vec<String>,
 }
 
@@ -82,10 +81,10 @@ impl ProxyHeaders {
         names.any(|known| known == name) || self.extra_prefixes.iter().any(|prefix| name.starts_with(prefix))
     }
 
-    /// For whom a proxy asks; none if it asks for nobody.
+    /// The user that a proxy passes; `None` without a username header.
     ///
     /// # Errors
-    /// A proxy that may not say so.
+    /// The proxy's common name is not allowed.
     pub(super) fn vouched(&self, proxy: &str, headers: &HeaderMap) -> Result<Option<Identity>, String> {
         if !self.names.is_empty() && !self.names.iter().any(|name| name == proxy) {
             return Err(format!("x509: subject with cn={proxy} is not in the allowed list"));

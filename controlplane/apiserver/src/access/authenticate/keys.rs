@@ -1,10 +1,8 @@
-//! The keys of service account tokens.
-//!
-//! Owns [`Keys`]: reading them, making the first one, signing and verifying, and their public form.
+//! The keys that sign and verify service account tokens.
 //!
 //! # Invariants
-//! - The first key signs, all verify, so a key is changed by putting a new one before it.
-//! - An id follows from the public key alone.
+//! - The first key signs and all keys verify, so a key is rotated by putting a new one before it.
+//! - A key ID is derived from the public key alone.
 //!
 //! Source: k8s.io/kubernetes `pkg/serviceaccount` (`jwt.go`, `openidmetadata.go`); RFC 7517 and 7518.
 
@@ -26,7 +24,7 @@ use super::proven::Proven;
 
 /// A file or a stored value that holds no key that could be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a key of service account tokens: {0}")]
+#[error("service account key: {0}")]
 pub struct KeyError(String);
 
 #[derive(Default)]
@@ -45,7 +43,7 @@ struct PublicKey {
     id: String,
     algorithm: &'static str,
     key: UnparsedPublicKey<Vec<u8>>,
-    /// It as a JSON Web Key.
+    /// The key as a JSON Web Key.
     published: String,
 }
 
@@ -70,27 +68,27 @@ impl Keys {
             }
         }
         if keys.signer.is_none() {
-            return Err(KeyError("there is none to sign with".to_owned()));
+            return Err(KeyError("no private key found for signing".to_owned()));
         }
         Ok(keys)
     }
 
-    /// A value for the store with a new key.
+    /// Generates a key set with one key, in its stored encoding.
     ///
     /// # Errors
     /// No randomness.
     pub(crate) fn made() -> Result<Vec<u8>, KeyError> {
         let made =
             EcdsaKeyPair::generate_pkcs8(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
-        let made = made.map_err(|_| KeyError("none can be made".to_owned()))?;
+        let made = made.map_err(|_| KeyError("key generation failed".to_owned()))?;
         let key = BASE64_STANDARD.encode(made.as_ref());
         Ok(json!({ "keys": [key] }).to_string().into_bytes())
     }
 
-    /// The keys of a value of the store.
+    /// Decodes a stored key set.
     ///
     /// # Errors
-    /// A value that is none of ours.
+    /// The value is malformed.
     pub(crate) fn kept(value: &[u8]) -> Result<Keys, KeyError> {
         let value: Value = serde_json::from_slice(value).map_err(|error| KeyError(error.to_string()))?;
         let mut keys = Keys::default();
@@ -110,8 +108,8 @@ impl Keys {
                 certificate.tbs_certificate.subject_pki.raw.to_vec()
             }
             SectionKind::PrivateKey | SectionKind::EcPrivateKey | SectionKind::RsaPrivateKey => {
-                let signer = Signer::read(der).ok_or_else(|| unfit(&"a private key of an unknown kind"))?;
-                let public = signer.public().ok_or_else(|| unfit(&"a private key without a public one"))?;
+                let signer = Signer::read(der).ok_or_else(|| unfit(&"unsupported private key: use RSA or ECDSA"))?;
+                let public = signer.public().ok_or_else(|| unfit(&"cannot derive the public key"))?;
                 self.signer.get_or_insert(signer);
                 public
             }
@@ -135,17 +133,17 @@ impl Keys {
         Some(format!("{message}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// Checks the signature of a token that names a key, or none.
+    /// Verifies a token's signature with the key that its `kid` names, or with any key if it has no `kid`.
     ///
     /// # Errors
-    /// Upstream's words.
+    /// Upstream's message.
     pub(crate) fn verify(&self, header: &Value, message: &str, signature: &[u8]) -> Result<(), &'static str> {
         let id = header["kid"].as_str().unwrap_or_default();
         let mut named = self.public.iter().filter(|key| id.is_empty() || key.id == id).peekable();
         if named.peek().is_none() {
             return Err("invalid signature, no keys found");
         }
-        // The method is the key's, whatever the token says of itself.
+        // The algorithm must be the key's: the token's header is not trusted.
         let mut fitting = named.filter(|key| header["alg"].as_str() == Some(key.algorithm)).peekable();
         let has_key = fitting.peek().is_some();
         let is_signed = || fitting.any(|key| key.key.verify(message.as_bytes(), signature).is_ok());
@@ -162,7 +160,7 @@ impl Keys {
         format!(r#"{{"keys":[{}]}}"#, keys.join(","))
     }
 
-    /// The methods of all keys, sorted.
+    /// The algorithms of all keys, sorted.
     pub(crate) fn algorithms(&self) -> Vec<&'static str> {
         let mut found: Vec<_> = self.public.iter().map(|key| key.algorithm).collect();
         found.sort_unstable();
@@ -239,13 +237,13 @@ impl PublicKey {
                     65 => ("ES256", &signature::ECDSA_P256_SHA256_FIXED, "P-256"),
                     97 => ("ES384", &signature::ECDSA_P384_SHA384_FIXED, "P-384"),
                     133 => ("ES512", &signature::ECDSA_P521_SHA512_FIXED, "P-521"),
-                    _ => return Err(unfit("a curve that is not of the NIST")),
+                    _ => return Err(unfit("unsupported curve: use P-256, P-384 or P-521")),
                 };
                 let (x, y) = point[1..].split_at(point.len() / 2);
                 let numbers = format!(r#""x":"{}","y":"{}""#, number(x), number(y));
                 (algorithm, method, publish("EC", &format!(r#""crv":"{curve}","#), algorithm, numbers))
             }
-            _ => return Err(unfit("neither RSA nor a curve")),
+            _ => return Err(unfit("unsupported public key: use RSA or ECDSA")),
         };
         let key = UnparsedPublicKey::new(method, info.subject_public_key.data.to_vec());
         Ok(PublicKey { id, algorithm, key, published })

@@ -1,10 +1,9 @@
-//! Tokens that stand in Secrets, as clusters before 1.24 made one for each service account.
+//! Legacy service account tokens: those in Secrets, which clusters before 1.24 created for every account.
 //!
-//! Owns what such a token says, and whether it still holds.
+//! They are no longer created automatically.
 //!
 //! # Invariants
-//! - It is good for ever, and only as long as its Secret holds this very token.
-//! - None are made any more.
+//! - A token never expires, but is valid only while its Secret holds this exact token.
 //!
 //! Source: k8s.io/kubernetes `pkg/serviceaccount/legacy.go`.
 
@@ -16,15 +15,15 @@ use super::{is_equal, lookup};
 use crate::access::Identity;
 use crate::server::Server;
 
-/// Who issues them.
+/// The `iss` claim of legacy tokens.
 pub(super) const ISSUER: &str = "kubernetes/serviceaccount";
-/// Says that a token that nobody used is not to be used any more.
+/// The label that invalidates an unused token.
 const INVALID: &str = "kubernetes.io/legacy-token-invalid-since";
 
-/// Who a token speaks for, whose signature is right.
+/// The user of a token whose signature is verified.
 ///
 /// # Errors
-/// Upstream's words for what does not hold any more.
+/// The token is no longer valid; the message is upstream's.
 pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Result<Identity, String> {
     let text =
         |name: &str| claims[format!("kubernetes.io/serviceaccount/{name}")].as_str().unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Objects by their names, read for the server's own use.
+//! Reads of single objects for the server's own use.
 //!
 //! # Invariants
-//! - What is read is the newest there is, since an account that was deleted must not be found anywhere.
+//! - Reads are at the latest revision, so that no server finds a deleted account.
 
 use keelson_schema::{Object, Value};
 
@@ -12,7 +12,7 @@ use crate::server::Server;
 /// An object of the core group; none if there is none.
 ///
 /// # Errors
-/// A store that does not answer, a value that cannot be read.
+/// An unavailable store, a value that cannot be read.
 pub(crate) async fn object(
     server: &Server,
     resource: &str,
@@ -23,7 +23,7 @@ pub(crate) async fn object(
     let Some((served, stored)) = served.and_then(|served| Some((served, served.stored?))) else {
         return Ok(None);
     };
-    // A name with a slash would be a place of its own.
+    // A slash would address a different store key.
     if name.is_empty() || name.contains('/') || namespace.contains('/') {
         return Ok(None);
     }
@@ -32,7 +32,7 @@ pub(crate) async fn object(
     found.map(|kept| kept::open(server.catalog.schema(), &kept, served.kind)).transpose()
 }
 
-/// A text of an object's metadata.
+/// A string field of an object's metadata.
 pub(crate) fn metadata<'a>(object: &'a Object, name: &str) -> &'a str {
     object.at(&["metadata", name]).and_then(Value::as_str).unwrap_or_default()
 }

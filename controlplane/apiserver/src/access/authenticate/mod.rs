@@ -1,11 +1,8 @@
-//! Who sends a request.
-//!
-//! Owns [`Settings`], [`Tokens`] and the order in which people are recognised: by their certificate, by whoever vouches for them,
-//! by a token, as nobody in particular.
+//! Authentication, in this order: front proxy headers, client certificate, bearer token, anonymous.
 //!
 //! # Invariants
-//! - Who shows a token that is wrong is refused, also where nobody in particular may ask.
-//! - Tokens stand in no log.
+//! - An invalid token is rejected, even where anonymous requests are allowed.
+//! - Tokens are never logged.
 //!
 //! Source: k8s.io/apiserver `authentication/request`; k8s.io/kubernetes `pkg/kubeapiserver/authenticator/config.go`.
 
@@ -44,45 +41,45 @@ use parking_lot::{Mutex, RwLock};
 use super::{ANONYMOUS, FrontProxy, Identity, Stranger};
 use crate::server::Server;
 
-/// Under what upstream tells which credential was shown.
+/// The key in `extra` that identifies the credential used.
 pub const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
 
-/// Who is recognised, and how.
+/// Authentication settings.
 #[derive(Clone)]
 pub struct Settings {
-    /// Who issues the tokens of service accounts: a URL at which others find out how to check them.
+    /// Issuer of service account tokens: the base URL for OIDC discovery.
     pub issuer: String,
-    /// Names it had before, whose tokens still count.
+    /// Previous issuers, whose tokens are still accepted.
     pub issuers_before: Vec<String>,
-    /// Where others find its keys, if not at this server.
+    /// URL of the issuer's key set, if it is not this server's.
     pub keys_uri: String,
-    /// For whom tokens are meant that reach this server; the names of the issuer if there is none.
+    /// Audiences that this server accepts; defaults to the issuers.
     pub audiences: Vec<String>,
-    /// The keys of service account tokens; without them the servers of a cluster make one and share it through the store.
+    /// Keys of service account tokens; without them the servers generate one and share it through the store.
     pub keys: Option<Arc<Keys>>,
-    /// Users by their tokens; see [`table`].
+    /// Static users by token; see [`parse_token_file`].
     pub tokens: HashMap<String, Identity>,
-    /// Whether the tokens count with which nodes join.
+    /// Whether bootstrap tokens are accepted.
     pub bootstrap: bool,
-    /// Others whose tokens count.
+    /// External OIDC issuers.
     pub issuers: Vec<Arc<Issuer>>,
-    /// Somebody who is asked about tokens that nobody here knows.
+    /// The webhook for tokens that no other authenticator accepts.
     pub webhook: Option<Arc<TokenWebhook>>,
-    /// Whether who shows nothing is let in as `system:anonymous`.
+    /// Whether requests without credentials are accepted as `system:anonymous`.
     pub anonymous: bool,
-    /// On which paths, if not on all.
+    /// Paths open to anonymous requests; empty for all.
     pub anonymous_paths: Vec<String>,
-    /// What a file said of that, if one did: it cannot change while the server runs.
+    /// The `anonymous` section of the configuration file, if any: it cannot change while the server runs.
     pub anonymous_by_file: Option<(bool, Vec<String>)>,
-    /// Where proxies say for whom they ask.
+    /// Front proxy headers.
     pub proxy_headers: ProxyHeaders,
-    /// Seconds that tokens of service accounts are good for at most; none for no limit.
+    /// Maximum lifetime of service account tokens in seconds; `None` for no limit.
     pub lifetime_max: Option<i64>,
-    /// Whether tokens of pods that know nothing of an end are good for a year.
+    /// Whether injected pod tokens are extended to a year, for clients that do not reload them.
     pub extends: bool,
 }
 
-/// Without the tokens.
+/// Omits the tokens.
 impl fmt::Debug for Settings {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = (&self.issuer, &self.audiences, &self.keys, self.anonymous);
@@ -119,12 +116,12 @@ impl Settings {
     }
 }
 
-/// Recognises people by what they show.
+/// Authenticates requests and tokens.
 pub(crate) struct Tokens {
     pub(crate) settings: Settings,
-    /// Those of the settings, or of a file that changed since.
+    /// OIDC issuers from the settings, or from the reloaded configuration file.
     issuers: RwLock<Arc<[Arc<Issuer>]>>,
-    /// The keys of the store, with the revision at which they are that.
+    /// The stored key set, cached with its revision.
     kept: Mutex<(u64, Arc<Keys>)>,
 }
 
@@ -134,7 +131,7 @@ impl fmt::Debug for Tokens {
     }
 }
 
-/// Who a token speaks for, and to whom of those that were asked for.
+/// An authenticated token: its user, and the requested audiences for which it is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) who: Identity,
@@ -150,12 +147,12 @@ impl Tokens {
         Tokens { settings, issuers, kept: Mutex::default() }
     }
 
-    /// Takes the tokens of these others from now on.
+    /// Replaces the OIDC issuers.
     pub(crate) fn accept(&self, issuers: Vec<Arc<Issuer>>) {
         *self.issuers.write() = issuers.into();
     }
 
-    /// Who sends a request. The extensions have what the connection shows.
+    /// The caller's identity; `None` if authentication fails. The extensions hold the result of the TLS handshake.
     pub(super) async fn identity(
         &self,
         server: &Server,
@@ -167,13 +164,13 @@ impl Tokens {
             Ok(Some(who)) => Some(who),
             Ok(None) => known.cloned().or_else(|| self.settings.anonymous.then(Identity::anonymous)),
             Err(why) => {
-                tracing::debug!(why, "somebody shows something that says nothing");
+                tracing::debug!(why, "unable to authenticate the request");
                 None
             }
         }
     }
 
-    /// The same for those who show something.
+    /// The caller's identity; `None` if the request has no credentials.
     async fn shown(
         &self,
         server: &Server,
@@ -199,10 +196,10 @@ impl Tokens {
         refused.map_or(Ok(None), Err)
     }
 
-    /// Who a token speaks for to one of `audiences`; none if nobody knows it.
+    /// Authenticates a token for one of `audiences`; `None` if no authenticator recognizes it.
     ///
     /// # Errors
-    /// What is wrong with a token that somebody knows, in upstream's words.
+    /// A recognized but invalid token, with upstream's message.
     pub(crate) async fn check(
         &self,
         server: &Server,
@@ -228,7 +225,7 @@ impl Tokens {
         token: &str,
         audiences: &[String],
     ) -> Result<Option<Shown>, String> {
-        // Most tokens say nothing of whom they are for: then it is whomever this server is.
+        // Most tokens have no audience; they are valid for this server's audiences.
         let implied = || common(&self.settings.audiences, audiences);
         let to_implied = |who: Option<Identity>| who.map(|who| Shown { who, audiences: implied() });
         match way {
@@ -256,7 +253,7 @@ impl Tokens {
     }
 }
 
-/// How tokens are recognised.
+/// The token authenticators.
 #[derive(Clone, Copy, Debug)]
 enum Way {
     File,
@@ -271,7 +268,7 @@ impl Way {
     const ALL: [Way; 5] = [Way::File, Way::Accounts, Way::Bootstrap, Way::Issuers, Way::Webhook];
 }
 
-/// What is in both lists, in the order of the first.
+/// The intersection of two lists, in the order of the first.
 fn common(one: &[String], other: &[String]) -> Vec<String> {
     one.iter().filter(|text| other.contains(text)).cloned().collect()
 }
@@ -281,7 +278,7 @@ pub(crate) fn now(server: &Server) -> i64 {
     time::parse(&server.ambient.now(), Precision::Second).map_or(0, |now| now.seconds)
 }
 
-/// Whether two secrets are equal, in a time that does not tell where they differ.
+/// Compares two secrets in constant time.
 fn is_equal(one: &[u8], other: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(one, other).is_ok()
 }

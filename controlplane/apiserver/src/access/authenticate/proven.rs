@@ -1,10 +1,10 @@
-//! Signatures that were checked already.
+//! A cache of verified token signatures.
 //!
-//! An agent or a controller shows the same token with each request, and to check its signature costs more than to answer it.
+//! A kubelet or a controller sends the same token with every request, and verifying it costs more than serving the request.
 //!
 //! # Invariants
-//! - Only what was signed is remembered, by its digest.
-//! - How much that is has a bound. That the holder of a token still exists is looked at each time.
+//! - Only valid signatures are cached, by digest, and their number is bounded.
+//! - The token's service account is still looked up on every request.
 
 use std::collections::HashSet;
 use std::mem;
@@ -12,7 +12,7 @@ use std::mem;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-/// Tokens of one generation. Two are held: what was not used since the last one ended is forgotten.
+/// Entries per generation. There are two; an entry that is unused for a whole generation is evicted.
 const GENERATION_MAX: usize = 4096;
 
 type Sum = [u8; 32];
@@ -21,7 +21,7 @@ type Sum = [u8; 32];
 pub(super) struct Proven(Mutex<(HashSet<Sum>, HashSet<Sum>)>);
 
 impl Proven {
-    /// Whether `message` has this signature, by `check` if that is not known yet.
+    /// Whether the signature of `message` is valid; calls `check` on a cache miss.
     pub(super) fn or(&self, message: &str, signature: &[u8], check: impl FnOnce() -> bool) -> bool {
         // The length keeps the two parts apart.
         let length = (message.len() as u64).to_le_bytes();

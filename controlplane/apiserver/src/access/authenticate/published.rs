@@ -1,10 +1,9 @@
-//! How others check the tokens of service accounts.
+//! Service account issuer discovery: the OpenID configuration and the key set.
 //!
-//! Owns the two documents of OpenID Connect discovery.
+//! Clouds and service meshes read them to verify the cluster's tokens.
 //!
 //! # Invariants
-//! - They say only what is public.
-//! - Clouds and service meshes read them to trust a cluster's accounts.
+//! - Both documents contain only public data.
 //!
 //! Source: k8s.io/kubernetes `pkg/routes/openidmetadata.go`, `pkg/serviceaccount/openidmetadata.go`; OpenID Connect Discovery
 //! 1.0.
@@ -18,10 +17,10 @@ use crate::answer::{self, Answer, word};
 use crate::request::media;
 use crate::server::Server;
 
-/// The keys, or where they are and what they are for.
+/// Serves the key set, or the OpenID configuration.
 ///
 /// # Errors
-/// A client that takes neither; keys that cannot be read.
+/// The client does not accept the media type, or the keys cannot be read.
 pub(crate) async fn answer(
     server: &Server,
     keys_alone: bool,
@@ -31,7 +30,7 @@ pub(crate) async fn answer(
     media::among(word(headers, header::ACCEPT.as_str()), &[media_type.to_owned()])?;
     let tokens = &server.access.tokens;
     let Settings { issuer, keys_uri, .. } = &tokens.settings;
-    // What others would not accept is not there at all.
+    // Nothing is served for an issuer URL that relying parties would reject.
     if !issuer.starts_with("https://") || issuer.contains(['?', '#']) {
         return Ok(answer::no_page());
     }

@@ -1,6 +1,4 @@
-//! A file of users with their tokens.
-//!
-//! Owns its form: a line has a token, a user, a uid and, in quotes, groups with commas between them.
+//! The static token file: CSV with token, user, UID and a quoted, comma-separated list of groups.
 //!
 //! Source: k8s.io/apiserver `authentication/token/tokenfile`.
 
@@ -8,9 +6,9 @@ use std::collections::HashMap;
 
 use crate::access::Identity;
 
-/// A line that says too little.
+/// A line with too few columns.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: a token, a user name and a user uid are needed, {columns} columns are there")]
+#[error("line {line}: expected at least 3 columns (token, user name, user uid), found {columns}")]
 pub struct TableError {
     /// Which line, from 1 on.
     pub line: usize,
@@ -21,7 +19,7 @@ pub struct TableError {
 /// Users by their tokens.
 ///
 /// # Errors
-/// The first line that says too little.
+/// The first line with too few columns.
 pub fn table(text: &str) -> Result<HashMap<String, Identity>, TableError> {
     let mut found = HashMap::new();
     for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
@@ -30,7 +28,7 @@ pub fn table(text: &str) -> Result<HashMap<String, Identity>, TableError> {
             return Err(TableError { line: at + 1, columns: columns.len() });
         };
         if token.is_empty() {
-            tracing::warn!(line = at + 1, "a user without a token is left out");
+            tracing::warn!(line = at + 1, "ignoring token file line with an empty token");
             continue;
         }
         let groups = rest.first().map(|groups| groups.split(',').map(str::to_owned).collect());
@@ -45,7 +43,7 @@ pub fn table(text: &str) -> Result<HashMap<String, Identity>, TableError> {
     Ok(found)
 }
 
-/// The columns of a line; in quotes a comma is one, and two quotes are one.
+/// Splits a CSV line; inside quotes a comma is literal, and two quotes stand for one.
 fn columns(line: &str) -> Vec<String> {
     let (mut columns, mut quoted) = (vec![String::new()], false);
     let mut letters = line.chars().peekable();

@@ -1,9 +1,8 @@
-//! Somebody else who knows people by their tokens.
+//! Webhook token authentication. It is tried last, since it costs a request.
 //!
 //! # Invariants
-//! - An answer is remembered for the time that the configuration gives it, by the digest of the token and a secret of this
-//!   process.
-//! - A webhook that cannot be reached knows nobody.
+//! - A response is cached for the configured TTL, keyed by a digest of the token and a secret of this process.
+//! - An unreachable webhook authenticates nobody.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/webhook`, `authentication/token/cache`.
 
@@ -16,31 +15,31 @@ use parking_lot::Mutex;
 use super::{Shown, common};
 use crate::access::Identity;
 use crate::access::remembered::{Remembered, digest};
-use crate::access::review::{listed, texts, who as read_who};
+use crate::access::review::{listed, texts, who as read_user};
 use crate::metadata;
 use crate::outgoing::{Form, PAUSE, Peer};
 use crate::server::Server;
 
-/// What is known of it beforehand.
+/// The configuration of a token webhook.
 #[derive(Clone, Debug)]
 pub struct TokenWebhookSettings {
-    /// Where it is.
+    /// The webhook's URL.
     pub url: String,
-    /// How it is known to be there.
+    /// TLS settings and credentials.
     pub peer: Peer,
-    /// Whether it takes the version v1 of reviews, and not v1beta1.
+    /// Whether reviews are sent as v1 rather than v1beta1.
     pub is_stable: bool,
-    /// How long an answer holds.
+    /// How long a response is cached.
     pub known_for: Duration,
 }
 
-/// How long it may take.
+/// Timeout of one call.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
 pub struct TokenWebhook {
     settings: TokenWebhookSettings,
     known: Remembered<Option<Shown>>,
-    /// Made at the first use.
+    /// Salts the cache keys; generated on first use.
     secret: Mutex<Option<[u8; 32]>>,
 }
 
@@ -51,12 +50,12 @@ impl fmt::Debug for TokenWebhook {
 }
 
 impl TokenWebhook {
-    /// A webhook nobody has asked yet.
+    /// Creates the authenticator with an empty cache.
     pub fn new(settings: TokenWebhookSettings) -> TokenWebhook {
         TokenWebhook { settings, known: Remembered::default(), secret: Mutex::default() }
     }
 
-    /// Who a token speaks for to one of `audiences`; `implied` are those it is for where the webhook says none.
+    /// Authenticates a token for one of `audiences`; `implied` applies if the response names no audience.
     pub(super) async fn check(
         &self,
         server: &Server,
@@ -101,7 +100,7 @@ impl TokenWebhook {
         let answer =
             server.outgoing.insist(&*server.ambient, peer, url, (form, &review), ANSWER_TIME, PAUSE).await;
         let answer = answer.map_err(|error| {
-            tracing::warn!(%error, "a webhook that knows tokens cannot be asked");
+            tracing::warn!(%error, "failed to call the authentication webhook");
             error.to_string()
         })?;
         let status = answer.object("status").cloned().unwrap_or_default();
@@ -117,7 +116,7 @@ impl TokenWebhook {
             };
         }
         let user = status.object("user").cloned().unwrap_or_default();
-        let who: Identity = read_who(&user, "username");
+        let who: Identity = read_user(&user, "username");
         Ok(Some(Shown { who, audiences: shared }))
     }
 }

@@ -1,9 +1,8 @@
-//! Rights by the lines of a file.
+//! The ABAC authorizer: a file with one policy per line.
 //!
 //! # Invariants
-//! - A line allows or says nothing.
-//! - A line without a version is of the first form, in which what is left out stands for everything, so nothing else is read in
-//!   that form.
+//! - A policy allows or has no opinion.
+//! - A line without a version is v0, where an omitted field matches everything; an unknown version is therefore never read as v0.
 //!
 //! Source: k8s.io/kubernetes `pkg/auth/authorizer/abac`, `pkg/apis/abac`.
 
@@ -36,7 +35,7 @@ pub struct PolicyError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policies(Vec<Policy>);
 
-/// One line: whoever is both the user and of the group may do something. Empty texts match nothing but empty ones.
+/// One line. The caller must match both user and group. An empty string matches only an empty one.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 struct Policy {
@@ -79,7 +78,7 @@ impl Policies {
         self.0.iter().any(|policy| policy.is_about(who) && policy.allows(asked))
     }
 
-    /// What somebody may in a namespace.
+    /// A user's rules in a namespace.
     pub(super) fn rules(&self, who: &Identity, namespace: &str) -> Vec<Rule> {
         let here = |policy: &&Policy| policy.namespace == ALL || policy.namespace == namespace;
         self.0.iter().filter(|policy| policy.is_about(who)).filter(here).flat_map(Policy::rules).collect()
@@ -93,14 +92,14 @@ impl Policy {
         match (line.api_version.as_str(), line.kind.as_str()) {
             (VERSION, "Policy") => Ok(line.spec.with_known_for_star()),
             ("" | FIRST_FORM, "" | "Policy") => {
-                tracing::warn!(text, "a policy of the first form: write one of {VERSION}");
+                tracing::warn!(text, "unversioned ABAC policy; migrate it to {VERSION}");
                 serde_json::from_str(text).map(Policy::of_first_form).map_err(|error| error.to_string())
             }
             (version, kind) => Err(format!("no kind {kind:?} is registered for version {version:?}")),
         }
     }
 
-    /// A star for user or group stands for whoever is known, not for those who show nothing.
+    /// `*` as user or group matches authenticated users, not anonymous ones.
     fn with_known_for_star(mut self) -> Policy {
         if self.user == ALL || self.group == ALL {
             (self.user, self.group) = (String::new(), AUTHENTICATED.to_owned());
@@ -108,7 +107,7 @@ impl Policy {
         self
     }
 
-    /// The first form knows no API groups, and leaves out what may be anything.
+    /// v0 has no API groups, and an omitted field matches everything.
     fn of_first_form(self) -> Policy {
         let mut policy = self.with_known_for_star();
         if policy.user.is_empty() && policy.group.is_empty() {
@@ -144,7 +143,7 @@ impl Policy {
         covers && (!self.readonly || READ_ONLY.contains(&asked.verb.as_str()))
     }
 
-    /// It as rules of a role would have it: one for resources, one for paths.
+    /// The policy as RBAC rules: one for resources, one for non-resource URLs.
     fn rules(&self) -> impl Iterator<Item = Rule> + use<> {
         let verbs = if self.readonly { READ_ONLY.map(str::to_owned).into() } else { vec![ALL.to_owned()] };
         let resources = (!self.resource.is_empty()).then(|| Rule {
@@ -196,7 +195,7 @@ mod tests {
         assert_eq!((rules.len(), rules[0].verbs.len()), (1, 3));
     }
 
-    /// Without a version, what is left out stands for everything, and everybody for whoever is known.
+    /// In v0 an omitted field matches everything, and `*` matches authenticated users.
     #[test]
     fn the_first_form_leaves_out_what_may_be_anything() {
         let found = Policies::new("f", r#"{"user":"*","resource":"pods"}"#).unwrap();
@@ -205,7 +204,7 @@ mod tests {
         assert!(!found.allow(&Identity::anonymous(), &asks("", "get", "b", "pods").1));
     }
 
-    /// In the first form, which has no `spec`, it would allow everything to everybody.
+    /// Read as v0, which has no `spec`, it would allow everything to everybody.
     #[test]
     fn a_line_of_another_version_is_refused() {
         let read = |version: &str, kind: &str| {

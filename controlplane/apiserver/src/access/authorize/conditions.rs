@@ -1,10 +1,8 @@
-//! Which requests a webhook is asked about.
-//!
-//! Owns [`Conditions`], and a request as they see it.
+//! The match conditions of an authorization webhook.
 //!
 //! # Invariants
-//! - A condition that is false decides, whatever is wrong with the others.
-//! - What a request says nothing of is empty, not missing.
+//! - A false condition decides, even if others fail to evaluate.
+//! - Unset fields of `request` are empty, not absent.
 //!
 //! Source: k8s.io/apiserver `authorization/cel/matcher.go`, `convertObjectToUnstructured` of `compile.go`.
 
@@ -27,10 +25,10 @@ impl Conditions {
         Conditions { all }
     }
 
-    /// Whether a request fulfils them.
+    /// Whether a request matches all conditions.
     ///
     /// # Errors
-    /// None is false, and some have no value.
+    /// No condition is false, and some failed to evaluate.
     pub(super) fn hold(&self, who: &Identity, asked: &Attributes) -> Result<bool, String> {
         if self.all.is_empty() {
             return Ok(true);

@@ -1,10 +1,8 @@
-//! Whether somebody who has some rules may grant others.
-//!
-//! Owns the comparison of rules.
+//! The comparison of RBAC rules: whether one set covers another.
 //!
 //! # Invariants
-//! - What is granted is taken apart into single permissions, and each must be held by one rule.
-//! - A client that grants more of them than anybody could read is refused.
+//! - Rules are broken down into single permissions, and each must be covered by one rule.
+//! - A grant with too many permissions to list is rejected.
 //!
 //! Source: k8s.io/component-helpers `auth/rbac/validation/policy_comparator.go`; k8s.io/kubernetes
 //! `pkg/registry/rbac/validation/policy_compact.go`.
@@ -13,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::rule::{ALL, Rule, url_covers};
 
-/// Permissions that are looked at one by one at most: 100 times what the largest role of a new cluster has.
+/// Limit on the permissions compared one by one: 100 times those of the largest default role.
 const PERMISSIONS_MAX: usize = 100_000;
 
 /// The permissions of `wanted` that none of `held` gives, each as a rule of its own; none if there are too many to tell.
@@ -29,7 +27,7 @@ pub(crate) fn missing(held: &[&Rule], wanted: &[Rule]) -> Option<Vec<Rule>> {
     Some(single.filter(|one| !held.iter().any(|held| covers(held, one))).collect())
 }
 
-/// What is missing, as a refusal says it: the verbs on one resource together, each line once and sorted.
+/// Formats missing rules for an error: verbs grouped by resource, lines sorted and deduplicated.
 pub(crate) fn told(missing: Vec<Rule>) -> String {
     let mut verbs_on: BTreeMap<_, Vec<String>> = BTreeMap::new();
     let mut lines = BTreeSet::new();
@@ -81,7 +79,7 @@ fn permissions(rule: &Rule) -> Vec<Rule> {
     found
 }
 
-/// Whether one rule gives all that another gives.
+/// Whether `held` grants everything that `wanted` does.
 fn covers(held: &Rule, wanted: &Rule) -> bool {
     let all = |held: &[String], wanted: &[String]| {
         held.iter().any(|text| text == ALL) || wanted.iter().all(|text| held.contains(text))

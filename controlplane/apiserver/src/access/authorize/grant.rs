@@ -1,11 +1,9 @@
-//! Nobody gives what they do not have.
-//!
-//! Owns the checks of roles and bindings that are written.
+//! RBAC privilege escalation prevention, the first check on a create or update of a role or binding.
 //!
 //! # Invariants
-//! - Who writes a role has all its rules, or the verb `escalate`.
-//! - Who writes a binding has all rules of its role, or the verb `bind`.
-//! - A role that collects others may give everything, so only who may everything writes one.
+//! - Writing a role requires all of its rules, or the verb `escalate`.
+//! - Writing a binding requires all rules of its role, or the verb `bind`.
+//! - An aggregated role can grant anything, so writing one requires full privileges.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/rbac` (`escalation_check.go`, `*/policybased`), `validation/rule.go`.
 
@@ -23,19 +21,19 @@ use crate::request::RequestInfo;
 use crate::server::Server;
 use crate::store::StoreError;
 
-/// An object that somebody writes.
+/// An object being created or updated.
 pub(crate) struct Given<'a> {
-    /// What errors call its resource.
+    /// The resource, as named in errors.
     pub(crate) resource: Qualified<'a>,
     pub(crate) object: &'a Object,
-    /// What is there so far.
+    /// The stored object, on update.
     pub(crate) old: Option<&'a Object>,
 }
 
-/// Checks an object that is no role and no binding either: there is nothing to say about it.
+/// Checks a role or binding for escalation; other objects pass.
 ///
 /// # Errors
-/// A role or binding that gives more than its writer has.
+/// It grants more than the caller holds.
 pub(crate) async fn check_given(
     server: &Server,
     who: &Identity,
@@ -103,7 +101,7 @@ async fn check_binding(
     let found = server.access.roles.of_role(kind, &info.namespace, role_name).await;
     let rules: Arc<Vec<Rule>> = match found.map_err(|error| unjudged(&error))? {
         Ok(rules) => rules,
-        // Upstream speaks of what the request is about, whatever it was that it did not find.
+        // Upstream names the request's resource here, not that of the missing role.
         Err(_) if !resource.is_empty() => return Err(Refusal::not_found(written.resource, role_name)),
         Err(missing) => return Err(Refusal::unclassified(missing.told(""))),
     };
@@ -125,11 +123,10 @@ async fn check_rules(
     }
 }
 
-/// Says which of some rules somebody does not have in a namespace; none if they have all. `text` says of a role that it is
-/// not there.
+/// The message for those of `rules` that a user lacks in a namespace; `None` if they hold all. `text` formats a missing role.
 ///
 /// # Errors
-/// The store's.
+/// The store cannot be read.
 pub async fn excess(
     roles: &Roles,
     who: &Identity,
@@ -153,7 +150,7 @@ pub async fn excess(
     Ok(Some(format!("user {user} (groups={groups}) {what}:\n{lines}{errors}")))
 }
 
-/// Whether only that changes which the garbage collector writes, who has no rights to give.
+/// Whether only fields change that the garbage collector writes; it has no permissions to grant.
 pub(crate) fn changes_owners_alone(object: &Object, old: &Object) -> bool {
     let rest = |object: &Object| {
         let mut rest = object.clone();

@@ -1,11 +1,8 @@
-//! The roles somebody has, through their bindings.
-//!
-//! Owns [`Roles`], which reads roles and bindings from the store, and [`Held`], a role that somebody has.
+//! RBAC rule resolution: the roles that are bound to a user.
 //!
 //! # Invariants
-//! - Every answer is that of one revision of the store, read after the question came, so what was taken from somebody on one
-//!   server is gone on all.
-//! - What is remembered is only how values read, and the store is asked each time whether they are still the same.
+//! - Every result reflects one revision, read after the request arrived, so a revocation takes effect on all servers at once.
+//! - Only decoded values are cached; the store confirms on every use that they are unchanged.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/rbac/validation/rule.go`.
 
@@ -26,9 +23,9 @@ use crate::store::{At, Kept, Keys, Range, Store, StoreError};
 
 /// The API group of roles.
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
-/// Values whose reading is remembered at most: some hundred bytes each, far more than most clusters have.
+/// Limit on cached roles and bindings: a few hundred bytes each, far more than most clusters have.
 const READ_MAX: usize = 50_000;
-/// Namespaces whose bindings are remembered at most.
+/// Limit on namespaces with cached bindings.
 const LISTS_MAX: usize = 1000;
 /// Roles that are read at once; the first ones are mostly enough.
 const AT_ONCE: usize = 4;
@@ -39,13 +36,13 @@ pub struct Roles {
     schema: Schema,
     store: Arc<dyn Store>,
     read: Readings<Entry>,
-    /// By their places: what was kept there, and at which revision.
+    /// Cached lists with their revisions, by key prefix.
     lists: Mutex<HashMap<String, Listed>>,
 }
 
 type Listed = (Arc<[Entry]>, u64);
 
-/// What a stored value says.
+/// A decoded role or binding.
 #[derive(Clone)]
 enum Entry {
     Role(Arc<Vec<Rule>>),
@@ -53,7 +50,7 @@ enum Entry {
 }
 
 impl Entry {
-    /// The binding, and as which of its subjects it is for somebody.
+    /// The binding and the index of the subject that matches a user.
     fn of(&self, who: &Identity) -> Option<(Arc<Binding>, usize)> {
         let Entry::Binding(binding) = self else { return None };
         let subject = binding.subjects.iter().position(|subject| subject.is(who, &binding.namespace))?;
@@ -62,7 +59,7 @@ impl Entry {
 }
 
 struct Binding {
-    /// Empty for one that holds in the whole cluster.
+    /// Empty for a ClusterRoleBinding.
     namespace: String,
     name: String,
     /// The kind of its role, and the role's name.
@@ -76,7 +73,7 @@ struct Subject {
     namespace: String,
 }
 
-/// A role that is bound and not there.
+/// A role that a binding refers to and that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Missing {
     /// `Role` or `ClusterRole`; anything else is no role at all.
@@ -85,11 +82,11 @@ pub struct Missing {
     pub name: String,
 }
 
-/// A role that somebody has.
+/// A role that is bound to a user.
 #[derive(Clone)]
 pub struct Held {
     binding: Arc<Binding>,
-    /// Which subject of the binding they are.
+    /// Index of the matching subject.
     subject: usize,
     /// What the role allows.
     pub rules: Result<Arc<Vec<Rule>>, Missing>,
@@ -101,10 +98,10 @@ impl Roles {
         Roles { schema, store, read: Readings::new(READ_MAX), lists: Mutex::default() }
     }
 
-    /// The roles somebody has in a namespace, those of the whole cluster first; nothing after the first that is enough.
+    /// A user's roles in a namespace, cluster-wide ones first; stops at the first that satisfies `is_enough`.
     ///
     /// # Errors
-    /// The store's.
+    /// The store cannot be read.
     pub async fn held(
         &self,
         who: &Identity,
@@ -149,10 +146,10 @@ impl Roles {
         Ok(found)
     }
 
-    /// The rules of a role as of now, for somebody who binds it.
+    /// The current rules of a role, for the escalation check of a binding.
     ///
     /// # Errors
-    /// The store's.
+    /// The store cannot be read.
     pub async fn of_role(
         &self,
         kind: &str,
@@ -182,11 +179,11 @@ impl Roles {
         }
     }
 
-    /// What is kept below a place, and the revision of the store that shows.
+    /// The entries under a key prefix, and the revision read.
     async fn values(&self, place: &str, at: At) -> Result<Listed, StoreError> {
         let keys = Keys::Under(format!("/registry/{place}"));
         let known = self.lists.lock().get(place).cloned();
-        // What is known may be newer than what is asked for.
+        // The cached list may be newer than the requested revision.
         let known = known.filter(|(_, revision)| !matches!(at, At::Exactly(asked) if asked < *revision));
         if let Some((entries, revision)) = known
             && let Some(changed) = self.store.changed(&keys, revision, at).await?
@@ -199,7 +196,7 @@ impl Roles {
         Ok(self.remember(place, (entries, found.revision)))
     }
 
-    /// So that the next question is about later revisions only.
+    /// Caches a list, so that the next check covers later revisions only.
     fn remember(&self, place: &str, listed: Listed) -> Listed {
         let mut lists = self.lists.lock();
         match lists.get_mut(place) {
@@ -215,12 +212,12 @@ impl Roles {
         listed
     }
 
-    /// What a value says, as it was read before or read now.
+    /// A stored value, decoded or from the cache.
     fn entry(&self, kept: &Kept) -> Option<Entry> {
         self.read.get(kept, || self.opened(kept).ok_or(())).ok()
     }
 
-    /// Reads a value. One that cannot be read gives nobody anything.
+    /// Decodes a stored value. An undecodable one grants nothing.
     fn opened(&self, kept: &Kept) -> Option<Entry> {
         let place = kept.key.strip_prefix(b"/registry/")?;
         let kind = match place.split(|byte| *byte == b'/').next()? {
@@ -237,7 +234,7 @@ impl Roles {
             }
             Ok(object) => Some(Entry::Role(Arc::new(Rule::all_of(&object)))),
             Err(refusal) => {
-                tracing::error!(why = refusal.message, "a role or binding cannot be read and gives nothing");
+                tracing::error!(why = refusal.message, "ignoring undecodable RBAC role or binding");
                 None
             }
         }
@@ -265,7 +262,7 @@ impl Binding {
 }
 
 impl Subject {
-    /// Whether somebody is meant. Service accounts without a namespace are of the binding's.
+    /// Whether the subject matches a user. A service account's namespace defaults to the binding's.
     fn is(&self, who: &Identity, namespace: &str) -> bool {
         match self.kind.as_str() {
             "User" => who.user == self.name,
@@ -301,7 +298,7 @@ impl fmt::Display for Held {
 }
 
 impl Missing {
-    /// Says that the role is not there; `role` is what to call it.
+    /// The error message, with `role` as the name of the resource.
     pub(crate) fn told(&self, role: &str) -> String {
         match self.kind.as_str() {
             "Role" | "ClusterRole" => format!("{role} {} not found", quoted(&self.name)),
@@ -309,7 +306,7 @@ impl Missing {
         }
     }
 
-    /// The same where nobody asked for the role itself.
+    /// The error message, with the role's own kind and group.
     pub fn found_by_itself(&self) -> String {
         self.told(&format!("{}.{GROUP}", self.kind.to_ascii_lowercase()))
     }

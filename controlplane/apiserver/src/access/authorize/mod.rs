@@ -1,11 +1,8 @@
-//! Whether somebody may do something.
-//!
-//! Owns [`Attributes`], what is asked for, and the judgement: masters may everything, the others what those allow who are asked
-//! in their order ([`Authorizer`]).
+//! Authorization: `system:masters` may do everything; other users go through the chain of [`Authorizer`]s.
 //!
 //! # Invariants
-//! - What nobody allows is refused.
-//! - A refusal says who, what and where.
+//! - A request that no authorizer allows is forbidden.
+//! - The error names user, verb, resource and scope.
 //!
 //! Source: k8s.io/apiserver `authorization`, `endpoints/handlers/responsewriters/errors.go`; k8s.io/kubernetes
 //! `plugin/pkg/auth/authorizer/rbac`.
@@ -47,7 +44,7 @@ use crate::selector::{fields, labels};
 use crate::server::Server;
 use crate::store::StoreError;
 
-/// What somebody wants to do.
+/// The attributes of a request that authorizers decide on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
     /// Whether it is about a resource; otherwise only verb and path count.
@@ -66,29 +63,29 @@ pub struct Attributes {
     pub namespace: String,
     /// Name of the object.
     pub name: String,
-    /// Where it is about no resource.
+    /// Path of a non-resource request.
     pub path: String,
-    /// Which objects are asked for, where it is about several.
+    /// Field selector of a request for a collection.
     pub fields: fields::Selector,
-    /// See `fields`.
+    /// Label selector of a request for a collection.
     pub labels: labels::Selector,
 }
 
-/// What was found.
+/// The decision of the authorizer chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// Whether they may.
+    /// Whether the request is allowed.
     pub allowed: bool,
-    /// Whether somebody said that they may not, and not only nobody that they may.
+    /// Whether an authorizer denied it explicitly, as opposed to having no opinion.
     pub denied: bool,
-    /// Which binding allows it, or what kept others from being judged; often empty.
+    /// The binding that allows it, or why none does; often empty.
     pub reason: String,
-    /// Who could not judge, and why; often empty.
+    /// Evaluation errors; often empty.
     pub error: String,
 }
 
 impl Attributes {
-    /// What a request asks for.
+    /// The attributes of a request.
     pub fn of(info: &RequestInfo, path: &str) -> Attributes {
         Attributes {
             is_resource: info.is_resource,
@@ -104,7 +101,7 @@ impl Attributes {
         }
     }
 
-    /// Something to be done to a resource of the whole cluster.
+    /// The attributes of a verb on a cluster-scoped resource.
     pub(crate) fn to(verb: &str, group: &str, resource: &str, name: &str) -> Attributes {
         Attributes {
             is_resource: true,
@@ -118,10 +115,10 @@ impl Attributes {
 }
 
 impl Roles {
-    /// Judges by roles alone.
+    /// Authorizes by RBAC alone.
     ///
     /// # Errors
-    /// The store's.
+    /// The store cannot be read.
     pub async fn judge(&self, who: &Identity, asked: &Attributes) -> Result<Judgement, StoreError> {
         let allows =
             |held: &Held| held.rules.as_ref().is_ok_and(|rules| rules.iter().any(|rule| rule.allows(asked)));
@@ -136,16 +133,16 @@ impl Roles {
     }
 }
 
-/// What is told of roles that are not there; often nothing.
+/// The aggregated errors for missing roles; often empty.
 fn errors(held: &[Held], text: impl Fn(&Missing) -> String) -> String {
     let missing = held.iter().filter_map(|held| held.rules.as_ref().err());
     aggregated(missing.map(text))
 }
 
-/// Judges by everything there is.
+/// Runs the authorizer chain.
 ///
 /// # Errors
-/// The store's.
+/// The store cannot be read.
 pub(crate) async fn judge(server: &Server, who: &Identity, asked: &Attributes) -> Result<Judgement, Refusal> {
     if who.is_of(MASTERS) {
         return Ok(Judgement { allowed: true, ..Judgement::default() });
@@ -158,7 +155,7 @@ pub(crate) async fn judge(server: &Server, who: &Identity, asked: &Attributes) -
             let (allowed, denied) = (decision == Decision::Yes, decision == Decision::No);
             return Ok(Judgement { allowed, denied, reason, error });
         }
-        // Who found nothing is named, since others were asked as well.
+        // Several authorizers may give a reason, so each is named.
         if !reason.is_empty() {
             reasons.push(format!("{}: {reason}", authorizer.name));
         }
@@ -173,18 +170,18 @@ fn aggregated(errors: impl IntoIterator<Item = String>) -> String {
     if told.peek().is_none() { String::new() } else { aggregate(told) }
 }
 
-/// What somebody may in a namespace, as far as it can be told.
+/// A user's rules in a namespace, as far as the authorizers can list them.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
     pub(crate) rules: Vec<Rule>,
     /// Whether they may have more.
     pub(crate) is_incomplete: bool,
-    /// What kept the rest from being told.
+    /// Errors during rule resolution.
     pub(crate) error: String,
 }
 
 impl Roles {
-    /// The rules somebody has in a namespace, and what is told of roles that are not there.
+    /// A user's RBAC rules in a namespace, with errors for missing roles.
     async fn rights(&self, who: &Identity, namespace: &str) -> Result<Rights, StoreError> {
         let held = self.held(who, namespace, |_: &Held| false).await?;
         let rules = held.iter().filter_map(|held| held.rules.as_deref().ok()).flatten().cloned().collect();
@@ -192,10 +189,10 @@ impl Roles {
     }
 }
 
-/// The rules that all who judge give somebody in a namespace.
+/// A user's rules in a namespace, from all authorizers.
 ///
 /// # Errors
-/// The store's.
+/// The store cannot be read.
 pub(crate) async fn rights(server: &Server, who: &Identity, namespace: &str) -> Result<Rights, Refusal> {
     let (mut all, mut errors) = (Rights::default(), Vec::new());
     for authorizer in &*server.access.authorizers() {
@@ -207,22 +204,22 @@ pub(crate) async fn rights(server: &Server, who: &Identity, namespace: &str) -> 
     Ok(Rights { error: aggregated(errors), ..all })
 }
 
-/// Who cannot be judged is not let in.
+/// Authorization fails closed when the store cannot be read.
 pub(crate) fn unjudged(error: &StoreError) -> Refusal {
-    Refusal::internal(&format!("roles cannot be read: {error}"))
+    Refusal::internal(&format!("authorization failed to read the store: {error}"))
 }
 
-/// Judges a request.
+/// Authorizes a request and records the decision for the audit log.
 ///
 /// # Errors
-/// What is not allowed.
+/// The request is forbidden, or authorization failed.
 pub(crate) async fn check(
     server: &Server,
     who: &Identity,
     asked: &Asked,
     trail: Option<&Trail>,
 ) -> Result<(), Refusal> {
-    // Most requests of a cluster's own parts need no list of what they ask for.
+    // Fast path: most requests of the cluster's own components need no attributes.
     if who.is_of(MASTERS) {
         if let Some(trail) = trail {
             trail.judged(&Judgement { allowed: true, ..Judgement::default() });
@@ -244,28 +241,28 @@ pub(crate) async fn check(
     }
 }
 
-/// What a request asks for, with the selectors of those that ask for several objects.
+/// The attributes of a request, with selectors for verbs on collections.
 fn attributes(asked: &Asked) -> Attributes {
     let mut attributes = Attributes::of(&asked.info, &asked.path);
     if matches!(asked.info.verb.as_str(), "list" | "watch" | "deletecollection") {
         let text = |name: &str| asked.query().first(name).unwrap_or_default();
-        // What cannot be read narrows nothing, and is refused later.
+        // A malformed selector narrows nothing, and is rejected later.
         attributes.fields = fields::Selector::parse(text("fieldSelector")).unwrap_or_default();
         attributes.labels = labels::Selector::parse(text("labelSelector")).unwrap_or_default();
     }
     attributes
 }
 
-/// Refuses what somebody may not.
+/// Requires that a user is authorized.
 ///
 /// # Errors
-/// That they may not.
+/// Forbidden, or a store error.
 pub(crate) async fn demand(server: &Server, who: &Identity, asked: &Attributes) -> Result<(), Refusal> {
     let Judgement { allowed, reason, .. } = judge(server, who, asked).await?;
     if allowed { Ok(()) } else { Err(refusal(who, asked, &reason)) }
 }
 
-/// Says that somebody may not do something, and why if there is more to say.
+/// The Forbidden error, with the reason if there is one.
 pub(crate) fn refusal(who: &Identity, asked: &Attributes, reason: &str) -> Refusal {
     let (user, verb) = (quoted(&who.user), &asked.verb);
     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };

@@ -1,8 +1,8 @@
-//! Who is asked whether somebody may do something, and in which order.
+//! Authorization modes, and the authorizers of the chain.
 //!
 //! # Invariants
-//! - The first who has an opinion decides.
-//! - Masters are not judged at all.
+//! - The first authorizer with an opinion decides.
+//! - `system:masters` bypasses the chain.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubeapiserver/authorizer`; k8s.io/apiserver `authorization/union`.
 
@@ -16,25 +16,24 @@ use crate::access::Identity;
 use crate::server::Server;
 use crate::store::StoreError;
 
-/// What one of those who are asked decides.
+/// One authorizer's decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// They may.
     Yes,
-    /// They may not, whatever others say.
+    /// Later authorizers are not consulted.
     No,
-    /// Others may know more.
+    /// The next authorizer decides.
     #[default]
     None,
 }
 
-/// What one of those who are asked says.
+/// A decision with its reason and error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Opinion {
     pub(super) decision: Decision,
     /// Why; mostly empty.
     pub(super) reason: String,
-    /// What kept them from a better answer; mostly empty.
+    /// Evaluation error; mostly empty.
     pub(super) error: String,
 }
 
@@ -44,29 +43,29 @@ impl Opinion {
     }
 }
 
-/// How requests are judged.
+/// An authorization mode.
 #[derive(Clone)]
 pub enum Mode {
-    /// Everybody may everything.
+    /// Allows everything.
     AlwaysAllow,
-    /// Nobody may anything, unless others allow it.
+    /// Allows nothing; later authorizers still can.
     AlwaysDeny,
-    /// Nodes may what they need.
+    /// The node authorizer, for kubelets.
     Node,
-    /// Roles decide.
+    /// Role-based access control.
     Rbac,
-    /// The lines of a file do.
+    /// Attribute-based access control, from a policy file.
     Abac(Arc<Policies>),
-    /// Somebody else does.
+    /// An external webhook.
     Webhook(Arc<Webhook>),
 }
 
-/// One of those who are asked.
+/// One authorizer of the chain.
 #[derive(Clone, Debug)]
 pub struct Authorizer {
-    /// What refusals call it.
+    /// Its name in error messages.
     pub name: String,
-    /// How it judges.
+    /// Its mode.
     pub mode: Mode,
 }
 
@@ -94,7 +93,7 @@ impl Mode {
         }
     }
 
-    /// What refusals call those who judge this way.
+    /// The default name of an authorizer of this mode.
     pub fn usual_name(&self) -> String {
         self.name().to_ascii_lowercase()
     }
@@ -113,15 +112,15 @@ impl From<Mode> for Authorizer {
 }
 
 impl Authorizer {
-    /// Nodes, then roles: what a cluster has unless it is told otherwise.
+    /// The default chain: Node, then RBAC.
     pub fn usual() -> Vec<Authorizer> {
         vec![Mode::Node.into(), Mode::Rbac.into()]
     }
 
-    /// What it says.
+    /// This authorizer's decision.
     ///
     /// # Errors
-    /// The store's: who cannot be judged is not let in.
+    /// A store error: authorization fails closed.
     pub(super) async fn opinion(
         &self,
         server: &Server,
@@ -149,10 +148,10 @@ impl Authorizer {
         })
     }
 
-    /// What it would allow somebody in a namespace.
+    /// The rules that this authorizer grants a user in a namespace.
     ///
     /// # Errors
-    /// The store's.
+    /// The store cannot be read.
     pub(super) async fn rights(
         &self,
         server: &Server,

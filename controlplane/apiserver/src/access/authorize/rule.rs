@@ -1,10 +1,8 @@
-//! One rule of a role: which verbs on which things.
-//!
-//! Owns [`Rule`] and what it allows.
+//! An RBAC `PolicyRule` and the requests that it matches.
 //!
 //! # Invariants
 //! - Rules only allow.
-//! - An empty list of names stands for all names, any other empty list for nothing.
+//! - An empty list of names matches all names; any other empty list matches nothing.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/rbac/v1/evaluation_helpers.go`.
 
@@ -15,20 +13,20 @@ use keelson_schema::{Object, Text, Value};
 
 use super::Attributes;
 
-/// Stands for everything.
+/// The wildcard.
 pub(super) const ALL: &str = "*";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
-    /// What may be done.
+    /// Allowed verbs.
     pub verbs: Vec<String>,
-    /// To resources of which groups.
+    /// API groups.
     pub groups: Vec<String>,
-    /// To which resources; `pods/log` for a subresource, `*/scale` for that of all.
+    /// Resources; `pods/log` for a subresource, `*/scale` for that subresource of every resource.
     pub resources: Vec<String>,
-    /// To objects of which names only.
+    /// Resource names; empty for all.
     pub names: Vec<String>,
-    /// On which paths that lead to no resource; may end with `*`.
+    /// Non-resource URLs; may end with `*`.
     pub urls: Vec<String>,
 }
 
@@ -46,7 +44,7 @@ impl Rule {
         }
     }
 
-    /// Every verb on every resource, and on every path without one.
+    /// Every verb on every resource and every non-resource URL.
     pub(super) fn everything() -> [Rule; 2] {
         let all = || vec![ALL.to_owned()];
         let resources = Rule { verbs: all(), groups: all(), resources: all(), ..Rule::default() };
@@ -87,7 +85,6 @@ impl Rule {
     }
 }
 
-/// Whether a list has everything, or this.
 pub(crate) fn holds(list: &[String], wanted: &str) -> bool {
     list.iter().any(|held| held == ALL || held == wanted)
 }
@@ -108,7 +105,7 @@ fn resource_matches(held: &str, asked: &Attributes) -> bool {
         .is_some_and(|rest| rest == ALL || rest == resource)
 }
 
-/// As refusals write a rule.
+/// The format of a rule in error messages.
 impl fmt::Display for Rule {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
@@ -127,7 +124,7 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Texts as Go's `%q` writes a list of them.
+/// A list of strings in the format of Go's `%q`.
 pub(crate) fn listed(texts: &[String]) -> String {
     let texts: Vec<_> = texts.iter().map(|text| quoted(text)).collect();
     format!("[{}]", texts.join(" "))

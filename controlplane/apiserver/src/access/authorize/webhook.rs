@@ -1,9 +1,9 @@
-//! Somebody else who judges requests.
+//! The webhook authorizer, which sends a SubjectAccessReview.
 //!
 //! # Invariants
-//! - It is asked only about requests that fulfil its conditions, which count also where its answer is known.
-//! - A SubjectAccessReview is sent and comes back with an answer, which holds for the time that the configuration gives it.
-//! - Who cannot be reached has no opinion, or refuses everything, as the configuration says.
+//! - Match conditions are evaluated first, also where a response is cached.
+//! - A response is cached for the configured TTL.
+//! - An unreachable webhook has no opinion or denies, according to its failure policy.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authorizer/webhook`.
 
@@ -21,25 +21,25 @@ use crate::outgoing::{Form, PAUSE, Peer};
 use crate::selector::labels::Operator;
 use crate::server::Server;
 
-/// What is asked about something longer is not remembered, since whoever asks can make it up.
+/// Decisions on longer attributes are not cached, since the caller controls them.
 const ATTRIBUTES_BYTES_MAX: usize = 10_000;
 
-/// What a webhook is told by its configuration.
+/// The configuration of an authorization webhook.
 #[derive(Clone, Debug)]
 pub struct WebhookSettings {
-    /// Where it is.
+    /// The webhook's URL.
     pub url: String,
-    /// How it is known to be there.
+    /// TLS settings and credentials.
     pub peer: Peer,
-    /// Whether it takes the version v1 of reviews, and not v1beta1.
+    /// Whether reviews are sent as v1 rather than v1beta1.
     pub is_stable: bool,
-    /// How long it may take.
+    /// Timeout of one call.
     pub timeout: Duration,
-    /// How long a yes holds.
+    /// How long an allowing response is cached.
     pub allowed_for: Duration,
-    /// How long anything else holds.
+    /// How long any other response is cached.
     pub refused_for: Duration,
-    /// Whether nothing is allowed that it cannot judge.
+    /// Whether a failure denies the request (`failurePolicy: Deny`).
     pub must_answer: bool,
 }
 
@@ -50,12 +50,12 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// A webhook nobody has asked yet.
+    /// Creates the authorizer with an empty cache.
     pub fn new(settings: WebhookSettings) -> Webhook {
         Webhook { settings, conditions: Conditions::default(), known: Remembered::default() }
     }
 
-    /// The same, asked only about requests that fulfil these.
+    /// Restricts the webhook to requests that match `conditions`.
     pub fn with_conditions(self, conditions: Conditions) -> Webhook {
         Webhook { conditions, ..self }
     }
@@ -84,7 +84,7 @@ impl Webhook {
         let opinion = match answer {
             Ok(answer) => read(&answer),
             Err(error) => {
-                tracing::warn!(%error, "a webhook that judges requests cannot be asked");
+                tracing::warn!(%error, "failed to call the authorization webhook");
                 return unjudged(error.to_string());
             }
         };
@@ -115,7 +115,6 @@ fn read(answer: &Object) -> Opinion {
     }
 }
 
-/// A request as a review describes it.
 fn question(who: &Identity, asked: &Attributes, is_stable: bool) -> Object {
     let mut question = Object::new();
     let spec = question.child("spec");
@@ -139,7 +138,7 @@ fn question(who: &Identity, asked: &Attributes, is_stable: bool) -> Object {
         select(found, "fieldSelector", fields(asked));
         select(found, "labelSelector", labels(asked));
     }
-    // The older version calls groups by another name.
+    // v1beta1 calls the field `group`.
     user_fields(who, spec, "user", if is_stable { "groups" } else { "group" });
     question
 }
@@ -170,7 +169,7 @@ pub(super) fn fields(asked: &Attributes) -> Vec<Value> {
 
 pub(super) fn labels(asked: &Attributes) -> Vec<Value> {
     let requirements = asked.labels.requirements().iter();
-    // What a review cannot say is left out: it only narrows the question.
+    // A requirement that a review cannot express is dropped: it would only narrow the request.
     let one = |found: &crate::selector::labels::Requirement| {
         let operator = match found.operator {
             Operator::Equals | Operator::DoubleEquals | Operator::In => "In",

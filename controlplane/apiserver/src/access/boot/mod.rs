@@ -1,12 +1,12 @@
-//! The roles and bindings that every cluster has.
+//! The RBAC bootstrap policy: creates the default roles and bindings, and restores removed permissions.
 //!
-//! Owns [`run`], which makes what is missing of them and adds what was taken away, and `objects.jsonl`: roles and bindings as a
-//! new kube-apiserver made them (`tests/fixtures/kubernetes/boot.json`, without what differs between clusters).
+//! `objects.jsonl` holds them as a new kube-apiserver created them (`tests/fixtures/kubernetes/boot.json`, without the fields
+//! that differ between clusters).
 //!
 //! # Invariants
-//! - What people added stays.
-//! - An object with the annotation `rbac.authorization.kubernetes.io/autoupdate: "false"` stays as it is.
-//! - A binding to another role is made anew, since the role of a binding cannot change.
+//! - Additions by users are preserved.
+//! - An object with the annotation `rbac.authorization.kubernetes.io/autoupdate: "false"` is left alone.
+//! - A binding to a different role is recreated, since `roleRef` is immutable.
 //! - A second run writes nothing.
 //!
 //! Source: k8s.io/component-helpers `auth/rbac/reconciliation`; k8s.io/kubernetes `pkg/registry/rbac/rest/storage_rbac.go`.
@@ -32,29 +32,29 @@ const KINDS: [(&str, &str); 4] = [
     ("Role", "roles"),
     ("RoleBinding", "rolebindings"),
 ];
-/// Writes under way at once: a few commits of the store for all of them.
+/// Concurrent writes, so that all of them share a few commits of the store.
 const AT_ONCE: usize = 64;
-/// How often an object is looked at again that others write at the same time.
+/// Attempts per object when writes conflict.
 const ATTEMPTS: usize = 4;
 
-/// An object that could not be made or changed.
+/// An object that could not be created or updated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{method} {path}: {status}: {answer}")]
 pub struct BootError {
-    /// What was tried.
+    /// Request method.
     pub method: Method,
-    /// Where.
+    /// Request path.
     pub path: String,
-    /// What the server answered.
+    /// Response status.
     pub status: StatusCode,
-    /// What it said.
+    /// Response body.
     pub answer: String,
 }
 
-/// Makes what is missing; gives how many objects were written.
+/// Reconciles the default roles and bindings; returns how many were written.
 ///
 /// # Errors
-/// The first object that was refused; the others are made nevertheless.
+/// The first rejected object; the others are still reconciled.
 pub async fn run(server: &Server) -> Result<usize, BootError> {
     let mut held = HashMap::new();
     for (_, resource) in KINDS {
@@ -71,7 +71,7 @@ pub async fn run(server: &Server) -> Result<usize, BootError> {
     stream::iter(written).try_fold(0, |sum, done| async move { Ok(sum + usize::from(done)) }).await
 }
 
-/// Brings one object to what it should be; whether that took a write.
+/// Reconciles one object; returns whether that took a write.
 async fn settle(server: &Server, held: &HashMap<String, Object>, line: &str) -> Result<bool, BootError> {
     let wanted = read(Bytes::copy_from_slice(line.as_bytes()));
     let (namespace, name) = (metadata(&wanted, "namespace"), metadata(&wanted, "name"));
@@ -93,7 +93,7 @@ async fn settle(server: &Server, held: &HashMap<String, Object>, line: &str) -> 
         };
         match done {
             Ok(_) => return Ok(true),
-            // Others write it as well; look again.
+            // A concurrent write; read again.
             Err(error) if attempt < ATTEMPTS && matches!(error.status.as_u16(), 404 | 409) => attempt += 1,
             Err(error) => return Err(error),
         }

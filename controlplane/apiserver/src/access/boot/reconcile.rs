@@ -1,8 +1,7 @@
-//! What is to be done for a role or binding to give at least what it should.
+//! The change that makes a role or binding grant at least its defaults, as a pure function.
 //!
 //! # Invariants
-//! - Pure.
-//! - Nothing that is there is taken away, but a collecting rule of a role that should have none.
+//! - Nothing is removed, except the aggregation rule of a role that should have none.
 //!
 //! Source: k8s.io/component-helpers `auth/rbac/reconciliation`.
 
@@ -17,7 +16,7 @@ pub(super) enum Step {
     Keep,
     Create(Object),
     Update(Object),
-    /// What is there goes, and the wanted one is made.
+    /// Delete and recreate.
     Replace,
 }
 
@@ -48,7 +47,7 @@ fn is_same_role(held: &Object, wanted: &Object) -> bool {
     ["apiGroup", "kind", "name"].iter().all(|name| role(held, name) == role(wanted, name))
 }
 
-/// Adds labels or annotations that are missing; what people changed stays.
+/// Adds missing labels or annotations; changed values are preserved.
 fn add_marks(object: &mut Object, wanted: &Object, marks: &'static str) {
     let wanted =
         wanted.object("metadata").and_then(|metadata| metadata.object(marks)).cloned().unwrap_or_default();
@@ -94,7 +93,6 @@ fn add_rules(object: &mut Object, wanted: &Object) {
     add(object, &missing, "rules");
 }
 
-/// Sees to which other roles a role collects.
 fn collect(object: &mut Object, wanted: &Object) {
     match wanted.object("aggregationRule") {
         Some(rule) => {

@@ -1,4 +1,4 @@
-//! The file that names issuers of tokens, and who may ask without any.
+//! The `AuthenticationConfiguration` file: JWT authenticators and anonymous access.
 //!
 //! Source: k8s.io/apiserver `apis/apiserver/v1/types.go` (`AuthenticationConfiguration`), `apis/apiserver/validation`.
 
@@ -17,12 +17,12 @@ use crate::access::authenticate::{Issuer, IssuerSettings};
 /// How many issuers a file may name.
 const ISSUERS_MAX: usize = 64;
 
-/// What the file says.
+/// The validated configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Authentication {
-    /// Others whose tokens count.
+    /// External OIDC issuers.
     pub issuers: Vec<Arc<Issuer>>,
-    /// Whether who shows nothing is let in, and on which paths if not on all; none where the file does not say.
+    /// Whether anonymous requests are allowed, and on which paths (empty for all); `None` if unset.
     pub anonymous: Option<(bool, Vec<String>)>,
 }
 
@@ -75,10 +75,10 @@ struct Whom {
     egress_selector_type: String,
 }
 
-/// Reads a file. `own` are the names under which this cluster issues tokens itself: nobody else may have them.
+/// Parses a file. `own` lists the cluster's service account issuers, which no JWT authenticator may use.
 ///
 /// # Errors
-/// What in it cannot be followed.
+/// The file is invalid.
 pub fn authentication(text: &Bytes, own: &[String]) -> Result<Authentication, ConfigurationError> {
     let file: File = read(text, "AuthenticationConfiguration")?;
     let mut faults = Faults::default();
@@ -156,7 +156,7 @@ fn check_issuer(faults: &mut Faults, path: &str, issuer: &Whom, own: &[String]) 
     }
 }
 
-/// An address by https, and nothing else in it.
+/// Requires an https URL without credentials, query or fragment.
 fn check_url(faults: &mut Faults, path: &str, url: &str, own: &[String]) {
     if own.iter().any(|own| own == url) {
         let mut own = own.to_vec();
@@ -211,7 +211,7 @@ fn check_audiences(faults: &mut Faults, path: &str, issuer: &Whom) {
     }
 }
 
-/// What a file that is in order says of an issuer.
+/// The settings of a validated JWT authenticator.
 fn settings(jwt: Jwt) -> IssuerSettings {
     let Jwt { issuer, claim_validation_rules, claim_mappings, .. } = jwt;
     IssuerSettings {

@@ -1,4 +1,4 @@
-//! The file that names who judges requests, in their order.
+//! The `AuthorizationConfiguration` file: the ordered chain of authorizers.
 //!
 //! Source: k8s.io/apiserver `apis/apiserver/v1/types.go` (`AuthorizationConfiguration`), `apis/apiserver/validation`;
 //! k8s.io/kubernetes `pkg/kubeapiserver/authorizer/config.go`.
@@ -19,7 +19,7 @@ use crate::outgoing::Credentials;
 use crate::request::duration;
 
 const MODES: [&str; 6] = ["ABAC", "AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"];
-/// What a webhook may take at most.
+/// Upper limit of a webhook's timeout.
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// How many conditions a webhook may have.
 const CONDITIONS_MAX: usize = 64;
@@ -75,7 +75,7 @@ struct Condition {
 /// Reads a file. `policies` are those of `--authorization-policy-file`, which the mode `ABAC` needs.
 ///
 /// # Errors
-/// What in it cannot be followed.
+/// The file is invalid.
 pub fn authorization(
     text: &Bytes,
     policies: Option<&Arc<Policies>>,
@@ -154,7 +154,7 @@ fn mode(
     None
 }
 
-/// The paths of its fields are those of the authorizer, as upstream tells them.
+/// Field errors have the authorizer's path, without `.webhook`, as upstream's do.
 fn webhook(faults: &mut Faults, path: &str, hook: &Hook, files: Files<'_>) -> Option<Mode> {
     let before = faults.0.len();
     let timeout = time(faults, &format!("{path}.timeout"), &hook.timeout, None);
@@ -195,7 +195,7 @@ fn webhook(faults: &mut Faults, path: &str, hook: &Hook, files: Files<'_>) -> Op
     Some(Mode::Webhook(Arc::new(Webhook::new(settings).with_conditions(conditions))))
 }
 
-/// What must be true of a request for the webhook to be asked.
+/// Compiles a webhook's match conditions.
 fn conditions(faults: &mut Faults, path: &str, conditions: &[Condition]) -> Conditions {
     if conditions.len() > CONDITIONS_MAX {
         faults.too_many(path, conditions.len(), CONDITIONS_MAX);
@@ -216,7 +216,7 @@ fn conditions(faults: &mut Faults, path: &str, conditions: &[Condition]) -> Cond
     Conditions::new(found)
 }
 
-/// A time above zero; `usual` are the seconds where nothing is said.
+/// Parses a positive duration; `usual` is the default in seconds.
 fn time(faults: &mut Faults, path: &str, text: &str, usual: Option<u64>) -> Duration {
     let found = match (text, usual) {
         ("", Some(usual)) => return Duration::from_secs(usual),
@@ -243,7 +243,7 @@ fn one_of(faults: &mut Faults, path: &str, value: &str, known: &[&str]) {
     }
 }
 
-/// Where a webhook is, and who must be there.
+/// A webhook's URL and TLS settings.
 fn connection(
     faults: &mut Faults,
     path: &str,
@@ -262,9 +262,9 @@ fn connection(
             Ok(credentials) => return credentials.server().map(|(url, peer)| (url.to_owned(), peer.clone())),
             Err(error) => faults.invalid(&path, name, &format!("error loading file: {error}")),
         },
-        // This server is no pod of its cluster.
+        // This server does not run in a pod of its cluster.
         ("InClusterConfig", _) => {
-            let why = "in-cluster configuration is for servers that run in a pod: name a file";
+            let why = "in-cluster configuration is for servers that run in a pod: use type KubeConfigFile";
             faults.0.push(FieldError::new(Fault::Forbidden, path, why));
         }
         _ => {}

@@ -1,10 +1,8 @@
-//! What the file that names issuers says of the claims of their tokens.
-//!
-//! Owns how claims name people ([`Mappings`]) and what must be true of them ([`Rule`], [`UserRule`]).
+//! The claim mappings and validation rules of a JWT authenticator in `AuthenticationConfiguration`.
 //!
 //! # Invariants
-//! - Every expression is compiled, or the file is refused.
-//! - A name that is an address is taken only where the file asks whether the issuer has verified it.
+//! - Every expression compiles, or the file is rejected.
+//! - A username expression may use `claims.email` only if some expression uses `claims.email_verified`.
 //!
 //! Source: k8s.io/apiserver `apis/apiserver/validation/validation.go` (`validateClaimMappings`, `validateClaimValidationRules`,
 //! `validateUserValidationRules`).
@@ -71,7 +69,7 @@ const UNVERIFIED: &str = "claims.email_verified must be used in claimMappings.us
                           claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when \
                           claims.email is used in claimMappings.username.expression";
 
-/// Checks what is said of an issuer, and compiles what is said in expressions. `path` is that of the issuer.
+/// Validates a JWT authenticator's claim settings and compiles its expressions. `path` is its field path.
 pub(super) fn compile(
     faults: &mut Faults,
     path: &str,
@@ -96,7 +94,7 @@ pub(super) fn compile(
     found
 }
 
-/// What is said of the claims without expressions.
+/// The mappings and rules that use no expressions.
 pub(super) fn plain(rules: Vec<Rule>, mappings: Mappings) -> ClaimMappings {
     let mapping = |claim: Claim| Mapping { claim: claim.claim, prefix: claim.prefix.unwrap_or_default() };
     let required = rules.into_iter().filter(|rule| !rule.claim.is_empty());
@@ -231,7 +229,7 @@ fn check_extra(
     found
 }
 
-/// A domain, a slash and a path, in small letters; the domains of the cluster itself are its own.
+/// An `extra` key is a lowercase, domain-prefixed path; the Kubernetes domains are reserved.
 fn check_key(faults: &mut Faults, path: &str, key: &str) {
     let (domain, rest) = key.split_once('/').unwrap_or_default();
     if key.is_empty() {
@@ -253,7 +251,7 @@ fn check_key(faults: &mut Faults, path: &str, key: &str) {
     }
 }
 
-/// An expression that is true or false. Unlike others, these are not told what they are instead.
+/// Compiles a boolean expression. Unlike elsewhere, the error does not name the actual type.
 fn condition(faults: &mut Faults, path: &str, environment: &Environment, text: &str) -> Option<Expression> {
     let made = faults.compiled(path, environment, text, &[])?;
     if *made.output() == Type::Bool {

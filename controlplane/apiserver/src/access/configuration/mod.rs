@@ -1,11 +1,9 @@
-//! Files that say who recognises people, and who judges what they may.
-//!
-//! Owns the two kinds of files, [`authentication`] and [`authorization`].
+//! The structured configuration files for authentication and authorization.
 //!
 //! # Invariants
-//! - A field that nobody knows is an error, since it was meant to protect something.
-//! - Files that a file names are read by whoever has them.
-//! - What is wrong is told all at once, in upstream's words.
+//! - An unknown field is an error, since it was meant to protect something.
+//! - Referenced files are read through the caller's [`Files`].
+//! - All validation errors are reported together, with upstream's messages.
 //!
 //! Source: k8s.io/apiserver `apis/apiserver` (`v1`, `load`, `validation`).
 
@@ -28,7 +26,7 @@ use crate::field::{Fault, FieldError, aggregate};
 const GROUP: &str = "apiserver.config.k8s.io";
 const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
 
-/// A file that cannot be followed.
+/// An invalid configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigurationError(String);
@@ -64,7 +62,7 @@ fn read<T: DeserializeOwned>(text: &Bytes, kind: &str) -> Result<T, Configuratio
         .map_err(|error| ConfigurationError(format!("strict decoding error: {error}")))
 }
 
-/// What is wrong with a file.
+/// The field errors of a file.
 #[derive(Default)]
 struct Faults(Vec<FieldError>);
 
@@ -90,7 +88,7 @@ impl Faults {
         self.0.push(FieldError::of(Fault::TooMany, path, count, why));
     }
 
-    /// An expression, ready to run; none if it is wrong.
+    /// Compiles an expression; on failure records the error and returns `None`.
     fn compiled(
         &mut self,
         path: &str,

@@ -1,10 +1,8 @@
-//! Questions about people and rights: objects that are created, answered and never kept.
-//!
-//! Owns which kinds these are, and [`answered`].
+//! The review APIs and TokenRequest: objects that are created, returned with a status, and never stored.
 //!
 //! # Invariants
-//! - An answer is that of the moment.
-//! - Who may ask about others is for the roles to say.
+//! - A status reflects the time of the request.
+//! - Ordinary authorization decides whether a caller may review other users.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/authentication`, `pkg/registry/authorization`.
 
@@ -23,22 +21,22 @@ use crate::metadata;
 use crate::request::RequestInfo;
 use crate::server::Server;
 
-/// Somebody's question.
+/// The request that creates a review.
 pub(crate) struct Asked<'a> {
     pub(crate) server: &'a Server,
     pub(crate) who: &'a Identity,
     pub(crate) info: &'a RequestInfo,
 }
 
-/// Whether the objects of a resource are such questions.
+/// Whether a resource is a review or TokenRequest.
 pub(crate) fn is_question(served: &Served) -> bool {
     served.stored.is_none() && matches!(served.kind.group, "authentication.k8s.io" | "authorization.k8s.io")
 }
 
-/// The object with its answer, and what else there is to tell.
+/// Returns the object with its status, and warnings.
 ///
 /// # Errors
-/// A question that makes no sense.
+/// The review is invalid.
 pub(crate) async fn answered(asked: &Asked<'_>, object: Object) -> Result<(Object, Vec<String>), Refusal> {
     let done = match object.kind() {
         "TokenRequest" => return token_request::answered(asked, object).await,
@@ -50,7 +48,6 @@ pub(crate) async fn answered(asked: &Asked<'_>, object: Object) -> Result<(Objec
     Ok((done, Vec::new()))
 }
 
-/// Tells somebody who they are.
 fn who_asks(asked: &Asked<'_>, question: &Object) -> Object {
     let mut answer = bare(question);
     metadata::set(metadata::of(&mut answer), "creationTimestamp", &asked.server.ambient.now());
@@ -58,7 +55,7 @@ fn who_asks(asked: &Asked<'_>, question: &Object) -> Object {
     answer
 }
 
-/// An object of the same kind that says nothing yet.
+/// An empty object of the same kind.
 fn bare(question: &Object) -> Object {
     let mut bare = Object::new();
     for name in ["kind", "apiVersion"] {
@@ -67,14 +64,14 @@ fn bare(question: &Object) -> Object {
     bare
 }
 
-/// Somebody as the `UserInfo` of an answer.
+/// An identity as a `UserInfo`.
 pub(crate) fn user(who: &Identity) -> Object {
     let mut user = Object::new();
     user_fields(who, &mut user, "username", "groups");
     user
 }
 
-/// Writes who somebody is; name and groups are called differently here and there.
+/// Writes an identity into an object; the field names for username and groups vary by kind.
 pub(crate) fn user_fields(who: &Identity, object: &mut Object, name: &'static str, groups: &'static str) {
     metadata::set(object, name, &who.user);
     metadata::set(object, "uid", &who.uid);
@@ -86,7 +83,7 @@ pub(crate) fn user_fields(who: &Identity, object: &mut Object, name: &'static st
     }
 }
 
-/// Somebody as an object says; `name` is what it calls the name.
+/// Reads an identity from an object; `name` is the username field.
 pub(crate) fn who(object: &Object, name: &str) -> Identity {
     let text = |name: &str| object.str(name).unwrap_or_default().to_owned();
     let extra = object.object("extra").into_iter().flat_map(Object::iter);
@@ -102,12 +99,12 @@ pub(crate) fn who(object: &Object, name: &str) -> Identity {
     }
 }
 
-/// Texts as a list.
+/// Strings as a list value.
 pub(crate) fn texts(texts: &[String]) -> Value {
     Value::List(texts.iter().map(|text| Value::from(text.as_str())).collect())
 }
 
-/// The texts of a list.
+/// The strings of a list field.
 pub(crate) fn listed(object: &Object, name: &str) -> Vec<String> {
     object.list(name).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -1,10 +1,7 @@
-//! What somebody may do in a namespace, as a list.
-//!
-//! Owns the answer to a `SelfSubjectRulesReview`; `kubectl auth can-i --list` prints it.
+//! `SelfSubjectRulesReview`: the caller's rules in a namespace, as `kubectl auth can-i --list` prints them.
 //!
 //! # Invariants
-//! - The list is that of everybody who judges and can name rules.
-//! - Where one cannot, it says so.
+//! - The list covers every authorizer that can enumerate rules, and is marked incomplete if one cannot.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/authorization/selfsubjectrulesreview`.
 

@@ -1,10 +1,6 @@
-//! The selectors of a question about rights.
+//! The field and label selectors of a SubjectAccessReview: validation and parsing.
 //!
-//! Owns what is wrong with them, and what is said of those that cannot be read.
-//!
-//! # Invariants
-//! - Roles know no selectors, so they change no answer.
-//! - A webhook that is asked may look at them.
+//! RBAC ignores selectors; a webhook may use them.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/authorization/validation`, `pkg/registry/authorization/util`.
 
@@ -18,7 +14,7 @@ use crate::selector::{fields, labels, written};
 /// Both selectors, with whether they are of labels.
 const SELECTORS: [(&str, bool); 2] = [("fieldSelector", false), ("labelSelector", true)];
 
-/// What is wrong with the selectors of `spec.resourceAttributes`.
+/// Validates the selectors of `spec.resourceAttributes`.
 pub(super) fn faults(attributes: &Object) -> Vec<FieldError> {
     let found = |(name, of_labels)| Some((name, of_labels, attributes.object(name)?));
     let found = SELECTORS.into_iter().filter_map(found);
@@ -75,7 +71,7 @@ fn requirement_faults(path: &str, of_labels: bool, requirement: &Object) -> Vec<
     faults
 }
 
-/// What is said of selectors that could not be read, or not as a whole.
+/// The `evaluationError` for selectors that are wholly or partly unparsable.
 pub(super) fn unread(attributes: &Object) -> String {
     let text = |(name, of_labels)| {
         let selector = attributes.object(name)?;
@@ -98,7 +94,7 @@ pub(super) fn unread(attributes: &Object) -> String {
     SELECTORS.into_iter().filter_map(text).collect::<Vec<_>>().join("; ")
 }
 
-/// The conditions on fields that could be read: the others only narrow the question.
+/// The field requirements that parse; the others would only narrow the request.
 pub(super) fn fields(attributes: &Object) -> fields::Selector {
     let selector = attributes.object("fieldSelector").cloned().unwrap_or_default();
     let raw = selector.str("rawSelector").unwrap_or_default();

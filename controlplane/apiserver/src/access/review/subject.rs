@@ -1,10 +1,7 @@
-//! Whether somebody may do something, asked beforehand.
-//!
-//! Owns the answers to the three kinds of `SubjectAccessReview`; `kubectl auth can-i` and every service that leaves its rights to
-//! the cluster ask them.
+//! `SubjectAccessReview` and its self and local variants, for `kubectl auth can-i` and delegated authorization.
 //!
 //! # Invariants
-//! - The judgement is the one that requests get.
+//! - The decision is the one that a real request gets.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/authorization`, `pkg/apis/authorization/validation`.
 
@@ -99,7 +96,7 @@ fn faults(question: &Object) -> Vec<FieldError> {
     faults
 }
 
-/// Questions have no names, and nothing else of what objects have.
+/// A review's metadata must be empty.
 fn metadata_fault(question: &Object, is_local: bool) -> Option<FieldError> {
     let metadata = question.object("metadata")?;
     let may_be = |name: &str| name == "managedFields" || (is_local && name == "namespace");

@@ -1,9 +1,7 @@
-//! Whom a token speaks for.
-//!
-//! Owns the answer to a `TokenReview`; services ask it that take the cluster's tokens.
+//! `TokenReview`, for services that accept the cluster's tokens.
 //!
 //! # Invariants
-//! - The check is the one that requests get, for the audiences that are asked about.
+//! - The token is authenticated as in a real request, for the requested audiences.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/authentication/tokenreview`.
 
@@ -13,7 +11,7 @@ use super::{Asked, listed, texts, user};
 use crate::Refusal;
 use crate::metadata;
 
-/// What is said of a token that nobody knows.
+/// The error for a token that no authenticator recognizes.
 const UNKNOWN: &str = "invalid bearer token";
 
 pub(super) async fn answered(asked: &Asked<'_>, mut question: Object) -> Result<Object, Refusal> {
@@ -25,7 +23,7 @@ pub(super) async fn answered(asked: &Asked<'_>, mut question: Object) -> Result<
     let tokens = &asked.server.access.tokens;
     let wanted = listed(&spec, "audiences");
     let wanted = if wanted.is_empty() { &tokens.settings.audiences } else { &wanted };
-    // What follows a space is no token any more.
+    // The token ends at the first space.
     let token = token.trim().split(' ').next().unwrap_or_default();
     let checked = tokens.check(asked.server, token, wanted).await;
     question.remove("status");

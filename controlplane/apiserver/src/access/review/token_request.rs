@@ -1,11 +1,8 @@
-//! A new token for a service account.
-//!
-//! Owns the answer to a `TokenRequest` on `serviceaccounts/token`; nodes ask it for their pods, people with
-//! `kubectl create token`.
+//! `TokenRequest` on `serviceaccounts/token`: issues a token, for kubelets and `kubectl create token`.
 //!
 //! # Invariants
-//! - A token is bound to the account as it is now, and to at most one other object.
-//! - Whatever it is bound to takes it along.
+//! - A token is bound to the account's current UID, and to at most one other object.
+//! - Deleting either invalidates the token.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/serviceaccount/storage` (`token.go`), `pkg/apis/authentication/validation`.
 
@@ -22,12 +19,12 @@ use crate::metadata;
 use crate::refusal::Qualified;
 
 const KIND: Qualified<'static> = Qualified { group: "authentication.k8s.io", name: "TokenRequest" };
-/// Seconds where the request names none.
+/// Default lifetime in seconds.
 const LIFETIME: i64 = 3600;
 const LIFETIME_MIN: i64 = 600;
 const LIFETIME_MAX: i64 = 1 << 32;
-/// What nodes ask for on behalf of pods that may know nothing of tokens that end: an hour and these seconds stand for a
-/// year, in which the use after the hour can be noted.
+/// The lifetime that marks a pod's injected token. It is extended to a year for clients that do not reload tokens; use after the
+/// first hour can be detected by `warnafter`.
 const LIFETIME_OF_PODS: i64 = 3607;
 const YEAR: i64 = 365 * 24 * 3600;
 
@@ -133,7 +130,7 @@ fn check(spec: &Object, lifetime: i64) -> Result<(), Refusal> {
     Err(Refusal::invalid(KIND, "", &[fault]))
 }
 
-/// What a token is bound to: a pod with its node, a secret or a node, by the names of claims.
+/// The bound objects by claim name: a pod with its node, a secret, or a node.
 async fn bound(asked: &Asked<'_>, reference: &Object) -> Result<BTreeMap<&'static str, Named>, Refusal> {
     let text = |name: &str| reference.str(name).unwrap_or_default();
     let (kind, name) = (text("kind"), text("name"));

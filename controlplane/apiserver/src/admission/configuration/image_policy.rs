@@ -1,4 +1,4 @@
-//! What the file says of `ImagePolicyWebhook`.
+//! The configuration of `ImagePolicyWebhook`.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/imagepolicy/config.go`.
 
@@ -17,7 +17,7 @@ struct File {
     image_policy: Said,
 }
 
-/// Times are whole numbers, in seconds but for the last one: 0 for the usual time, -1 for none.
+/// TTLs are in seconds, the backoff in milliseconds; 0 selects the default, -1 disables.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "camelCase")]
 #[derive(Default)]

@@ -1,6 +1,4 @@
-//! `AlwaysAdmit` and `AlwaysDeny`: what upstream keeps for tests.
-//!
-//! Owns both plugins.
+//! `AlwaysAdmit` and `AlwaysDeny`, which upstream keeps for tests.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/admit`, `plugin/pkg/admission/deny`.
 
@@ -10,7 +8,7 @@ use keelson_schema::Object;
 use crate::Refusal;
 use crate::admission::{Attempt, Companions, Plugin};
 
-/// It has nothing against anything.
+/// Admits every request.
 pub(super) struct Admit;
 
 impl Plugin for Admit {
@@ -19,7 +17,7 @@ impl Plugin for Admit {
     }
 }
 
-/// Nothing changes any more.
+/// Rejects every request.
 pub(super) struct Deny;
 
 #[async_trait]

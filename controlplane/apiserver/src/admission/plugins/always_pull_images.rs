@@ -1,6 +1,4 @@
-//! `AlwaysPullImages`: nobody runs an image that only others may fetch, because it is on the node already.
-//!
-//! Owns the plugin.
+//! `AlwaysPullImages`: forces `imagePullPolicy: Always`, so that a pod cannot run a private image cached on its node.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/alwayspullimages`.
 
@@ -62,7 +60,7 @@ impl Plugin for AlwaysPullImages {
                 .message
         });
         let wrong: Vec<String> = wrong.collect();
-        // Upstream joins the refusals, and loses their reason by that.
+        // Upstream aggregates the errors, which drops their status reason.
         if wrong.is_empty() { Ok(()) } else { Err(Refusal::unclassified(aggregate(&wrong))) }
     }
 }

@@ -1,6 +1,4 @@
-//! `LimitPodHardAntiAffinityTopology`: no pod keeps others out of more than its own node.
-//!
-//! Owns the plugin.
+//! `LimitPodHardAntiAffinityTopology`: required pod anti-affinity may only use the hostname as topology key.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/antiaffinity`.
 

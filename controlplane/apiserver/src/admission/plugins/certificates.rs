@@ -1,7 +1,5 @@
-//! `CertificateApproval`, `CertificateSigning`, `CertificateSubjectRestriction`, `ClusterTrustBundleAttest`: who may act for a
-//! signer, and what no signer of clients signs.
-//!
-//! Owns the plugins.
+//! `CertificateApproval`, `CertificateSigning`, `ClusterTrustBundleAttest` and `CertificateSubjectRestriction`: permissions on
+//! signers, and forbidden subjects of client certificates.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/certificates`.
 
@@ -18,10 +16,10 @@ use crate::admission::{Attempt, Operation, Plugin};
 
 const GROUP: &str = "certificates.k8s.io";
 const REQUESTS: &str = "certificatesigningrequests";
-/// Signs for whoever the API server is to know as a client.
+/// The signer of API server client certificates.
 const CLIENTS: &str = "kubernetes.io/kube-apiserver-client";
 
-/// Refuses who may not do something in the name of a signer. `what` stands between the verb and the signer.
+/// Requires `verb` on a signer. In the message, `what` stands between the verb and the signer.
 async fn demand(
     attempt: &Attempt<'_>,
     object: &Object,
@@ -36,7 +34,7 @@ async fn demand(
     Err(attempt.forbidden(Some(object), &why))
 }
 
-/// Who approves a request must have the right to that for its signer.
+/// Approving a CSR requires `approve` on its signer.
 pub(super) struct Approval;
 
 #[async_trait]
@@ -56,7 +54,7 @@ impl Plugin for Approval {
     }
 }
 
-/// Who writes a certificate must have the right to sign for its signer.
+/// Issuing a certificate requires `sign` on its signer.
 pub(super) struct Signing;
 
 #[async_trait]
@@ -80,7 +78,7 @@ impl Plugin for Signing {
     }
 }
 
-/// Nobody becomes a master by a certificate of the signer that signs for clients.
+/// Rejects client CSRs for the group `system:masters`.
 pub(super) struct SubjectRestriction;
 
 #[async_trait]
@@ -108,7 +106,7 @@ impl Plugin for SubjectRestriction {
     }
 }
 
-/// Who says whom to trust for a signer must have the right to that.
+/// Writing a signer's ClusterTrustBundle requires `attest` on that signer.
 pub(super) struct Attest;
 
 #[async_trait]

@@ -1,6 +1,4 @@
-//! `PersistentVolumeClaimResize`: a claim grows only if its class can make volumes larger.
-//!
-//! Owns the plugin.
+//! `PersistentVolumeClaimResize`: a claim may grow only if its StorageClass allows volume expansion.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/persistentvolume/resize`.
 

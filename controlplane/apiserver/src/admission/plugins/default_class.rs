@@ -1,9 +1,7 @@
-//! `DefaultStorageClass` and `DefaultIngressClass`: who names no class gets the default one, if there is one.
-//!
-//! Owns both plugins.
+//! `DefaultStorageClass` and `DefaultIngressClass`: a claim or Ingress without a class gets the default class, if any.
 //!
 //! # Invariants
-//! - Of several default classes the newest counts.
+//! - Of several default classes the newest wins.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/storageclass/setdefault`,
 //! `plugin/pkg/admission/network/defaultingressclass`.
@@ -19,15 +17,15 @@ use crate::admission::tree::text;
 use crate::admission::{Attempt, Operation, Plugin};
 use crate::refusal::Qualified;
 
-/// What differs between the two.
+/// The parameters of one of the two plugins.
 pub(super) struct DefaultClass {
-    /// What has a class.
+    /// The resource whose class is defaulted.
     resource: Qualified<'static>,
     /// The annotation that named the class before there was a field.
     older: &'static str,
     field: &'static str,
     classes: Qualified<'static>,
-    /// What makes a class the default one.
+    /// Annotations that mark a class as the default.
     marks: &'static [&'static str],
 }
 
@@ -61,7 +59,7 @@ impl Plugin for DefaultClass {
         object: &mut Object,
         _: Option<&Object>,
     ) -> Result<(), Refusal> {
-        // An empty class is one, too: it says that none is wanted.
+        // An empty class name explicitly requests no class.
         if object.at(&["spec", self.field]).is_some()
             || object.at(&["metadata", "annotations", self.older]).is_some()
         {
@@ -71,7 +69,7 @@ impl Plugin for DefaultClass {
         let is_default = |class: &Arc<Object>| {
             self.marks.iter().any(|mark| text(class, &["metadata", "annotations", mark]) == "true")
         };
-        // Times as objects have them are in the order of their texts.
+        // Timestamps sort correctly as strings.
         let newest = |class: &Arc<Object>| {
             let of = |field| text(class, &["metadata", field]).to_owned();
             (Reverse(of("creationTimestamp")), of("name"))

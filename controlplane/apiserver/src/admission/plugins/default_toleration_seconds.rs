@@ -1,6 +1,4 @@
-//! `DefaultTolerationSeconds`: pods leave a node that is gone after some minutes, unless they say something else.
-//!
-//! Owns the plugin.
+//! `DefaultTolerationSeconds`: adds time-limited tolerations for not-ready and unreachable nodes to pods that have none.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/defaulttolerationseconds`.
 
@@ -15,7 +13,7 @@ use crate::admission::{Attempt, Operation, Plugin};
 pub(super) struct DefaultTolerationSeconds {
     /// On a node that is not ready.
     pub(super) not_ready: i64,
-    /// On a node out of reach.
+    /// On an unreachable node.
     pub(super) unreachable: i64,
 }
 

@@ -1,9 +1,7 @@
-//! `EventRateLimit`: who reports too much is told to wait.
-//!
-//! Owns the plugin and its settings.
+//! `EventRateLimit`: token bucket limits on Event writes.
 //!
 //! # Invariants
-//! - What is kept of each key is bounded.
+//! - The number of buckets is bounded.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/eventratelimit`.
 
@@ -19,10 +17,9 @@ use crate::admission::tree::text;
 use crate::admission::{Attempt, Operation, Plugin};
 use crate::field::aggregate;
 
-/// Keys that are remembered if nothing is said.
 const KEPT: usize = 4096;
 
-/// What is limited together.
+/// The limit's `type`: which events share a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// All events.
@@ -38,13 +35,13 @@ pub enum Scope {
 /// One limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// What is limited together.
+    /// Which events share a bucket.
     pub scope: Scope,
-    /// Events a second.
+    /// Events per second.
     pub rate: u32,
-    /// Events at once.
+    /// Bucket size.
     pub burst: u32,
-    /// Keys that are remembered; 0 for upstream's number.
+    /// Maximum number of buckets; 0 for upstream's default.
     pub kept: usize,
 }
 
@@ -101,11 +98,11 @@ fn key(scope: Scope, attempt: &Attempt<'_>, event: &Object) -> String {
     }
 }
 
-/// How much each key may still do.
+/// The token buckets of one limit, by key.
 #[derive(Default)]
 struct Buckets {
     by_key: HashMap<String, Bucket>,
-    /// How often any was used.
+    /// A counter of uses, for LRU eviction.
     uses: u64,
 }
 
@@ -147,7 +144,7 @@ mod tests {
         let mut take = |key: &str, millis| buckets.take(key, &limit, Duration::from_millis(millis));
         assert_eq!([0, 0, 0, 0].map(|at| take("a", at)), [true, true, true, false]);
         assert!(take("b", 0) && !take("a", 400) && take("a", 500));
-        // A third key takes the place of the one that was not used for longest.
+        // A third key evicts the least recently used one.
         assert!(take("c", 500) && !take("a", 500) && take("b", 500));
     }
 }

@@ -1,6 +1,4 @@
-//! `ExtendedResourceToleration`: who asks for a device tolerates the taint that keeps its nodes free for such pods.
-//!
-//! Owns the plugin.
+//! `ExtendedResourceToleration`: a pod that requests an extended resource tolerates the taint that reserves nodes for it.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/extendedresourcetoleration`.
 
@@ -46,7 +44,7 @@ fn tolerate(spec: &mut Object, device: &str) {
     }
 }
 
-/// Whether it is neither upstream's own nor a name that quotas have for something.
+/// Whether a resource name is extended: neither native nor a quota name (`requests.*`).
 fn is_extended(name: &str) -> bool {
     let is_native = !name.contains('/') || name.contains("kubernetes.io/");
     !is_native && !name.starts_with("requests.") && names::label_key(&format!("requests.{name}")).is_empty()

@@ -1,9 +1,7 @@
-//! `DenyServiceExternalIPs`: no service takes traffic that was meant for somebody else.
-//!
-//! Owns the plugin.
+//! `DenyServiceExternalIPs`: rejects new `externalIPs`, with which a Service could intercept traffic.
 //!
 //! # Invariants
-//! - What a service has, it may keep.
+//! - A Service may keep the external IPs that it already has.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/network/denyserviceexternalips`.
 

@@ -1,11 +1,9 @@
-//! `ImagePolicyWebhook`: somebody else says which images may run.
-//!
-//! Owns the plugin and its settings.
+//! `ImagePolicyWebhook`: an external backend decides which images may run.
 //!
 //! # Invariants
-//! - Images of every kind of container are asked about, those of ephemeral ones as well (CVE-2023-2727).
-//! - The same question is asked once for as long as its answer holds.
-//! - Where nobody answers, the settings say what that means.
+//! - Images of all containers are reviewed, including ephemeral ones (CVE-2023-2727).
+//! - A response is cached for its TTL.
+//! - If the backend fails, `defaultAllow` decides.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/imagepolicy`.
 
@@ -21,25 +19,24 @@ use crate::admission::{Attempt, Operation, Plugin};
 use crate::outgoing::{Form, Peer};
 
 const REVIEW: Form = Form { group: "imagepolicy.k8s.io", version: "v1alpha1", kind: "ImageReview" };
-/// How long an answer may take; upstream's client tells whom it asks.
+/// Timeout of one call; upstream's client also sends it in the query.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
-/// What the keys of annotations in the audit log begin with.
 const REMARK: &str = "imagepolicywebhook.image-policy.k8s.io/";
 
-/// What the file of `--admission-control-config-file` says.
+/// The plugin's section of `--admission-control-config-file`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImagePolicy {
-    /// Who is asked.
+    /// The backend's URL.
     pub url: String,
-    /// How they are known.
+    /// TLS settings and credentials.
     pub peer: Peer,
-    /// For how long an image stays allowed.
+    /// How long an approval is cached.
     pub allowed_for: Duration,
-    /// For how long one stays refused.
+    /// How long a denial is cached.
     pub refused_for: Duration,
-    /// How long to wait before somebody who fails is asked again; later pauses grow.
+    /// Delay before the first retry; later delays grow.
     pub pause: Duration,
-    /// Whether images may run that nobody judged.
+    /// Whether pods are admitted when the backend fails.
     pub allows_unjudged: bool,
 }
 
@@ -92,7 +89,7 @@ impl Plugin for ImagePolicyWebhook {
         let judgement = match self.judge(attempt, &question(attempt, pod)).await {
             Ok(judgement) => judgement,
             Err(why) if self.settings.allows_unjudged => {
-                tracing::warn!(why, "nobody says whether images may run, so they may");
+                tracing::warn!(why, "image policy webhook failed; admitting pod (defaultAllow)");
                 attempt.annotate(&format!("{REMARK}failed-open"), "true");
                 return Ok(());
             }
@@ -110,7 +107,6 @@ impl Plugin for ImagePolicyWebhook {
     }
 }
 
-/// What is asked of a pod.
 fn question(attempt: &Attempt<'_>, pod: &Object) -> Object {
     let lists: &[&str] = if attempt.subresource().is_empty() {
         &["containers", "initContainers"]

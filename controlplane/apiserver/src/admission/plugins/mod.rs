@@ -1,9 +1,7 @@
-//! The plugins there are.
-//!
-//! Owns their names, their order, and which are on where nothing is said.
+//! The admission plugins: their names, their order, and which are enabled by default.
 //!
 //! # Invariants
-//! - The order is upstream's, since the first refusal is what a client is told, and later plugins see what earlier ones changed.
+//! - The order is upstream's, since the client gets the first rejection, and later plugins see earlier mutations.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubeapiserver/options/plugins.go` (`AllOrderedPlugins`).
 
@@ -37,7 +35,7 @@ mod toleration_restriction;
 mod tolerations;
 mod topology_labels;
 
-/// What can be said of plugins.
+/// The plugins' configuration types.
 pub(super) mod settings {
     pub use super::event_rate_limit::{Limit as EventLimit, Scope as EventScope};
     pub use super::image_policy::ImagePolicy;
@@ -55,9 +53,9 @@ use super::{policies, webhooks};
 
 /// A plugin that can be turned on.
 pub(super) struct Entry {
-    /// As the flags have it.
+    /// The name in flags.
     pub(super) name: &'static str,
-    /// Whether it is on where nothing is said.
+    /// Whether it is enabled by default.
     pub(super) is_usual: bool,
     pub(super) make: fn(&Settings) -> Box<dyn Plugin>,
 }
@@ -70,7 +68,7 @@ const fn extra(name: &'static str, make: fn(&Settings) -> Box<dyn Plugin>) -> En
     Entry { name, is_usual: false, make }
 }
 
-/// In the order in which they are asked.
+/// All plugins, in the order in which they run.
 pub(super) const ALL: &[Entry] = &[
     extra("AlwaysAdmit", |_| Box::new(always::Admit)),
     extra("NamespaceAutoProvision", |_| Box::new(namespaces::AutoProvision)),
@@ -105,7 +103,7 @@ pub(super) const ALL: &[Entry] = &[
     extra("ExtendedResourceToleration", |_| Box::new(extended_resources::ExtendedResources)),
     usual("DefaultStorageClass", |_| Box::new(default_class::STORAGE)),
     usual("StorageObjectInUseProtection", |_| Box::new(storage_in_use::StorageInUse)),
-    // Groups of pods belong to a feature that is off, and nothing is done for them.
+    // PodGroups are behind a disabled feature gate, so this does nothing.
     usual("PodGroupProtection", |_| Box::new(always::Admit)),
     extra("OwnerReferencesPermissionEnforcement", |_| Box::new(owner_references::OwnerReferences)),
     usual("PersistentVolumeClaimResize", |_| Box::new(claim_resize::ClaimResize)),
@@ -119,7 +117,7 @@ pub(super) const ALL: &[Entry] = &[
     usual("PodTopologyLabels", |_| Box::new(topology_labels::TopologyLabels)),
     usual("NodeDeclaredFeatureValidator", |_| Box::new(resizes::DeclaredFeatures)),
     usual("PodResizeValidator", |_| Box::new(resizes::PodResize)),
-    // Whoever adds others puts them here, before what must come last.
+    // New plugins go above this line: the following must run last.
     usual("MutatingAdmissionPolicy", |_| Box::<policies::Mutating>::default()),
     usual("MutatingAdmissionWebhook", |_| Box::<webhooks::Mutating>::default()),
     usual("ValidatingAdmissionPolicy", |_| Box::<policies::Validating>::default()),

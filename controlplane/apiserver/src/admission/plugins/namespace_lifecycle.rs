@@ -1,9 +1,7 @@
-//! `NamespaceLifecycle`: nothing is made where there is no namespace, or one that goes; some namespaces stay.
-//!
-//! Owns the plugin.
+//! `NamespaceLifecycle`: rejects creates in a missing or terminating namespace, and the deletion of system namespaces.
 //!
 //! # Invariants
-//! - The namespace that was seen is the one that is there when the object is written.
+//! - The object is written only if the namespace is unchanged since it was read.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/namespace/lifecycle`.
 
@@ -18,7 +16,7 @@ use crate::refusal::{Cause, Qualified};
 use crate::store::{Then, Write};
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
-/// What no namespace that is decoded in vain lacks.
+/// Every terminating namespace contains these bytes; without them there is no need to decode it.
 const TERMINATING: &str = "Terminating";
 
 pub(super) struct NamespaceLifecycle;
@@ -28,7 +26,7 @@ impl Plugin for NamespaceLifecycle {
     fn concerns(&self, attempt: &Attempt<'_>) -> bool {
         match attempt.operation {
             Operation::Delete => attempt.is_of("", "namespaces"),
-            // Who may ask about rights must not learn from that which namespaces there are.
+            // An access review must not reveal which namespaces exist.
             Operation::Create => {
                 attempt.served.resource.namespaced
                     && !attempt.is_of("authorization.k8s.io", "localsubjectaccessreviews")
@@ -57,7 +55,7 @@ impl Plugin for NamespaceLifecycle {
         let found = attempt.value(&key).await?;
         let found = found.ok_or_else(|| Refusal::not_found(NAMESPACES, namespace))?;
         along.add(Write { key, after: found.revision, then: Then::Keep });
-        // Most do not go, and need not be decoded to see that.
+        // Most namespaces are not terminating, which shows without decoding.
         if !found.value.windows(TERMINATING.len()).any(|bytes| bytes == TERMINATING.as_bytes()) {
             return Ok(());
         }

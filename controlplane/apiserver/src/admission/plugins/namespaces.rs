@@ -1,6 +1,4 @@
-//! `NamespaceExists` and `NamespaceAutoProvision`: what was there before [`super::namespace_lifecycle`].
-//!
-//! Owns both plugins.
+//! `NamespaceExists` and `NamespaceAutoProvision`, the predecessors of [`super::namespace_lifecycle`].
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/namespace`.
 
@@ -16,7 +14,7 @@ use crate::refusal::Qualified;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 
-/// Nothing is written where there is no namespace.
+/// Rejects writes in a missing namespace.
 pub(super) struct Exists;
 
 #[async_trait]
@@ -38,7 +36,7 @@ impl Plugin for Exists {
     }
 }
 
-/// A namespace is made when something is to be in it.
+/// Creates a missing namespace on the first create in it.
 pub(super) struct AutoProvision;
 
 #[async_trait]
@@ -73,7 +71,7 @@ impl Plugin for AutoProvision {
         match answer.status() {
             StatusCode::CREATED | StatusCode::CONFLICT => Ok(()),
             status => {
-                Err(attempt.forbidden(object.as_deref(), &format!("the namespace was refused: {status}")))
+                Err(attempt.forbidden(object.as_deref(), &format!("could not create namespace: {status}")))
             }
         }
     }

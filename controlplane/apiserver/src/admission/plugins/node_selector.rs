@@ -1,6 +1,4 @@
-//! `PodNodeSelector`: the pods of a namespace run on its nodes.
-//!
-//! Owns the plugin and its settings.
+//! `PodNodeSelector`: defaults and restricts the node selectors of a namespace's pods.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/podnodeselector`.
 
@@ -16,15 +14,15 @@ use crate::names;
 use crate::refusal::Qualified;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
-/// On a namespace: the labels of its nodes.
+/// The namespace annotation with its node selector.
 const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
-/// The name under which the settings have the labels for namespaces that say none.
+/// The settings key of the selector for namespaces without the annotation.
 const DEFAULT: &str = "clusterDefaultNodeSelector";
 const CONFLICT: &str = "pod node label selector conflicts with its namespace node label selector";
 
 type Labels = BTreeMap<String, String>;
 
-/// By namespace, which labels its pods may ask for, as `a=b,c=d`; under another name those of all others.
+/// Allowed selectors by namespace, as `a=b,c=d`; the cluster's default is under [`DEFAULT`].
 pub(super) struct NodeSelector(pub(super) BTreeMap<String, String>);
 
 #[async_trait]
@@ -67,7 +65,7 @@ impl Plugin for NodeSelector {
 }
 
 impl NodeSelector {
-    /// The labels of the nodes of a namespace.
+    /// The node selector of the request's namespace.
     async fn of_namespace(&self, attempt: &Attempt<'_>) -> Result<Labels, Refusal> {
         let name = attempt.namespace();
         let namespace = attempt.get(NAMESPACES, "", name).await?;
@@ -93,7 +91,7 @@ fn conflict(one: &Labels, other: &Labels) -> bool {
 /// The labels of `a=b,c=d`.
 ///
 /// # Errors
-/// It means nothing.
+/// The selector is malformed.
 fn read(text: &str) -> Result<Labels, Refusal> {
     let words = text.split(',').filter(|_| !text.is_empty());
     let labels = words.map(|word| {

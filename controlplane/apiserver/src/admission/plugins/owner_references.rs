@@ -1,7 +1,5 @@
-//! `OwnerReferencesPermissionEnforcement`: who ties the end of an object to that of another may delete the one, and hold up the
-//! other.
-//!
-//! Owns the plugin.
+//! `OwnerReferencesPermissionEnforcement`: changing owner references requires `delete` on the object, and setting
+//! `blockOwnerDeletion` requires `update` on the owner's `finalizers`.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/gc`.
 

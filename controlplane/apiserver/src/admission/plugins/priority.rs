@@ -1,10 +1,8 @@
-//! `Priority`: what a pod's priority class says stands in the pod itself.
-//!
-//! Owns the plugin.
+//! `Priority`: copies priority and preemption policy from a pod's PriorityClass into its spec.
 //!
 //! # Invariants
-//! - Nobody chooses a priority without its class.
-//! - No two classes are the default.
+//! - A pod cannot set a priority that differs from its class's.
+//! - At most one class is the global default.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/priority`.
 
@@ -39,7 +37,7 @@ impl Plugin for Priority {
             return Ok(());
         }
         if let Some(old) = old {
-            // Who sends a pod back may have left out what was set here.
+            // An update may omit the fields that were set on create.
             for field in ["priority", "preemptionPolicy"] {
                 if let (None, Some(held)) = (pod.at(&["spec", field]), old.at(&["spec", field])) {
                     pod.child("spec").set(field, held.clone());
@@ -91,7 +89,7 @@ impl Plugin for Priority {
     }
 }
 
-/// What a class says.
+/// A resolved PriorityClass.
 struct Class {
     name: String,
     value: i64,
@@ -118,7 +116,7 @@ async fn class(attempt: &Attempt<'_>, pod: &Object) -> Result<Class, Refusal> {
     })
 }
 
-/// The default class. Where there are several, since others write to the store too, it is the least important one.
+/// The default class. If concurrent writes left several, the one with the lowest priority.
 async fn default(attempt: &Attempt<'_>) -> Result<Option<Arc<Object>>, Refusal> {
     let classes = attempt.list(CLASSES, "").await?.into_iter().map(|held| held.object);
     let value = |class: &Arc<Object>| class.get("value").and_then(Value::as_i64).unwrap_or_default();

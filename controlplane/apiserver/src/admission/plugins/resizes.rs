@@ -1,6 +1,4 @@
-//! `PodResizeValidator` and `NodeDeclaredFeatureValidator`: a pod changes its size only if its node can do that.
-//!
-//! Owns both plugins.
+//! `PodResizeValidator` and `NodeDeclaredFeatureValidator`: a pod is resized only if its node supports the change.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/podresize`, `plugin/pkg/admission/nodedeclaredfeatures`;
 //! k8s.io/component-helpers `nodedeclaredfeatures/features`.
@@ -35,7 +33,7 @@ async fn node(attempt: &Attempt<'_>, pod: &Object, old: &Object) -> Result<Optio
     found.map(|held| Some(held.object)).ok_or_else(missing)
 }
 
-/// No pod grows beyond its node.
+/// Rejects a resize beyond the node's allocatable resources.
 pub(super) struct PodResize;
 
 #[async_trait]
@@ -63,7 +61,7 @@ impl Plugin for PodResize {
     }
 }
 
-/// What a pod asks for and its node does not have.
+/// The pod's requests that exceed the node's allocatable resources.
 fn lacking(pod: &Object, node: &Object) -> Option<String> {
     let mut wanted = sums::of_pod(pod, "requests");
     wanted.add(&Amounts::read(pod.at(&["spec", "overhead"])));
@@ -82,7 +80,7 @@ fn lacking(pod: &Object, node: &Object) -> Option<String> {
     (!lacking.is_empty()).then(|| lacking.join("; "))
 }
 
-/// Nodes say which changes of running pods they know.
+/// Rejects pod updates that need a feature which the node does not declare.
 pub(super) struct DeclaredFeatures;
 
 #[async_trait]
@@ -111,7 +109,7 @@ impl Plugin for DeclaredFeatures {
     }
 }
 
-/// The features that a node must have to follow a change of a pod.
+/// The node features that a pod update requires.
 fn needed(pod: &Object, old: &Object) -> Vec<&'static str> {
     let both = |path: &'static [&'static str]| structs(pod, path).zip(structs(old, path));
     let is_plain = |container: &Object| text(container, &["restartPolicy"]) != "Always";

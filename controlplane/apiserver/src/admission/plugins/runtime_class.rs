@@ -1,9 +1,7 @@
-//! `RuntimeClass`: what a pod's runtime needs besides its containers, and where it can run, stands in the pod itself.
-//!
-//! Owns the plugin.
+//! `RuntimeClass`: copies overhead and scheduling constraints from a pod's RuntimeClass into its spec.
 //!
 //! # Invariants
-//! - Only the class says how much its runtime needs.
+//! - A pod's overhead comes only from its class.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/runtimeclass`.
 
@@ -84,10 +82,10 @@ async fn class(attempt: &Attempt<'_>, pod: &Object) -> Result<Option<Arc<Object>
     }
 }
 
-/// Lets a pod run only where its class can.
+/// Merges the class's node selector and tolerations into the pod.
 ///
 /// # Errors
-/// It wants to be elsewhere.
+/// The node selectors conflict.
 fn place(pod: &mut Object, class: &Object) -> Result<(), String> {
     for (key, wanted) in entries(class, &["scheduling", "nodeSelector"]) {
         let chosen = pod.child("spec").child("nodeSelector");

@@ -1,6 +1,6 @@
-//! `StorageObjectInUseProtection`: volumes, claims and their classes wait with their end until nobody uses them.
+//! `StorageObjectInUseProtection`: adds the protection finalizer to volumes, claims and VolumeAttributesClasses.
 //!
-//! Owns the plugin, which gives them the finalizer that a controller takes away.
+//! A controller removes it once the object is unused.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/storageobjectinuseprotection`.
 

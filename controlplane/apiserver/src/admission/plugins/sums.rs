@@ -1,7 +1,7 @@
-//! What a pod asks for and may take at most, as its author says.
+//! The total requests and limits of a pod, from its spec.
 //!
 //! # Invariants
-//! - Containers that begin one after the other count by the largest, with those that stay.
+//! - Init containers run in sequence, so the largest counts, together with the sidecars started before it.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`podRequests`, `podLimits`).
 
@@ -30,7 +30,7 @@ pub(super) fn of_pod(pod: &Object, which: &str) -> Amounts {
         most.raise(&needed);
     }
     sum.raise(&most);
-    // What the pod says as a whole holds.
+    // Pod-level resources take precedence.
     for (name, amount) in Amounts::read(pod.at(&["spec", "resources", which])).iter() {
         if matches!(name, "cpu" | "memory") {
             sum.set(name, amount);

@@ -1,6 +1,4 @@
-//! `TaintNodesByCondition`: nothing is sent to a new node before it is known to be ready.
-//!
-//! Owns the plugin.
+//! `TaintNodesByCondition`: taints a new node as not ready, so that nothing is scheduled to it yet.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/nodetaint`.
 

@@ -1,6 +1,4 @@
-//! `PodTolerationRestriction`: a namespace says which taints its pods tolerate, and which they may.
-//!
-//! Owns the plugin and its settings.
+//! `PodTolerationRestriction`: default and allowed tolerations per namespace.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/podtolerationrestriction`.
 
@@ -19,16 +17,16 @@ const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const ALLOWED: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
 const PRESSURE: &str = "node.kubernetes.io/memory-pressure";
 
-/// What holds where a namespace says nothing.
+/// The settings for namespaces without annotations.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TolerationSettings {
     /// Tolerations that pods get.
     pub defaults: Vec<Value>,
-    /// Those they may have; none means all.
+    /// Allowed tolerations; empty for all.
     pub allowed: Vec<Value>,
 }
 
-/// JSON has no number that differs from itself.
+/// JSON has no NaN.
 impl Eq for TolerationSettings {}
 
 pub(super) struct TolerationRestriction(pub(super) TolerationSettings);

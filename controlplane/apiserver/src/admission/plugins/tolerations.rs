@@ -1,7 +1,7 @@
-//! Taints that pods tolerate.
+//! Merging and comparison of tolerations.
 //!
 //! # Invariants
-//! - Of two tolerations of which one covers the other, one is left.
+//! - A merge drops every toleration that another one covers.
 //!
 //! Source: k8s.io/kubernetes `pkg/util/tolerations`.
 
@@ -52,7 +52,7 @@ fn seconds(toleration: &Object) -> Option<i64> {
     toleration.get("tolerationSeconds").and_then(Value::as_i64)
 }
 
-/// Whether everything that `one` tolerates, `held` does.
+/// Whether `held` tolerates everything that `one` does.
 fn covers(held: &Object, one: &Object) -> bool {
     if are_equal(held, one) {
         return true;

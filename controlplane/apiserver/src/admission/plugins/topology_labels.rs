@@ -1,6 +1,4 @@
-//! `PodTopologyLabels`: a pod has its node's zone and region among its labels.
-//!
-//! Owns the plugin.
+//! `PodTopologyLabels`: copies the zone and region labels of a node to its pods.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/podtopologylabels`.
 

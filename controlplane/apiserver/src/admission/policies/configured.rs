@@ -1,10 +1,8 @@
-//! Which policies there are, and where they are bound.
-//!
-//! Owns [`Policy`], [`Binding`], and [`Configured`], which remembers how they read and compile.
+//! Admission policies and their bindings, read from the store and compiled.
 //!
 //! # Invariants
-//! - The list is that of the store when the write came, in the order of the names.
-//! - What is remembered counts only for as long as its key has the same revision.
+//! - The list reflects the store at the time of the request, sorted by name.
+//! - A cached entry is valid only while its key has the same revision.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy/generic/policy_source.go`, `admission/plugin/policy/validating/plugin.go`
 //! (`compilePolicy`).
@@ -24,7 +22,7 @@ use crate::catalog::Kind;
 use crate::kept::{self, Readings};
 use crate::store::Kept;
 
-/// Objects whose reading is remembered at most.
+/// Limit on cached policies, and on cached bindings.
 const READ_MAX: usize = 1000;
 
 /// A rule of a policy.
@@ -32,7 +30,6 @@ const READ_MAX: usize = 1000;
 pub(super) struct Validation {
     pub(super) rule: Expression,
     pub(super) message: String,
-    /// Gives a message for the object at hand.
     pub(super) telling: Option<Expression>,
     pub(super) reason: String,
 }
@@ -40,7 +37,7 @@ pub(super) struct Validation {
 #[derive(Debug)]
 pub(super) struct Policy {
     pub(super) name: String,
-    /// Whether a failure to evaluate it refuses the request.
+    /// Whether an evaluation error rejects the request (`failurePolicy: Fail`).
     pub(super) must_pass: bool,
     /// Version and kind of its parameters.
     pub(super) parameters: Option<(String, String)>,
@@ -48,23 +45,21 @@ pub(super) struct Policy {
     pub(super) conditions: Conditions,
     pub(super) variables: Vec<(String, Expression)>,
     pub(super) validations: Vec<Validation>,
-    /// What is written down with a request, by key.
+    /// Audit annotations, by key.
     pub(super) annotations: Vec<(String, Expression)>,
     pub(super) mutations: Vec<Mutation>,
-    /// Whether it is asked again when others changed the object after it.
+    /// `reinvocationPolicy: IfNeeded`.
     pub(super) is_asked_again: bool,
 }
 
-/// How an object is changed.
+/// One mutation of a policy.
 #[derive(Debug)]
 pub(super) enum Mutation {
-    /// By the operations of a JSON patch.
     Operations(Expression),
-    /// It says all that another object says.
     Configuration(Expression),
 }
 
-/// What follows from a rule that is not fulfilled.
+/// A binding's validation action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Deny,
@@ -87,14 +82,14 @@ pub(super) struct Binding {
     pub(super) name: String,
     policy: String,
     pub(super) matched: Option<Matched>,
-    /// Which parameters the policy has here.
+    /// The `paramRef`.
     pub(super) parameters: Option<Object>,
     pub(super) actions: Vec<Action>,
 }
 
 #[derive(Debug)]
 pub(super) struct Configured {
-    /// What the keys of policies begin with, and those of their bindings.
+    /// Key prefixes of policies and of bindings.
     folders: [String; 2],
     kinds: [Kind; 2],
     policies: Readings<Arc<Policy>>,
@@ -102,7 +97,7 @@ pub(super) struct Configured {
 }
 
 impl Configured {
-    /// Policies of one kind, which begins with this word.
+    /// `word` is `mutating` or `validating`.
     pub(super) fn new(word: &str, kinds: [&'static str; 2]) -> Configured {
         let folders =
             ["policies", "policybindings"].map(|folder| format!("/registry/{word}admission{folder}/"));
@@ -124,12 +119,12 @@ impl Configured {
             let binding = self.bindings.get(&kept, read)?;
             bound.entry(binding.policy.clone()).or_default().push(binding);
         }
-        // Where nothing is bound nobody asks for policies.
+        // Without bindings the policies need not be read.
         let policies = if bound.is_empty() { Vec::new() } else { attempt.values(policies).await? };
         let mut found = Vec::with_capacity(bound.len());
         for kept in policies {
             let name = kept.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-            // A binding may come before its policy, and stay when it goes.
+            // A binding may be created before its policy, and outlive it.
             if let Some(bindings) = bound.remove(&*String::from_utf8_lossy(name)) {
                 let read = || open(&kept, of_policies).map(|object| Arc::new(policy(&object)));
                 found.push((self.policies.get(&kept, read)?, bindings));
@@ -169,7 +164,7 @@ fn policy(object: &Object) -> Policy {
     });
     let options = Options { parameters: parameters.is_some(), authorizer: true, patches: false };
     let (variables, known) = variables(&spec, options);
-    // A message must not depend on rights.
+    // A message expression may not use the authorizer.
     let silent = known_without_authorizer(options, &variables);
     Policy {
         name: name(object),

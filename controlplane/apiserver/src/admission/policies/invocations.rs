@@ -1,9 +1,7 @@
-//! Which policies have a say about a request.
-//!
-//! Owns [`invocations`]: every policy with each of its bindings and each of their parameters.
+//! The policy invocations for a request: every matching policy with each of its bindings and parameters.
 //!
 //! # Invariants
-//! - What is wrong with a policy or a binding refuses a request only if the policy must pass, and is told in its turn.
+//! - A misconfigured policy or binding keeps its place in the order, and rejects the request only if the policy fails closed.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy/generic/policy_dispatcher.go` (`Dispatch`).
 
@@ -26,7 +24,7 @@ pub(super) struct Invocation<'a> {
     pub(super) parameters: Option<Object>,
 }
 
-/// A policy or a binding that cannot be used.
+/// A misconfigured policy or binding.
 pub(super) struct Misfit {
     pub(super) policy: Arc<Policy>,
     /// None if the policy itself is wrong.

@@ -1,8 +1,8 @@
-//! What a policy says of an object.
+//! The evaluation of one ValidatingAdmissionPolicy.
 //!
 //! # Invariants
-//! - An expression that cannot be evaluated refuses the request only if the policy must pass.
-//! - Messages are found out whether they are needed or not, since they share the budget.
+//! - An evaluation error rejects the request only if the policy fails closed.
+//! - Message expressions are always evaluated, since they share the cost budget.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy/validating/validator.go`.
 
@@ -13,11 +13,11 @@ use crate::admission::expressions::{BUDGET, Ended, Inputs, Run, Stop};
 
 const MESSAGE_BYTES_MOST: usize = 5 << 10;
 
-/// Why an object is refused.
+/// A failed validation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Denial {
     pub(super) message: String,
-    /// The reason of the answer; empty for the usual one.
+    /// The status reason; empty for the default.
     pub(super) reason: String,
 }
 
@@ -25,12 +25,12 @@ pub(super) struct Denial {
 pub(super) struct Judged {
     /// With the position of the rule.
     pub(super) denials: Vec<(usize, Denial)>,
-    /// What is to be written down by key, or why that is not known.
+    /// Audit annotations by key, or their evaluation errors.
     pub(super) annotations: Vec<(String, Result<String, String>)>,
 }
 
 impl Judged {
-    /// All that is left to say where nothing could be judged.
+    /// The result when the policy as a whole cannot be evaluated.
     fn failed(policy: &Policy, message: String) -> Judged {
         let denial = Denial { message, reason: String::new() };
         Judged {
@@ -40,7 +40,7 @@ impl Judged {
     }
 }
 
-/// Judges an object; [`Stop::Asks`] if the authorizer must be asked first.
+/// Validates an object; [`Stop::NeedsAuthorization`] if an authorization decision is missing.
 pub(super) fn judge(policy: &Policy, inputs: &Inputs<'_>) -> Ended<Judged> {
     match policy.conditions.hold(inputs, &policy.variables)? {
         Ok(true) => {}
@@ -74,7 +74,7 @@ pub(super) fn judge(policy: &Policy, inputs: &Inputs<'_>) -> Ended<Judged> {
     annotations(policy, inputs, judged)
 }
 
-/// The messages that expressions give, and whether the budget was spent over them.
+/// The results of the message expressions, and whether they exhausted the budget.
 fn messages(policy: &Policy, inputs: &Inputs<'_>, budget: u64) -> Ended<(Vec<Option<String>>, bool)> {
     let mut run = Run::new(inputs, &policy.variables, false, budget);
     let mut messages = Vec::with_capacity(policy.validations.len());

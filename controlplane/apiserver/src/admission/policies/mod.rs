@@ -1,10 +1,8 @@
-//! `ValidatingAdmissionPolicy`: expressions that requests must fulfil.
-//!
-//! Owns the plugin [`Validating`] and what follows from its policies' judgements.
+//! `ValidatingAdmissionPolicy`: CEL expressions that requests must satisfy.
 //!
 //! # Invariants
-//! - Policies and their bindings are shown to no policy, so that a wrong one can always be taken away.
-//! - Policies, bindings and parameters are those of the store when the write came.
+//! - Policies and bindings are exempt from policies, so that a broken one can always be deleted.
+//! - Policies, bindings and parameters reflect the store at the time of the request.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy`.
 
@@ -46,7 +44,7 @@ impl Default for Validating {
     }
 }
 
-/// Whether policies may see what is tried: no policies and bindings, and no questions about people and their rights.
+/// Whether policies apply: not to policies and bindings, nor to the authentication and authorization APIs.
 fn may_see(attempt: &Attempt<'_>) -> bool {
     let resource = attempt.resource();
     match resource.group {
@@ -56,17 +54,17 @@ fn may_see(attempt: &Attempt<'_>) -> bool {
     }
 }
 
-/// What is refused, and by whom.
+/// A denial, with the policy and binding that caused it.
 struct Refused {
     by: String,
     denial: Denial,
 }
 
-/// What all policies say together.
+/// The combined results of all policies.
 #[derive(Default)]
 struct Sum {
     refused: Vec<Refused>,
-    /// For the record of the request.
+    /// For the audit annotation.
     failures: Vec<String>,
     annotations: BTreeMap<String, Vec<String>>,
 }
@@ -135,7 +133,7 @@ fn named(policy: &Policy, binding: &Binding) -> String {
     format!("'{}' with binding '{}'", policy.name, binding.name)
 }
 
-/// What a policy says of an object with one of its parameters.
+/// Evaluates a policy with one of its parameters.
 async fn judged<'a>(
     attempt: &Attempt<'a>,
     invocation: &Invocation<'a>,
@@ -148,7 +146,7 @@ async fn judged<'a>(
     known.answers.complete(attempt, &objects, judge).await
 }
 
-/// Does with a judgement what its binding says.
+/// Applies a binding's validation actions to a result.
 fn settle(policy: &Policy, binding: &Binding, judged: Judged, sum: &mut Sum, along: &mut Companions) {
     let by = || named(policy, binding);
     for (index, denial) in judged.denials {
@@ -183,7 +181,7 @@ fn settle(policy: &Policy, binding: &Binding, judged: Judged, sum: &mut Sum, alo
     }
 }
 
-/// A failure as the record of the request has it.
+/// One entry of the `validation_failure` audit annotation.
 fn told(policy: &Policy, binding: &Binding, index: usize, message: &str) -> String {
     let text = |text: &str| {
         let mut out = Vec::new();

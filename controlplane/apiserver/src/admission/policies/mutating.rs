@@ -1,8 +1,8 @@
-//! MutatingAdmissionPolicies: users' rules that change objects.
+//! `MutatingAdmissionPolicy`: CEL expressions that mutate objects.
 //!
 //! # Invariants
-//! - Each mutation sees what those before it made, with defaults.
-//! - One that fails changes nothing, and refuses the request if its policy must pass.
+//! - Each mutation sees the defaulted result of the previous ones.
+//! - A failed mutation changes nothing, and rejects the request if its policy fails closed.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy/mutating`.
 
@@ -30,7 +30,7 @@ use crate::admission::{Attempt, Companions, Operation, Plugin};
 use crate::kept;
 use crate::refusal::Cause;
 
-/// Bytes that the copies of a JSON patch add at most.
+/// Limit on the bytes that a JSON patch's `copy` operations add.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Default for Mutating {
     }
 }
 
-/// Why a policy refuses a request.
+/// A policy's rejection of a request.
 struct Denial {
     message: String,
     reason: &'static str,
@@ -85,7 +85,7 @@ impl Plugin for Mutating {
     }
 }
 
-/// All denials in one answer; the first gives its reason.
+/// All denials in one error; the first sets the reason.
 fn refusal(attempt: &Attempt<'_>, object: &Object, denials: Vec<Denial>) -> Option<Refusal> {
     let first = denials.first()?;
     let mut refusal = attempt.forbidden(Some(object), "");
@@ -96,7 +96,7 @@ fn refusal(attempt: &Attempt<'_>, object: &Object, denials: Vec<Denial>) -> Opti
     Some(refusal)
 }
 
-/// Names a policy, its binding and its parameter, to know them again.
+/// The reinvocation key: policy, binding and parameter.
 fn id(Invocation { policy, binding, parameters, .. }: &Invocation<'_>) -> String {
     let text = |field| {
         let found = parameters.as_ref().and_then(|object| object.at(&["metadata", field]));
@@ -152,7 +152,7 @@ impl<'a> Round<'_, 'a> {
         Ok(())
     }
 
-    /// Does the mutations of a policy, if its conditions are fulfilled and it is its turn. Whether any was done.
+    /// Applies a policy's mutations if its conditions match and it is due in this round. Returns whether any was applied.
     async fn invoke(
         &self,
         invocation: &Invocation<'a>,
@@ -210,7 +210,7 @@ impl<'a> Round<'_, 'a> {
     /// The object after a mutation, with its defaults.
     ///
     /// # Errors
-    /// Outside: what was made is no object of the kind. Inside: the mutation cannot be done.
+    /// Outer: the result is not a valid object of the kind. Inner: the mutation cannot be applied.
     fn changed(
         &self,
         invocation: &Invocation<'_>,
@@ -261,7 +261,6 @@ impl<'a> Round<'_, 'a> {
     }
 }
 
-/// What the expression of a mutation gives.
 fn said(
     invocation: &Invocation<'_>,
     mutation: &Mutation,

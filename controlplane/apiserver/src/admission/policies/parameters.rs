@@ -1,8 +1,8 @@
 //! The parameters of a policy: objects that its bindings name or select.
 //!
 //! # Invariants
-//! - A policy without parameters is judged once.
-//! - One whose parameters are not there is judged not at all, or refuses, as its binding says.
+//! - A policy without parameters is evaluated once.
+//! - If no parameters are found, the binding's `parameterNotFoundAction` skips the policy or denies.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy/generic/policy_dispatcher.go` (`CollectParams`).
 
@@ -20,7 +20,7 @@ use crate::store::{Kept, Keys, Range, StoreError};
 /// The resource of a policy's parameters, if it has any.
 ///
 /// # Errors
-/// Outside: the store's. Inside: there is no such kind.
+/// Outer: a store error. Inner: there is no such kind.
 pub(super) async fn source(
     attempt: &Attempt<'_>,
     policy: &Policy,
@@ -31,10 +31,10 @@ pub(super) async fn source(
     Ok(found.map(Some).ok_or_else(why))
 }
 
-/// The parameters with which a policy is judged, one after the other. `own` is the namespace of the request.
+/// The parameters for a policy, one per evaluation. `own` is the namespace of the request.
 ///
 /// # Errors
-/// Outside: the store's. Inside: the binding is wrong, or demands parameters that are not there.
+/// Outer: a store error. Inner: the binding is wrong, or demands parameters that are not there.
 pub(super) async fn find(
     attempt: &Attempt<'_>,
     source: Option<&Served>,
@@ -108,8 +108,7 @@ async fn all(
     opened(attempt, served, read.map(|read| read.found.kept))
 }
 
-/// Custom objects as they were read. One that no webhook can turn into the version of the policy concerns those alone who must pass the
-/// policy.
+/// Decodes custom resources. A failed conversion to the policy's version is an inner error, subject to the failure policy.
 fn opened(
     attempt: &Attempt<'_>,
     served: &Served,

@@ -1,9 +1,4 @@
-//! One webhook is asked about one object.
-//!
-//! Owns [`call`], where it is found and how long it may take.
-//!
-//! # Invariants
-//! - Whatever comes back, it is either an answer, a refusal or the reason why there is none.
+//! One call to an admission webhook, which ends in admission, rejection or a call failure.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/webhook/{mutating,validating}/dispatcher.go`, `util/webhook/client.go`.
 
@@ -23,20 +18,20 @@ use crate::catalog::Served;
 use crate::metadata;
 use crate::outgoing::Form;
 
-/// An answer that lets the object pass.
+/// A response that allows the request.
 pub(super) struct Said<'o> {
     pub(super) warnings: Vec<String>,
-    /// What is to change.
+    /// The mutation, if any.
     pub(super) patch: Option<Patch>,
     /// The object as the webhook saw it.
     pub(super) object: Option<Cow<'o, Object>>,
 }
 
-/// Why an object does not pass.
+/// A call that did not admit the request.
 pub(super) enum Failure {
-    /// It is refused, with some warnings.
+    /// A rejection, with warnings.
     Refused(Box<Refusal>, Vec<String>),
-    /// Nothing was said that could be understood.
+    /// No valid response; the failure policy decides.
     Unanswered(String),
 }
 

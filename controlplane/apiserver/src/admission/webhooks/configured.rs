@@ -1,10 +1,8 @@
-//! Which webhooks there are.
-//!
-//! Owns [`Hook`], read from the objects that configure webhooks, and [`Configured`], which remembers how they read.
+//! Admission webhooks, read from the stored webhook configurations.
 //!
 //! # Invariants
-//! - The list is that of the store when the write came, in the order of the names.
-//! - What is remembered counts only for as long as its key has the same revision.
+//! - The list reflects the store at the time of the request, sorted by name.
+//! - A cached entry is valid only while its key has the same revision.
 //!
 //! Source: k8s.io/apiserver `admission/configuration` (`mutating_webhook_manager.go`), `admission/plugin/webhook/accessors.go`.
 
@@ -24,10 +22,10 @@ use crate::kept::{self, Readings};
 use crate::outgoing::Target;
 use crate::store::Kept;
 
-/// Configurations whose reading is remembered at most.
+/// Limit on cached configurations.
 const READ_MAX: usize = 1000;
 
-/// Whether webhooks change, or only judge.
+/// The admission phase of a webhook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
     Mutating,
@@ -37,7 +35,7 @@ pub(super) enum Side {
 /// One webhook of a configuration.
 #[derive(Debug)]
 pub(super) struct Hook {
-    /// The configuration, the name, and which of that name it is there.
+    /// Configuration, name, and index among the webhooks of that name.
     pub(super) id: String,
     pub(super) configuration: String,
     pub(super) name: String,
@@ -45,16 +43,15 @@ pub(super) struct Hook {
     pub(super) place: Target,
     pub(super) authorities: Bytes,
     pub(super) matched: Matched,
-    /// Whether it says in expressions what it wants to see.
     pub(super) conditions: Conditions,
-    /// Whether nothing is written that it did not answer about.
+    /// Whether a failed call rejects the request (`failurePolicy: Fail`).
     pub(super) must_answer: bool,
-    /// Whether it may be asked where nothing is to be written.
+    /// `sideEffects` is `None` or `NoneOnDryRun`.
     pub(super) is_harmless: bool,
     pub(super) timeout: Duration,
-    /// The versions of reviews that it takes.
+    /// `admissionReviewVersions`.
     pub(super) versions: Vec<String>,
-    /// Whether it wants to see the object again when others changed it.
+    /// `reinvocationPolicy: IfNeeded`.
     pub(super) comes_again: bool,
 }
 

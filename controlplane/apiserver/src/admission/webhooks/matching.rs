@@ -1,4 +1,4 @@
-//! Whether a webhook is to be asked.
+//! The decision whether to call a webhook.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/webhook/generic/webhook.go` (`ShouldCallHook`).
 
@@ -10,8 +10,8 @@ use crate::admission::matching::{Known, Pair};
 use crate::admission::seen::Seen;
 use crate::catalog::Served;
 
-/// The resource as which a webhook sees the object; none if it is not to be asked. Where one of its expressions fails, a webhook that
-/// must answer keeps the object from being written, and another one is not asked.
+/// The resource that the webhook matched; `None` to skip it. If a match condition fails to evaluate, a webhook that fails closed
+/// rejects the request, and any other is skipped.
 pub(super) async fn wanted<'a>(
     attempt: &Attempt<'a>,
     hook: &Hook,

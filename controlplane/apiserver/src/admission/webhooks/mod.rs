@@ -1,12 +1,9 @@
-//! Webhooks: others who change and judge what is written.
-//!
-//! Owns the plugins [`Mutating`] and [`Validating`].
+//! `MutatingAdmissionWebhook` and `ValidatingAdmissionWebhook`.
 //!
 //! # Invariants
-//! - Webhooks that change are asked one after the other, each with what the one before made of the object.
-//! - Those that judge all at once.
-//! - What a webhook does or fails to do concerns the request it was asked about and no other.
-//! - Objects that configure webhooks are shown to none, so that a broken one can always be taken away.
+//! - Mutating webhooks are called in sequence, each with the previous one's result; validating webhooks in parallel.
+//! - A webhook's response or failure affects only the request that it was called for.
+//! - Webhook configurations are exempt from webhooks, so that a broken one can always be deleted.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/webhook`.
 
@@ -48,7 +45,7 @@ impl Default for Validating {
     }
 }
 
-/// Whether webhooks may see what is tried: not what configures admission, and no questions about people and their rights.
+/// Whether webhooks apply: not to admission configuration, nor to the authentication and authorization APIs.
 fn may_see(attempt: &Attempt<'_>) -> bool {
     let configures = [
         "ValidatingWebhookConfiguration",
@@ -92,7 +89,7 @@ impl Plugin for Mutating {
             }
             let at = format!("round_{round}_index_{index}");
             let made = ask(attempt, hook, served, pair, along, &at).await?;
-            // It may have taken long.
+            // The call may have taken long, so cached lookups may be stale.
             known = Known::default();
             let told = json!({ "configuration": hook.configuration, "webhook": hook.name, "mutated": made.is_some() });
             attempt.annotate(&format!("mutation.webhook.admission.k8s.io/{at}"), told.to_string());
@@ -109,7 +106,7 @@ impl Plugin for Mutating {
     }
 }
 
-/// What a webhook makes of an object; none if nothing.
+/// Calls a mutating webhook; returns the patched object, or `None` if it is unchanged.
 async fn ask(
     attempt: &Attempt<'_>,
     hook: &Hook,
@@ -132,7 +129,7 @@ async fn ask(
     Ok(made)
 }
 
-/// What follows from what a webhook said, or failed to say: none if it counts for nothing.
+/// Collects a call's warnings and applies the failure policy; `None` if the webhook failed open.
 fn settled<'o>(
     attempt: &Attempt<'_>,
     hook: &Hook,
@@ -151,7 +148,7 @@ fn settled<'o>(
             Err(*refusal)
         }
         Err(Failure::Unanswered(why)) if !hook.must_answer => {
-            tracing::warn!(webhook = hook.name, why, "a webhook did not answer, and is left out");
+            tracing::warn!(webhook = hook.name, why, "failed calling webhook, failing open");
             attempt.annotate(&failed_open(), hook.name.clone());
             Ok(None)
         }

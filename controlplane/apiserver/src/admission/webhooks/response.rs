@@ -1,9 +1,7 @@
-//! What a webhook answers.
-//!
-//! Owns [`Answer`], the checks of it, refusals in a webhook's own words, and [`Patch`].
+//! An admission webhook's response: verification, rejection status and patch.
 //!
 //! # Invariants
-//! - An answer about another request, or one that says half of something, is none.
+//! - A response with the wrong UID, or with only one of `patch` and `patchType`, is a call failure.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/webhook/request/admissionreview.go` (`VerifyAdmissionResponse`),
 //! `errors/statuserror.go`.
@@ -35,7 +33,7 @@ pub(super) struct Answer {
     pub(super) patch_type: String,
 }
 
-/// Reads an answer to the question `uid`. Older reviews were not checked as strictly.
+/// Parses the response to the request `uid`. v1beta1 is checked less strictly.
 pub(super) fn read(review: &Object, uid: &str, may_patch: bool, is_stable: bool) -> Result<Answer, String> {
     let response = review.object("response").ok_or("webhook response was absent")?;
     let patch = match response.get("patch") {
@@ -88,7 +86,7 @@ fn check(
     Err(why.to_owned())
 }
 
-/// A refusal in the words of a webhook: whatever it says of itself goes on to the client.
+/// A webhook's rejection; its status is passed on to the client.
 pub(super) fn refusal(webhook: &str, mut status: Object) -> Refusal {
     let denied = format!("admission webhook {} denied the request", quoted(webhook));
     let text = |name: &str| status.str(name).filter(|text| !text.is_empty());
@@ -108,13 +106,13 @@ pub(super) fn refusal(webhook: &str, mut status: Object) -> Refusal {
     Refusal::of_status(code, message, status)
 }
 
-/// What a webhook wants to change.
+/// A mutating webhook's JSON patch.
 pub(super) struct Patch {
     text: Bytes,
     operations: JsonPatch,
 }
 
-/// The patch of an answer; none if it changes nothing.
+/// The patch of a response; `None` if it is empty.
 pub(super) fn patch(Answer { patch: text, patch_type, .. }: &Answer) -> Result<Option<Patch>, String> {
     if text.is_empty() {
         return Ok(None);
@@ -131,7 +129,7 @@ pub(super) fn patch(Answer { patch: text, patch_type, .. }: &Answer) -> Result<O
     Ok(Some(Patch { text: text.clone(), operations }))
 }
 
-/// What Go says of JSON that is no list of objects.
+/// Go's error for JSON that is not a list of objects.
 fn mistaken(text: &Bytes) -> String {
     let kind = |value: &serde_json::Value| match value {
         serde_json::Value::Null => "null",
@@ -148,12 +146,12 @@ fn mistaken(text: &Bytes) -> String {
 }
 
 impl Patch {
-    /// The operations, as they are written down with the request.
+    /// The operations, for the audit annotation.
     pub(super) fn value(&self) -> serde_json::Value {
         serde_json::from_slice(&self.text).unwrap_or_default()
     }
 
-    /// What it makes of an object; none if that is the same.
+    /// The patched object; `None` if it is unchanged.
     pub(super) fn apply(
         &self,
         attempt: &Attempt<'_>,

@@ -1,10 +1,8 @@
-//! What a webhook is asked.
-//!
-//! Owns the review that is sent.
+//! The AdmissionReview that is sent to a webhook.
 //!
 //! # Invariants
-//! - Object, old object and options are written as upstream writes them, byte for byte.
-//! - The user is the one the request is done for.
+//! - Object, old object and options are encoded as upstream encodes them, byte for byte.
+//! - The user is the effective one, after impersonation.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/webhook/request/admissionreview.go`.
 
@@ -18,7 +16,7 @@ use crate::admission::{Attempt, Operation, seen};
 use crate::catalog::Served;
 use crate::metadata;
 
-/// The review about an object, which stands there as the webhook sees it.
+/// Builds the review; the objects are already in the webhook's version.
 pub(super) fn review(
     attempt: &Attempt<'_>,
     served: &Served,
@@ -49,7 +47,7 @@ pub(super) fn review(
     review
 }
 
-/// The JSON of an object that says its kind.
+/// The JSON of an object that has `apiVersion` and `kind`.
 pub(super) fn json(schema: Schema, object: &Object) -> Bytes {
     let api_version = object.api_version();
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
@@ -59,7 +57,7 @@ pub(super) fn json(schema: Schema, object: &Object) -> Bytes {
     json.into()
 }
 
-/// Upstream deletes exactly the namespace it found, and says so to whoever judges.
+/// Upstream deletes a namespace with a UID precondition, which validating webhooks see.
 fn pin(options: &mut Object, old: Option<&Object>) {
     let uid = old.and_then(|old| old.at(&["metadata", "uid"])).cloned();
     let preconditions = options.child("preconditions");

@@ -1,6 +1,4 @@
-//! Whom a token of an issuer speaks for.
-//!
-//! Owns [`Claims`], the way from the claims of a token to a user.
+//! The mapping from an OIDC token's claims to a user.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc/oidc.go` (`getUsername`, `getGroups`, `getUID`).
 
@@ -11,12 +9,12 @@ use super::Expressions;
 use crate::access::Identity;
 use crate::access::authenticate::CREDENTIAL;
 
-/// A claim, and what is written before its value, so that nobody outside can be one of the cluster's own users.
+/// A claim and a prefix for its value, which keeps external users from colliding with the cluster's own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mapping {
     /// Name of the claim; empty for none.
     pub claim: String,
-    /// What its value gets in front.
+    /// Prefix for the value.
     pub prefix: String,
 }
 
@@ -36,7 +34,7 @@ impl Claims {
     /// The user of a token.
     ///
     /// # Errors
-    /// Upstream's words for a claim that is missing or of another type, or for a rule that is broken.
+    /// Upstream's message for a claim that is missing or of another type, or for a rule that is broken.
     pub(super) fn identity(&self, claims: &Value, expressions: &Expressions) -> Result<Identity, String> {
         let said = expressions.claims(claims);
         let mut who = Identity {
@@ -87,7 +85,7 @@ impl Claims {
         uid.map(str::to_owned).map_err(|why| format!("oidc: parse uid claim {}: {why}", quoted(&self.uid)))
     }
 
-    /// Whether the claims are there that a token must have.
+    /// Checks the required claims.
     fn check(&self, claims: &Value) -> Result<(), String> {
         for (claim, wanted) in &self.required {
             if claims.get(claim).is_none() {
@@ -123,7 +121,7 @@ fn texts(groups: &Value) -> Result<Vec<&str>, String> {
     }
 }
 
-/// What Go says of a value of another type.
+/// Go's unmarshal error for a value of the wrong type.
 pub(super) fn mistyped(value: &Value, wanted: &str) -> String {
     let found = match value {
         Value::Null => "null",

@@ -1,9 +1,7 @@
-//! What a configuration says of claims in the language for rules.
-//!
-//! Owns [`Expressions`]: how claims name a user, and what must be true of both.
+//! The CEL expressions of a JWT authenticator: claim mappings, claim validation rules and user validation rules.
 //!
 //! # Invariants
-//! - A rule that has no value refuses the token.
+//! - A rule that fails to evaluate rejects the token.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc/oidc.go` (`newClaimsValue`, `getExtra`,
 //! `checkValidationRulesEvaluation`).
@@ -19,11 +17,11 @@ pub(in crate::access) struct Expressions {
     pub(in crate::access) username: Option<Expression>,
     pub(in crate::access) groups: Option<Expression>,
     pub(in crate::access) uid: Option<Expression>,
-    /// What else is known of the user, by names.
+    /// Mappings for `extra`, by key.
     pub(in crate::access) extra: Vec<(String, Expression)>,
-    /// Rules for the claims, with what is told of a token that breaks them.
+    /// Claim validation rules, with their messages.
     pub(in crate::access) claim_rules: Vec<(Expression, String)>,
-    /// The same for the user.
+    /// User validation rules, with their messages.
     pub(in crate::access) user_rules: Vec<(Expression, String)>,
 }
 
@@ -58,7 +56,7 @@ impl Expressions {
         Some(groups.map_err(|why| format!("oidc: error evaluating group claim expression: {why}")))
     }
 
-    /// What else is known of the user; nothing is told of what is empty.
+    /// The user's `extra`; empty values are omitted.
     pub(super) fn extra(&self, claims: &Variable<'_>) -> Result<Vec<(String, Vec<String>)>, String> {
         let values = self.extra.iter().map(|(_, expression)| expression.value(claims));
         let values = values.collect::<Result<Vec<_>, _>>()?;
@@ -77,7 +75,7 @@ impl Expressions {
     /// Whether the rules hold.
     ///
     /// # Errors
-    /// Upstream's words for the first that does not.
+    /// Upstream's message for the first that does not.
     pub(super) fn check(&self, claims: &Variable<'_>, who: &Identity) -> Result<(), String> {
         check(&self.claim_rules, claims)
             .map_err(|why| format!("oidc: error evaluating claim validation expression: {why}"))?;
@@ -99,10 +97,10 @@ fn text(expression: &Expression, what: &str, claims: &Variable<'_>) -> Result<St
     value.map_err(|why| format!("oidc: error evaluating {what} claim expression: {why}"))
 }
 
-/// One text or several; empty ones are left out.
+/// A string or a list of strings; empty strings are omitted.
 ///
-/// Upstream refuses a list that comes straight from `split` or `findAll`, though its documentation promises to take any list of
-/// texts: the type in Go is another one. Here it is a list like others.
+/// Upstream rejects a list that comes straight from `split` or `findAll`, because its Go type differs, although its documentation
+/// allows any list of strings. Such a list is accepted here.
 fn listed(value: &Value<'_>) -> Result<Vec<String>, String> {
     let texts = match value {
         Value::Null => Some(Vec::new()),
@@ -115,7 +113,7 @@ fn listed(value: &Value<'_>) -> Result<Vec<String>, String> {
     Ok(texts)
 }
 
-/// All rules are evaluated before the first is judged.
+/// All rules are evaluated before the first result is checked.
 fn check(rules: &[(Expression, String)], variable: &Variable<'_>) -> Result<(), String> {
     let values = rules.iter().map(|(rule, _)| rule.value(variable)).collect::<Result<Vec<_>, _>>()?;
     for ((rule, message), value) in rules.iter().zip(values) {
@@ -141,7 +139,7 @@ fn user(who: &Identity) -> Variable<'static> {
     Variable("user", Value::named("kubernetes.UserInfo", fields.map(|(name, value)| (name.into(), value))))
 }
 
-/// A claim. All numbers are floats, as Go reads JSON that it knows nothing of.
+/// A claim as a CEL value. All numbers are doubles, as in Go's untyped JSON.
 fn value(claim: &Json) -> Value<'static> {
     match claim {
         Json::Null => Value::Null,

@@ -1,9 +1,7 @@
-//! Public keys as issuers publish them.
-//!
-//! Owns [`Key`]: reading a JSON Web Key, and what it says of a signature.
+//! JSON Web Keys: parsing and signature verification.
 //!
 //! # Invariants
-//! - A key is used only in the way of its kind, whatever a token says of itself.
+//! - A key is used only with algorithms of its own type, whatever the token's header says.
 //!
 //! Source: RFC 7517, RFC 7518.
 
@@ -15,7 +13,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::Value;
 
 pub(super) struct Key {
-    /// By which tokens name it; may be empty.
+    /// The `kid`; may be empty.
     pub(super) id: String,
     numbers: Numbers,
 }
@@ -27,7 +25,7 @@ enum Numbers {
 }
 
 impl Key {
-    /// Reads a key; none of a kind that signs no tokens.
+    /// Parses a key; `None` for an unsupported key type.
     pub(super) fn read(key: &Value) -> Option<Key> {
         let number =
             |name: &str| BASE64_URL_SAFE_NO_PAD.decode(key[name].as_str()?.trim_end_matches('=')).ok();
@@ -43,7 +41,7 @@ impl Key {
         Some(Key { id: key["kid"].as_str().unwrap_or_default().to_owned(), numbers })
     }
 
-    /// Whether it made a signature in one of the ways of RFC 7518.
+    /// Whether a signature is valid under this key and an algorithm of RFC 7518.
     pub(super) fn made(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         match &self.numbers {
             Numbers::Rsa(numbers) => {

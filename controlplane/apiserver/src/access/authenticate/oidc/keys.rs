@@ -1,10 +1,8 @@
-//! The keys of an issuer, as it publishes them.
-//!
-//! Owns [`Keys`]: where they are, fetching them, and when to do so again.
+//! The remote key set of an OIDC issuer: discovery, fetching and caching.
 //!
 //! # Invariants
-//! - They are fetched when a token comes that none of the known ones signed, since issuers change their keys.
-//! - A token that is forged costs no more than one request in some seconds, whoever sends how many.
+//! - Keys are fetched again when no cached key verifies a token, since issuers rotate their keys.
+//! - Forged tokens cause at most one fetch every few seconds, however many arrive.
 //!
 //! Source: go-oidc `jwks.go`; OpenID Connect Discovery 1.0.
 
@@ -24,24 +22,24 @@ use crate::access::authenticate::accounts::Read;
 use crate::outgoing::Peer;
 use crate::server::Server;
 
-/// So long the keys are taken for the newest.
+/// Minimum time between two fetches.
 const FRESH: Duration = Duration::from_secs(5);
-/// How long an issuer may take to answer.
+/// Timeout of a request to the issuer.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Keys {
     known: Mutex<Known>,
-    /// Held while they are fetched: once for all who wait.
+    /// Held during a fetch, so that concurrent callers share it.
     fetching: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone, Default)]
 struct Known {
-    /// Where they are published; empty until the issuer said so.
+    /// Empty until discovery has succeeded.
     place: String,
     keys: Arc<Vec<Key>>,
-    /// When they were asked for last.
+    /// Time of the last fetch attempt.
     asked: Option<Duration>,
 }
 
@@ -109,7 +107,7 @@ async fn get(server: &Server, settings: &IssuerSettings, url: &str) -> Result<Va
     let answer = server.outgoing.send(&*server.ambient, &peer, request, ANSWER_TIME).await;
     let answer = answer.map_err(|error| error.to_string())?;
     if answer.status() != StatusCode::OK {
-        return Err(format!("{url} answers {}", answer.status()));
+        return Err(format!("{url} returned {}", answer.status()));
     }
-    serde_json::from_slice(answer.body()).map_err(|error| format!("{url} answers no JSON: {error}"))
+    serde_json::from_slice(answer.body()).map_err(|error| format!("{url} returned invalid JSON: {error}"))
 }

@@ -1,11 +1,9 @@
-//! Tokens of others who know people: OpenID Connect.
-//!
-//! Owns [`Issuer`]: which tokens of it count, and for whom they speak.
+//! OpenID Connect token authentication.
 //!
 //! # Invariants
-//! - A token counts only with a signature by a key of its issuer, for one of the audiences, within its time, and with all claims
-//!   that are required.
-//! - Whoever else's it is, is not looked at.
+//! - A token is valid only with a signature by one of its issuer's keys, for one of the audiences, within its lifetime, and with
+//!   all required claims.
+//! - Tokens of other issuers are ignored.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc`; go-oidc `verify.go`.
 
@@ -33,20 +31,20 @@ const GOOGLE: (&str, &str) = ("accounts.google.com", "https://accounts.google.co
 /// How far the clock of an issuer may be ahead.
 const LEEWAY_SECONDS: i64 = 60;
 
-/// What is known of an issuer beforehand.
+/// The configuration of an OIDC issuer.
 #[derive(Clone, Debug, Default)]
 pub struct IssuerSettings {
-    /// Its name: a URL below which it tells where its keys are.
+    /// Issuer URL, the base for discovery.
     pub url: String,
-    /// Where it tells that, if elsewhere.
+    /// Overrides the discovery URL unless empty.
     pub discovery_url: String,
-    /// Who signed its certificate, as PEM; without any, those whom the machine trusts.
+    /// CA certificates as PEM; if empty, the system's roots.
     pub authorities: Bytes,
-    /// For whom its tokens are meant that count here.
+    /// Accepted audiences.
     pub audiences: Vec<String>,
-    /// How they may be signed, e.g. `RS256`.
+    /// Accepted signing algorithms, e.g. `RS256`.
     pub algorithms: Vec<String>,
-    /// Whom they speak for.
+    /// The mapping from claims to a user.
     pub claims: ClaimMappings,
 }
 
@@ -58,32 +56,32 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// The ways to sign that can be checked.
+    /// Supported signing algorithms.
     pub const ALGORITHMS: [&str; 9] =
         ["ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
-    /// An issuer nobody has asked for its keys yet.
+    /// Creates an issuer; its keys are fetched on first use.
     pub fn new(settings: IssuerSettings) -> Issuer {
         Issuer { keys: Keys::default(), expressions: Expressions::default(), settings }
     }
 
-    /// The same, with more to be said of its claims than settings can.
+    /// Adds CEL claim mappings and validation rules.
     pub(in crate::access) fn with_expressions(self, expressions: Expressions) -> Issuer {
         Issuer { expressions, ..self }
     }
 
-    /// Whom a token with these claims speaks for, if it is good.
+    /// Maps the claims of a verified token to a user.
     ///
     /// # Errors
-    /// Upstream's words for a claim that is missing or wrong, or for a rule that is broken.
+    /// Upstream's message for a claim that is missing or wrong, or for a rule that is broken.
     pub fn identity(&self, claims: &Value) -> Result<Identity, String> {
         self.settings.claims.identity(claims, &self.expressions)
     }
 
-    /// Who a token speaks for; none if it is somebody else's.
+    /// The token's user; `None` for a token of another issuer.
     ///
     /// # Errors
-    /// Upstream's words for what is wrong with it.
+    /// The token is invalid; the message is upstream's.
     pub(super) async fn check(&self, server: &Server, token: &str) -> Result<Option<Identity>, String> {
         let Some(read) = Read::of(token) else { return Ok(None) };
         let said = read.claims["iss"].as_str().unwrap_or_default();

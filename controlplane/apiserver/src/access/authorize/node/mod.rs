@@ -1,9 +1,9 @@
-//! What a node may do: read what its pods need, and say how it is.
+//! The node authorizer: a kubelet may read the objects its pods need and report its own status.
 //!
 //! # Invariants
-//! - A node reads exactly the Secrets, ConfigMaps, claims, volumes and accounts that pods on it name, as the store shows them
-//!   when it asks.
-//! - Nothing is remembered, so what leaves a node is out of its reach at once.
+//! - A node reads exactly the Secrets, ConfigMaps, claims, volumes and service accounts that its pods reference at the time of
+//!   the request.
+//! - Nothing is cached, so access ends as soon as a pod leaves the node.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/auth/authorizer/node`.
 
@@ -21,18 +21,18 @@ use related::Thing;
 
 /// The group of all nodes.
 const GROUP: &str = "system:nodes";
-/// What the names of nodes' users begin with.
+/// Prefix of the usernames of nodes.
 const USER: &str = "system:node:";
-/// Where the Leases are by which nodes show that they live.
+/// The namespace of node heartbeat Leases.
 const LEASES: &str = "kube-node-lease";
 
-/// What is said of a request: whether it is allowed, and why not.
+/// Allowed, or no opinion with a reason.
 type Said = Result<(), String>;
 
-/// Says whether a node may do something; why not is empty where there is nothing to say, as for users that are no nodes.
+/// Authorizes a node's request. The reason may be empty, as for users that are not nodes.
 ///
 /// # Errors
-/// The store's.
+/// The store cannot be read.
 pub async fn judge(
     relations: &Relations<'_>,
     who: &Identity,
@@ -57,16 +57,16 @@ pub async fn judge(
     Ok(said)
 }
 
-/// Whether somebody is a node.
+/// Whether a user is a node.
 pub(super) fn is_node(who: &Identity) -> bool {
     who.user.starts_with(USER) && who.is_of(GROUP)
 }
 
-/// What a request comes down to.
+/// The check that a request needs.
 enum Wanted {
-    /// It is clear by itself.
+    /// The attributes alone decide.
     Said(Said),
-    /// It depends on what the object is to the node.
+    /// Allowed if the object is related to the node.
     Related(Thing),
 }
 
@@ -102,7 +102,7 @@ fn rule(node: &str, asked: &Attributes) -> Wanted {
     }
 }
 
-/// What all nodes may alike.
+/// The rules that all nodes share.
 fn common(asked: &Attributes) -> Wanted {
     let allows = |(verbs, group, resources): &Common| {
         verbs.contains(&asked.verb.as_str())
@@ -113,7 +113,7 @@ fn common(asked: &Attributes) -> Wanted {
     if is_common { YES } else { no("") }
 }
 
-/// Verbs on resources of a group. Those that are judged above are not among them.
+/// Verbs, group and resources, other than those handled above.
 type Common = (&'static [&'static str], &'static str, &'static [&'static str]);
 
 const READ: &[&str] = &["get", "list", "watch"];
@@ -163,12 +163,12 @@ fn account(asked: &Attributes) -> Wanted {
     Wanted::Related(Thing::Account)
 }
 
-/// Whether a verb is one with which a node keeps an object of its own.
+/// Whether the verb is one with which a node maintains its own object.
 fn keeps(asked: &Attributes) -> bool {
     matches!(asked.verb.as_str(), "get" | "create" | "update" | "patch" | "delete")
 }
 
-/// At a creation the name is not known yet: the admission plug-in NodeRestriction looks at it.
+/// On create the name is not known yet: the NodeRestriction admission plugin checks it.
 fn is_own(node: &str, asked: &Attributes) -> bool {
     asked.verb == "create" || asked.name == node
 }
@@ -212,7 +212,7 @@ fn slice(node: &str, asked: &Attributes) -> Wanted {
     }
 }
 
-/// Whether only those objects are asked for that say they are a node's.
+/// Whether the field selector restricts the request to this node.
 fn selects(asked: &Attributes, node: &str) -> bool {
     let terms = asked.fields.terms();
     terms.iter().any(|term| term.equal && term.field == "spec.nodeName" && term.value == node)
@@ -220,7 +220,7 @@ fn selects(asked: &Attributes, node: &str) -> bool {
 
 fn itself(node: &str, asked: &Attributes) -> Wanted {
     match (asked.subresource.as_str(), asked.verb.as_str()) {
-        // Whose object it is, is for NodeRestriction.
+        // NodeRestriction limits these to the node's own object.
         ("", "create" | "update" | "patch") | ("status", "update" | "patch") => YES,
         ("", "get" | "list" | "watch") => match asked.name.as_str() {
             name if name == node => YES,
@@ -243,7 +243,7 @@ fn pod(node: &str, asked: &Attributes) -> Wanted {
         ("", "list" | "watch") if selects(asked, node) => YES,
         ("", "list" | "watch") if !asked.name.is_empty() => Wanted::Related(Thing::Pod),
         ("", "list" | "watch") => no("can only list/watch pods with spec.nodeName field selector"),
-        // Whose pod it is, is for NodeRestriction.
+        // NodeRestriction limits these to the node's own pods.
         ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => YES,
         _ => no(""),
     }

@@ -1,9 +1,7 @@
-//! What pods and volumes name.
-//!
-//! Owns the names of each kind that a pod needs, and the Secrets of a volume that a node uses.
+//! The objects that pods and persistent volumes reference.
 //!
 //! # Invariants
-//! - A pod that a node made by itself needs nothing: a node gives itself no rights.
+//! - A mirror pod references nothing, so a node cannot grant itself access.
 //!
 //! Source: k8s.io/kubernetes `pkg/api/v1/pod` (`VisitPodSecretNames`, `VisitPodConfigmapNames`), `pkg/api/v1/persistentvolume`
 //! (`VisitPVSecretNames`).
@@ -26,7 +24,7 @@ const SECRETS: [(&str, &[&str]); 10] = [
     ("csi", &["nodePublishSecretRef", "name"]),
 ];
 
-/// The Secrets that a node needs for a volume of a storage driver.
+/// The Secrets that a node needs for a CSI volume.
 const CSI: [&str; 3] = ["nodePublishSecretRef", "nodeStageSecretRef", "nodeExpandSecretRef"];
 
 /// Kinds of persistent volumes whose Secret is in the namespace of the claim, unless they say another.
@@ -40,7 +38,7 @@ fn text<'a>(object: &'a Object, path: &[&str]) -> Option<&'a str> {
     object.at(path).and_then(Value::as_str).filter(|text| !text.is_empty())
 }
 
-/// The names of one kind that a pod has.
+/// The names of the objects of one type that a pod references.
 pub(super) fn by_pod(pod: &Object, thing: Thing) -> impl Iterator<Item = String> {
     let empty = Object::new();
     let spec = pod.object("spec").unwrap_or(&empty);
@@ -57,7 +55,7 @@ pub(super) fn by_pod(pod: &Object, thing: Thing) -> impl Iterator<Item = String>
     found.into_iter()
 }
 
-/// What containers take into their environment.
+/// References in the containers' `env` and `envFrom`.
 fn environment(spec: &Object, whole: &str, key: &str) -> Vec<String> {
     let lists = ["initContainers", "containers", "ephemeralContainers"];
     let containers = lists.into_iter().flat_map(|list| objects(spec, list));
@@ -69,7 +67,7 @@ fn environment(spec: &Object, whole: &str, key: &str) -> Vec<String> {
     found.map(str::to_owned).collect()
 }
 
-/// What projected volumes are made of.
+/// References in the sources of a projected volume.
 fn projected<'a>(volume: &'a Object, kind: &'a str) -> impl Iterator<Item = &'a str> {
     let sources = volume.object("projected").into_iter().flat_map(|projected| objects(projected, "sources"));
     sources.filter_map(move |source| text(source, &[kind, "name"]))

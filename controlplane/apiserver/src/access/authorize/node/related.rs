@@ -1,9 +1,9 @@
-//! What an object is to a node.
+//! The node authorizer's graph: whether an object is related to a node, computed from the store on demand.
+//!
+//! Cost: only values whose bytes contain the names are decoded, since a namespace may have thousands of pods.
 //!
 //! # Invariants
-//! - All reads of one question show one revision.
-//! - Only those values are decoded that have the names in question somewhere in their bytes, since a namespace may have thousands
-//!   of pods.
+//! - All reads for one decision are at one revision.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/auth/authorizer/node/graph.go`.
 
@@ -18,7 +18,7 @@ use crate::store::{At, Filter, Kept, Keys, Range, Store, StoreError};
 const POD: Kind = Kind { group: "", version: "v1", kind: "Pod" };
 const VOLUME: Kind = Kind { group: "", version: "v1", kind: "PersistentVolume" };
 
-/// What a node may ask for by name.
+/// The kinds of objects that a node may request by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Thing {
     Pod,
@@ -40,12 +40,12 @@ pub struct Relations<'a> {
 }
 
 impl<'a> Relations<'a> {
-    /// The relations that a store shows.
+    /// The graph over a store.
     pub fn new(schema: Schema, store: &'a dyn Store) -> Relations<'a> {
         Relations { schema, store }
     }
 
-    /// Whether an object is the node's, or something on it needs it.
+    /// Whether an object belongs to the node, or a pod on the node needs it.
     pub(super) async fn hold(
         &self,
         node: &str,
@@ -53,7 +53,7 @@ impl<'a> Relations<'a> {
         namespace: &str,
         name: &str,
     ) -> Result<bool, StoreError> {
-        // A name with a slash would be a place of its own.
+        // A slash would address a different store key.
         if name.contains('/') || namespace.contains('/') {
             return Ok(false);
         }
@@ -87,13 +87,13 @@ impl<'a> Relations<'a> {
         }
     }
 
-    /// Whether an object says by itself which node it is about.
+    /// Whether an object's `spec.nodeName` is the node.
     async fn says_node(&self, place: &str, kind: Kind, node: &str) -> Result<bool, StoreError> {
         let found = self.store.get(&format!("/registry/{place}")).await?.found;
         Ok(found.and_then(|kept| self.open(&kept, kind)).is_some_and(|object| is_on(&object, node)))
     }
 
-    /// Whether a pod on the node names something, and at which revision.
+    /// Whether a pod on the node references an object, and the revision read.
     async fn pod_names(
         &self,
         node: &str,
@@ -102,7 +102,7 @@ impl<'a> Relations<'a> {
         name: &str,
         at: At,
     ) -> Result<(bool, u64), StoreError> {
-        // The claim of an ephemeral volume is named after pod and volume, so its name stands nowhere.
+        // The claim of an ephemeral volume is named after pod and volume, so its name is not in the pod's bytes.
         let words = if thing == Thing::Claim { vec![node] } else { vec![node, name] };
         let keys = Keys::Under(format!("/registry/pods/{namespace}/"));
         let (found, revision) = self
@@ -144,7 +144,7 @@ impl<'a> Relations<'a> {
         Ok(self.pod_names(node, Thing::Claim, text("namespace"), text("name"), at).await?.0)
     }
 
-    /// The first object of a range that is wanted, and the revision that was looked at.
+    /// The first matching object of a range, and the revision read.
     async fn any(
         &self,
         keys: Keys,
@@ -165,7 +165,7 @@ impl<'a> Relations<'a> {
         Ok((None, revision))
     }
 
-    /// An object, unless its value cannot be read: that gives nobody anything.
+    /// Decodes a stored object. An undecodable one grants nothing.
     fn open(&self, kept: &Kept, kind: Kind) -> Option<Object> {
         kept::open(self.schema, kept, kind).ok()
     }

@@ -1,7 +1,7 @@
-//! One limit of a LimitRange, held against what is asked for.
+//! One constraint of a LimitRange, checked against requests and limits.
 //!
 //! # Invariants
-//! - Numbers are compared in thousandths, or as whole ones where thousandths have no room.
+//! - Quantities are compared as milli-values, or as whole values where those would overflow.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`minConstraint` and its siblings).
 
@@ -11,20 +11,20 @@ use keelson_schema::Object;
 /// The largest number that upstream counts in thousandths.
 const WHOLE_MAX: i128 = i64::MAX as i128 / 1000;
 
-/// What somebody asks for.
+/// The requests and limits of a container, pod or claim.
 pub(super) struct Asked {
     pub(super) requests: Amounts,
     pub(super) limits: Amounts,
 }
 
-/// Which side it limits.
+/// The type of a constraint.
 #[derive(Clone, Copy)]
 enum Rule {
     Min,
     Max,
     /// As [`Rule::Max`], where there are requests alone.
     MaxRequest,
-    /// How many times the request the limit may be.
+    /// `maxLimitRequestRatio`.
     Ratio,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Constraint<'a> {
 }
 
 impl<'a> Constraint<'a> {
-    /// Those of an entry of `limits`.
+    /// The constraints of an entry of `limits`.
     pub(super) fn all(limit: &'a Object) -> impl Iterator<Item = Constraint<'a>> {
         let rules = [("min", Rule::Min), ("max", Rule::Max), ("maxLimitRequestRatio", Rule::Ratio)];
         rules.into_iter().flat_map(move |(field, rule)| {
@@ -51,7 +51,7 @@ impl<'a> Constraint<'a> {
         })
     }
 
-    /// The same for what has no limits, if there is such a rule.
+    /// The constraint for a claim, which has only requests; `None` if it does not apply.
     pub(super) fn of_requests(self) -> Option<Constraint<'a>> {
         match self.rule {
             Rule::Min => Some(self),
@@ -60,7 +60,7 @@ impl<'a> Constraint<'a> {
         }
     }
 
-    /// Why something is outside, in upstream's words. `kind` is what it is of.
+    /// Upstream's message if the constraint is violated. `kind` is the limit type.
     pub(super) fn fault(&self, kind: &str, asked: &Asked) -> Option<String> {
         let Constraint { resource, shown, .. } = *self;
         let (request, limit) = (asked.requests.get(resource), asked.limits.get(resource));

@@ -1,8 +1,8 @@
-//! What containers ask for that say nothing.
+//! Default requests and limits of containers.
 //!
 //! # Invariants
-//! - What a container says stays.
-//! - What was set is told in an annotation.
+//! - Explicit values are preserved.
+//! - The defaults that were set are recorded in an annotation.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`mergePodResourceRequirements`).
 
@@ -38,7 +38,7 @@ pub(super) fn set(pod: &mut Object, range: &Object) {
     }
 }
 
-/// The defaults of resources that a container says nothing of, in the order of their names. Of several the last one counts.
+/// The defaults for resources that a container omits, sorted by name. Of several the last wins.
 fn missing(container: &Object, side: &str, range: &Object, defaults: &str) -> Vec<(String, Value)> {
     let mut all = Object::new();
     for limit in structs(range, &["spec", "limits"]).filter(|limit| text(limit, &["type"]) == "Container") {

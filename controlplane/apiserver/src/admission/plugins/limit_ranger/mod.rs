@@ -1,9 +1,7 @@
-//! `LimitRanger`: containers, pods and claims ask for neither too little nor too much, and for something where they are silent.
-//!
-//! Owns the plugin.
+//! `LimitRanger`: applies the defaults of LimitRanges and enforces their bounds on containers, pods and claims.
 //!
 //! # Invariants
-//! - Every LimitRange of the namespace holds.
+//! - Every LimitRange of the namespace applies.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger`.
 
@@ -77,7 +75,7 @@ impl Plugin for LimitRanger {
     }
 }
 
-/// What goes may be changed as its finalizers need it.
+/// A terminating object is exempt, so that its finalizers can update it.
 fn is_going(old: Option<&Object>) -> bool {
     old.is_some_and(|old| old.at(&["metadata", "deletionTimestamp"]).is_some())
 }

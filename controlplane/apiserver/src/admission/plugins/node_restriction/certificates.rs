@@ -1,6 +1,4 @@
-//! Which certificates an agent may ask for: its own, and those of the pods on its node.
-//!
-//! Owns the rules for requests.
+//! A kubelet may request certificates only for itself and for the pods on its node.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitCSR`, `admitPodCertificateRequest`).
 
@@ -18,7 +16,7 @@ use crate::admission::plugins::service_account::is_mirror;
 use crate::admission::tree::{structs, text};
 use crate::refusal::Qualified;
 
-/// Who signs for agents.
+/// The signers of kubelet certificates.
 const SIGNERS: [&str; 2] = ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
 
 impl Tried<'_, '_> {
@@ -107,7 +105,7 @@ impl Tried<'_, '_> {
         )))
     }
 
-    /// The pod wants a certificate of this signer, or somebody allows it.
+    /// The pod must mount a certificate of this signer, unless an authorizer allows the request.
     async fn signer(&self, pod: &Object, signer: &str, account: &str, called: &str) -> Result<(), Refusal> {
         let volumes = structs(pod, &["spec", "volumes"]);
         let mut sources = volumes.flat_map(|volume| structs(volume, &["projected", "sources"]));

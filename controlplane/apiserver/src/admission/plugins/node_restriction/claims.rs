@@ -1,6 +1,4 @@
-//! What an agent may say of a claim for a volume: how large the volume is.
-//!
-//! Owns the rule for claims.
+//! A kubelet may update only the resize fields of a PersistentVolumeClaim's status.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitPVCStatus`).
 
@@ -27,7 +25,7 @@ impl Tried<'_, '_> {
     }
 }
 
-/// A claim without what agents say.
+/// A claim without the fields that a kubelet may change.
 fn others(claim: &Object) -> Value {
     let mut claim = claim.clone();
     for field in ["resourceVersion", "managedFields"] {

@@ -1,10 +1,6 @@
-//! `NodeRestriction`: a node's agent changes its own node, and what runs there.
+//! `NodeRestriction`: a kubelet may modify only its own Node and the objects bound to it.
 //!
-//! Owns the plugin.
-//!
-//! # Invariants
-//! - Roles say which kinds an agent may write.
-//! - This says which objects.
+//! Authorization decides which resources a kubelet may write; this plugin decides which objects.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction`, `pkg/auth/nodeidentifier`.
 
@@ -23,13 +19,12 @@ use crate::access::Identity;
 use crate::admission::tree::text;
 use crate::admission::{Attempt, Companions, Operation, Plugin};
 
-/// What the names of agents begin with.
 const AGENT: &str = "system:node:";
 const AGENTS: &str = "system:nodes";
 
 pub(super) struct NodeRestriction;
 
-/// What an agent tries, and for which node it speaks.
+/// A kubelet's request, with the name of its node.
 struct Tried<'a, 'b> {
     attempt: &'a Attempt<'b>,
     node: &'a str,
@@ -37,7 +32,7 @@ struct Tried<'a, 'b> {
     old: Option<&'a Object>,
 }
 
-/// The node of an agent; none for everybody else.
+/// The node name of a kubelet; `None` for other users.
 fn node_of(who: &Identity) -> Option<&str> {
     who.user.strip_prefix(AGENT).filter(|_| who.is_of(AGENTS))
 }

@@ -1,10 +1,7 @@
-//! What an agent may say of its node.
-//!
-//! Owns the rules for nodes.
+//! Restrictions on a kubelet's writes to its Node.
 //!
 //! # Invariants
-//! - An agent takes its node out of use, and not into another one: labels that pods are placed by, and taints, are not its own to
-//!   choose.
+//! - A kubelet cannot steer workloads to its node: it may not change taints or restricted labels.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitNode`); k8s.io/kubelet
 //! `pkg/apis/well_known_labels.go`.
@@ -19,7 +16,7 @@ use crate::Refusal;
 use crate::admission::Operation;
 use crate::admission::tree::{entries, list};
 
-/// Labels of upstream that agents set.
+/// Well-known labels that a kubelet may set.
 const OWN: [&str; 11] = [
     "beta.kubernetes.io/arch",
     "beta.kubernetes.io/instance-type",
@@ -33,9 +30,9 @@ const OWN: [&str; 11] = [
     "topology.kubernetes.io/region",
     "topology.kubernetes.io/zone",
 ];
-/// Domains of labels that agents set.
+/// Label domains that a kubelet may use.
 const OWN_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
-/// The domain of labels that no agent sets, whoever else invents them.
+/// The label domain that a kubelet may never use.
 const OTHERS: &str = "node-restriction.kubernetes.io";
 
 impl Tried<'_, '_> {
@@ -77,7 +74,7 @@ fn same(new: &Object, old: &Object, path: &[&str]) -> bool {
     list(new, path) == list(old, path)
 }
 
-/// The labels that change and are not an agent's to set.
+/// The changed labels that a kubelet may not set.
 fn forbidden(new: &Object, old: Option<&Object>) -> String {
     let labels = |node: Option<&'_ Object>| -> BTreeMap<String, String> {
         let labels = node.into_iter().flat_map(|node| entries(node, &["metadata", "labels"]));

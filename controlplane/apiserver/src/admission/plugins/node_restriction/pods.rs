@@ -1,9 +1,7 @@
-//! Which pods an agent may write.
-//!
-//! Owns the rules for pods.
+//! Restrictions on a kubelet's writes to pods.
 //!
 //! # Invariants
-//! - A pod that an agent makes shows what its node runs anyway, and reaches nothing of the API.
+//! - A kubelet creates only mirror pods for its own node, and they reference no API objects.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitPod`), `pkg/api/pod/util.go`
 //! (`HasAPIObjectReference`).
@@ -21,7 +19,7 @@ use crate::refusal::Qualified;
 
 pub(super) const PODS: Qualified<'_> = Qualified { group: "", name: "pods" };
 const NODES: Qualified<'_> = Qualified { group: "", name: "nodes" };
-/// What only the schedulers say of a pod.
+/// Status fields that a kubelet may not change, with their names in errors.
 const STATUSES: [(&str, &str); 3] = [
     ("resourceClaimStatuses", "resource claim statues"),
     ("extendedResourceClaimStatus", "extended resource claim status"),
@@ -53,7 +51,7 @@ impl Tried<'_, '_> {
         }
     }
 
-    /// Refuses what is done to a pod of another node.
+    /// Rejects a request for a pod of another node.
     async fn runs_here(&self, why: &str) -> Result<(), Refusal> {
         let name = self.name();
         let found;
@@ -139,7 +137,7 @@ impl Tried<'_, '_> {
     }
 }
 
-/// Something of the API that a pod uses, in upstream's words.
+/// The first kind of API object that a pod references, as upstream's error names it.
 fn reaches(pod: &Object) -> Option<&'static str> {
     if !text(pod, &["spec", "serviceAccountName"]).is_empty() {
         return Some("serviceaccounts");
@@ -170,7 +168,7 @@ fn reaches(pod: &Object) -> Option<&'static str> {
     structs(pod, &["spec", "volumes"]).find_map(of_volume)
 }
 
-/// Something of the API that a volume holds.
+/// The kind of API object that a volume references.
 fn of_volume(volume: &Object) -> Option<&'static str> {
     let kinds = [
         ("configMap", "configmaps (via configmap volumes)"),

@@ -1,6 +1,4 @@
-//! Which tokens an agent may ask for: those of pods on its node, for those whom the pods speak to.
-//!
-//! Owns the rule for tokens.
+//! A kubelet may request tokens only for pods on its node, and for audiences that those pods reference.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitServiceAccount`, `podReferencesAudience`);
 //! k8s.io/csi-translation-lib `plugins`.
@@ -16,7 +14,7 @@ use crate::admission::Operation;
 use crate::admission::tree::{list, structs, text};
 use crate::refusal::Qualified;
 
-/// Volumes from before there were drivers, and the driver that serves each today.
+/// In-tree volume types and the CSI drivers that they migrated to.
 const DRIVERS: [(&str, &str); 7] = [
     ("awsElasticBlockStore", "ebs.csi.aws.com"),
     ("azureDisk", "disk.csi.azure.com"),
@@ -58,7 +56,7 @@ impl Tried<'_, '_> {
         self.audience(asked, &pod).await
     }
 
-    /// The pod speaks to whom the token is for, or somebody allows it.
+    /// The pod must reference the audience, unless an authorizer allows the request.
     async fn audience(&self, asked: &Object, pod: &Object) -> Result<(), Refusal> {
         let audience = match list(asked, &["spec", "audiences"]) {
             [] => "",

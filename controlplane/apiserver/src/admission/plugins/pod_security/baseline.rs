@@ -1,6 +1,4 @@
-//! What no pod may have that is not to reach its node.
-//!
-//! Owns the checks of the baseline.
+//! The checks of the `baseline` Pod Security Standard, which keep a pod from reaching its node.
 //!
 //! Source: k8s.io/pod-security-admission `policy/check_*.go`.
 
@@ -13,7 +11,7 @@ use super::checks::Fault;
 use super::subject::{Subject, containers, plural, quoted, setters, sorted};
 use crate::admission::tree::{entries, is_true, list, structs, text};
 
-/// What every container has anyway.
+/// The default capabilities of a container.
 const CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -29,7 +27,7 @@ const CAPABILITIES: [&str; 13] = [
     "SETUID",
     "SYS_CHROOT",
 ];
-/// Settings of the kernel that each pod has for itself, and since which release they are known to be so.
+/// Safe (namespaced) sysctls, with the minor version that first allowed each.
 const SYSCTLS: [(u32, &str); 14] = [
     (0, "kernel.shm_rmid_forced"),
     (0, "net.ipv4.ip_local_port_range"),
@@ -115,7 +113,7 @@ pub(super) fn host_ports(pod: &Subject<'_>) -> Option<Fault> {
         ports.filter(|port| *port != 0).map(|port| port.to_string())
     };
     let names = pod.named(|container| ports(container).next().is_some());
-    // Sorted as texts.
+    // Sorted as strings.
     let all: Vec<String> = pod.containers().flat_map(ports).collect::<BTreeSet<_>>().into_iter().collect();
     (!names.is_empty()).then(|| Fault {
         reason: "hostPort",
@@ -223,7 +221,7 @@ fn se_linux_of(pod: &Subject<'_>, types: &[&str]) -> Option<Fault> {
     Some(Fault { reason: "seLinuxOptions", detail })
 }
 
-/// Before there was a field.
+/// The seccomp check for versions before the `seccompProfile` field.
 pub(super) fn seccomp_annotations(pod: &Subject<'_>) -> Option<Fault> {
     let of_containers =
         pod.containers().map(|container| format!("{SECCOMP_OF_CONTAINER}{}", text(container, &["name"])));
@@ -260,7 +258,7 @@ pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Fault> {
     Some(Fault { reason: "seccompProfile", detail })
 }
 
-/// As a release had it.
+/// The sysctl check as of version 1.`MINOR`.
 pub(super) fn sysctls<const MINOR: u32>(pod: &Subject<'_>) -> Option<Fault> {
     let is_known = |name: &str| SYSCTLS.iter().any(|(since, known)| *since <= MINOR && *known == name);
     let all = structs(pod.whole, &["spec", "securityContext", "sysctls"]).map(|one| text(one, &["name"]));

@@ -1,10 +1,8 @@
-//! The checks there are, since which release, and what they find together.
-//!
-//! Owns the table of checks and [`Verdict`].
+//! The registry of Pod Security checks, by level and version.
 //!
 //! # Invariants
-//! - Checks of the baseline come before those of the restricted level, both in the order of upstream's names.
-//! - A restricted check may stand for one of the baseline.
+//! - Baseline checks come before restricted ones, both in the order of upstream's names.
+//! - A restricted check may override a baseline check.
 //!
 //! Source: k8s.io/pod-security-admission `policy/registry.go`, `policy/checks.go`.
 
@@ -12,10 +10,10 @@ use super::policy::{Level, Target, Version};
 use super::subject::Subject;
 use super::{baseline, restricted};
 
-/// What is wrong with a pod.
+/// A failed check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fault {
-    /// In few words.
+    /// A short summary.
     pub(super) reason: &'static str,
     /// Where, and what should be there; may be empty.
     pub(super) detail: String,
@@ -23,7 +21,7 @@ pub(super) struct Fault {
 
 type Check = fn(&Subject<'_>) -> Option<Fault>;
 
-/// A check in the form it has from some release on.
+/// A check as it applies from a minor version on.
 struct Since {
     minor: u32,
     check: Check,
@@ -36,7 +34,7 @@ const fn since(minor: u32, check: Check) -> Since {
 /// One rule of a level.
 struct Rule {
     forms: &'static [Since],
-    /// From which release on a check of the restricted level stands for it there.
+    /// The minor version from which a restricted check overrides it at that level.
     replaced_since: Option<u32>,
 }
 
@@ -78,12 +76,12 @@ const RESTRICTED: &[Rule] = &[
     rule(&[since(19, restricted::seccomp), since(25, restricted::seccomp_but_windows)]),
 ];
 
-/// Everything that is wrong with a pod.
+/// All failed checks of a pod.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Verdict(Vec<Fault>);
 
 impl Verdict {
-    /// What a level has against a pod.
+    /// Evaluates a pod against a level and version.
     pub(super) fn of(target: Target, pod: &Subject<'_>) -> Verdict {
         let minor = match target.version {
             Version::Minor(minor) => minor,
@@ -101,7 +99,7 @@ impl Verdict {
         Verdict(forms.filter_map(|form| (form.check)(pod)).collect())
     }
 
-    /// All of it in a line; none if there is nothing.
+    /// Reasons and details in one line; `None` if the pod passes.
     pub(super) fn told(&self) -> Option<String> {
         let each = self.0.iter().map(|Fault { reason, detail }| match detail.as_str() {
             "" => (*reason).to_owned(),
@@ -123,7 +121,7 @@ mod tests {
 
     use super::*;
 
-    /// What a level of a release has against a pod with this spec.
+    /// Asserts the violations of a pod with this spec.
     fn check(level: Level, version: Version, spec: &str, expected: &str) {
         let pod = format!(r#"{{"metadata":{{}},"spec":{spec}}}"#);
         let pod = json::decode_untyped(&pod.into(), false).unwrap().object;

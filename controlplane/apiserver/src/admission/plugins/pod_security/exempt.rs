@@ -1,4 +1,4 @@
-//! What holds where namespaces say nothing, and what is not looked at.
+//! The configuration of `PodSecurity`: the default policy and exemptions.
 //!
 //! Source: k8s.io/pod-security-admission `admission/api`.
 
@@ -11,13 +11,13 @@ use crate::field::FieldError;
 /// The default allows everything and exempts nobody, as upstream's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodSecuritySettings {
-    /// What holds where a namespace says nothing.
+    /// The policy of namespaces without labels.
     pub defaults: Policy,
-    /// Users whose requests are not looked at.
+    /// Exempt users.
     pub users: Vec<String>,
-    /// Runtime classes whose pods are not looked at.
+    /// Exempt runtime classes.
     pub runtimes: Vec<String>,
-    /// Namespaces in which nothing is looked at.
+    /// Exempt namespaces.
     pub namespaces: Vec<String>,
 }
 
@@ -34,12 +34,12 @@ impl PodSecuritySettings {
         !name.is_empty() && self.runtimes.iter().any(|known| known == name)
     }
 
-    /// What a namespace asks for, and what is wrong with its labels.
+    /// A namespace's policy, and the errors in its labels.
     pub(super) fn policy_of(&self, namespace: &Object) -> (Policy, Vec<FieldError>) {
         self.defaults.of(namespace)
     }
 
-    /// Tells somebody who labels an exempt namespace that this does nothing.
+    /// The warning that labels on an exempt namespace have no effect.
     pub(super) fn ignored(&self, namespace: &Object, policy: &Policy) -> Option<String> {
         if policy.allows_all() || policy.means(&self.defaults) {
             return None;

@@ -1,8 +1,8 @@
-//! Pods that are there when their namespace becomes stricter.
+//! Warnings about existing pods when a namespace's enforce level is tightened.
 //!
 //! # Invariants
-//! - They stay, and whoever changes the namespace is told.
-//! - Of pods with one controller, one is looked at first.
+//! - The pods are not affected; the client only gets warnings.
+//! - One pod of each controller is checked before any of its siblings.
 //!
 //! Source: k8s.io/pod-security-admission `admission/admission.go` (`EvaluatePodsInNamespace`).
 
@@ -20,14 +20,14 @@ use crate::admission::Attempt;
 use crate::admission::tree::{is_true, structs, text};
 use crate::refusal::Qualified;
 
-/// Pods that are looked at.
+/// Limit on the pods checked.
 const PODS_MAX: usize = 3000;
-/// For how long.
+/// Time limit of the check.
 const TIME_MAX: Duration = Duration::from_secs(1);
-/// After how many pods the time is looked at.
+/// Pods between two reads of the clock.
 const STEP: usize = 64;
 
-/// What is told of pods that do not keep to a level that is to be enforced from now on.
+/// Warnings for the pods that violate the new enforce level.
 pub(super) async fn warnings(
     attempt: &Attempt<'_>,
     settings: &PodSecuritySettings,

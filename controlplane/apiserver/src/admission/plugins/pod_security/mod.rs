@@ -1,10 +1,8 @@
-//! `PodSecurity`: pods keep to the level that their namespace asks for.
-//!
-//! Owns the plugin.
+//! `PodSecurity`: enforces the Pod Security Standard that a namespace's labels select.
 //!
 //! # Invariants
-//! - Pods are refused, what makes pods is warned of.
-//! - What is exempt is not looked at.
+//! - Violating pods are rejected; workloads with a violating pod template only get warnings.
+//! - Exempt requests are not evaluated.
 //!
 //! Source: k8s.io/pod-security-admission `admission`; k8s.io/kubernetes `plugin/pkg/admission/security/podsecurity`.
 
@@ -31,7 +29,7 @@ pub use policy::{Level, Policy, Target, Version};
 use subject::Subject;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
-/// What is looked at besides pods, and where the pods that it makes are described.
+/// Workload resources, with the paths of their pod templates.
 const TEMPLATES: [(&str, &str, &[&str]); 8] = [
     ("", "replicationcontrollers", &["spec", "template"]),
     ("", "podtemplates", &["template"]),
@@ -42,7 +40,7 @@ const TEMPLATES: [(&str, &str, &[&str]); 8] = [
     ("batch", "jobs", &["spec", "template"]),
     ("batch", "cronjobs", &["spec", "jobTemplate", "spec", "template"]),
 ];
-/// Below pods, what changes nothing that counts here.
+/// Pod subresources that cannot affect the checks.
 const IGNORED: [&str; 8] = ["exec", "attach", "binding", "eviction", "log", "portforward", "proxy", "status"];
 
 pub(super) struct PodSecurity(pub(super) PodSecuritySettings);
@@ -79,7 +77,7 @@ impl Plugin for PodSecurity {
 }
 
 impl PodSecurity {
-    /// Whether nobody of a namespace, or nothing that somebody does, is looked at.
+    /// Whether the request's namespace or user is exempt.
     fn is_exempt(&self, attempt: &Attempt<'_>) -> bool {
         let reason = if self.0.exempts_namespace(attempt.namespace()) {
             "namespace"
@@ -117,7 +115,7 @@ impl PodSecurity {
         self.judge(attempt, &Judged { policy, faults: &faults, pod: Subject::of(pod), enforces: true }, along)
     }
 
-    /// What makes pods is not refused: its pods will be.
+    /// A workload is not rejected: its pods will be.
     async fn of_template(
         &self,
         attempt: &Attempt<'_>,
@@ -159,7 +157,7 @@ impl PodSecurity {
             annotate(attempt, "error", &format!("Failed to parse policy: {}", aggregate(*faults)));
         }
         let enforced = enforces.then(|| Verdict::of(policy.enforce, pod).told());
-        // Most policies ask for the same in each way.
+        // Most policies use the same level for all three modes.
         let told = |target: Target| match &enforced {
             Some(told) if target == policy.enforce => told.clone(),
             _ => Verdict::of(target, pod).told(),
@@ -221,10 +219,9 @@ impl PodSecurity {
     }
 }
 
-/// What is judged, and by what.
+/// A pod or template, and the policy to evaluate it against.
 struct Judged<'a> {
     policy: Policy,
-    /// What is wrong with the labels that say so.
     faults: &'a [FieldError],
     pod: Subject<'a>,
     enforces: bool,
@@ -234,7 +231,7 @@ fn annotate(attempt: &Attempt<'_>, key: &str, value: &str) {
     attempt.annotate(&format!("pod-security.kubernetes.io/{key}"), value);
 }
 
-/// Whether a pod runs something that it did not run before.
+/// Whether an update changes the pod's images or adds containers.
 fn has_other_images(pod: &Object, old: &Object) -> bool {
     let images = |pod: &Object, list: &str| -> Vec<(String, String)> {
         let of = |container: &Object| ["name", "image"].map(|field| text(container, &[field]).to_owned());

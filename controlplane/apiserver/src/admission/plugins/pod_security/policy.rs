@@ -1,9 +1,7 @@
-//! Which level a namespace asks for.
-//!
-//! Owns [`Policy`], [`Target`], [`Level`], [`Version`], and how labels say them.
+//! A namespace's Pod Security policy, parsed from its labels.
 //!
 //! # Invariants
-//! - Labels that mean nothing make the policy stricter where it refuses, and silent where it only tells.
+//! - An invalid level label means `restricted` for enforce, and `privileged` for audit and warn.
 //!
 //! Source: k8s.io/pod-security-admission `api/helpers.go`.
 
@@ -15,21 +13,21 @@ use crate::field::{Fault, FieldError};
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
-/// How much pods may do, from everything to little.
+/// A Pod Security Standard, from least to most restrictive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Everything.
+    /// Unrestricted.
     #[default]
     Privileged,
-    /// What has no known way out of the pod.
+    /// Prevents known privilege escalations.
     Baseline,
-    /// What is best practice.
+    /// Follows hardening best practices.
     Restricted,
 }
 
 impl Level {
     /// # Errors
-    /// What it must be.
+    /// The level is unknown.
     pub(in crate::admission) fn read(text: &str) -> Result<Level, String> {
         Ok(match text {
             "privileged" => Level::Privileged,
@@ -50,7 +48,7 @@ impl fmt::Display for Level {
     }
 }
 
-/// As which release of Kubernetes had it.
+/// The Kubernetes version whose checks apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     /// 1.x.
@@ -62,7 +60,7 @@ pub enum Version {
 
 impl Version {
     /// # Errors
-    /// What it must be.
+    /// The version is malformed.
     pub(in crate::admission) fn read(text: &str) -> Result<Version, String> {
         if text == "latest" {
             return Ok(Version::Latest);
@@ -87,7 +85,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// A level as a release had it.
+/// A level at a version (upstream's `LevelVersion`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Target {
     /// The level.
@@ -97,7 +95,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Whether both ask for the same; how a release had it does not matter where everything is allowed.
+    /// Equality, except that the version is irrelevant for `privileged`.
     fn means(&self, other: &Target) -> bool {
         self == other || self.level == Level::Privileged && other.level == Level::Privileged
     }
@@ -109,19 +107,19 @@ impl fmt::Display for Target {
     }
 }
 
-/// What is refused, noted and told.
+/// The level and version of each mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
-    /// Pods that do not keep to it are refused.
+    /// Violating pods are rejected.
     pub enforce: Target,
-    /// They are noted where requests are.
+    /// Violations become audit annotations.
     pub audit: Target,
-    /// Their author is told.
+    /// Violations become warnings for the client.
     pub warn: Target,
 }
 
 impl Policy {
-    /// What the labels of a namespace say, and what is wrong with them; `self` where they say nothing.
+    /// Parses a namespace's labels, with `self` as the defaults; also returns their errors.
     pub(super) fn of(mut self, namespace: &Object) -> (Policy, Vec<FieldError>) {
         let label = |name: &str| {
             let value = namespace.at(&["metadata", "labels", &format!("{PREFIX}{name}")]);
@@ -156,7 +154,7 @@ impl Policy {
                 });
             }
         }
-        // What is refused is told as well, for that which makes pods is not refused itself.
+        // Warn at the enforced level by default, since workloads themselves are never rejected.
         if label("warn").is_none() && is_enforced && self.enforce.level > self.warn.level {
             self.warn.level = self.enforce.level;
             if label("warn-version").is_none() {
@@ -166,17 +164,16 @@ impl Policy {
         (self, faults)
     }
 
-    /// Whether nothing is refused, noted or told.
+    /// Whether all modes are `privileged`.
     pub(super) fn allows_all(&self) -> bool {
         [self.enforce, self.audit, self.warn].iter().all(|one| one.level == Level::Privileged)
     }
 
-    /// Whether both ask for the same.
     pub(super) fn means(&self, other: &Policy) -> bool {
         self.enforce.means(&other.enforce) && self.audit.means(&other.audit) && self.warn.means(&other.warn)
     }
 
-    /// What labels of a namespace ask for, where they ask for something.
+    /// The modes that a namespace's labels set above `privileged`, for a warning.
     pub(super) fn said(&self, namespace: &Object) -> String {
         let is_said = |name: &str| {
             let said =

@@ -1,9 +1,7 @@
-//! What a pod must say that is to do no harm even if its program is taken over.
-//!
-//! Owns the checks of the restricted level.
+//! The checks of the `restricted` Pod Security Standard, which contain a compromised pod.
 //!
 //! # Invariants
-//! - Rules about Linux do not hold for pods of Windows.
+//! - Linux-specific checks do not apply to Windows pods.
 //!
 //! Source: k8s.io/pod-security-admission `policy/check_*.go`.
 
@@ -14,7 +12,7 @@ use super::checks::Fault;
 use super::subject::{Subject, containers, plural, quoted, setters, sorted};
 use crate::admission::tree::{list, structs, text};
 
-/// Sources of volumes that are data alone.
+/// Allowed volume types.
 const VOLUMES: [&str; 9] = [
     "configMap",
     "csi",

@@ -1,6 +1,4 @@
-//! A pod, or the description of one, as the checks look at it.
-//!
-//! Owns [`Subject`] and the words in which checks name what is wrong.
+//! A pod or pod template as the checks see it, and helpers for their messages.
 //!
 //! Source: k8s.io/pod-security-admission `policy/visitor.go`, `policy/helpers.go`.
 
@@ -32,14 +30,14 @@ impl<'a> Subject<'a> {
         self.at(path).and_then(Value::as_bool).unwrap_or_default()
     }
 
-    /// All containers: those that begin first, the usual ones, those that were added for a time.
+    /// All containers: init, regular, ephemeral.
     pub(super) fn containers(&self) -> impl Iterator<Item = &'a Object> + use<'a> {
         let whole = self.whole;
         let lists = ["initContainers", "containers", "ephemeralContainers"];
         lists.into_iter().flat_map(move |list| structs(whole, &["spec", list]))
     }
 
-    /// The names of the containers that are so.
+    /// The names of the containers that satisfy a predicate.
     pub(super) fn named(&self, is: impl Fn(&'a Object) -> bool) -> Vec<&'a str> {
         self.containers()
             .filter(|container| is(container))
@@ -55,7 +53,7 @@ impl<'a> Subject<'a> {
         self.text(&["os", "name"]) == "windows"
     }
 
-    /// Whether its users are none of the node's: then some of them may do more.
+    /// Whether `hostUsers` is false, which relaxes some checks.
     pub(super) fn has_own_users(&self) -> bool {
         self.at(&["hostUsers"]) == Some(&Value::Bool(false))
     }
@@ -77,7 +75,7 @@ pub(super) fn containers(names: &[&str]) -> String {
     format!("{} {}", plural(names.len(), "container", "containers"), quoted(names))
 }
 
-/// Who sets something: the pod, some of its containers, or both; none if nobody does.
+/// The subject of a message: the pod, some containers, or both; `None` if neither sets the field.
 pub(super) fn setters(is_pod: bool, names: &[&str]) -> Option<String> {
     let mut setters: Vec<String> = is_pod.then(|| "pod".to_owned()).into_iter().collect();
     if !names.is_empty() {
@@ -86,7 +84,7 @@ pub(super) fn setters(is_pod: bool, names: &[&str]) -> Option<String> {
     (!setters.is_empty()).then(|| setters.join(" and "))
 }
 
-/// In order, each once.
+/// Sorted and deduplicated.
 pub(super) fn sorted<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     items.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }

@@ -1,8 +1,7 @@
-//! What an object takes of the quotas of its namespace.
+//! The usage that a write adds to the quotas of its namespace, as a pure function.
 //!
 //! # Invariants
-//! - A pure function.
-//! - Only what grows is charged, and what shrinks is given back by the controller that counts.
+//! - Only increases are charged; the quota controller accounts for decreases.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/resourcequota/controller.go` (`CheckRequest`).
 
@@ -12,38 +11,38 @@ use keelson_schema::Object;
 use super::limited::Wanted;
 use crate::admission::tree::text;
 
-/// What is about to be written.
+/// The object being written.
 pub(super) struct Subject<'a> {
     pub(super) evaluator: &'a Evaluator,
     pub(super) object: &'a Object,
-    /// What it follows.
+    /// The stored object, on update.
     pub(super) old: Option<&'a Object>,
     /// Empty for the object itself.
     pub(super) subresource: &'a str,
     pub(super) around: Around<'a>,
 }
 
-/// What one quota has given out afterwards.
+/// The new usage of one quota.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Charge {
-    /// Which one.
+    /// Index of the quota.
     pub(super) at: usize,
     pub(super) used: Amounts,
 }
 
-/// Why it may not be written.
+/// The reason for a rejection.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Forbidden(String),
-    /// Upstream gives no reason for it.
+    /// An error without a status reason, as upstream's.
     Other(String),
 }
 
 impl Subject<'_> {
-    /// Charges the quotas that it concerns. Those that do not change are left out.
+    /// Charges the matching quotas. Unchanged ones are left out.
     ///
     /// # Errors
-    /// A quota that is full, one that cannot say what is used, something that needs a quota and has none.
+    /// A quota is exceeded or its usage is unknown, or a limited resource has no covering quota.
     pub(super) fn charge(&self, quotas: &[&Object], wanted: &Wanted<'_>) -> Result<Vec<Charge>, Fault> {
         let (evaluator, object) = (self.evaluator, self.object);
         let mut concerned = Vec::new();
@@ -79,7 +78,7 @@ impl Subject<'_> {
         Ok(charges)
     }
 
-    /// A quota that concerns the object, if it can be held against it.
+    /// Checks that the object meets a matching quota's constraints, and that the quota's usage is known.
     fn concerned(&self, at: usize, quota: &Object) -> Result<Concerned, String> {
         let read = |field| Amounts::read(quota.at(&["status", field]));
         let (hard, used) = (read("hard"), read("used"));
@@ -98,7 +97,7 @@ impl Subject<'_> {
         Ok(Concerned { at, hard, used, tracked })
     }
 
-    /// What it counts for beyond what was there.
+    /// The increase in usage over the old object.
     fn grown(&self, usage: &Amounts) -> Amounts {
         let mut grown = usage.clone();
         if let Some(old) = self.old {
@@ -107,13 +106,13 @@ impl Subject<'_> {
         positive(grown, usage)
     }
 
-    /// What a quota is charged: all of it if what was there was none of its concern.
+    /// The charge to a quota: the full usage if the old object did not match it.
     fn taken(&self, quota: &Object, usage: &Amounts, grown: &Amounts) -> Amounts {
         let had = self.old.is_none_or(|old| self.evaluator.concerns(quota, old, self.around));
         if had { grown.clone() } else { positive(usage.clone(), usage) }
     }
 
-    /// What a quota has given out afterwards; none if that is what it had.
+    /// A quota's new usage; `None` if unchanged.
     fn used(&self, quota: &Concerned, mut taken: Amounts) -> Result<Option<Amounts>, String> {
         taken.keep(|name| quota.hard.get(name).is_some());
         if taken.is_empty() {
@@ -124,7 +123,7 @@ impl Subject<'_> {
         let mut changed = used.clone();
         changed.keep(|name| taken.get(name).is_some());
         let above = changed.above(&quota.hard);
-        // What the system says of an object has happened already.
+        // A status update reports what has already happened.
         if above.is_empty() || self.subresource == "status" {
             return Ok(Some(used));
         }
@@ -136,7 +135,7 @@ impl Subject<'_> {
         Err(format!("requested: {requested}, used: {used}, limited: {limited}"))
     }
 
-    /// Refuses what the configuration wants to be counted and no quota counts.
+    /// Rejects limited resources and scopes that no quota covers.
     fn check_covered(
         &self,
         quotas: &[&Object],
@@ -163,16 +162,15 @@ impl Subject<'_> {
     }
 }
 
-/// A quota that concerns an object.
 struct Concerned {
     at: usize,
     hard: Amounts,
     used: Amounts,
-    /// What it limits of such objects.
+    /// The quota's resource names that apply to this kind.
     tracked: Vec<String>,
 }
 
-/// What is more than nothing, of those that are named in `usage`.
+/// The positive amounts among those named in `usage`.
 fn positive(mut amounts: Amounts, usage: &Amounts) -> Amounts {
     let kept: Vec<String> = amounts
         .iter()
@@ -183,7 +181,7 @@ fn positive(mut amounts: Amounts, usage: &Amounts) -> Amounts {
     amounts
 }
 
-/// A condition as Go shows it.
+/// A scope requirement as Go prints it.
 fn shown(scope: &Scope) -> String {
     format!("{{{} {} [{}]}}", scope.name, scope.operator, scope.values.join(" "))
 }
@@ -199,7 +197,7 @@ mod tests {
         json::decode_untyped(&text.to_owned().into(), false).unwrap().object
     }
 
-    /// What a quota of two config maps, of which one is used, says to one more.
+    /// Charges one ConfigMap to a quota.
     fn charge(quota: &str, old: Option<&Object>) -> Result<Vec<Charge>, Fault> {
         let evaluator = Evaluator::of("", "configmaps").unwrap();
         let new = object(r#"{"metadata":{"name":"a"}}"#);

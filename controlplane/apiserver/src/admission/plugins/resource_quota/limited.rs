@@ -1,6 +1,4 @@
-//! What may be had only where a quota counts it.
-//!
-//! Owns [`Limited`], an entry of the plugin's configuration, and what follows from all of them for one object.
+//! `limitedResources`: resources that may be consumed only under a covering quota.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/resourcequota/apis`, `limitedByDefault`, `getMatchedLimitedScopes`.
 
@@ -16,20 +14,20 @@ pub struct Limited {
     pub group: String,
     /// Its plural name.
     pub resource: String,
-    /// Parts of the names that quotas have for what is limited.
+    /// `matchContains`: substrings of the limited quota resource names.
     pub contains: Vec<String>,
-    /// Objects that meet one of them are limited.
+    /// `matchScopes`: objects in one of these scopes are limited.
     pub scopes: Vec<Scope>,
 }
 
-/// What the configuration wants of objects of a resource.
+/// The configured entries, applied to one resource.
 pub(super) struct Wanted<'a> {
     pub(super) all: &'a [Limited],
     pub(super) resource: Qualified<'a>,
 }
 
 impl Wanted<'_> {
-    /// The names under which an object has something that is limited.
+    /// The limited resource names that an object consumes.
     pub(super) fn names(&self, usage: &Amounts) -> Vec<String> {
         let is_its = |limited: &&Limited| {
             (limited.group.as_str(), limited.resource.as_str()) == (self.resource.group, self.resource.name)
@@ -42,7 +40,7 @@ impl Wanted<'_> {
         used.filter(|(name, _)| is_limited(name)).map(|(name, _)| name.to_owned()).collect()
     }
 
-    /// The conditions that an object meets, of those that limit.
+    /// The limited scopes that an object matches.
     pub(super) fn scopes(&self, evaluator: &Evaluator, object: &Object) -> Vec<&Scope> {
         let all = self.all.iter().flat_map(|limited| &limited.scopes);
         all.filter(|scope| evaluator.is_in(scope, object)).collect()

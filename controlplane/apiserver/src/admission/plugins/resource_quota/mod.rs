@@ -1,12 +1,10 @@
-//! `ResourceQuota`: a namespace holds no more than its quotas allow.
-//!
-//! Owns the plugin.
+//! `ResourceQuota`: enforces the quotas of a namespace. It runs last, so that nothing is charged for a rejected request.
 //!
 //! # Invariants
-//! - What an object counts for is charged in the transaction that writes it, against the very quota that was read: a quota of a
-//!   hundred is full with the hundredth object, however many clients and servers there are, and a write that fails charges
-//!   nothing. Of several quotas the first is charged there, the others before it, each at a revision of its own; one that another
-//!   server charges in the meantime keeps the charge of a write that fails, until it is counted again.
+//! - Usage is charged in the transaction that writes the object, conditional on the quota's revision: a quota of 100 is full with
+//!   the 100th object, with any number of clients and servers, and a failed write charges nothing.
+//! - Of several quotas, the first is charged in that transaction and the others before it, each at its own revision. If another
+//!   server charges one of those meanwhile, it keeps the charge of a failed write until it is recounted.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/resourcequota`.
 
@@ -29,12 +27,12 @@ pub use limited::Limited;
 use limited::Wanted;
 use turns::Turns;
 
-/// What can change what it counts for.
+/// Resources whose usage can change on update.
 const RESIZED: [&str; 4] = ["pods", "services", "persistentvolumeclaims", "resourceclaims"];
 const QUOTAS: Qualified<'_> = Qualified { group: "", name: "resourcequotas" };
 
 pub(super) struct ResourceQuota {
-    /// What needs a quota to be there.
+    /// Resources that need a covering quota.
     limited: Vec<Limited>,
     turns: Turns,
 }
@@ -50,7 +48,7 @@ impl Plugin for ResourceQuota {
     fn concerns(&self, attempt: &Attempt<'_>) -> bool {
         let counts = match attempt.operation {
             Operation::Create => true,
-            // Others count for the same as long as they are there.
+            // The usage of other resources is constant.
             Operation::Update => RESIZED.contains(&attempt.resource().name),
             Operation::Delete | Operation::Connect => false,
         };
@@ -94,8 +92,7 @@ impl Plugin for ResourceQuota {
         if charges.is_empty() || attempt.dry_run {
             return Ok(());
         }
-        // Whoever writes to a quota waits for the others of this server, rather than finding out afterwards that it has
-        // changed. Other servers are met by the condition on its revision.
+        // Quota writers on this server queue up instead of conflicting. The revision condition guards against other servers.
         let turn = self.turns.take(attempt.namespace()).await;
         if turn.has_waited {
             attempt.look_again();
@@ -112,7 +109,7 @@ impl Plugin for ResourceQuota {
     }
 }
 
-/// What an evaluator has to know beside the object: only that of devices asks for anything.
+/// Other objects that an evaluator needs; only the one for devices needs any.
 #[derive(Default)]
 struct Known {
     classes: Vec<Value>,

@@ -1,9 +1,10 @@
-//! Who writes to the quotas of a namespace, one after the other.
+//! Per-namespace locks that serialize this server's quota updates.
+//!
+//! Correctness does not depend on them: they only avoid transactions that would conflict.
 //!
 //! # Invariants
-//! - A turn ends with the request that has it.
-//! - They come in the order in which they were asked for. Exactness does not rest on this: it saves the work of writes that would
-//!   not hold.
+//! - A lock is released when its request ends.
+//! - Waiters acquire it in order of arrival.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,13 +12,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as Queue, OwnedMutexGuard};
 
-/// More namespaces than this are looked through for those nobody waits in any more.
+/// Above this many namespaces, unused locks are removed.
 const KEPT_MAX: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Turns(Mutex<HashMap<String, Arc<Queue<()>>>>);
 
-/// It is over when it is dropped.
+/// Releases the lock on drop.
 pub(super) struct Turn {
     _held: OwnedMutexGuard<()>,
     /// Whether others may have written meanwhile.
@@ -25,7 +26,7 @@ pub(super) struct Turn {
 }
 
 impl Turns {
-    /// Waits until nobody else has the turn of a namespace.
+    /// Waits for the lock of a namespace.
     pub(super) async fn take(&self, namespace: &str) -> Turn {
         let queue = {
             let mut queues = self.0.lock();

@@ -1,4 +1,4 @@
-//! Accounts that say which secrets their pods may use.
+//! Service accounts that restrict which secrets their pods may use.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount` (`limitSecretReferences`).
 
@@ -7,7 +7,7 @@ use keelson_schema::Object;
 use super::secrets::{Used, of_container};
 use crate::admission::tree::{structs, text};
 
-/// An account with it at `true` lists all secrets its pods may use.
+/// The annotation that restricts pods to the secrets which their account lists.
 const IS_LIMITED: &str = "kubernetes.io/enforce-mountable-secrets";
 
 /// Checks a new pod.
@@ -37,7 +37,7 @@ pub(super) fn check(account: &Object, pod: &Object) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks the containers that are added to a pod for a time.
+/// Checks a pod's ephemeral containers.
 ///
 /// # Errors
 /// As for [`check`].
@@ -70,7 +70,7 @@ fn lists(account: &Object, list: &str, secret: &str) -> bool {
     structs(account, &[list]).any(|known| text(known, &["name"]) == secret)
 }
 
-/// The words that Go takes for true.
+/// Parses the annotation like Go's `strconv.ParseBool`.
 fn is_limited(account: &Object) -> bool {
     let said = text(account, &["metadata", "annotations", IS_LIMITED]);
     ["1", "t", "T", "true", "TRUE", "True"].contains(&said)

@@ -1,10 +1,7 @@
-//! `ServiceAccount`: every pod runs as an account of its namespace, and has a token of it.
-//!
-//! Owns the plugin.
+//! `ServiceAccount`: defaults a pod's service account and mounts its token.
 //!
 //! # Invariants
-//! - No pod without an account that is there, but for those that mirror what a node runs by itself, which have none and reach no
-//!   secrets.
+//! - Every pod has an existing service account, except mirror pods, which have none and reference no secrets.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount`.
 
@@ -24,13 +21,13 @@ use crate::admission::{Attempt, Companions, Operation, Plugin};
 use crate::refusal::Qualified;
 
 const ACCOUNTS: Qualified<'_> = Qualified { group: "", name: "serviceaccounts" };
-/// The account of pods that name none. It comes a moment after its namespace.
+/// The account of pods that name none. It is created shortly after its namespace.
 const DEFAULT: &str = "default";
 /// How often the default account is looked for.
 const ATTEMPTS: usize = 10;
-/// The shortest time between two looks; the longest is twice as long.
+/// Minimum delay between two lookups; jitter can double it.
 const PAUSE: Duration = Duration::from_millis(100);
-/// On pods that a node runs by itself.
+/// The annotation of mirror pods.
 pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
 
 pub(super) struct ServiceAccount;
@@ -113,12 +110,12 @@ impl Plugin for ServiceAccount {
     }
 }
 
-/// Whether a pod shows what a node runs by itself.
+/// Whether a pod mirrors a kubelet's static pod.
 pub(super) fn is_mirror(pod: &Object) -> bool {
     pod.at(&["metadata", "annotations", MIRROR]).is_some()
 }
 
-/// What such a pod may not have, since its node runs it without asking.
+/// A reference that a mirror pod may not have, since its kubelet runs it regardless of the API.
 fn mirror_fault(pod: &Object) -> Option<&'static str> {
     let has_token = || {
         let volumes = structs(pod, &["spec", "volumes"]);

@@ -1,7 +1,7 @@
-//! The volume with a token that containers find where clients of the API look for it.
+//! The projected volume with a pod's service account token.
 //!
 //! # Invariants
-//! - What a pod mounts at that place itself stays.
+//! - A container's own mount at the same path is preserved.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount` (`mountServiceAccountToken`, `TokenVolumeSource`).
 
@@ -10,11 +10,11 @@ use keelson_schema::{Object, Text, Value};
 use crate::admission::tree::{fields, push, structs, structs_mut, text};
 use crate::metadata;
 
-/// What the name of the volume begins with.
+/// Prefix of the volume's name.
 const NAME: &str = "kube-api-access-";
-/// Where clients look.
+/// The path at which in-cluster clients expect the token.
 const PLACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// An hour and seven seconds: a life by which others know that a token was mounted so, and may be used a little longer.
+/// An hour and seven seconds: this lifetime marks an injected token, whose expiration may be extended.
 const SECONDS: i64 = 3607;
 /// Readable by all: 0644.
 const MODE: i64 = 420;
@@ -46,7 +46,7 @@ pub(super) fn token(pod: &mut Object, random: impl FnOnce() -> [u8; 5]) {
     }
 }
 
-/// A token, the authority that signs for the servers, and the namespace.
+/// The token, the cluster's CA certificate, and the namespace.
 fn sources() -> Value {
     let text = |text: &'static str| Value::String(Text::fixed(text));
     let token = fields([("expirationSeconds", Value::Int(SECONDS)), ("path", text("token"))]);

@@ -1,4 +1,4 @@
-//! Which secrets a pod names.
+//! The secrets that a pod references.
 //!
 //! Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`VisitPodSecretNames`).
 
@@ -41,7 +41,7 @@ pub(super) struct Used<'a> {
     pub(super) secret: &'a str,
 }
 
-/// What the environment of a container takes of secrets: first single variables, then whole ones.
+/// The secrets in a container's `env`, then those in its `envFrom`.
 pub(super) fn of_container(container: &Object) -> impl Iterator<Item = Used<'_>> {
     let single = structs(container, &["env"]).filter_map(|variable| {
         variable.at(&["valueFrom", "secretKeyRef"])?;
