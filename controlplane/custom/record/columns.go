@@ -10,7 +10,7 @@ import (
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 )
 
-// Columns is what a definition asks for, and what it gets for each object.
+// Columns holds a CRD's printer columns and the cells of each object.
 type Columns struct {
 	Asked   []apiextensionsv1.CustomResourceColumnDefinition `json:"asked"`
 	Columns []metav1.TableColumnDefinition                   `json:"columns"`
@@ -45,11 +45,11 @@ func recordColumns(write func(any)) {
 	check(utiljson.Unmarshal([]byte(objectsOfColumns), &objects))
 	write(objects)
 	record := func(asked ...apiextensionsv1.CustomResourceColumnDefinition) {
-		// What cannot be read ends the list, and is told to nobody but the log.
+		// A column that does not parse ends the list; the error is only logged.
 		convertor, _ := tableconvertor.New(asked)
 		line := Columns{Asked: asked}
 		for _, object := range objects {
-			// Maps are walked in the order of chance: such a cell is left out.
+			// Cells that depend on map iteration order are left out.
 			var first string
 			for try := range tries {
 				table, err := convertor.ConvertToTable(context.Background(), wrap(object), nil)

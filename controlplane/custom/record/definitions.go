@@ -20,12 +20,12 @@ import (
 
 const definitions = 1000
 
-// Definition is a schema that a definition has in all versions, and what is wrong with it.
+// Definition is a schema shared by all versions of a CRD, with its validation errors.
 type Definition struct {
 	Schema *props `json:"schema"`
 	// The schema before, if there was one.
 	Old *props `json:"old,omitempty"`
-	// Sorted, since upstream walks schemas in the order of chance.
+	// Sorted, since upstream walks schemas in random order.
 	Errors []string `json:"errors,omitempty"`
 }
 
@@ -40,7 +40,7 @@ func recordDefinitions(write func(any)) {
 		check(scheme.Convert(definition(schema), made, nil))
 		return made
 	}
-	// The definition around all schemas, as it is kept.
+	// The CRD that wraps each schema, in its storage version.
 	kept := &apiextensionsv1beta1.CustomResourceDefinition{}
 	check(scheme.Convert(internal(&props{Type: "object"}), kept, nil))
 	kept.APIVersion, kept.Kind = "apiextensions.k8s.io/v1beta1", "CustomResourceDefinition"
@@ -49,7 +49,7 @@ func recordDefinitions(write func(any)) {
 	for at := range int64(definitions) {
 		random := &generator{rand.New(rand.NewSource(seed + at))}
 		schema := random.line().schema
-		// Rules about metadata are refused before anybody compiles them.
+		// Rules on metadata are rejected before they are compiled.
 		metadata, ok := schema.Properties["metadata"]
 		delete(schema.Properties, "metadata")
 		random.strain(schema, at%5 != 0)
@@ -86,8 +86,8 @@ func recordDefinitions(write func(any)) {
 	}
 }
 
-// survive runs a validation. Upstream's ends in a panic if a fieldPath leads below a map whose values have no schema. Of rules that
-// cost the same it tells some by chance: then there is nothing to compare with.
+// survive runs a validation. Upstream's panics if a fieldPath leads below a map whose values have no schema. Among rules of equal
+// cost it reports a random few: then there is nothing to compare with.
 func survive(run func() field.ErrorList) (found []string, ok bool) {
 	defer func() { ok = recover() == nil && ok }()
 	found = told(run())

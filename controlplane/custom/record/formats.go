@@ -4,7 +4,7 @@ import (
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 )
 
-// texts that have a format, nearly have one, or read as one where nobody would think so.
+// texts are strings that match a format, nearly match one, or match one unexpectedly.
 var texts = []string{
 	"", "a", "-", "a-", "a-b", "ab-c", "a.b", "a.bc", "a-.bc", "-a.bc", "a..bc", "example.com", "ex_ample.com", "münchen.de", "☃.net", "a.b2",
 	"https://a/b", "/a", "a/b", "http://[::1]:80/", "http://a b/", "mailto:a@b", "urn:x", "//a", "http://%zz/",

@@ -1,4 +1,4 @@
-// What upstream's packages say of custom objects, as data for the tests of this crate. Run by hand: see main.go.
+// Records upstream's handling of custom objects, as data for the tests of this crate. Run by hand: see main.go.
 module keelson.test/custom/record
 
 go 1.26.0

@@ -1,12 +1,12 @@
-// Record prints what the packages of apiextensions-apiserver say of custom objects: what they drop of them, what they add, and what
-// they find wrong, for schemas and objects from a fixed seed. The tests of keelson-custom replay it.
+// Record prints how apiextensions-apiserver prunes, defaults and validates custom objects, for schemas and objects from a fixed
+// seed. The tests of keelson-custom replay it.
 //
 //	cd controlplane/custom/record && go run . | gzip -9n > ../tests/recorded/objects.jsonl.gz
 //	go run . owners | gzip -9n > ../tests/recorded/owners.jsonl.gz
 //	go run . columns > ../tests/recorded/columns.jsonl
 //	go run . definitions | gzip -9n > ../tests/recorded/definitions.jsonl.gz
 //
-// A line is a schema with its objects. Upstream walks maps in the order of chance: where that shows, errors are recorded sorted.
+// A line is a schema with its objects. Upstream walks maps in random order: where that shows, errors are recorded sorted.
 package main
 
 import (
@@ -31,24 +31,25 @@ type Line struct {
 	Cases  []Case                           `json:"cases"`
 }
 
-// Case is an object, and what comes of it.
+// Case is an object and its results.
 type Case struct {
 	Object any `json:"object"`
-	// The object it follows, if it does.
+	// The old object of an update.
 	Old any `json:"old,omitempty"`
 	// Only the status is written.
 	Status bool `json:"status,omitempty"`
-	// Why it cannot be read. Of several reasons upstream tells one by chance.
+	// The decoding error. Of several, upstream reports a random one.
 	Refused []string `json:"refused,omitempty"`
-	// The paths of what was dropped.
+	// The paths of the pruned fields.
 	Unknown []string `json:"unknown,omitempty"`
-	// What is kept, if it is another than the object.
+	// The stored object, if it differs from the input.
 	Kept any `json:"kept,omitempty"`
-	// What is wrong, as `kind of error|text`.
+	// The validation errors, as `type
+	// message`.
 	Errors []string `json:"errors,omitempty"`
-	// The errors stand in the order of chance, and so are sorted here.
+	// The errors come in random order, and so are sorted here.
 	Sorted bool `json:"sorted,omitempty"`
-	// Chance decides which errors there are.
+	// The set of errors is not deterministic.
 	Chance bool `json:"chance,omitempty"`
 }
 

@@ -22,13 +22,13 @@ const (
 	steps     = 7
 )
 
-// History is a schema, and what managers do to an object in turns.
+// History is a schema and a sequence of writes to one object by several field managers.
 type History struct {
 	Schema *apiextensionsv1.JSONSchemaProps `json:"schema"`
 	Steps  []Step                           `json:"steps"`
 }
 
-// Step is an apply, or an update if there is no force to speak of.
+// Step is an apply, or an update if force is unset.
 type Step struct {
 	By     string         `json:"by"`
 	Clock  int            `json:"clock"`
@@ -36,7 +36,7 @@ type Step struct {
 	Force  bool           `json:"force,omitempty"`
 	Status bool           `json:"status,omitempty"`
 	Said   map[string]any `json:"said"`
-	// What the object is then, with its owners; or why it stays as it was.
+	// The resulting object with its managed fields, or the error.
 	Object any    `json:"object,omitempty"`
 	Error  string `json:"error,omitempty"`
 }
@@ -137,7 +137,7 @@ func (g *generator) history() History {
 	return made
 }
 
-// settle gives the object an id, as the store does, and whoever wrote just now a time that does not depend on when this runs.
+// settle gives the object a UID, as the store does, and the latest managed fields entry a deterministic time.
 func settle(object *unstructured.Unstructured, clock int) {
 	object.SetUID("1")
 	entries := object.GetManagedFields()

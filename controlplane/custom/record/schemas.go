@@ -49,7 +49,7 @@ func (g *generator) maybe(value any) *apiextensionsv1.JSON {
 	return ptr.To(raw(value))
 }
 
-// names of fields, some of which rules have to spell.
+// names of fields, some of which CEL rules have to escape.
 var names = []string{"a", "b", "name", "kind", "in", "d-e", "f.g", "x__y", "metadata"}
 
 func (g *generator) object(depth int) props {
@@ -192,7 +192,7 @@ func (g *generator) list(depth int) props {
 	return made
 }
 
-// alternatives adds conditions that are no part of the structure.
+// alternatives adds logical junctors, which are no part of the structure.
 func (g *generator) alternatives(to *props) {
 	condition := func() props {
 		switch to.Type {

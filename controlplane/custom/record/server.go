@@ -21,8 +21,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// tries is how often errors are asked for, to see whether chance decides their order. Go begins to walk a small map at one of
-// eight places.
+// tries is how often validation is repeated to detect a random order of errors. Go begins to walk a small map at one of eight
+// places.
 const tries = 50
 
 var kind = schema.GroupVersionKind{Group: "example.com", Version: "v1", Kind: "Thing"}
@@ -74,7 +74,7 @@ func newServer(props *apiextensionsv1.JSONSchemaProps) (*server, error) {
 	return &server{structural, main, customresource.NewStatusStrategy(main)}, nil
 }
 
-// read does what the handler of custom resources does with what it reads, in the same order.
+// read coerces an object as the custom resource handler does, in the same order.
 func (s *server) read(object map[string]any) ([]string, error) {
 	metadata, found, unknown, err := objectmeta.GetObjectMetaWithOptions(
 		object, objectmeta.ObjectMetaOptions{ReturnUnknownFieldPaths: true})
@@ -98,7 +98,7 @@ func (s *server) read(object map[string]any) ([]string, error) {
 	return append(unknown, paths...), nil
 }
 
-// take records an object as a new one, and as one that follows another. It gives what is kept of it.
+// take records an object as a create and as an update. It returns the stored object.
 func (s *server) take(line *Line, object, old map[string]any) map[string]any {
 	kept := runtime.DeepCopyJSON(object)
 	unknown, err := s.read(kept)

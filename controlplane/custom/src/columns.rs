@@ -1,9 +1,7 @@
-//! What people see of custom objects.
-//!
-//! Owns [`Printed`], the columns that a definition asks for.
+//! Table output for custom resources, from `additionalPrinterColumns`.
 //!
 //! # Invariants
-//! - A column that cannot be read ends the list, as upstream.
+//! - A column that does not parse ends the list, as upstream.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/tableconvertor`, `pkg/apiserver/helpers.go`.
 
@@ -30,14 +28,14 @@ struct Column {
     name: Text,
     kind: Text,
     format: Text,
-    /// What it is about; none for the age, which has the words of its field.
+    /// None for the age column, which uses the documentation of its field.
     about: Option<Text>,
     priority: i64,
     path: JsonPath,
 }
 
 impl Printed {
-    /// The columns that a version asks for (`additionalPrinterColumns`); the age if it asks for none.
+    /// The version's `additionalPrinterColumns`; the age if there are none.
     pub fn of_version(version: &Object) -> Printed {
         let asked = version.list("additionalPrinterColumns");
         if asked.is_empty() {
@@ -92,7 +90,7 @@ impl Column {
                 Value::from(&*String::from_utf8_lossy(&encode_any(value)))
             }
             ("string", value) => Value::from(go::shown(value).as_str()),
-            // A whole number that the path itself says has another type in Go, which columns do not know.
+            // An integer literal in the JSONPath has another Go type, which upstream's columns do not handle.
             ("integer" | "number", Value::Int(_)) if matches!(found, Cow::Owned(_)) => Value::Null,
             ("integer", Value::Int(number)) => Value::Int(*number),
             ("integer", Value::Float(number)) => Value::Int(truncated(*number)),

@@ -1,9 +1,7 @@
-//! What fields are if nobody says so.
-//!
-//! Owns defaults, and nulls that stand for nothing.
+//! Defaulting of custom objects, and pruning of non-nullable nulls.
 //!
 //! # Invariants
-//! - Completing twice changes nothing.
+//! - Defaulting is idempotent.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting`.
 
@@ -11,7 +9,7 @@ use keelson_schema::{Object, Text, Value};
 
 use crate::node::{Node, retain};
 
-/// Gives fields their defaults, where they are missing or null without being allowed to. The object is sorted.
+/// Defaults fields that are missing, or null but not nullable. The object must be sorted.
 pub(crate) fn defaults(node: &Node, object: &mut Object) {
     let missing = |(name, property): &(Text, Node)| {
         let default = property.default.as_ref().filter(|_| object.find(name).is_none())?;
@@ -46,7 +44,7 @@ fn complete(node: &Node, value: &mut Value) {
     }
 }
 
-/// Drops fields that are null, where null is not allowed and nothing else takes its place.
+/// Drops null fields that are not nullable and have no default.
 pub(crate) fn drop_nulls(node: &Node, object: &mut Object) {
     retain(object, |name, value| {
         let Some(node) = node.entry(name) else { return true };

@@ -1,9 +1,7 @@
-//! Objects of Kubernetes inside of others.
-//!
-//! Owns what is made of their metadata when they are read, and what they must say.
+//! Coercion and validation of the metadata of embedded resources.
 //!
 //! # Invariants
-//! - What is read of metadata is what a client of Go would read.
+//! - Metadata is coerced to the form that a Go client would decode.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/objectmeta`.
 
@@ -23,7 +21,7 @@ pub(crate) fn metadata_type() -> TypeId {
     Schema::current().table().named("meta.v1", "ObjectMeta").expect("the table has the metadata of objects")
 }
 
-/// Metadata as Go reads them from JSON.
+/// Decodes metadata as Go does.
 ///
 /// # Errors
 /// Go's text.
@@ -31,12 +29,12 @@ fn read(metadata: &Value) -> Result<Decoded, String> {
     decode(Schema::current(), metadata_type(), &Bytes::from(encode_any(metadata)), true)
 }
 
-/// What is read of metadata, with the names of fields that metadata do not have.
+/// The coerced metadata and the names of its unknown fields.
 ///
-/// `lenient`: what has the wrong type is dropped instead of refused, field by field.
+/// `lenient`: fields of the wrong type are dropped instead of rejected.
 ///
 /// # Errors
-/// Go's text for what has the wrong type.
+/// Go's message for a field of the wrong type.
 pub(crate) fn metadata(metadata: &Value, lenient: bool) -> Result<(Value, Vec<String>), String> {
     let read = read(metadata).or_else(|why| {
         let Some(fields) = metadata.as_object().filter(|_| lenient) else { return Err(why) };
@@ -55,10 +53,10 @@ pub(crate) fn metadata(metadata: &Value, lenient: bool) -> Result<(Value, Vec<St
     Ok((Value::Object(object), unknown.collect()))
 }
 
-/// Reads the metadata of all embedded objects as Go would; gives the paths of what was dropped.
+/// Coerces the metadata of all embedded resources; returns the paths of the unknown fields.
 ///
 /// # Errors
-/// What has the wrong type, unless that is dropped.
+/// A field has the wrong type, unless `lenient`.
 pub(crate) fn coerce(node: &Node, object: &mut Object, lenient: bool) -> Result<Vec<String>, FieldError> {
     let mut coercion = Coercion { lenient, unknown: Vec::new() };
     coercion.fields(&mut Path::default(), node, object)?;
@@ -69,7 +67,7 @@ pub(crate) fn coerce(node: &Node, object: &mut Object, lenient: bool) -> Result<
 /// As [`coerce`], for a value of any type that stands at `path`.
 ///
 /// # Errors
-/// What has the wrong type.
+/// A field has the wrong type.
 pub(crate) fn coerce_value(path: &mut Path, node: &Node, value: &mut Value) -> Result<(), FieldError> {
     Coercion { lenient: false, unknown: Vec::new() }.value(path, node, value)
 }
@@ -106,7 +104,7 @@ impl Coercion {
         }
     }
 
-    /// What every object of Kubernetes says: what it is, and its metadata.
+    /// Coerces `apiVersion`, `kind` and `metadata`.
     fn identity(&mut self, path: &mut Path, object: &mut Object) -> Result<(), FieldError> {
         for name in ["apiVersion", "kind"] {
             match object.get(name) {
@@ -134,7 +132,7 @@ impl Coercion {
     }
 }
 
-/// All that is wrong with what embedded objects say of themselves.
+/// Validates the type and object metadata of all embedded resources.
 pub(crate) fn check(node: &Node, object: &Object) -> Vec<FieldError> {
     let mut found = Vec::new();
     fields(&mut found, &mut Path::default(), node, object);
@@ -194,7 +192,7 @@ fn identity(found: &mut Vec<FieldError>, path: &mut Path, object: &Object) {
     }
 }
 
-/// An embedded object needs no name yet, and is in a namespace if it says so.
+/// An embedded resource needs no name, and counts as namespaced if it has a namespace.
 fn metadata_faults(found: &mut Vec<FieldError>, place: &str, metadata: &Value) {
     match read(metadata) {
         Err(why) => found.push(FieldError::of(Fault::Invalid, place, shown(metadata), why)),

@@ -1,12 +1,11 @@
-//! What the schema of a custom resource means for its objects.
+//! Structural schemas of custom resources: pruning, defaulting, validation, CEL rules and printer columns.
 //!
-//! Owns [`Structure`], one version of a definition as its objects meet it: which fields there are, what they are if nobody says
-//! so, and what they may be; [`faults_of_definition`], whether a schema fits itself.
+//! [`StructuralSchema`] handles the objects of one CRD version; [`validate_crd`] checks the CRD's own defaults and rules.
 //!
 //! # Invariants
 //! - Pure functions of plain trees, without IO and clock.
-//! - Work grows with the object, and what rules may cost has a limit. Upstream walks maps in the order of chance; here errors
-//!   stand in the order of keys.
+//! - Work grows with the size of the object, and CEL rules have a cost budget.
+//! - Where upstream iterates a map in random order, errors are sorted by key.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema`, `pkg/apiserver/validation`, `pkg/registry/customresource`;
 //! k8s.io/kube-openapi `pkg/validation`.
@@ -35,11 +34,11 @@ use keelson_schema::Object;
 pub use check::past::Clock;
 use check::past::Sameness;
 pub use columns::Printed;
-pub use definition::faults as faults_of_definition;
+pub use definition::faults_of_definition;
 use node::{Kind, Node};
 use rules::Sight;
 
-/// What a version of a CustomResourceDefinition says of its objects. Clones share it.
+/// The schema of one version of a CustomResourceDefinition. Clones share it.
 ///
 /// Objects are plain trees, as `keelson_schema::json::decode_untyped` gives them: nothing is absent for being zero, and the
 /// entries of every object are sorted.
@@ -51,48 +50,48 @@ pub struct Structure {
 #[derive(Debug)]
 struct Inner {
     root: Node,
-    /// Whether fields that the schema does not have are kept everywhere.
+    /// The CRD's `spec.preserveUnknownFields`.
     keeps_unknown: bool,
-    /// The schema as its rules see it, once an object needs it.
+    /// The CEL types, built on first use.
     sight: OnceLock<Sight>,
-    /// The schema as applies see it, once somebody writes an object.
+    /// The schema for server-side apply, built on first use.
     form: OnceLock<Arc<Form>>,
 }
 
-/// What a definition says of its objects beside their schema.
+/// The inputs of validation besides the schema and the object.
 #[derive(Clone, Copy, Debug)]
 pub struct Terms<'a> {
-    /// Group and version, as objects of this version say them: `example.com/v1`.
+    /// The expected `apiVersion`, e.g. `example.com/v1`.
     pub api_version: &'a str,
     /// The kind.
     pub kind: &'a str,
-    /// Whether objects are in namespaces.
+    /// Whether the resource is namespaced.
     pub namespaced: bool,
-    /// Where the numbers for `scale` are, if there is such a subresource.
+    /// The paths of the `scale` subresource, if it is enabled.
     pub scale: Option<&'a Scale>,
-    /// Whether the status is written, and nothing else.
+    /// Whether the request writes the `status` subresource.
     pub status_alone: bool,
 }
 
-/// Where `scale` reads and writes, as a definition says it: `.spec.replicas`.
+/// The JSON paths of the `scale` subresource, e.g. `.spec.replicas`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scale {
-    /// How many are wanted.
+    /// `specReplicasPath`.
     pub spec_replicas: String,
-    /// How many there are.
+    /// `statusReplicasPath`.
     pub status_replicas: String,
-    /// Which objects are counted, as text; not every kind says it.
+    /// `labelSelectorPath`.
     pub label_selector: Option<String>,
 }
 
 impl Structure {
     /// Reads the schema of a version.
     ///
-    /// `schema`: the tree of `openAPIV3Schema` as keelson-schema decodes a definition, none if the version has none.
-    /// `keeps_unknown`: the definition's `preserveUnknownFields`.
+    /// `schema`: `openAPIV3Schema` as keelson-schema decodes it, none if the version has none. `preserve_unknown_fields`: the
+    /// CRD's `spec.preserveUnknownFields`.
     ///
     /// # Errors
-    /// Why the schema cannot be read, in upstream's words. A definition that was checked has no such schema.
+    /// Upstream's message for an unsupported schema. A validated CRD has none.
     pub fn read(schema: Option<&Object>, keeps_unknown: bool) -> Result<Structure, String> {
         let mut root = schema.map(read::node).transpose()?.unwrap_or_default();
         if !keeps_unknown {
@@ -103,14 +102,14 @@ impl Structure {
         })
     }
 
-    /// Makes of an object that was read, or came of a conversion, what a server may look at: what it does not know is dropped, and
-    /// metadata say what a client of Go would read, in embedded objects too. Gives the paths of what was dropped, as strict
-    /// decoding names them. Defaults come later.
+    /// Prunes a decoded or converted object and coerces its metadata, in embedded resources too. Returns the paths of the unknown
+    /// fields, as strict decoding names them. Does not apply defaults.
     ///
-    /// `lenient`: metadata of the wrong type are dropped instead of refused, as for objects that were kept.
+    /// `lenient`: metadata of the wrong type is dropped instead of rejected, as for stored objects.
     ///
     /// # Errors
-    /// Upstream's text for what has the wrong type. The object is half done then.
+    /// Upstream's message for a field of the wrong type. The object is then partly coerced.
+    ///
     /// Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`unstructuredSchemaCoercer`).
     pub fn admit(&self, object: &mut Object, lenient: bool) -> Result<Vec<String>, String> {
         let metadata = object.get("metadata").map(|held| embedded::metadata(held, lenient)).transpose()?;
@@ -124,8 +123,8 @@ impl Structure {
         Ok(dropped)
     }
 
-    /// Drops the fields that the schema does not have, and nulls where there can be none; gives the sorted paths of those fields,
-    /// as strict decoding names them. What identifies the object and its metadata are left alone.
+    /// Drops unknown fields and non-nullable nulls; returns the sorted paths of the unknown fields, as strict decoding names
+    /// them. Leaves `apiVersion`, `kind` and `metadata` alone.
     pub fn prune(&self, object: &mut Object) -> Vec<String> {
         if self.inner.keeps_unknown {
             return Vec::new();
@@ -135,17 +134,17 @@ impl Structure {
         unknown
     }
 
-    /// Gives fields that are missing their defaults, and those that are null without being allowed to.
+    /// Defaults fields that are missing, or null but not nullable.
     pub fn complete(&self, object: &mut Object) {
         object.sort();
         complete::defaults(&self.inner.root, object);
     }
 
-    /// How objects merge: with that, applies know who owns which part of them.
+    /// The schema for server-side apply and managed fields.
     pub fn form(&self) -> Arc<Form> {
         let make = || {
             let is_untyped = self.inner.root.kind == Kind::Any;
-            // Of a version without a schema nothing is known, not even what all objects say.
+            // A version without a schema is wholly untyped, metadata included.
             let whole = Form { is: Is::Map, entries: Entries::Any, ..Form::default() };
             let form = if is_untyped {
                 whole
@@ -157,17 +156,17 @@ impl Structure {
         Arc::clone(self.inner.form.get_or_init(make))
     }
 
-    /// All that is wrong with an object, in upstream's words and order; `old` is the one that it follows.
+    /// Validates an object, with upstream's messages and order; `old` is the stored object of an update.
     pub fn check(&self, object: &Object, old: Option<&Object>, terms: &Terms) -> Vec<FieldError> {
         self.judge(object, old, terms).errors
     }
 
-    /// As [`Structure::check`], with warnings: about rules that are broken as they were before, and about finalizers.
+    /// As [`Self::validate`], with warnings about ratcheted CEL rules and about finalizers.
     pub fn judge(&self, object: &Object, old: Option<&Object>, terms: &Terms) -> Findings {
         check::all(&self.inner, object, old, terms, &mut Sameness::default())
     }
 
-    /// The same, and how long it took to find out what is unchanged, by a clock of the caller.
+    /// As [`Self::validate_with_warnings`]; also returns the time spent on ratcheting comparisons, measured with `clock`.
     pub fn judge_timed(
         &self,
         object: &Object,

@@ -1,6 +1,4 @@
-//! A node of a schema.
-//!
-//! Owns [`Node`], what a schema says of one value, and [`Conditions`], what must be true of it.
+//! A node of a structural schema.
 //!
 //! # Invariants
 //! - Properties are sorted by name.
@@ -19,7 +17,7 @@ use crate::rules::Rule;
 /// The type of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Whatever it is.
+    /// No `type` is given.
     #[default]
     Any,
     Array,
@@ -45,55 +43,54 @@ impl Kind {
     }
 }
 
-/// How appliers and rules see a list.
+/// `x-kubernetes-list-type`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum ListType {
-    /// As one thing, since nothing else is said, or that.
+    /// The list is one value.
     #[default]
     Atomic,
-    /// Every item is there once.
+    /// Items are unique.
     Set,
-    /// Items are found by the values of these fields.
+    /// Items are identified by these keys.
     Map(Vec<Text>),
 }
 
-/// The schema of entries that have no property of their own.
+/// `additionalProperties`.
 #[derive(Debug)]
 pub(crate) enum Others {
-    /// They are allowed or not, and nothing is known of them.
+    /// A boolean instead of a schema.
     Allowed(bool),
-    /// They have this schema.
     Schema(Box<Node>),
 }
 
-/// What a schema says of one value.
+/// The schema of one value.
 #[derive(Debug, Default)]
 pub(crate) struct Node {
     pub(crate) kind: Kind,
     pub(crate) nullable: bool,
-    /// No format says that a text stands for something else; bytes are texts too.
+    /// `format` is unset or `byte`.
     pub(crate) is_plain_text: bool,
-    /// A whole number or a string.
+    /// `x-kubernetes-int-or-string`.
     pub(crate) int_or_string: bool,
-    /// Fields that are not in the schema are kept.
+    /// `x-kubernetes-preserve-unknown-fields`.
     pub(crate) keeps_unknown: bool,
-    /// An object of Kubernetes, with metadata.
+    /// `x-kubernetes-embedded-resource`.
     pub(crate) embedded: bool,
     pub(crate) default: Option<Value>,
     pub(crate) properties: Vec<(Text, Node)>,
     pub(crate) others: Option<Others>,
     pub(crate) items: Option<Box<Node>>,
     pub(crate) list_type: ListType,
-    /// Appliers see the map as one thing.
+    /// `x-kubernetes-map-type: atomic`.
     pub(crate) atomic_map: bool,
-    /// What must be true of the value; none if nothing but its type.
+    /// None if only the type is constrained.
     pub(crate) conditions: Option<Box<Conditions>>,
     pub(crate) rules: Vec<Rule>,
     /// Whether there are rules here or anywhere below.
     pub(crate) has_rules: bool,
 }
 
-/// What must be true of a value beside its type.
+/// The constraints on a value besides its type.
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     pub(crate) format: Option<Format>,
@@ -110,7 +107,7 @@ pub(crate) struct Conditions {
     pub(crate) max_properties: Option<i64>,
     pub(crate) min_properties: Option<i64>,
     pub(crate) required: Vec<Text>,
-    /// The values that are allowed, if any are listed.
+    /// Empty without an `enum`.
     pub(crate) values: Vec<Value>,
     pub(crate) all_of: Vec<Node>,
     pub(crate) any_of: Vec<Node>,
@@ -119,7 +116,7 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    /// Whatever it is.
+    /// No constraints.
     pub(crate) const NONE: Conditions = Conditions {
         format: None,
         maximum: None,
@@ -149,15 +146,14 @@ pub(crate) struct Format {
     pub(crate) name: Text,
 }
 
-/// The end of a range of numbers.
+/// A `minimum` or `maximum`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bound {
     pub(crate) number: f64,
-    /// Whether the number itself is outside.
     pub(crate) exclusive: bool,
 }
 
-/// A regular expression of Go, made ready when a value first needs it.
+/// A Go regular expression, compiled on first use.
 #[derive(Debug)]
 pub(crate) struct Pattern {
     pub(crate) text: String,
@@ -169,10 +165,10 @@ impl Pattern {
         Pattern { text: text.to_owned(), ready: OnceLock::new() }
     }
 
-    /// Whether it is found in a text.
+    /// Whether it matches anywhere in a string.
     ///
     /// # Errors
-    /// It is no regular expression.
+    /// The pattern does not compile.
     pub(crate) fn is_in(&self, text: &str) -> Result<bool, &str> {
         let ready = self.ready.get_or_init(|| pattern(&self.text));
         ready.as_ref().map(|pattern| pattern.is_match(text)).map_err(String::as_str)
@@ -180,7 +176,7 @@ impl Pattern {
 }
 
 impl Node {
-    /// The schemas of all parts of the value.
+    /// The schemas of properties, additional properties and items.
     pub(crate) fn parts(&self) -> impl Iterator<Item = &Node> {
         let properties = self.properties.iter().map(|(_, node)| node);
         properties.chain(self.other()).chain(self.items.as_deref())
@@ -192,7 +188,7 @@ impl Node {
         Some(&self.properties[at].1)
     }
 
-    /// The schema of entries without a property of their own.
+    /// The schema of `additionalProperties`.
     pub(crate) fn other(&self) -> Option<&Node> {
         match &self.others {
             Some(Others::Schema(node)) => Some(node),
@@ -206,12 +202,12 @@ impl Node {
     }
 }
 
-/// What identifies an object of Kubernetes, and its metadata.
+/// Whether a field belongs to the type or object metadata.
 pub(crate) fn is_meta(name: &str) -> bool {
     matches!(name, "apiVersion" | "kind" | "metadata")
 }
 
-/// Lets `keep` look at every entry of an object in order, and drops those that it does not want.
+/// Visits the entries in order and drops those for which `keep` is false.
 pub(crate) fn retain(object: &mut Object, mut keep: impl FnMut(&Text, &mut Value) -> bool) {
     let mut entries = std::mem::take(object).into_entries();
     entries.retain_mut(|(name, value)| keep(name, value));

@@ -1,9 +1,7 @@
-//! How objects merge, and so who can own which part.
-//!
-//! Owns [`form`], a schema as applies see it.
+//! Converts a structural schema to the schema for server-side apply.
 //!
 //! # Invariants
-//! - What a schema does not say is what upstream's OpenAPI document of the definition does not say.
+//! - The result leaves unspecified the same things as upstream's OpenAPI document for the CRD.
 //!
 //! Source: k8s.io/kube-openapi `pkg/schemaconv/openapi.go`; k8s.io/apiextensions-apiserver `pkg/controller/openapi/builder`.
 
@@ -13,8 +11,7 @@ use keelson_schema::Text;
 use crate::embedded::metadata_type;
 use crate::node::{Kind, ListType, Node, Others, is_meta};
 
-/// A schema as applies see it. `is_root`: it is that of whole objects; `keeps_unknown`: fields that it does not have are kept, here
-/// and below.
+/// `is_root`: the node describes whole objects. `preserve_unknown_fields` applies to the node and all below it.
 pub(crate) fn form(node: &Node, is_root: bool, keeps_unknown: bool) -> Form {
     let keeps_unknown = keeps_unknown || node.keeps_unknown;
     let part = |node: &Node| form(node, false, keeps_unknown);

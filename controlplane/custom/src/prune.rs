@@ -1,9 +1,7 @@
-//! Fields that a schema does not have.
-//!
-//! Owns what is dropped, and how that is told.
+//! Pruning of unknown fields.
 //!
 //! # Invariants
-//! - A field stays where the schema keeps what it does not know, but what it does know there is pruned all the same.
+//! - Under `x-kubernetes-preserve-unknown-fields` unknown fields stay, but specified properties are still pruned.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/pruning`.
 
@@ -13,7 +11,7 @@ use keelson_schema::{Object, Value};
 
 use crate::node::{Node, Others, is_meta, retain};
 
-/// Drops what the schema does not have; gives the sorted paths of it.
+/// Drops unknown fields; returns their sorted paths.
 pub(crate) fn unknown(root: &Node, object: &mut Object) -> Vec<String> {
     let mut walk = Walk::default();
     if root.keeps_unknown {
@@ -25,7 +23,7 @@ pub(crate) fn unknown(root: &Node, object: &mut Object) -> Vec<String> {
     walk.dropped
 }
 
-/// Whether the schema has all that a value has.
+/// Whether a value has no unknown fields.
 pub(crate) fn is_known(node: &Node, value: &Value) -> bool {
     let mut walk = Walk::default();
     walk.value(Some(node), &mut value.clone());
@@ -73,7 +71,7 @@ impl Walk {
         }
     }
 
-    /// `embedded`: it is an object of Kubernetes.
+    /// `embedded`: the object is a resource, with type and object metadata.
     fn fields(&mut self, node: Option<&Node>, embedded: bool, object: &mut Object) {
         retain(object, |name, value| match schema_of(node, embedded, name) {
             Known::Left => true,
@@ -88,7 +86,7 @@ impl Walk {
         });
     }
 
-    /// Inside of what is kept whole, only fields that the schema has are looked at.
+    /// Where unknown fields are preserved, only specified fields are visited.
     fn known(&mut self, node: &Node, value: &mut Value) {
         match (value, &node.items) {
             (Value::Object(object), _) => self.known_fields(node, node.embedded, object),
@@ -111,13 +109,12 @@ impl Walk {
     }
 }
 
-/// What a schema says of a field.
+/// The result of looking up a field in a schema.
 enum Known<'n> {
-    /// It is of every object of Kubernetes, and left alone.
+    /// `apiVersion`, `kind` or `metadata` of a resource: left alone.
     Left,
-    /// It has a schema, or may have any name and nothing is known of it.
+    /// Its schema; none if `additionalProperties` is a boolean.
     As(Option<&'n Node>),
-    /// There is no such field.
     No,
 }
 

@@ -1,4 +1,4 @@
-//! What hostile objects may cost.
+//! Bounds on the time, stack and errors that hostile objects can cause.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ fn processor_time() -> Duration {
     Duration::from_millis(10 * ticks.sum::<u64>())
 }
 
-/// The errors of a definition that has a schema, and the processor time of the check.
+/// The errors of a CRD with this schema, and the CPU time of its validation.
 fn faults(schema: &str) -> (Vec<String>, Duration) {
     let within = |name, value: Object| Object::from_entries(vec![(Text::fixed(name), Value::Object(value))]);
     let definition = within("spec", within("validation", within("openAPIV3Schema", decoded(schema))));
@@ -85,7 +85,7 @@ fn a_map_of_very_many_entries_is_compared_with_the_old_one_entry_by_entry() {
         entries.push((Text::fixed("last"), Value::from(last)));
         object(Value::Object(Object::from_entries(entries)))
     };
-    // What was too long before may stay so.
+    // Unchanged values are ratcheted.
     let found = checked(&structure, &entries("b"), Some(&entries("a")));
     assert_eq!(found, [r#"spec[last]: Invalid value: "b": failed rule: self == oldSelf"#]);
 }
@@ -124,7 +124,7 @@ fn a_schema_as_deep_as_a_definition_can_be_costs_no_stack() {
     structure.form();
     let found = checked(&structure, &object, None);
     assert!(found.len() == 1 && found[0].ends_with("failed rule: self == 'b'"), "{found:?}");
-    // What was so before may stay so.
+    // Unchanged values are ratcheted.
     assert_eq!(checked(&structure, &object, Some(&object)), Vec::<String>::new());
 }
 

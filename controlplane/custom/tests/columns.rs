@@ -13,7 +13,7 @@ fn shown(value: Value) -> Json {
     serde_json::from_slice(&json::encode_any(&value)).unwrap()
 }
 
-/// A version that asks for columns, as a definition is decoded.
+/// A decoded CRD version with printer columns.
 fn version(asked: &Json) -> Object {
     let schema = Schema::current();
     let id = schema.table().named("apiextensions.v1", "CustomResourceDefinitionVersion").unwrap();
@@ -39,7 +39,7 @@ fn cells_of_custom_objects_are_upstreams() {
         let columns = Printed::of_version(&version(&line["asked"]));
         let about = |_: &'static str, field: &'static str| Text::from(field);
         let definitions = columns.definitions(&about).into_iter().map(|column| shown(Value::Object(column)));
-        // The words for names are the documentation's.
+        // The name column's description comes from the API documentation.
         let names = |columns: Vec<Json>| columns.into_iter().skip(1).collect::<Vec<_>>();
         let (ours, theirs) =
             (names(definitions.collect()), names(line["columns"].as_array().unwrap().clone()));

@@ -1,4 +1,4 @@
-//! What upstream's validation says of the schemas of definitions is said here too: see `record/definitions.go`.
+//! Compares the validation of CRD schemas with upstream's: see `record/definitions.go`.
 
 use std::io::Read;
 use std::sync::LazyLock;
@@ -13,8 +13,8 @@ use keelson_schema::{Object, Schema};
 use regex::Regex;
 use serde_json::Value as Json;
 
-/// What upstream says of a default that has another type than its schema wants: formats that it does not support are forgotten
-/// for objects, but not there. Here they are forgotten everywhere, and the type is told.
+/// Upstream's message for a default of the wrong type: it strips unsupported formats for objects, but not for defaults. Here they
+/// are stripped everywhere, and the error names the type.
 const FORMATS: [&str; 2] = ["in body must be of type float: ", "in body must be of type other: "];
 
 fn lines() -> Vec<Json> {
@@ -24,7 +24,7 @@ fn lines() -> Vec<Json> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// A definition with a schema, as it is kept.
+/// A CRD with this schema, in its storage version.
 fn definition(around: &Json, schema: &Json) -> Object {
     let mut whole = around.clone();
     whole["spec"]["validation"]["openAPIV3Schema"] = schema.clone();

@@ -1,4 +1,4 @@
-//! Who owns which part of a custom object after applies and updates, as upstream's packages have it: see `record/owners.go`.
+//! Compares the managed fields of custom objects after applies and updates with upstream's: see `record/owners.go`.
 
 use std::io::Read;
 
@@ -27,7 +27,7 @@ fn structure(schema: &Json) -> Structure {
     Structure::read(Some(&json::decode(current, id, &bytes(schema), true).unwrap().object), false).unwrap()
 }
 
-/// The object after a step, or why it stays as it was.
+/// The object after a step, or the error.
 fn after(structure: &Structure, live: Option<&Object>, step: &Json) -> Result<Object, String> {
     let schema = Schema::current().with_custom("example.com");
     let id = schema.table().unstructured();
@@ -87,7 +87,7 @@ fn custom_objects_have_the_owners_that_upstream_gives_them() {
                     line["schema"]
                 ));
             }
-            // What upstream has goes on, so that each difference is told once.
+            // Continue from upstream's object, so that each difference is reported once.
             if let Ok(text) = expected {
                 let id = schema.table().unstructured();
                 live = Some(json::decode(schema, id, &text.into_bytes().into(), false).unwrap().object);

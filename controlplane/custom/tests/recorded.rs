@@ -1,4 +1,4 @@
-//! What upstream's packages say of custom objects is said here too: see `record/main.go`.
+//! Compares pruning, defaulting and validation of custom objects with upstream's: see `record/main.go`.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -8,7 +8,7 @@ use keelson_custom::{Scale, Structure, Terms};
 use keelson_schema::{Object, Schema, Value, json};
 use serde_json::Value as Json;
 
-/// A case that is answered otherwise: the object, and both answers by aspect.
+/// A mismatch: the aspect, the object, and both results.
 type Difference = (&'static str, String, String, String);
 
 fn lines() -> Vec<Json> {
@@ -39,7 +39,7 @@ fn texts(value: &Json) -> Vec<String> {
     list.iter().map(|text| text.as_str().unwrap().to_owned()).collect()
 }
 
-/// What is wrong with an object, as the recorder writes it.
+/// The validation errors, in the recording's format.
 fn errors(structure: &Structure, object: &Object, case: &Json) -> Vec<String> {
     let scale = Scale {
         spec_replicas: ".spec.replicas".to_owned(),

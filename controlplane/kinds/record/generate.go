@@ -121,7 +121,7 @@ func (g *generator) value(value reflect.Value, name string, depth int) {
 			return
 		}
 	}
-	// What is deep is rare, so that objects stay small.
+	// Deep fields are rarely set, so that objects stay small.
 	missing := g.Intn(10) < 4+depth/2
 	switch value.Kind() {
 	case reflect.Pointer:

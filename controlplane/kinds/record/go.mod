@@ -1,4 +1,4 @@
-// What upstream's own code makes of objects, as data for the tests of this crate. Run by hand: see main.go.
+// Records upstream's defaulting and conversion, as data for the tests of this crate. Run by hand: see main.go.
 module keelson.dev/kinds/record
 
 go 1.26.0

@@ -129,7 +129,7 @@ func versions(scheme *runtime.Scheme, kind schema.GroupVersionKind) []schema.Gro
 	return found
 }
 
-// What a server answers in another version to a body it was sent.
+// The body, defaulted and converted to another version.
 func converted(scheme *runtime.Scheme, from, to schema.GroupVersionKind, body []byte) string {
 	object, err := scheme.New(from)
 	check(err)

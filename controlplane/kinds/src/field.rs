@@ -1,6 +1,4 @@
-//! Errors of single fields, as they appear in the causes and the message of a Status.
-//!
-//! Owns [`FieldError`] and the text of several of them.
+//! Field errors, as they appear in the causes and the message of a Status.
 //!
 //! # Invariants
 //! - The texts are upstream's, quoting included.
@@ -11,14 +9,14 @@ use std::fmt;
 
 use keelson_schema::go::quoted;
 
-/// What is wrong with a field.
+/// The type of a field error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// There is no such thing.
+    /// The referenced value does not exist.
     NotFound,
     /// A value is missing.
     Required,
-    /// The value stands there twice.
+    /// The value must be unique.
     Duplicate,
     /// The value is malformed.
     Invalid,
@@ -76,16 +74,16 @@ impl Fault {
     }
 }
 
-/// One field that is wrong.
+/// A validation error of one field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldError {
-    /// What is wrong.
+    /// The type of the error.
     pub fault: Fault,
-    /// Where, e.g. `spec.ports[0].name`; upstream's `<nil>` when the place is not known.
+    /// The field path, e.g. `spec.ports[0].name`; upstream's `<nil>` if unknown.
     pub path: String,
     /// The value as it is shown: a number or JSON as it is, a string quoted; none where upstream shows none.
     shown: Option<String>,
-    /// What is allowed.
+    /// The explanation for the user.
     pub detail: String,
 }
 
@@ -105,7 +103,7 @@ impl FieldError {
         FieldError { shown: Some(quoted(value)), ..FieldError::new(fault, path, detail) }
     }
 
-    /// An error about a number, a truth value or JSON, shown as it is.
+    /// An error about a number, a boolean or JSON, shown as it is.
     pub fn of(
         fault: Fault,
         path: impl Into<String>,
@@ -123,7 +121,7 @@ impl FieldError {
         FieldError::of_str(Fault::NotSupported, path, value, detail)
     }
 
-    /// The text without the place.
+    /// The message without the field path.
     pub fn body(&self) -> String {
         let mut text = self.fault.words().to_owned();
         if let Some(shown) = &self.shown {

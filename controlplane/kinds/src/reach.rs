@@ -1,39 +1,39 @@
-//! The ways from a type to the types it is made of, as far as something is to be done there.
+//! Walks an object to the nested types that have rules, so that a type's rule applies wherever the type occurs.
 //!
 //! # Invariants
-//! - Made once for a schema.
-//! - A walk visits only what leads to a rule, parents before what is in them.
+//! - Built once per schema.
+//! - A walk visits only fields that lead to a rule, parents before children.
 
 use std::collections::{HashMap, HashSet};
 
 use keelson_schema::table::{Shape, ShapeId, TypeId};
 use keelson_schema::{Object, Schema, Value};
 
-/// Rules of types, and the ways to them.
+/// Rules by type, and the fields that lead to them.
 #[derive(Debug)]
 pub(crate) struct Ways<R> {
     plans: HashMap<TypeId, Plan<R>>,
 }
 
-/// What is to be done for objects of a type.
+/// The work for one type.
 #[derive(Debug)]
 pub(crate) struct Plan<R> {
     /// The rules of the type, in order.
     pub(crate) rules: Vec<R>,
-    /// Fields below which there is more to do.
+    /// Fields that lead to more rules.
     pub(crate) below: Vec<(&'static str, Reach)>,
 }
 
 /// How the structs below a field are reached.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reach {
-    /// It is one, also if it is missing.
+    /// A plain struct, which exists even if the field is missing.
     Value(TypeId),
-    /// It is one if it is there.
+    /// An optional struct.
     Pointer(TypeId),
-    /// It is a list of them.
+    /// A list of structs.
     List(TypeId),
-    /// It is a map of them.
+    /// A map of structs.
     Map(TypeId),
     /// Not structs, but a map of quantities.
     Quantities,
@@ -49,7 +49,7 @@ impl Reach {
 }
 
 impl<R> Ways<R> {
-    /// The ways from `roots` to the rules that `rules` gives for a type; `quantities` if maps of them matter too.
+    /// Plans the walks from `roots`; `rules` gives the rules of a type. With `quantities`, resource lists are visited too.
     pub(crate) fn new(
         schema: Schema,
         roots: impl Iterator<Item = TypeId>,
@@ -79,12 +79,12 @@ impl<R> Ways<R> {
         Ways { plans }
     }
 
-    /// What is to be done for objects of a type; none if nothing is, there and below.
+    /// The plan of a type; none if there is no rule in or below it.
     pub(crate) fn plan(&self, id: TypeId) -> Option<&Plan<R>> {
         self.plans.get(&id)
     }
 
-    /// Shows each struct that has rules, with each of them.
+    /// Visits each struct once for each of its rules.
     pub(crate) fn each(&self, id: TypeId, object: &mut Object, show: &mut impl FnMut(&mut Object, &R)) {
         let Some(plan) = self.plan(id) else { return };
         plan.rules.iter().for_each(|rule| show(object, rule));
@@ -110,7 +110,7 @@ impl<R> Ways<R> {
     }
 }
 
-/// The rules of a type and of the structs whose fields are its own.
+/// The rules of a type and of its inlined structs.
 fn collect<R>(schema: Schema, id: TypeId, rules: &impl Fn(TypeId) -> Vec<R>, into: &mut Vec<R>) {
     into.extend(rules(id));
     let table = schema.table();
@@ -136,7 +136,7 @@ fn reach(schema: Schema, shape: ShapeId) -> Option<Reach> {
     }
 }
 
-/// Forgets the ways that lead to nothing. Types may hold themselves, so what matters is found from its rules upwards.
+/// Drops edges that lead to no rule. Types may be recursive, so liveness spreads upwards from the rules.
 fn prune<R>(plans: &mut HashMap<TypeId, Plan<R>>) {
     let leads = |reach: Reach, live: &HashSet<TypeId>| reach.target().is_none_or(|id| live.contains(&id));
     let mut live = HashSet::new();

@@ -1,9 +1,7 @@
-//! Requests for certificates (PKCS #10), as far as they say for whom.
-//!
-//! Owns [`Request`] and what makes one fit for a node.
+//! Parses certificate requests (PKCS #10) and checks whether they are valid for a kubelet.
 //!
 //! # Invariants
-//! - The faults are upstream's, word by word.
+//! - The errors are upstream's, word for word.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/helpers.go`; Go's `crypto/x509` (`parseASN1String`).
 
@@ -14,19 +12,19 @@ use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::x509::AttributeTypeAndValue;
 
-/// What somebody asks for.
+/// A parsed certificate request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     /// The request itself, DER.
     pub der: Vec<u8>,
-    /// The user that the certificate is to name.
+    /// The subject's common name: the user.
     pub name: String,
-    /// Their groups.
+    /// The subject's organizations: the groups.
     pub groups: Vec<String>,
     names: Names,
 }
 
-/// Which other names the certificate is to have.
+/// The types of subject alternative names that are requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Names {
     hosts: bool,
@@ -39,7 +37,7 @@ impl Request {
     /// Reads a request, PEM.
     ///
     /// # Errors
-    /// Why it is none.
+    /// The input is not a valid request.
     pub fn read(pem: &[u8]) -> Result<Request, String> {
         let block = parse_x509_pem(pem).ok().map(|(_, block)| block);
         let block = block.filter(|block| block.label == "CERTIFICATE REQUEST");
@@ -65,7 +63,7 @@ impl Request {
         Ok(Request { name, groups, names, der: block.contents })
     }
 
-    /// Why it is not for a node's agent as a client of the API.
+    /// Why this is not a valid kubelet client request.
     pub fn fault_of_client(&self, usages: &[String]) -> Option<&'static str> {
         let Names { hosts, addresses, mails, links } = self.names;
         let faults = [
@@ -83,7 +81,7 @@ impl Request {
         faults.into_iter().find_map(|(is_wrong, fault)| is_wrong.then_some(fault))
     }
 
-    /// Why it is not for a node's agent as a server.
+    /// Why this is not a valid kubelet serving request.
     pub fn fault_of_server(&self, usages: &[String]) -> Option<&'static str> {
         let Names { hosts, addresses, mails, links } = self.names;
         let faults = [
@@ -105,8 +103,8 @@ impl Request {
     }
 }
 
-/// A part of a name. A group counts in whatever alphabet it is written: others read the older ones, too, and would find in the
-/// certificate what was overlooked here.
+/// Decodes a subject attribute. Legacy string encodings count too: other parsers read them, and would find a group in the
+/// certificate that was overlooked here.
 fn text(part: &AttributeTypeAndValue<'_>) -> Result<String, String> {
     let bytes = part.as_slice();
     match part.attr_value().tag() {
@@ -121,14 +119,14 @@ fn text(part: &AttributeTypeAndValue<'_>) -> Result<String, String> {
     }
 }
 
-/// Signing and authenticating, and perhaps enciphering keys.
+/// Exactly digital signature and `authentication`, plus optional key encipherment.
 fn are(usages: &[String], authentication: &str) -> bool {
     let needed = ["digital signature", authentication];
     needed.iter().all(|needed| usages.iter().any(|usage| usage == needed))
         && usages.iter().all(|usage| needed.contains(&usage.as_str()) || usage == "key encipherment")
 }
 
-/// The end of the first certificate of a PEM text, in seconds since 1970; none if it cannot be read.
+/// The expiry of the first certificate in a PEM text, in Unix seconds; none if it does not parse.
 pub fn end_of_certificate(pem: &[u8]) -> Option<i64> {
     let (_, block) = parse_x509_pem(pem).ok()?;
     let (_, certificate) = X509Certificate::from_der(&block.contents).ok()?;

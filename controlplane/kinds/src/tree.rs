@@ -1,6 +1,4 @@
-//! Short ways through the tree of an object.
-//!
-//! Owns what several aspects need to read and change nested fields.
+//! Helpers that read and change nested fields of an object.
 
 use keelson_schema::{Object, Text, Value};
 

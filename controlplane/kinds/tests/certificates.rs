@@ -1,4 +1,4 @@
-//! Certificates that are made here: whether a signer may answer a pod's request with them, and a server could use them.
+//! Validation of PodCertificateRequests and TLS Secrets, with generated certificates.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! What upstream's printers made of generated objects (`record/columns` wrote it down), and what we make of them.
+//! Compares table cells with those of upstream's printers, recorded by `record/columns`.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -10,7 +10,7 @@ use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, json};
 use serde_json::Value;
 
-/// When upstream's clock stood still.
+/// The time of the recorder's frozen clock.
 const NOW: &str = "2000-01-01T00:00:00Z";
 
 #[test]
@@ -53,7 +53,7 @@ fn decoded(objects: &[Value]) -> (String, Vec<Object>) {
     (group, objects)
 }
 
-/// The cells, and behind them why the object is done with.
+/// The cells, followed by the reason of the row's Completed condition.
 fn shown(row: &Row) -> Value {
     let mut cells: Vec<Value> =
         row.cells.iter().map(|cell| serde_json::from_slice(&json::encode_any(cell)).unwrap()).collect();

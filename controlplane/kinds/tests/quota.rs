@@ -1,4 +1,4 @@
-//! What Kubernetes' own evaluators say of generated objects (`record/validate/quota`), and what ours say.
+//! Compares the quota evaluators with upstream's, recorded by `record/validate/quota`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -21,7 +21,7 @@ fn texts(line: &Object, list: &str) -> Vec<String> {
     line.list(list).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// What an evaluator says of an object, in the form of the recording.
+/// An evaluator's results for an object, in the recording's format.
 fn said(evaluator: &Evaluator, object: &Object, first: &Object, around: Around<'_>) -> [String; 4] {
     let scopes = first.list("allScopes").iter().filter_map(Value::as_object).map(Scope::read).enumerate();
     let scopes: Vec<usize> =

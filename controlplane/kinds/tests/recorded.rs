@@ -1,4 +1,4 @@
-//! What Kubernetes' own packages make of generated objects (`record`), and what we make of them.
+//! Compares defaulting and conversion with upstream's, recorded by `record`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -18,7 +18,7 @@ fn version(api_version: &str) -> Version<'_> {
     Version { group, version }
 }
 
-/// The answer in another version.
+/// The body, defaulted and converted to another version.
 fn answer(schema: Schema, body: &Bytes, to: &str) -> Result<String, String> {
     let decoded =
         codec::decode(schema, Format::Json, body, None, false).map_err(|error| error.to_string())?;
@@ -43,7 +43,7 @@ fn objects_have_upstreams_defaults_in_every_version() {
         for (to, expected) in line["out"].as_object().unwrap() {
             seen += 1;
             let expected = expected.as_str().unwrap().to_owned();
-            // What is no object says why there is none.
+            // Anything but an object is an error message.
             let expected = if expected.starts_with('{') { Ok(expected) } else { Err(expected) };
             let found = answer(schema, &body, to);
             if found != expected {

@@ -1,4 +1,4 @@
-//! Objects of every kind through every version and back, and what defaults do to what has them.
+//! Round trips of every kind through every version, and idempotence of defaulting.
 
 #[path = "../../schema/tests/common/generate.rs"]
 mod generate;
@@ -12,7 +12,7 @@ use keelson_kinds::defaults::Defaults;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, json};
 
-/// What a version has no place for, upstream's included: kind, version, and what does not come back.
+/// Data that a round trip loses, upstream too: kind, version, and the lost part.
 const LOST: &[(&str, &str, &str)] = &[
     ("CustomResourceDefinition", "v1", "a version that stands beside no list of versions"),
     ("HorizontalPodAutoscaler", "v1", "targets whose type is not that of their value"),

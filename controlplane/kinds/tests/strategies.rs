@@ -1,5 +1,5 @@
-//! What changes of objects keep, drop and count. The beginnings of objects are recorded from a real server
-//! (`controlplane/apiserver/tests/exchanges.rs`); these are the rules of upstream's strategies for what follows.
+//! Update strategies: preserved fields, dropped fields and generations. Creates are recorded from a real server
+//! (`controlplane/apiserver/tests/exchanges.rs`).
 
 use bytes::Bytes;
 use keelson_kinds::strategy::{Part, Strategy, World};
@@ -77,7 +77,7 @@ fn a_service_of_another_type_loses_what_only_the_old_one_needed() {
     let new = old.replace("NodePort\"", "ClusterIP\"");
     let wanted = r#"{"spec":{"type":"ClusterIP","clusterIP":"10.0.0.1","clusterIPs":["10.0.0.1"],"ports":[{"port":80}]}}"#;
     check(SERVICE, Part::Main, old, &new, wanted);
-    // What the author changes as well is the author's, and for validation to refuse.
+    // A field that the update also changes is left for validation to reject.
     let changed = new.replace("30080", "30081");
     let wanted = changed.replace(r#","externalTrafficPolicy":"Cluster""#, "");
     check(SERVICE, Part::Main, old, &changed, &wanted);

@@ -1,4 +1,4 @@
-//! What upstream's registries say of objects with faults (`record/validate`), and what we say.
+//! Compares validation errors and warnings with upstream's, recorded by `record/validate`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -76,7 +76,7 @@ fn expected(line: &Value) -> Vec<String> {
     let warnings = line["warnings"].as_array().into_iter().flatten();
     let mut all: Vec<_> =
         errors.chain(warnings.map(|text| format!("Warning {}", text.as_str().unwrap()))).collect();
-    // Told twice of an APIService whose name changes, which no request can do.
+    // Reported twice for an APIService whose name changes, which no request can do.
     let mut told = BTreeSet::new();
     all.retain(|text| told.insert(text.clone()));
     all

@@ -1,10 +1,8 @@
-//! Schemas of which a value fits some, one, all or none.
-//!
-//! Owns which of their errors are told.
+//! Validation of the logical junctors `anyOf`, `oneOf`, `allOf` and `not`.
 //!
 //! # Invariants
-//! - Of several schemas that a value does not fit, the errors of the one are told that it fits best.
-//! - Nothing in them is forgiven for being unchanged.
+//! - If a value matches none of several schemas, the errors of the closest match are reported.
+//! - Errors inside a junctor are never ratcheted.
 //!
 //! Source: k8s.io/kube-openapi `pkg/validation/validate/schema_props.go`.
 
@@ -16,7 +14,7 @@ use super::value::Check;
 use crate::node::{Conditions, Node};
 
 impl Check<'_> {
-    /// Whether the schemas hold of which some, one, all or none must.
+    /// Validates a value against all junctors of its schema.
     pub(super) fn alternatives(&mut self, conditions: &Conditions, value: &Value) -> Findings {
         let mut found = Findings::default();
         if !conditions.any_of.is_empty() {

@@ -1,4 +1,4 @@
-//! Names of finalizers that others may use too.
+//! Warnings about finalizer names that are not domain-qualified.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/validator.go` (`validateKubeFinalizerName`),
 //! `strategy.go`.
@@ -10,7 +10,7 @@ use keelson_schema::{Object, Value, names};
 
 const KNOWN: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
 
-/// What is told of the finalizers that an object did not have before.
+/// The warnings for finalizers that the old object did not have.
 pub(super) fn warnings(object: &Object, old: Option<&Object>) -> Vec<String> {
     let all = |object: &'_ Object| -> BTreeSet<String> {
         let list = object.object("metadata").map(|metadata| metadata.list("finalizers")).unwrap_or_default();

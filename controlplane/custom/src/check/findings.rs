@@ -1,10 +1,8 @@
-//! What the check of a value found.
-//!
-//! Owns [`Findings`], the errors of a value and how many checks it passed, and a constructor for each kind of error.
+//! The result of validating a value against its OpenAPI schema.
 //!
 //! # Invariants
-//! - An error is told once, however many ways lead to it.
-//! - There are never more than [`ERRORS_MOST`], whatever a client sends.
+//! - Errors are deduplicated.
+//! - There are never more than [`ERRORS_MAX`], whatever a client sends.
 //!
 //! Source: k8s.io/kube-openapi `pkg/validation/validate/result.go`, `pkg/validation/errors/schema.go`;
 //! k8s.io/apiextensions-apiserver `pkg/apiserver/validation/validation.go`.
@@ -17,19 +15,19 @@ use keelson_schema::Value;
 use keelson_schema::go::{float, quoted};
 use keelson_schema::json::encode_any;
 
-/// More errors than this are not told: every wrong item of a long list would be one. Upstream tells them all.
+/// Cap on reported errors: every invalid item of a long list would be one. Upstream reports them all.
 const ERRORS_MOST: usize = 10_000;
 
-/// One thing that is wrong.
+/// One schema violation.
 #[derive(Clone, Debug)]
 pub(super) struct Found {
     fault: Fault,
-    /// Where; none if only the whole value is told.
+    /// The field path; none if the error is reported for the whole value.
     path: Option<Box<str>>,
     shown: Option<Box<str>>,
-    /// What is told to the client; the text if nothing else is said.
+    /// The detail for the client; defaults to `text`.
     detail: Option<Box<str>>,
-    /// By this text errors are compared.
+    /// The key for deduplication.
     text: Arc<str>,
 }
 
@@ -38,7 +36,7 @@ pub(super) struct Found {
 pub(super) struct Findings {
     errors: Vec<Found>,
     texts: HashSet<Arc<str>>,
-    /// Of several alternatives, the errors of the one are told that has most of these.
+    /// The number of passed checks. A junctor reports the errors of the schema with the most.
     pub(super) matches: u64,
 }
 
@@ -67,13 +65,13 @@ impl Findings {
         }
     }
 
-    /// Forgets the errors, since they are not held against the value.
+    /// Drops the errors, since the value is unchanged.
     pub(super) fn forgive(&mut self) {
         self.errors.clear();
         self.texts.clear();
     }
 
-    /// The errors as clients see them, inside of the field `within` if there is one.
+    /// Converts to field errors, with `within` as the path prefix.
     pub(super) fn into_errors(self, within: Option<&str>) -> impl Iterator<Item = FieldError> {
         let place = move |path: Option<&str>| {
             let path = path.map_or("", |path| path.strip_prefix('.').unwrap_or(path));
@@ -118,29 +116,29 @@ impl Found {
         Found { fault, path: Some(path.into()), shown, detail, text: text.into() }
     }
 
-    /// The value is not as it must be; `rule` says how.
+    /// An invalid value; `rule` is the violated constraint.
     pub(super) fn invalid(path: &str, shown: String, rule: &str) -> Found {
         Found::new(Fault::Invalid, path, Some(shown), None, format!("{path} in body {rule}"))
     }
 
-    /// The whole value is not as it must be, and the text says where.
+    /// An error without a field path; the message names the place.
     pub(super) fn whole(text: String) -> Found {
         Found { path: None, ..Found::new(Fault::Invalid, "", Some("\"\"".to_owned()), None, text) }
     }
 
-    /// There must be no such field.
+    /// A forbidden property.
     pub(super) fn forbidden(path: &str, name: &str) -> Found {
         let text = format!("{path}.{name} in body is a forbidden property");
         Found::new(Fault::Invalid, path, Some(quoted(name)), None, text)
     }
 
-    /// The schema wants a multiple of what cannot be a factor.
+    /// The schema's `multipleOf` is not positive.
     pub(super) fn unusable_factor(path: &str, factor: String) -> Found {
         let text = format!("factor MultipleOf declared for {path} must be positive: {factor}");
         Found::new(Fault::Invalid, path, Some(factor), None, text)
     }
 
-    /// The value has another type or form than `wanted`; `found` is what it has, or itself.
+    /// A wrong type or format; `found` is the actual type, or the value itself.
     pub(super) fn mistyped(path: &str, wanted: &str, found: &str) -> Found {
         let found = quoted(found);
         let text = format!("{path} in body must be of type {wanted}: {found}");
@@ -153,7 +151,7 @@ impl Found {
         Found::new(Fault::Required, path, None, Some(String::new()), text)
     }
 
-    /// The value is none of those that are listed.
+    /// A value outside the schema's `enum`.
     pub(super) fn unlisted(path: &str, value: &Value, listed: &[Value]) -> Found {
         let listed = listed.iter().map(|value| match value {
             Value::String(text) => quoted(text),
@@ -165,7 +163,7 @@ impl Found {
         Found::new(Fault::NotSupported, path, Some(shown(value)), Some(detail), text)
     }
 
-    /// The text has too many characters.
+    /// A string longer than `maxLength`.
     pub(super) fn too_long(path: &str, most: i64) -> Found {
         let text = format!("{path} in body should be at most {most} chars long");
         let detail = match most {

@@ -1,9 +1,7 @@
-//! Lists whose items are there once.
-//!
-//! Owns sets, and lists whose items have keys.
+//! Uniqueness of items in lists with `x-kubernetes-list-type` `set` or `map`.
 //!
 //! # Invariants
-//! - Of equal items the second is told, and no other.
+//! - Of equal items only the second is reported.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/listtype`.
 
@@ -16,7 +14,7 @@ use super::findings::shown;
 use super::path::Path;
 use crate::node::{ListType, Node};
 
-/// All items of an object that are there twice.
+/// The errors for all duplicate list items in an object.
 pub(super) fn check(node: &Node, object: &Object) -> Vec<FieldError> {
     let mut found = Vec::new();
     fields(&mut found, &mut Path::default(), node, object);
@@ -52,7 +50,7 @@ fn value(found: &mut Vec<FieldError>, path: &mut Path, node: &Node, value: &Valu
     }
 }
 
-/// What an item is compared by. Go tells whole numbers from floats, but not inside of lists and objects.
+/// Go distinguishes integers from floats, but not inside lists and objects.
 fn compared(item: &Value) -> (bool, Vec<u8>) {
     let mut text = encode_any(item);
     if let Value::Float(_) = item {
@@ -61,7 +59,7 @@ fn compared(item: &Value) -> (bool, Vec<u8>) {
     (matches!(item, Value::List(_) | Value::Object(_)), text)
 }
 
-/// The places of the second of equal items.
+/// The index of the second occurrence of each repeated item.
 fn repeated<K: std::hash::Hash + Eq>(items: impl Iterator<Item = K>) -> Vec<usize> {
     let mut known: HashMap<K, usize> = HashMap::new();
     let second = |item| {

@@ -1,9 +1,7 @@
-//! Whether an object may be kept.
-//!
-//! Owns the order of all checks.
+//! Validation of a custom object: all checks, in upstream's order.
 //!
 //! # Invariants
-//! - Errors have upstream's paths, kinds, words and order.
+//! - Errors have upstream's paths, types, messages and order.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource` (`strategy.go`, `status_strategy.go`, `validator.go`).
 
@@ -32,7 +30,7 @@ use crate::{Inner, Terms, embedded};
 
 const UNCHECKED: &str = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
 
-/// All that is wrong with an object, and what its author may want to know.
+/// The errors and warnings for an object.
 pub(crate) fn all(
     structure: &Inner,
     object: &Object,
@@ -42,7 +40,7 @@ pub(crate) fn all(
 ) -> Findings {
     let mut errors = identity(object, terms);
     let node = &structure.root;
-    // Parts of values are told apart by where they lie, so both trees stand still from here on; fields are found as in sorted maps.
+    // The equality cache is keyed by address, so neither tree moves from here on. Field lookup needs sorted maps.
     let sorted = |object: &Object| {
         let mut object = object.clone();
         object.sort();
@@ -50,7 +48,7 @@ pub(crate) fn all(
     };
     let (object, old) = (sorted(object), old.map(sorted));
     let (whole, whole_old) = (fields(&object), old.as_ref().map(fields));
-    // What says that it is something else is not looked at by the rules for values, but by the others.
+    // A wrong `kind` or `apiVersion` skips these checks, but not the later ones.
     if errors.is_empty() {
         errors = match whole_old {
             None => {
@@ -90,17 +88,17 @@ fn fields(object: &Value) -> &Object {
     object.as_object().expect("it was made one")
 }
 
-/// All that its schema finds wrong with a value on its own; `place` is where it stands.
+/// Validates a value against its schema alone; `place` is its field path.
 pub(crate) fn alone(node: &Node, value: &Value, place: &str) -> Vec<FieldError> {
     Check::default().value(node, value, None).into_errors(Some(place)).collect()
 }
 
-/// Whether there are rules anywhere but in alternatives.
+/// Whether there are CEL rules outside of junctors.
 pub(crate) fn has_rules(node: &Node) -> bool {
     node.has_rules && (!node.rules.is_empty() || node.parts().any(has_rules))
 }
 
-/// Whether rules are not evaluated for values with such an error: they may not be what rules take them for.
+/// Whether such an error skips CEL rules: the value may not have the type or size that they assume.
 fn blocks(fault: Fault) -> bool {
     matches!(
         fault,
@@ -108,7 +106,7 @@ fn blocks(fault: Fault) -> bool {
     )
 }
 
-/// Whether the object says what it is.
+/// Checks `kind` and `apiVersion`.
 fn identity(object: &Object, terms: &Terms) -> Vec<FieldError> {
     let said = [("kind", object.kind(), terms.kind), ("apiVersion", object.api_version(), terms.api_version)];
     let wrong = said.into_iter().filter(|(_, said, wanted)| said != wanted);
@@ -119,7 +117,7 @@ fn identity(object: &Object, terms: &Terms) -> Vec<FieldError> {
         .collect()
 }
 
-/// What the schema says of the object, or of its status alone.
+/// Validates the object, or only its status, against the OpenAPI schema.
 fn schema(
     node: &Node,
     object: &Value,

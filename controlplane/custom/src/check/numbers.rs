@@ -1,7 +1,7 @@
-//! Numbers and their ranges.
+//! Validation of numbers: type range, `minimum`, `maximum` and `multipleOf`.
 //!
 //! # Invariants
-//! - A bound is compared as upstream does it, which makes a whole number of it for a whole value.
+//! - As upstream, a bound is truncated before it is compared with an integer.
 //!
 //! Source: k8s.io/kube-openapi `pkg/validation/validate/values.go`, `validator.go`.
 
@@ -14,7 +14,7 @@ use super::findings::{Findings, Found};
 use crate::forms::Form;
 use crate::node::{Bound, Conditions, Kind, Node};
 
-/// Numbers that every reader of JSON has whole.
+/// The largest integer that every JSON parser represents exactly.
 const WHOLE_MOST: f64 = 9_007_199_254_740_991.0;
 const DIFFERENCE_MOST: f64 = 1e-9;
 
@@ -50,7 +50,7 @@ impl Number {
     }
 }
 
-/// Whether a float stands for a whole number, as far as floats can tell.
+/// Whether a float is an integer, within a relative tolerance.
 pub(super) fn is_whole(number: f64) -> bool {
     if !(-WHOLE_MOST..=WHOLE_MOST).contains(&number) {
         return false;
@@ -59,13 +59,13 @@ pub(super) fn is_whole(number: f64) -> bool {
     number == whole || (whole != 0.0 && (number - whole).abs() < DIFFERENCE_MOST * whole.abs())
 }
 
-/// The whole part, as processors make it: what does not fit is the smallest number.
+/// Truncates as the CPU does: a value out of range becomes `i64::MIN`.
 pub(crate) fn truncated(number: f64) -> i64 {
     const END: f64 = 9_223_372_036_854_775_808.0;
     if (-END..END).contains(&number) { number as i64 } else { i64::MIN }
 }
 
-/// What a number must be that is said of a type, if it is not; `what` is the number's part in the schema.
+/// The error for a number outside the range of the schema's type and format; `what` names the number's role.
 fn outside(node: &Node, value: Number, what: &str, path: &str) -> Option<Found> {
     let format = node.conditions.as_ref().and_then(|conditions| conditions.format.as_ref());
     let digits = value.digits();
@@ -84,7 +84,7 @@ fn outside(node: &Node, value: Number, what: &str, path: &str) -> Option<Found> 
     (!fits).then(|| Found::whole(told()))
 }
 
-/// All that is wrong with a number.
+/// Validates a number.
 pub(super) fn check(node: &Node, conditions: &Conditions, value: &Value, path: &str) -> Findings {
     let mut found = Findings::default();
     let value = match value {
@@ -112,7 +112,6 @@ pub(super) fn check(node: &Node, conditions: &Conditions, value: &Value, path: &
     found
 }
 
-/// What is wrong with a number that must be a multiple of another.
 fn multiple(value: Number, factor: f64, path: &str) -> Option<Found> {
     let (factor, fits) = match value {
         Number::Int(value) => {
@@ -131,7 +130,7 @@ fn multiple(value: Number, factor: f64, path: &str) -> Option<Found> {
         .then(|| Found::invalid(path, value.shown(), &format!("should be a multiple of {}", factor.shown())))
 }
 
-/// What is wrong with a number on the side `wrong` of a bound.
+/// The error for a number on the `wrong` side of a bound.
 fn beyond(value: Number, bound: Bound, wrong: Ordering, path: &str) -> Option<Found> {
     let (order, limit) = match value {
         Number::Int(value) => {

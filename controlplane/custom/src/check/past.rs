@@ -1,9 +1,7 @@
-//! What a value was before.
-//!
-//! Owns [`Past`], which part of the old object belongs to a part of the new one, and [`Sameness`], whether they are equal.
+//! Validation ratcheting: correlates new values with old ones, so that errors in unchanged values can be dropped.
 //!
 //! # Invariants
-//! - Items belong together only in lists whose items have keys.
+//! - List items are correlated only in lists of type `map`.
 //! - Every part of an object is compared once.
 //!
 //! Source: k8s.io/apiserver `pkg/cel/common/equality.go`, `maplist.go`.
@@ -16,7 +14,7 @@ use keelson_schema::{Text, Value};
 
 use crate::node::{Kind, ListType, Node};
 
-/// The old value of a part, and the schema by which its parts are found.
+/// The old value that corresponds to a new one, with its schema.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Past<'a> {
     pub(crate) node: &'a Node,
@@ -24,13 +22,13 @@ pub(crate) struct Past<'a> {
 }
 
 impl<'a> Past<'a> {
-    /// The past of a field; none if there was no such field, or nothing is known of it.
+    /// The old value of a field; none if it was absent or has no schema.
     pub(crate) fn field(self, name: &str) -> Option<Past<'a>> {
         let old = self.old.as_object()?.find(name)?;
         Some(Past { node: self.node.entry(name)?, old })
     }
 
-    /// The old items by their keys; none if items do not belong together.
+    /// The old items by their keys; none if items cannot be correlated.
     pub(crate) fn items(self) -> Option<Keyed<'a>> {
         Keyed::of(self.node, self.old)
     }
@@ -65,13 +63,13 @@ impl<'a> Keyed<'a> {
         self.items.get(&key(self.names, item)?).copied()
     }
 
-    /// The past of an item.
+    /// The old value of an item.
     pub(crate) fn past(&self, item: &Value) -> Option<Past<'a>> {
         Some(Past { node: self.of?, old: self.get(item)? })
     }
 }
 
-/// The values of all keys in one text; none if one of them is missing or no scalar.
+/// The values of all keys in one string; none if one is missing or not a scalar.
 fn key(names: &[Text], item: &Value) -> Option<String> {
     let item = item.as_object()?;
     let mut key = String::new();
@@ -90,11 +88,11 @@ fn key(names: &[Text], item: &Value) -> Option<String> {
     Some(key)
 }
 
-/// Whether parts are what they were; remembers what it compared.
+/// Memoized comparisons of new values with old ones.
 #[derive(Default)]
 pub(crate) struct Sameness {
     known: HashMap<*const Value, bool>,
-    /// Tells the time, if somebody wants to know how much of it comparisons take.
+    /// Set if the caller measures the time spent on comparisons.
     clock: Option<Clock>,
     pub(crate) spent: Duration,
 }
@@ -107,7 +105,7 @@ impl Sameness {
         Sameness { clock: Some(clock), ..Sameness::default() }
     }
 
-    /// Whether a value is what it was. Objects with fields of which nothing is known are never.
+    /// Whether a value equals its old one. An object with a field that has no schema always counts as changed.
     pub(crate) fn holds(&mut self, value: &Value, past: Past) -> bool {
         if !matches!(value, Value::List(_) | Value::Object(_)) {
             return value == past.old;

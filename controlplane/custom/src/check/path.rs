@@ -1,7 +1,7 @@
-//! Where a value is.
+//! Field paths for error messages.
 //!
 //! # Invariants
-//! - A path is one text, which a step makes longer for as long as it is taken.
+//! - A path is one string: a step appends to it and truncates it afterwards.
 //!
 //! Source: k8s.io/apimachinery `pkg/util/validation/field/path.go`.
 
@@ -43,17 +43,17 @@ impl Path {
         self.step(format_args!("[{at}]"), run)
     }
 
-    /// The path as errors tell it.
+    /// The path as errors show it.
     pub(crate) fn told(&self) -> String {
         if self.text.is_empty() { "<nil>".to_owned() } else { self.text.clone() }
     }
 
-    /// The path of a field, to be told.
+    /// The rendered path of a field.
     pub(crate) fn of_field(&mut self, name: &str) -> String {
         self.field(name, |path| path.told())
     }
 
-    /// The path of an item, to be told.
+    /// The rendered path of an item.
     pub(crate) fn of_item(&mut self, at: usize) -> String {
         self.item(at, |path| path.told())
     }

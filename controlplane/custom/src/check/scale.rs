@@ -1,4 +1,4 @@
-//! The numbers that `scale` reads.
+//! Validation of the fields that the `scale` subresource reads.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresource/validator.go`; k8s.io/apimachinery
 //! `pkg/apis/meta/v1/unstructured/helpers.go`.
@@ -9,7 +9,7 @@ use keelson_schema::{Object, Value};
 
 use crate::Scale;
 
-/// What is wrong with them.
+/// Validates the replica counts and the label selector.
 pub(super) fn check(scale: &Scale, object: &Object, status_alone: bool) -> Vec<FieldError> {
     let mut found = Vec::new();
     if !status_alone {
@@ -46,7 +46,7 @@ fn replicas(object: &Object, path: &str) -> Option<FieldError> {
 /// The value at a path; none if there is no such field.
 ///
 /// # Errors
-/// Something on the way is no object.
+/// A parent on the path is not an object.
 fn at<'o>(object: &'o Object, path: &str) -> Result<Option<&'o Value>, String> {
     let path = path.strip_prefix('.').unwrap_or(path);
     let (mut inside, mut rest) = (object, path);

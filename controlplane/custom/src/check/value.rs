@@ -1,10 +1,8 @@
-//! Values and what their schema wants of them.
-//!
-//! Owns [`Check`], the walk of a value and its schema.
+//! Validation of a value against its OpenAPI schema.
 //!
 //! # Invariants
-//! - Errors stand in upstream's order.
-//! - What was wrong before is forgiven where it is unchanged, but not within alternatives.
+//! - Errors are in upstream's order.
+//! - Errors in unchanged values are ratcheted, except inside junctors.
 //!
 //! Source: k8s.io/kube-openapi `pkg/validation/validate` (`schema.go`, `type.go`, `object_validator.go`, `slice_validator.go`);
 //! k8s.io/apiextensions-apiserver `pkg/apiserver/validation/ratcheting.go`.
@@ -20,10 +18,10 @@ use super::past::{Past, Sameness};
 use crate::forms::Form;
 use crate::node::{Conditions, Format, Kind, Node, Others};
 
-/// A walk of a value.
+/// Walks a value and its schema together.
 #[derive(Default)]
 pub(super) struct Check<'s> {
-    /// Where it is; empty at the root.
+    /// The current field path; empty at the root.
     pub(super) path: String,
     same: Option<&'s mut Sameness>,
 }
@@ -60,12 +58,12 @@ fn type_of(value: &Value) -> (Kind, &'static str) {
 }
 
 impl<'s> Check<'s> {
-    /// A walk that forgives what is unchanged.
+    /// A validator that drops errors in unchanged values.
     pub(super) fn forgiving(same: &'s mut Sameness) -> Check<'s> {
         Check { path: String::new(), same: Some(same) }
     }
 
-    /// All that is wrong with a value; `past` is what it was, if that counts.
+    /// Validates a value; `correlated` is its old value where ratcheting applies.
     pub(super) fn value(&mut self, node: &Node, value: &Value, past: Option<Past>) -> Findings {
         let mut found = self.judge(node, value, past);
         if let (false, Some(past), Some(same)) = (found.is_valid(), past, &mut self.same)
@@ -131,7 +129,7 @@ impl<'s> Check<'s> {
             if !is_text && !fits && *format.name != *in_go {
                 return Found::mistyped(&self.path, &format.name, in_go).into();
             }
-            // A text or a list is not looked at further here if there is a format.
+            // With a format, a string or list gets no further type check.
             if is_text && !types.has(Kind::Number) && !types.has(Kind::Integer) {
                 return passed;
             }
@@ -224,7 +222,7 @@ impl<'s> Check<'s> {
         }
         let is_root = self.path.is_empty();
         let past_of = |name: &str| {
-            // Both versions of an object say the same of these, whatever they were.
+            // Never ratcheted: the old object has the same values here as the new one, whatever was stored.
             let hidden = is_root && matches!(name, "apiVersion" | "kind");
             past.filter(|_| !hidden).and_then(|past| past.field(name))
         };
@@ -251,8 +249,8 @@ impl<'s> Check<'s> {
     }
 }
 
-/// Whether a value is one that is listed. Upstream makes the listed one's type of it first, as Go converts numbers: a whole number is
-/// also the character with that number.
+/// Whether a value equals an `enum` entry. Upstream first converts it to the entry's type by Go's rules, so an integer also
+/// matches the character with that code.
 fn is_listed(value: &Value, listed: &Value) -> bool {
     match (value, listed) {
         (Value::Null, _) | (_, Value::Null) => false,

@@ -1,16 +1,14 @@
-//! What rules can cost before they run.
-//!
-//! Owns [`Costs`], the sum for a schema and its dearest rules.
+//! Limits on the estimated cost of CEL rules.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`TotalCost`, `getCostErrorMessage`).
 
 use keelson_kinds::field::{Fault, FieldError};
 
-/// What a rule may cost, for all values that it is about.
+/// Limit on a rule's cost times its cardinality.
 const RULE_MOST: u64 = 10_000_000;
-/// What all rules of a schema may cost.
+/// Limit on all rules of a schema together.
 const SUM_MOST: u64 = 100_000_000;
-/// How many rules are told of a schema that costs too much.
+/// How many rules are named when a schema exceeds its limit.
 const TOLD_MOST: usize = 4;
 
 /// The costs of a schema.
@@ -18,17 +16,17 @@ const TOLD_MOST: usize = 4;
 pub(super) struct Costs {
     unchanged: bool,
     sum: u64,
-    /// With their places, the dearest first.
+    /// Cost and field path, most expensive first.
     dearest: Vec<(u64, String)>,
 }
 
 impl Costs {
-    /// `unchanged`: the schema was accepted as it is, whatever each of its rules costs.
+    /// `unchanged`: the schema was accepted before, so the per-rule limit does not apply.
     pub(super) fn new(unchanged: bool) -> Costs {
         Costs { unchanged, ..Costs::default() }
     }
 
-    /// Counts an expression; gives an error if it alone costs too much. `what` is how that is told.
+    /// Adds an expression; returns an error if it alone exceeds the limit. `what` names it in the message.
     pub(super) fn add(&mut self, place: String, what: &str, cost: u64) -> Option<FieldError> {
         let error = (cost > RULE_MOST && !self.unchanged).then(|| too_dear(&place, what, cost, RULE_MOST));
         self.sum = self.sum.saturating_add(cost);
@@ -40,7 +38,7 @@ impl Costs {
         error
     }
 
-    /// What is wrong if all rules of the schema at `place` cost too much together.
+    /// The errors if the schema at `place` exceeds the total limit.
     pub(super) fn into_errors(self, place: &str) -> Vec<FieldError> {
         if self.sum <= SUM_MOST {
             return Vec::new();

@@ -1,7 +1,7 @@
-//! Whether defaults fit their own schema.
+//! Validation of a CRD's defaults against their own schema.
 //!
 //! # Invariants
-//! - The rules of all defaults of a schema together cost no more than those of an object may.
+//! - All defaults of a schema share one object's CEL cost budget.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting/validation.go`.
 
@@ -16,9 +16,9 @@ use crate::read::defaults::{Step, around};
 use crate::rules::{COST_MOST, Judge, Sight};
 use crate::{embedded, prune};
 
-/// All that is wrong with the defaults of a schema, whose root is an embedded object.
+/// Validates the defaults of a schema whose root is marked as an embedded resource.
 ///
-/// `pruned`: defaults have nothing that the schema does not have.
+/// `pruned`: unknown fields in defaults are errors.
 pub(super) fn check(path: &mut Path, root: &Node, pruned: bool) -> Vec<FieldError> {
     let mut defaults = Defaults { pruned, left: Some(COST_MOST), errors: Vec::new() };
     defaults.node(path, root, &mut Within { root, steps: Vec::new(), is_meta: false });
@@ -27,16 +27,16 @@ pub(super) fn check(path: &mut Path, root: &Node, pruned: bool) -> Vec<FieldErro
 
 struct Defaults {
     pruned: bool,
-    /// What rules may still cost; none if they cost too much.
+    /// The remaining CEL cost budget; none once it is exceeded.
     left: Option<u64>,
     errors: Vec<FieldError>,
 }
 
-/// The innermost object of Kubernetes around a value.
+/// The innermost resource around a value.
 struct Within<'n> {
     root: &'n Node,
     steps: Vec<Step>,
-    /// The value is a part of what identifies that object.
+    /// The value is within that resource's `apiVersion`, `kind` or `metadata`.
     is_meta: bool,
 }
 
@@ -50,7 +50,7 @@ impl<'n> Within<'n> {
 }
 
 impl Defaults {
-    /// Nothing is checked below entries with any name: there are no defaults.
+    /// Does not descend into `additionalProperties`: there are no defaults.
     fn node<'n>(&mut self, path: &mut Path, node: &'n Node, within: &mut Within<'n>) {
         let mut own = Within { root: node, steps: Vec::new(), is_meta: false };
         let within = if node.embedded { &mut own } else { within };
@@ -101,7 +101,7 @@ impl Defaults {
         self.errors.append(&mut found);
     }
 
-    /// A default must hold where it was before, and where there was nothing.
+    /// A default must pass the CEL rules both as an unchanged value and as a new one.
     fn rules(&mut self, path: &mut Path, node: &Node, default: &Value) -> Vec<FieldError> {
         let Some(left) = self.left else { return Vec::new() };
         let (sight, mut same) = (Sight::of(node, node.embedded), Sameness::default());
@@ -116,10 +116,10 @@ impl Defaults {
     }
 }
 
-/// Whether an object with nothing but this part of its metadata could be one.
+/// Validates an object that holds only this default in its type or object metadata.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The aggregated validation errors.
 fn identifies(within: &Within, default: &Value) -> Result<(), String> {
     let Value::Object(mut object) = around(&within.steps, default.clone()) else { return Ok(()) };
     for (name, value) in [("apiVersion", "validation/v1"), ("kind", "Validation")] {

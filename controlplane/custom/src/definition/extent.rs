@@ -1,10 +1,8 @@
-//! How large values can be.
-//!
-//! Owns [`Extent`], the bounds that a schema sets for the values of expressions.
+//! Size bounds of a schema's values, for CEL cost estimation.
 //!
 //! # Invariants
-//! - Upstream's numbers, since definitions are refused by them.
-//! - Where a schema sets no bound, a request does.
+//! - The numbers are upstream's, since they decide which CRDs are rejected.
+//! - Where the schema sets no bound, the request size limit does.
 //!
 //! Source: k8s.io/apiserver `pkg/cel/common/schemas.go`, `pkg/cel/limits.go`; k8s.io/apiextensions-apiserver
 //! `pkg/apiserver/schema/cel/compilation.go`, `model/schemas.go`.
@@ -16,21 +14,21 @@ use crate::node::{Conditions, Kind, Node, is_meta};
 use crate::rules::identifies_itself;
 
 const REQUEST_BYTES_MOST: i64 = 3 << 20;
-/// A text that nothing bounds, without its quotes.
+/// The longest unbounded string, without its quotes.
 const TEXT_MOST: i64 = REQUEST_BYTES_MOST - 2;
 const NAME_LETTERS_MOST: i64 = 253;
 
 /// How large a value can be.
 #[derive(Debug)]
 pub(super) struct Extent {
-    /// How many items, entries or bytes there can be at most; nothing for what has none.
+    /// The maximum number of items, entries or bytes; 0 for other types.
     most: i64,
-    /// How many bytes of JSON it has at least.
+    /// In bytes of JSON.
     least: i64,
     /// The items of a list, or the values of a map.
     inner: Option<Box<Extent>>,
     is_map: bool,
-    /// By the names that expressions have for them.
+    /// By escaped CEL identifier.
     fields: Vec<(String, Extent)>,
 }
 
@@ -39,7 +37,7 @@ impl Extent {
         Extent { most, least, inner: None, is_map: false, fields: Vec::new() }
     }
 
-    /// `of_kubernetes`: an object of Kubernetes, with metadata. None if expressions do not see the value.
+    /// `is_resource_root`: the value has type and object metadata. None if the value is not exposed to CEL.
     pub(super) fn of(node: &Node, of_kubernetes: bool) -> Option<Extent> {
         static NONE: Conditions = Conditions::NONE;
         let conditions = node.conditions.as_deref().unwrap_or(&NONE);
@@ -80,7 +78,7 @@ impl Extent {
         })
     }
 
-    /// `implied`: what identifies the object is there whatever the schema says.
+    /// `implied`: adds `apiVersion`, `kind` and `metadata` regardless of the schema.
     fn of_object(node: &Node, conditions: &Conditions, implied: bool) -> Extent {
         let mut object = Extent::of_scalar(2, 0);
         let mut add = |name: &str, extent: Extent, has_default: bool| {
@@ -111,7 +109,7 @@ impl Extent {
             let most = said.map_or(most, |said| said.min(most)).max(0);
             (name.to_owned(), Extent::of_scalar(2, most * 4))
         };
-        // What makes a generated name unique has a character at least.
+        // The suffix of a generated name has at least one character.
         let fields = [("name", NAME_LETTERS_MOST), ("generateName", NAME_LETTERS_MOST - 1)];
         Extent { fields: fields.map(field).into(), ..Extent::of_scalar(2, 0) }
     }
@@ -126,7 +124,7 @@ impl Extent {
         self.inner.as_deref()
     }
 
-    /// A field by the name that expressions have for it.
+    /// A field by its escaped CEL identifier.
     fn field(&self, identifier: &str) -> Option<&Extent> {
         self.fields.iter().find(|(known, _)| known == identifier).map(|(_, extent)| extent)
     }
@@ -137,7 +135,7 @@ impl Extent {
     }
 }
 
-/// The longest of the values that a text can have, in bytes; any text if none are listed.
+/// The length in bytes of the longest `enum` value; the general limit without an `enum`.
 fn longest(values: &[Value]) -> i64 {
     if values.is_empty() {
         return TEXT_MOST;
@@ -148,7 +146,7 @@ fn longest(values: &[Value]) -> i64 {
 
 impl Sizes for Extent {
     fn size(&self, path: &[Text]) -> Option<Range> {
-        // The variable is the value itself, or what it was before.
+        // The first step is `self` or `oldSelf`.
         let (_, steps) = path.split_first()?;
         let mut extent = self;
         for (at, step) in steps.iter().enumerate() {

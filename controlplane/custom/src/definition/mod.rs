@@ -1,10 +1,7 @@
-//! Whether the schemas of a definition can be lived with.
-//!
-//! Owns [`faults`], what only shows when a schema is applied: defaults that do not fit it, and rules that cannot be used or
-//! afforded.
+//! The part of CRD validation that needs a structural schema: defaults, and the compilation and cost of CEL rules.
 //!
 //! # Invariants
-//! - What was accepted before stays acceptable.
+//! - An update may keep the rules and defaults that were accepted before.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
 
@@ -21,28 +18,28 @@ use crate::check::path::Path;
 use crate::node::Node;
 use crate::read;
 
-/// What the definition said before.
+/// The expressions and defaults of the old CRD.
 #[derive(Debug, Default)]
 struct Known {
     rules: HashSet<String>,
     messages: HashSet<String>,
-    /// Some default has something that its schema does not have.
+    /// Some default has unknown fields.
     unpruned: bool,
 }
 
-/// A schema of a definition.
+/// One schema of a CRD.
 struct Version<'a> {
-    /// Where it stands.
+    /// Its field path.
     place: String,
     /// The version that has it; the first one if all have it.
     name: &'a str,
     schema: &'a Object,
 }
 
-/// All that is wrong with the defaults and the rules of a definition, in upstream's words.
+/// Validates the defaults and CEL rules of a CRD, with upstream's messages.
 ///
-/// `definition`: a CustomResourceDefinition in the version in which it is kept, `v1beta1`. `old`: the one that it follows.
-pub fn faults(definition: &Object, old: Option<&Object>) -> Vec<FieldError> {
+/// `definition`: a CustomResourceDefinition in its storage version, `v1beta1`. `old`: the stored one, on an update.
+pub fn faults_of_definition(definition: &Object, old: Option<&Object>) -> Vec<FieldError> {
     let held: Vec<_> = old.into_iter().flat_map(versions).collect();
     let mut known = Known::default();
     held.iter().filter_map(|version| read::node(version.schema).ok()).for_each(|node| known.add(&node));
@@ -56,7 +53,7 @@ pub fn faults(definition: &Object, old: Option<&Object>) -> Vec<FieldError> {
                 continue;
             }
         };
-        // Every object has what an embedded one has.
+        // The root has the same type and object metadata as an embedded resource.
         root.embedded = true;
         let unchanged =
             held.iter().any(|held| held.name == version.name && same(held.schema, version.schema));
@@ -84,7 +81,7 @@ impl Known {
     }
 }
 
-/// The schemas of a definition. One that all versions have stands beside them.
+/// The schemas of a CRD. One that all versions share is in `spec.validation`.
 fn versions(definition: &Object) -> Vec<Version<'_>> {
     let Some(spec) = definition.object("spec") else { return Vec::new() };
     let versions = spec.list("versions").iter().filter_map(Value::as_object);
@@ -105,7 +102,7 @@ fn versions(definition: &Object) -> Vec<Version<'_>> {
     found
 }
 
-/// Whether two schemas say the same.
+/// Whether two schemas are equal, ignoring the order of fields.
 fn same(one: &Object, other: &Object) -> bool {
     let sorted = |schema: &Object| {
         let mut schema = schema.clone();

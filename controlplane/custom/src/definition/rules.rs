@@ -1,9 +1,7 @@
-//! Whether the rules of a schema can be used, and afforded.
-//!
-//! Owns [`Rules`], the walk of a schema that compiles its rules with their types and estimates their costs.
+//! Compiles the CEL rules of a CRD's schema and estimates their cost.
 //!
 //! # Invariants
-//! - A rule counts as often as its value can stand in an object.
+//! - A rule's cost is multiplied by the maximum cardinality of its value.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`cel_validation.go`,
 //! `ValidateCustomResourceDefinitionOpenAPISchema`), `pkg/apiserver/schema/cel/compilation.go`.
@@ -25,56 +23,54 @@ use crate::rules::{Rule, Sight, field};
 
 const UNSEEN: &str = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to convert structural schema to CEL declarations";
 
-/// A walk of a schema.
+/// Walks a schema and collects the errors of its rules.
 pub(super) struct Rules<'a> {
     known: &'a Known,
-    /// Nothing is wrong with the defaults.
     usable: bool,
     /// For rules that are new, and for those that were accepted before.
     new: Environment,
     stored: Environment,
-    /// What is wrong with the places that rules name.
+    /// Errors in `fieldPath`.
     places: Vec<FieldError>,
-    /// What is wrong with rules.
     found: Vec<FieldError>,
     costs: Costs,
 }
 
-/// What is known of the values of a node from what is around them.
+/// The context that a schema node inherits from its ancestors.
 #[derive(Clone, Copy)]
 struct Around<'a> {
-    /// How expressions see them.
+    /// The node's CEL type.
     seen: Option<&'a Declared>,
     above: Above<'a>,
-    /// How many there can be in an object, if the schema says it.
+    /// The maximum cardinality, if the schema bounds it.
     count: Option<u64>,
-    /// The part of the schema whose old values are not found again.
+    /// The path of the outermost list whose items cannot be correlated with old ones.
     unfound: Option<&'a str>,
 }
 
-/// The value around another one.
+/// The parent of a schema node.
 #[derive(Clone, Copy)]
 enum Above<'a> {
-    /// No rule is about it.
+    /// No rule applies to it.
     Free,
-    /// Expressions do not see it.
+    /// It is not exposed to CEL.
     Unseen,
-    /// They see it; this is the extent of the inner value, if they see that there.
+    /// It is exposed; holds the child's size estimate, if the child is exposed too.
     Seen(Option<&'a Extent>),
 }
 
-/// The values that rules are about.
+/// The value that a rule sees as `self`.
 struct About<'a> {
     kind: Type,
     extent: &'a Extent,
-    /// How many there can be in an object.
+    /// The maximum cardinality.
     count: u64,
     unfound: Option<&'a str>,
 }
 
-/// All that is wrong with the rules of a schema, whose root is an embedded object.
+/// Validates the rules of a schema whose root is marked as an embedded resource.
 ///
-/// `usable`: nothing is wrong with its defaults; otherwise only the fields are looked at that rules name.
+/// `usable`: its defaults are valid; otherwise only `fieldPath` is checked.
 pub(super) fn check(
     path: &mut Path,
     root: &Node,
@@ -112,7 +108,7 @@ impl Rules<'_> {
         };
         self.parts(path, node, around, if is_free { None } else { Some(extent) });
         self.places(path, node);
-        // What is wrong with the schema itself would only be told again in other words.
+        // Compiling against an invalid schema would only repeat its errors in other words.
         if node.rules.is_empty() || self.places.len() > places || !self.usable {
             return;
         }
@@ -129,7 +125,7 @@ impl Rules<'_> {
         }
     }
 
-    /// Walks the parts of a value; `extent` is its own, if a rule is about it.
+    /// Walks the children of a node; `extent` is the node's size estimate, if a rule applies to it.
     fn parts(&mut self, path: &mut Path, node: &Node, around: Around, extent: Option<Option<&Extent>>) {
         let count = around.count.and_then(|count| Some(count.saturating_mul(times(node)?)));
         let seen = around.seen;
@@ -163,7 +159,7 @@ impl Rules<'_> {
         }
     }
 
-    /// Checks the fields that the rules of a node say errors are about.
+    /// Checks the `fieldPath` of each rule of a node.
     fn places(&mut self, path: &mut Path, node: &Node) {
         let is_wrong = |rule: &Rule| !rule.at.is_empty() && field(&rule.at, node).is_none();
         for (at, rule) in node.rules.iter().enumerate().filter(|(_, rule)| is_wrong(rule)) {
@@ -173,7 +169,7 @@ impl Rules<'_> {
         }
     }
 
-    /// The same for all nodes inside of what only adds to the conditions of a value.
+    /// Checks `fieldPath` in all nodes below an `allOf`.
     fn all_places(&mut self, path: &mut Path, node: &Node) {
         for (name, field) in &node.properties {
             path.field("properties", |path| path.key(name, |path| self.all_places(path, field)));
@@ -218,7 +214,7 @@ impl Rules<'_> {
         }
     }
 
-    /// The expression for the message of a rule that can be used itself.
+    /// Checks the `messageExpression` of a rule that compiled.
     fn message(&mut self, path: &mut Path, rule: &Rule, about: &About) {
         let environment = self.environment(self.known.messages.contains(&rule.telling), rule, about);
         let place = path.of_field("messageExpression");
@@ -235,7 +231,7 @@ impl Rules<'_> {
         }
     }
 
-    /// What an expression can name; one that is `known` may use what only this version has.
+    /// The CEL environment. A preexisting (`known`) expression may use features that only this version has.
     fn environment(&self, known: bool, rule: &Rule, about: &About) -> Environment {
         let kind = about.kind.clone();
         let old = if rule.optional { Type::Optional(Arc::new(kind.clone())) } else { kind.clone() };
@@ -249,7 +245,7 @@ impl Rules<'_> {
     }
 }
 
-/// By how much a value multiplies its parts; none if the schema does not say it.
+/// The maximum number of a node's items or entries; none if unbounded.
 fn times(node: &Node) -> Option<u64> {
     let conditions = node.conditions.as_deref();
     let most = match (node.kind, &node.others) {

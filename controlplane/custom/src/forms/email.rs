@@ -1,4 +1,4 @@
-//! Addresses of mail, as Go reads them.
+//! Email addresses, as Go parses them.
 //!
 //! # Invariants
 //! - No recursion deeper than a group of addresses.
@@ -15,7 +15,7 @@ pub(super) fn is_address(text: &str) -> bool {
     reader.addresses(true) == Some(1) && reader.skip_comments().is_some() && reader.rest.is_empty()
 }
 
-/// What is left of the text. A method gives nothing where the text is wrong.
+/// The unparsed rest of the input. Methods return `None` on a syntax error.
 #[derive(Clone, Copy)]
 struct Reader<'t> {
     rest: &'t str,
@@ -109,7 +109,7 @@ impl<'t> Reader<'t> {
         (!atom.is_empty()).then_some(atom)
     }
 
-    /// Passes a quoted text; gives its length.
+    /// Consumes a quoted string; returns its length.
     fn quoted(&mut self) -> Option<usize> {
         let mut letters = self.rest.char_indices().skip(1);
         let mut length = 0;
@@ -130,7 +130,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// Passes the words of a name: one at least.
+    /// Consumes a display name of at least one word.
     fn phrase(&mut self) -> Option<()> {
         let mut words = 0;
         loop {
@@ -167,7 +167,7 @@ impl<'t> Reader<'t> {
         Some(())
     }
 
-    /// Passes the rest of a comment, which can have others in it.
+    /// Consumes the rest of a comment; comments nest.
     fn comment(&mut self) -> Option<&'t str> {
         let (mut depth, mut escaped) = (1, false);
         for (at, letter) in self.rest.char_indices() {
@@ -192,7 +192,7 @@ fn is_dotted(atom: &str) -> bool {
     !atom.starts_with('.') && !atom.ends_with('.') && !atom.contains("..")
 }
 
-/// A word that says its own encoding, `=?utf-8?q?a?=`, must have one that Go knows.
+/// An encoded word, `=?utf-8?q?a?=`, must use a charset that Go knows.
 fn readable(word: &str) -> Option<()> {
     let inner = word.strip_prefix("=?").and_then(|word| word.strip_suffix("?="));
     let parts: Vec<&str> = inner.unwrap_or_default().split('?').collect();

@@ -1,9 +1,7 @@
-//! Formats that a schema can name.
-//!
-//! Owns [`Form`] and what fits each.
+//! The values of a schema's `format`, and their checks.
 //!
 //! # Invariants
-//! - A format that upstream does not know for a type stands for nothing.
+//! - A format that upstream does not support for a type is ignored.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/validation/formats.go`; k8s.io/kube-openapi `pkg/validation/strfmt`.
 
@@ -27,11 +25,10 @@ pub(crate) enum Form {
     Int64,
     Float,
     Double,
-    /// A format of texts.
     Text(TextForm),
 }
 
-/// Formats of texts.
+/// The formats of strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TextForm {
     BsonObjectId,
@@ -57,12 +54,12 @@ pub(crate) enum TextForm {
     Ssn,
     Uri,
     Uuid,
-    /// A UUID that says its version.
+    /// A UUID of a given version.
     UuidOf(u8),
 }
 
 impl Form {
-    /// The format of a type; none if it stands for nothing there.
+    /// Looks up a format; none if it is unsupported for the type.
     pub(crate) fn read(kind: Kind, int_or_string: bool, name: &str) -> Option<Form> {
         match (kind, name) {
             _ if int_or_string => TextForm::named(name).map(Form::Text),
@@ -110,7 +107,6 @@ impl TextForm {
         })
     }
 
-    /// Whether a text has the form.
     pub(crate) fn fits(self, text: &str) -> bool {
         match self {
             TextForm::BsonObjectId => text.len() == 24 && text.bytes().all(|byte| byte.is_ascii_hexdigit()),
@@ -144,7 +140,7 @@ impl TextForm {
     }
 }
 
-/// What the bits after the last byte say does not count.
+/// Trailing bits are ignored.
 fn is_base64(text: &str) -> bool {
     let digits = text.trim_end_matches('=');
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
@@ -154,7 +150,7 @@ fn is_base64(text: &str) -> bool {
         && digits.bytes().all(is_digit)
 }
 
-/// The version is the thirteenth digit; some versions say more in the seventeenth.
+/// The version is the thirteenth digit; versions 4 and 5 also fix the variant in the seventeenth.
 fn is_uuid_of(text: &str, version: u8) -> bool {
     let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b'-').collect();
     let is_known = version == b'3' || digits.get(16).is_some_and(|digit| b"89abAB".contains(digit));
@@ -176,7 +172,7 @@ fn is_hostname(text: &str) -> bool {
                 && domain.chars().count() > 1
                 && !parts.split('.').any(|part| part.ends_with('-'))
         }
-        // One name alone has a dash after its first letter or none.
+        // A single label may have a dash only after its first letter.
         None => text
             .char_indices()
             .filter(|(_, letter)| *letter == '-')

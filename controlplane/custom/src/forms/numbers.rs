@@ -1,6 +1,4 @@
-//! Numbers of cards, books and people.
-//!
-//! Owns their forms and check digits.
+//! The formats `creditcard`, `isbn` and `ssn`.
 //!
 //! Source: k8s.io/kube-openapi `pkg/internal/third_party/govalidator`.
 
@@ -12,7 +10,7 @@ fn digits(text: &str) -> impl DoubleEndedIterator<Item = u32> + '_ {
     text.chars().filter_map(|digit| digit.to_digit(10))
 }
 
-/// Whatever stands between the digits does not count.
+/// Characters between the digits are ignored.
 pub(super) fn is_credit_card(text: &str) -> bool {
     static KNOWN: LazyLock<Regex> = LazyLock::new(|| {
         let cards = [
@@ -32,7 +30,7 @@ pub(super) fn is_credit_card(text: &str) -> bool {
     KNOWN.is_match(&number) && sum.is_multiple_of(10)
 }
 
-/// The number of a book without spaces and dashes.
+/// An ISBN without spaces and dashes.
 fn book(text: &str) -> String {
     text.replace(['\t', '\n', '\x0c', '\r', ' ', '-'], "")
 }

@@ -1,7 +1,7 @@
-//! Items for which a comparison holds.
+//! JSONPath filters: `[?(...)]`.
 //!
 //! # Invariants
-//! - Values of different types are not compared, and whole numbers are another type than floats.
+//! - Values of different types are not comparable; integers and floats are different types.
 //!
 //! Source: k8s.io/client-go `util/jsonpath/jsonpath.go` (`evalFilter`), `third_party/forked/golang/template`.
 
@@ -43,7 +43,7 @@ fn passes(item: &Value, left: &[Step], right: Option<&(String, Vec<Step>)>) -> R
     Ok(match (&**operator, order) {
         ("==", order) => order.is_eq(),
         ("!=", order) => order.is_ne(),
-        // Truth values are equal or not, and nothing else.
+        // Booleans have no order.
         ("<" | "<=" | ">" | ">=", _) if matches!(&**one, Value::Bool(_)) => return Err(Unfit),
         ("<", order) => order.is_lt(),
         ("<=", order) => order.is_le(),

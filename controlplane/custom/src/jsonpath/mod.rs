@@ -1,10 +1,8 @@
-//! Paths into objects, as kubectl and definitions write them: `.status.conditions[?(@.type=="Ready")].status`.
-//!
-//! Owns [`JsonPath`] and what it finds.
+//! JSONPath as in kubectl and printer columns: `.status.conditions[?(@.type=="Ready")].status`.
 //!
 //! # Invariants
-//! - What upstream finds in the order of chance stands in the order of names here.
-//! - The work has a limit, since `..` finds parts more than once.
+//! - Where upstream iterates a map in random order, results are sorted by key.
+//! - The number of results is capped, since `..` visits values more than once.
 //!
 //! Source: k8s.io/client-go `util/jsonpath`.
 
@@ -15,7 +13,7 @@ use std::borrow::Cow;
 
 use keelson_schema::Value;
 
-/// Parts that a path may find at most, on its way too.
+/// Cap on results, intermediate ones included.
 const PARTS_MOST: usize = 100_000;
 
 /// A path, or a text with paths in braces.
@@ -33,7 +31,7 @@ enum Part {
 /// A step into a value.
 #[derive(Debug)]
 enum Step {
-    /// Not a step: the text itself.
+    /// A string literal.
     Text(String),
     Int(i64),
     Float(f64),
@@ -43,14 +41,14 @@ enum Step {
     /// The items for which a comparison holds.
     Filter {
         left: Vec<Step>,
-        /// An operator, and what is compared with; none if something must be there.
+        /// The operator and right operand; none for an existence test.
         right: Option<(String, Vec<Step>)>,
     },
     /// All entries or items.
     Each,
-    /// The value and all that is in it.
+    /// The value and all its descendants.
     Deep,
-    /// What any of these finds.
+    /// The results of all these paths.
     Union(Vec<Vec<Step>>),
     /// `range` and `end`, which make no sense outside of templates.
     Word,
@@ -66,10 +64,10 @@ struct Slice {
     is_index: bool,
 }
 
-/// A part of an object, or a value of the path's own.
+/// A part of the object, or a literal of the path.
 type Found<'v> = Cow<'v, Value>;
 
-/// Something that a path cannot be asked of.
+/// The path cannot be evaluated on the value.
 #[derive(Debug)]
 struct Unfit;
 
@@ -77,12 +75,12 @@ impl JsonPath {
     /// Reads a path.
     ///
     /// # Errors
-    /// It is none.
+    /// A syntax error.
     pub(crate) fn read(text: &str) -> Result<JsonPath, String> {
         Ok(JsonPath { parts: parse::template(text)? })
     }
 
-    /// The first thing that the first part finds; none if it finds nothing, or the path does not fit the object.
+    /// The first result of the template's first part; none if there is none or evaluation fails.
     pub(crate) fn first<'v>(&self, object: &'v Value) -> Option<Found<'v>> {
         let mut first = None;
         for (at, part) in self.parts.iter().enumerate() {
@@ -142,7 +140,7 @@ fn field<'v>(value: Found<'v>, name: &str) -> Option<Found<'v>> {
     }
 }
 
-/// What is directly in a value; of a text its bytes.
+/// The direct children of a value; for a string, its bytes.
 fn parts(value: Found<'_>) -> Vec<Found<'_>> {
     match value {
         Cow::Borrowed(Value::Object(object)) => {
@@ -158,7 +156,7 @@ fn parts(value: Found<'_>) -> Vec<Found<'_>> {
     }
 }
 
-/// Everything that has something in it.
+/// Collects the value and its descendants, except leaves.
 fn deep<'v>(value: Found<'v>, found: &mut Vec<Found<'v>>) -> Result<(), Unfit> {
     let parts = parts(value.clone());
     if parts.is_empty() {

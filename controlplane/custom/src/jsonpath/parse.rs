@@ -1,4 +1,4 @@
-//! From the text of a path to its steps.
+//! The JSONPath parser.
 //!
 //! Source: k8s.io/client-go `util/jsonpath/parser.go`.
 
@@ -39,13 +39,13 @@ struct Reader<'t> {
     rest: &'t str,
 }
 
-/// What ends a name.
+/// Whether a character terminates a name.
 fn is_end(letter: char) -> bool {
     " \t\r\n.,[]$@{}".contains(letter)
 }
 
 impl<'t> Reader<'t> {
-    /// Takes what stands before a position.
+    /// Consumes the input up to `end`.
     fn take(&mut self, end: usize) -> &'t str {
         let (taken, rest) = self.rest.split_at(end);
         self.rest = rest;
@@ -97,7 +97,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// A name, in which a backslash takes the next letter for what it is.
+    /// A field name; a backslash escapes the next character.
     fn field(&mut self) -> Step {
         let mut escaped = false;
         let end = self.rest.find(|letter| match letter {
@@ -168,7 +168,7 @@ impl<'t> Reader<'t> {
         static COMPARISON: LazyLock<Regex> =
             LazyLock::new(|| Regex::new("^([^!<>=]+)([!<>=]+)(.+?)$").expect("a pattern"));
         self.take(3);
-        // A parenthesis ends it that stands in no quotes; a first quote has to be closed by its like.
+        // An unquoted parenthesis ends the filter; the first quote must be closed by the same character.
         let (mut quote, mut closed, mut before) = (None, false, '(');
         let end = self.rest.find(|letter| {
             match (letter, quote) {

@@ -1,4 +1,4 @@
-//! What a schema wants of a value beside its type.
+//! Reads the value validations of a schema.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/validation/validation.go` (`ConvertJSONSchemaProps`).
 
@@ -8,10 +8,10 @@ use super::{kind, node, plain};
 use crate::forms::Form;
 use crate::node::{Bound, Conditions, Format, Node, Pattern};
 
-/// What is said of a value; none if nothing is.
+/// The constraints of a schema; none if it has none.
 ///
 /// # Errors
-/// An alternative has a schema that cannot be read.
+/// A junctor holds an unsupported schema.
 pub(super) fn read(schema: &Object) -> Result<Option<Box<Conditions>>, String> {
     const NAMES: [&str; 21] = [
         "format",

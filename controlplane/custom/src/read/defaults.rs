@@ -1,8 +1,8 @@
-//! Defaults that a schema has, without the fields that it does not have.
+//! Pruning of a schema's defaults.
 //!
 //! # Invariants
-//! - A default is looked at where it will stand, since what is around it decides: metadata have the fields of all metadata, and
-//!   some objects keep what they do not know.
+//! - A default is pruned inside its surrounding object, since the context decides: metadata has the fields of ObjectMeta, and
+//!   some objects preserve unknown fields.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting` (`prune.go`, `surroundingobject.go`).
 
@@ -18,14 +18,14 @@ pub(crate) enum Step {
     Item,
 }
 
-/// Drops from all defaults what the schema does not have.
+/// Drops unknown fields from all defaults.
 pub(crate) fn settle(root: &mut Node) {
     let mut settled = Vec::new();
     each(root, &mut Vec::new(), &mut |path, default| settled.push(alone(root, path, default)));
     replace(root, &mut settled.into_iter());
 }
 
-/// Whether [`settle`] would change nothing.
+/// Whether [`prune_defaults`] would change nothing.
 pub(crate) fn are_settled(root: &Node) -> bool {
     let mut settled = true;
     each(root, &mut Vec::new(), &mut |path, default| {
@@ -34,7 +34,7 @@ pub(crate) fn are_settled(root: &Node) -> bool {
     settled
 }
 
-/// Calls `visit` with every default and the way to it.
+/// Calls `visit` with every default and its path.
 fn each(node: &Node, path: &mut Vec<Step>, visit: &mut dyn FnMut(&[Step], &Value)) {
     if let Some(default) = &node.default {
         visit(path, default);
@@ -55,7 +55,7 @@ fn each(node: &Node, path: &mut Vec<Step>, visit: &mut dyn FnMut(&[Step], &Value
     }
 }
 
-/// Gives all defaults other values, in the order in which [`each`] comes to them.
+/// Replaces all defaults, in the order in which [`each`] visits them.
 fn replace(node: &mut Node, defaults: &mut dyn Iterator<Item = Option<Value>>) {
     if node.default.is_some() {
         node.default = defaults.next().flatten();
@@ -77,10 +77,10 @@ pub(crate) fn around(path: &[Step], value: Value) -> Value {
     })
 }
 
-/// What is left of a default in an object that has nothing else.
+/// Prunes a default inside an otherwise empty object.
 fn alone(root: &Node, path: &[Step], default: &Value) -> Option<Value> {
     let Value::Object(mut object) = around(path, default.clone()) else { return None };
-    // Lenient, it refuses nothing.
+    // Lenient coercion cannot fail.
     let _ = embedded::coerce(root, &mut object, true);
     prune::unknown(root, &mut object);
     let inside = |value: Value, step: &Step| match (value, step) {

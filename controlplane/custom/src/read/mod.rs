@@ -1,4 +1,4 @@
-//! From the schema in a definition to its nodes.
+//! Converts a CRD's `openAPIV3Schema` to a structural schema.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/convert.go`.
 
@@ -11,7 +11,7 @@ use keelson_schema::{Object, Text, Value};
 use crate::node::{Kind, ListType, Node, Others};
 use crate::rules::Rule;
 
-/// What no schema of a custom resource can say, in the order of upstream's checks.
+/// Unsupported keywords and their names in errors, in the order of upstream's checks.
 const REFUSED: [(&str, &str); 7] = [
     ("id", "id"),
     ("$schema", "schema"),
@@ -25,7 +25,7 @@ const REFUSED: [(&str, &str); 7] = [
 /// The node of a schema.
 ///
 /// # Errors
-/// Why there is none, in upstream's words.
+/// Upstream's message for an unsupported schema.
 pub(crate) fn node(schema: &Object) -> Result<Node, String> {
     if let Some((_, told)) = REFUSED.iter().find(|(name, _)| says(schema.get(name))) {
         return Err(format!("OpenAPIV3Schema '{told}' is not supported"));
@@ -94,7 +94,7 @@ fn kind(name: &str) -> Kind {
     }
 }
 
-/// JSON that a definition keeps as it was written, as a tree.
+/// Decodes a value that the CRD holds as raw JSON.
 pub(crate) fn plain(value: &Value) -> Result<Value, String> {
     match value {
         Value::Raw(raw) => decode_any(raw),

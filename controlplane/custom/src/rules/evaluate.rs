@@ -1,6 +1,4 @@
-//! The rules of one value.
-//!
-//! Owns how a rule is evaluated, and what is told if it is broken.
+//! Evaluates the CEL rules of one value and builds their errors.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/validation.go` (`validateExpressions`,
 //! `evalMessageExpression`).
@@ -17,12 +15,12 @@ use crate::check::path::Path;
 use crate::check::shown;
 use crate::node::Kind;
 
-/// The longest message that a rule can make.
+/// Limit on the result of a `messageExpression`.
 const MESSAGE_BYTES_MOST: usize = 5 << 10;
 const TOO_DEAR: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
-/// What a rule can name.
+/// The variables `self` and `oldSelf`.
 struct Selves<'a> {
     new: Cel<'a>,
     old: Option<Cel<'a>>,
@@ -67,7 +65,7 @@ impl Judge<'_> {
             match rule.ready(place.is, &declared, &self.sight.environment) {
                 Err(why) => self.errors.push(invalid(path.told(), format!("rule compile error: {why}"))),
                 Ok(None) => {}
-                // What compares with before holds where there was nothing, unless it says what then.
+                // A transition rule is skipped without an old value, unless `optionalOldSelf` is set.
                 Ok(Some(ready)) if ready.names_old && selves.old.is_none() && !rule.optional => {}
                 Ok(Some(ready)) => self.rule(path, rule, ready, place, value, before, &selves, &invalid)?,
             }
@@ -75,7 +73,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    #[expect(clippy::too_many_arguments, reason = "a rule, its value, and what both are told by")]
+    #[expect(clippy::too_many_arguments, reason = "a rule, its value, and the context for its errors")]
     fn rule<'a>(
         &mut self,
         path: &mut Path,
@@ -145,10 +143,10 @@ impl Judge<'_> {
         }
     }
 
-    /// What the rule's own expression says of a broken rule; none if that is no message.
+    /// Evaluates `messageExpression`; none if the result is not a usable message.
     ///
     /// # Errors
-    /// It cost too much.
+    /// A cost limit is exceeded.
     fn message(&mut self, message: &Program, rule: &Rule, selves: &Selves) -> Result<Option<String>, String> {
         let evaluation = message.run(selves, COST_MOST);
         let Some(left) = self.left.checked_sub(evaluation.cost) else {
@@ -171,7 +169,7 @@ impl Judge<'_> {
     }
 }
 
-/// The error for a broken rule; some kinds of errors show no value, and one tells nothing else.
+/// The error for a failed rule. Only `Invalid` and `Duplicate` show the value; `Duplicate` has no detail.
 fn broken(fault: Fault, path: String, shown: Option<String>, detail: String) -> FieldError {
     match (fault, shown) {
         (Fault::Duplicate, Some(shown)) => FieldError::of(fault, path, shown, ""),

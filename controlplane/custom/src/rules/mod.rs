@@ -1,10 +1,8 @@
-//! Rules of a schema, in CEL.
-//!
-//! Owns [`Judge`], which walks an object and evaluates the rules of its parts.
+//! Validation of an object by the CEL rules of its schema (`x-kubernetes-validations`).
 //!
 //! # Invariants
-//! - All rules of an object together cost no more than [`COST_MOST`].
-//! - A part that broke a rule before and is unchanged is warned about, unless the rule compares with what was before.
+//! - All rules of an object together cost no more than [`COST_BUDGET`].
+//! - A failed rule on an unchanged value is ratcheted to a warning, unless it is a transition rule.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/cel/validation.go`; k8s.io/apiserver `pkg/apis/cel/config.go`.
 
@@ -22,45 +20,44 @@ use crate::check::past::{Keyed, Past, Sameness};
 use crate::check::path::Path;
 use crate::node::Node;
 
-/// What all rules of an object may cost.
+/// The runtime cost budget of one object.
 pub(crate) const COST_MOST: u64 = 10_000_000;
 
-/// No more rules are evaluated: they cost too much.
+/// A cost limit is exceeded; no more rules are evaluated.
 struct Spent;
 
-/// A walk of an object that evaluates rules.
+/// Walks an object and evaluates its rules.
 pub(crate) struct Judge<'s> {
     sight: &'s Sight,
     same: &'s mut Sameness,
     left: u64,
-    /// What breaks a rule.
     pub(crate) errors: Vec<FieldError>,
-    /// What breaks one and is forgiven.
+    /// Failures on unchanged values, which become warnings.
     pub(crate) forgiven: Vec<FieldError>,
 }
 
-/// Where rules are: those of a schema, or of an alternative that adds to it.
+/// The schemas of the current value.
 #[derive(Clone, Copy)]
 struct Place<'a> {
-    /// The schema that says the rules.
+    /// The structural node itself, or one of its `allOf` schemas.
     says: &'a Node,
-    /// The schema that says what the value is.
+    /// The node that gives the value's type.
     is: &'a Node,
-    /// The same, as expressions have it.
+    /// That type in CEL.
     seen: &'a Declared,
 }
 
-/// The old value, and the part of the old object that an unchanged part of the new one is compared with.
+/// The value of `oldSelf`, and the correlated value for ratcheting.
 #[derive(Clone, Copy, Default)]
 struct Before<'a> {
     old: Option<&'a Value>,
     now: Option<Past<'a>>,
-    /// The innermost part around this one that had a past.
+    /// The nearest ancestor that has a correlated old value.
     around: Option<(&'a Value, Past<'a>)>,
 }
 
 impl<'a> Before<'a> {
-    /// What was before a part of `value`.
+    /// Descends to a child of `value`.
     fn part(self, value: &'a Value, old: Option<&'a Value>, past: Option<Past<'a>>) -> Before<'a> {
         match self.now {
             Some(now) => Before { old, now: past, around: Some((value, now)) },
@@ -70,7 +67,7 @@ impl<'a> Before<'a> {
 
     fn field(self, value: &'a Value, name: &str) -> Before<'a> {
         let old = self.old.and_then(Value::as_object).and_then(|old| old.find(name));
-        // Both versions of an object say the same of these, whatever they were.
+        // Never ratcheted: the old object has the same values here as the new one, whatever was stored.
         if self.now.is_some() && self.around.is_none() && matches!(name, "apiVersion" | "kind") {
             return Before { old, ..Before::default() };
         }
@@ -79,7 +76,7 @@ impl<'a> Before<'a> {
 }
 
 impl<'s> Judge<'s> {
-    /// `left`: what all rules may cost.
+    /// `left`: the cost budget.
     pub(crate) fn new(sight: &'s Sight, same: &'s mut Sameness, left: u64) -> Judge<'s> {
         let (errors, forgiven) = (Vec::new(), Vec::new());
         Judge { sight, same, left, errors, forgiven }
@@ -96,7 +93,7 @@ impl<'s> Judge<'s> {
             self.value(&mut Path::default(), place, object, Before { old, now, around: None });
     }
 
-    /// Evaluates all rules for a value that nothing is forgiven for; gives what may still be spent, if that is anything.
+    /// Evaluates all rules for a value; returns the remaining budget, none if it is exceeded.
     pub(crate) fn alone<'a>(
         &mut self,
         path: &mut Path,
@@ -124,7 +121,7 @@ impl<'s> Judge<'s> {
         let before = Before { old: before.old.filter(|old| **old != Value::Null), ..before };
         self.rules(path, place, value, before)?;
         for says in place.says.conditions.iter().flat_map(|conditions| &conditions.all_of) {
-            // What is said here is not forgiven for being unchanged itself.
+            // Rules under `allOf` are not ratcheted by the value's own correlation.
             self.value(path, Place { says, ..place }, value, Before { now: None, ..before })?;
         }
         match value {

@@ -1,6 +1,4 @@
-//! A rule of a schema, in CEL.
-//!
-//! Owns [`Rule`] and how it is made ready.
+//! One entry of `x-kubernetes-validations`, and its compilation.
 //!
 //! # Invariants
 //! - A rule is compiled once, when the first object needs it.
@@ -22,24 +20,22 @@ pub(crate) struct Rule {
     pub(crate) written: Object,
     pub(crate) text: String,
     message: String,
-    /// An expression for the message.
     pub(crate) telling: String,
-    /// The field that errors are told of, from where the rule stands.
+    /// Relative to the rule's value.
     pub(crate) at: String,
     pub(super) fault: Fault,
-    /// Whether the old value is an optional one, and the rule holds for new objects too.
+    /// `oldSelf` is an optional, and the rule also runs without an old value.
     pub(crate) optional: bool,
     ready: OnceLock<Result<Option<Ready>, String>>,
 }
 
-/// A rule that can be evaluated.
 #[derive(Debug)]
 pub(super) struct Ready {
     pub(super) program: Program,
     pub(super) message: Option<Program>,
-    /// Whether it compares with what was before.
+    /// Whether it is a transition rule.
     pub(super) names_old: bool,
-    /// The field that errors are told of; empty if it is the value itself.
+    /// The resolved `fieldPath`; empty for the value itself.
     pub(super) at: String,
 }
 
@@ -63,7 +59,7 @@ impl Rule {
         }
     }
 
-    /// What stands for the rule in errors: its message, or itself.
+    /// The rule's name in errors: its message, or else its expression.
     pub(super) fn told(&self) -> &str {
         if self.message.is_empty() { self.text.trim() } else { self.message.trim() }
     }
@@ -78,7 +74,7 @@ impl Rule {
         keelson_schema::go::quoted(&self.telling)
     }
 
-    /// Makes the rule ready for values of a type; none if it says nothing.
+    /// Compiles the rule on first use; none if its expression is empty.
     pub(super) fn ready(
         &self,
         node: &Node,
@@ -99,7 +95,7 @@ impl Rule {
         if *compiled.checked.output() != Type::Bool {
             return Err("cel expression must evaluate to a bool".to_owned());
         }
-        // A message that cannot be made is not missed: the rule tells itself.
+        // A `messageExpression` that does not compile falls back to the static message.
         let message =
             environment.compile(&self.telling, &[Type::String]).ok().filter(|_| !self.telling.is_empty());
         Ok(Some(Ready {
@@ -130,7 +126,7 @@ pub(crate) fn field(path: &str, node: &Node) -> Option<String> {
         node = match &around.others {
             _ if is_named => Some(around.property(&name)?),
             Some(Others::Schema(other)) => Some(other),
-            // There may be such an entry, and nothing is known of it.
+            // The key is allowed, but has no schema.
             Some(Others::Allowed(_)) => None,
             None => return None,
         };

@@ -1,10 +1,8 @@
-//! What rules see of objects.
-//!
-//! Owns [`Sight`], a schema as expressions have it.
+//! The CEL type declarations of a structural schema.
 //!
 //! # Invariants
-//! - Made once for a schema, when the first object needs it.
-//! - What identifies an object is seen whatever the schema says.
+//! - Built once per schema, on first use.
+//! - A resource always exposes `apiVersion`, `kind`, `metadata.name` and `metadata.generateName`.
 //!
 //! Source: k8s.io/apiserver `pkg/cel/common/schemas.go`; k8s.io/apiextensions-apiserver
 //! `pkg/apiserver/schema/cel/model/schemas.go`.
@@ -14,7 +12,7 @@ use keelson_schema::Text;
 
 use crate::node::{Kind, ListType, Node};
 
-/// A schema as expressions have it.
+/// The CEL types of a schema.
 #[derive(Debug)]
 pub(crate) struct Sight {
     pub(crate) declared: Declared,
@@ -23,7 +21,7 @@ pub(crate) struct Sight {
 }
 
 impl Sight {
-    /// `of_kubernetes`: the values are objects of Kubernetes, with metadata.
+    /// `is_resource_root`: the value has type and object metadata.
     pub(crate) fn of(root: &Node, of_kubernetes: bool) -> Sight {
         let declared = declared(root, of_kubernetes, "object");
         let environment = Environment::new(Age::Stored).with_declared(&declared);
@@ -90,7 +88,7 @@ fn object(node: &Node, of_kubernetes: bool, path: &str) -> Declared {
     Declared::Object { name: path.into(), fields }
 }
 
-/// Whether the schema itself has all that rules always see.
+/// Whether the schema itself declares all the metadata fields that CEL always exposes.
 pub(crate) fn identifies_itself(node: &Node) -> bool {
     let is_text = |node: &Node, name| node.property(name).is_some_and(|node| node.kind == Kind::String);
     let names_itself = |metadata: &Node| {

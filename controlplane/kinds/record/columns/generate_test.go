@@ -21,7 +21,7 @@ type generator struct{ *rand.Rand }
 
 func pick[T any](g *generator, from ...T) T { return from[g.Intn(len(from))] }
 
-// An object of a kind: as clients write it, and as upstream holds it.
+// An object of a kind, as JSON and in upstream's internal version.
 func (g *generator) object(kind schema.GroupVersionKind) (json.RawMessage, runtime.Object) {
 	for {
 		made, err := legacyscheme.Scheme.New(kind)
@@ -30,7 +30,7 @@ func (g *generator) object(kind schema.GroupVersionKind) (json.RawMessage, runti
 		made.GetObjectKind().SetGroupVersionKind(kind)
 		body, err := json.Marshal(made)
 		check(err)
-		// Read again, so that what JSON does not tell apart is one.
+		// Decoded again, so that values with the same JSON are equal.
 		again, err := legacyscheme.Scheme.New(kind)
 		check(err)
 		check(json.Unmarshal(body, again))
@@ -127,7 +127,7 @@ var narrow = map[string]string{
 	"LoadBalancerIngress": "IP Hostname",
 }
 
-// What texts say, by the field they stand in; where the owner matters, behind its type.
+// String values by field name, prefixed with the type where that matters.
 var texts = map[string]string{
 	"Phase":                           "Pending Running Succeeded Failed Unknown",
 	"PodStatus.Reason":                "- - - NodeLost Evicted",

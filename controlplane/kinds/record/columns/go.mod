@@ -1,4 +1,4 @@
-// What upstream's printers make of objects, as data for tests. Run by hand: see main_test.go.
+// Records upstream's table output, as data for tests. Run by hand: see main_test.go.
 module keelson.dev/kinds/record/columns
 
 go 1.26.0

@@ -201,7 +201,7 @@ func columns(table *metav1.Table) [][5]any {
 	return found
 }
 
-// The cells; behind them why the object is done with, if it is.
+// The cells, followed by the reason of the row's Completed condition, if any.
 func rows(table *metav1.Table) [][]any {
 	found := [][]any{}
 	for _, row := range table.Rows {
@@ -220,5 +220,5 @@ func check(err error) {
 	}
 }
 
-// When the clock of a test stands still.
+// The time of the test's frozen clock.
 var now = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)

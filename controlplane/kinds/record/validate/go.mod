@@ -1,4 +1,4 @@
-// What upstream refuses, as data for the tests of this crate. Run by hand: see main.go.
+// Records upstream's validation errors, as data for the tests of this crate. Run by hand: see main.go.
 module keelson.dev/kinds/record/validate
 
 go 1.26.0

@@ -17,7 +17,7 @@ import (
 )
 
 // The types upstream validates are internal ones, and errors show their values as JSON: Go's names, all fields. Here is
-// how each of their fields is called in the version that is stored.
+// how each of their fields is called in the storage version.
 type internals struct {
 	lines map[string][]string
 }

@@ -88,7 +88,7 @@ import (
 	"k8s.io/kubernetes/pkg/registry/storagemigration/storagemigration"
 )
 
-// What a kind's registry does before it stores.
+// The part of a registry strategy that runs before an object is stored.
 type strategy interface {
 	rest.RESTCreateStrategy
 	rest.RESTUpdateStrategy
@@ -167,7 +167,7 @@ var strategies = map[string]strategy{
 	"VolumeAttributesClass":            volumeattributesclass.Strategy,
 }
 
-// A part of objects that is written by itself: the name of the subresource, the field it is about.
+// A subresource: its name and the field that it writes.
 type subresource struct {
 	name, field string
 	strategy    rest.RESTUpdateStrategy

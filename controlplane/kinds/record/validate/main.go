@@ -1,9 +1,10 @@
-// Record prints what Kubernetes' own registries say of objects with faults: errors in their order, and warnings. The
-// tests of keelson-kinds replay it.
+// Record prints how Kubernetes' own registries validate invalid objects: errors in their order, and warnings. The tests of
+// keelson-kinds replay it.
 //
 //	cd controlplane/kinds/record/validate && go run . seeds ../../tests/recorded/validation ../../data
 //
-// Each file of seeds becomes a recording, so that new seeds leave the others as they are. Objects come from a fixed seed, so that a new version of the packages shows up as a difference of answers alone.
+// Each file of seeds becomes a recording, so that new seeds leave the others as they are. Objects come from a fixed seed, so that
+// a new version of the packages shows up as a difference of results alone.
 package main
 
 import (
@@ -44,7 +45,7 @@ const writes = 30
 
 // A line of the recording. An error is its reason, its field and its text.
 type line struct {
-	// The group the request names, if the object is kept under another.
+	// The group of the request, if the object is stored under another.
 	Group string `json:"group,omitempty"`
 	// The subresource that is written, if it is not the object itself.
 	Part     string          `json:"part,omitempty"`
@@ -155,8 +156,7 @@ func record(from, to string) {
 	}
 }
 
-// What is said of an object, as it is after defaults and preparation; nothing if it cannot be read or if the order of
-// the errors is a matter of chance.
+// Validates an object after defaulting and preparation; nil if it does not decode or the order of the errors is random.
 func judge(old, made map[string]any, part *subresource) *line {
 	first := judgeOnce(old, made, part)
 	for range 4 {
@@ -254,14 +254,14 @@ func decoded(from map[string]any) (apiruntime.Object, *schemaKind, error) {
 	return legacyscheme.Codecs.UniversalDecoder().Decode(text, nil, nil)
 }
 
-// An object as it is written, and what is read of that: empty lists are lost on the way, and defaults may be added.
+// An object as stored, and decoded again: empty lists are lost on the way, and defaults may be added.
 func kept(object apiruntime.Object, kind schemaKind) (json.RawMessage, apiruntime.Object) {
 	again, _, err := legacyscheme.Codecs.UniversalDecoder().Decode(written(object, kind), nil, nil)
 	check(err)
 	return written(again, kind), again
 }
 
-// An object in the version that is stored.
+// An object in the storage version.
 func written(object apiruntime.Object, kind schemaKind) json.RawMessage {
 	var text bytes.Buffer
 	if kind.Kind == "Event" {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// What stands in objects, by the field above it: what one seed has, another can be given.
+// The values of all seeds, by parent field, so that one seed can borrow from another.
 type parts map[string]map[string][]any
 
 func (p parts) learn(name string, value any) {
@@ -58,7 +58,7 @@ type generator struct {
 	known parts
 }
 
-// A place of an object: how to read it is known, so only what may happen to it is kept.
+// A position in an object, with the mutations that are possible there.
 type place struct {
 	value any
 	set   func(any)
@@ -95,7 +95,7 @@ var texts = []any{"", "", "A_b", "-x", "a.b", "a b", "a/b", "/a/../b", "..", "x/
 	"é", strings.Repeat("a", 64), strings.Repeat("a", 254), "10.0.0.1", "::1", "150%", "TCP", "Always", "None"}
 var numbers = []any{-1, 0, 1, 2, 100, 65536, 2000000, int64(1) << 31}
 
-// Puts one fault into an object.
+// Applies one invalidating mutation to an object.
 func (g *generator) spoil(object map[string]any) {
 	var all []place
 	places("", object, &all, g.known, g)

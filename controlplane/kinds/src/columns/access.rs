@@ -1,6 +1,4 @@
-//! Who may what, and who says who they are.
-//!
-//! Owns the columns of role bindings and of the group `certificates.k8s.io`.
+//! Table columns of role bindings and of `certificates.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -101,7 +99,6 @@ const SIGNER: &str = concat!(
     "`spec.signerName`.",
 );
 
-/// Whom a binding gives what role.
 fn binding(binding: &Object, now: Now) -> Row {
     let subjects = |kind: &str| {
         let named = |subject| match kind {

@@ -1,6 +1,4 @@
-//! Who is asked before an object is stored.
-//!
-//! Owns the columns of the group `admissionregistration.k8s.io`.
+//! Table columns of `admissionregistration.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -86,7 +84,7 @@ fn binding(binding: &Object, now: Now) -> Row {
     [name(binding), text(binding, "spec.policyName"), said(parameters(binding)), age(binding, now)].into()
 }
 
-/// The object that a policy is given, or a selector of some, as Go prints the struct.
+/// The binding's `paramRef`: a name, or a selector as Go prints the struct.
 fn parameters(binding: &Object) -> String {
     let Some(reference) = part(binding, "spec.paramRef") else { return UNSET.to_owned() };
     match (word(reference, "namespace"), word(reference, "name"), part(reference, "selector")) {

@@ -1,9 +1,7 @@
-//! How long ago, in words that people read at a glance.
-//!
-//! Owns [`Now`] and the text of a duration.
+//! Human-readable durations, as in the Age column.
 //!
 //! # Invariants
-//! - Two or three digits that matter, as upstream.
+//! - Two or three significant digits, as upstream.
 //!
 //! Source: k8s.io/apimachinery `util/duration`.
 
@@ -21,7 +19,7 @@ impl Now {
         Now(instant(Some(text)).unwrap_or(Instant::ZERO))
     }
 
-    /// Whether a text is a time.
+    /// Whether a string parses as a timestamp.
     pub fn knows(self, then: &str) -> bool {
         time::parse(then, Precision::Second).is_ok()
     }
@@ -51,11 +49,11 @@ pub(super) fn seconds(count: i64) -> String {
 /// A time of an object; the zero time is none.
 pub(super) fn instant(text: Option<&str>) -> Option<Instant> {
     let text = text?;
-    // Both forms are read: the finer one has a fraction, which the other reader takes too.
+    // Also parses a MicroTime: the parser for seconds accepts a fraction.
     time::parse(text, Precision::Second).ok().filter(|found| *found != Instant::ZERO)
 }
 
-/// Nanoseconds; as in Go as many as there can be, where there are more.
+/// Nanoseconds, saturating as in Go.
 fn between(from: Instant, to: Instant) -> i64 {
     let seconds = to.seconds.saturating_sub(from.seconds);
     let nanos = i64::from(to.nanos) - i64::from(from.nanos);
@@ -71,7 +69,7 @@ fn human(nanos: i64) -> String {
         rest => format!("{many}{unit}{rest}{smaller}"),
     };
     match seconds {
-        // Clocks differ a little: what is to come within two seconds is now.
+        // Less than two seconds in the future counts as now, to allow for clock skew.
         ..-1 => "<invalid>".to_owned(),
         -1 => "0s".to_owned(),
         0..120 => format!("{seconds}s"),

@@ -1,6 +1,4 @@
-//! How many pods there are to be, and how many there must be.
-//!
-//! Owns the columns of HorizontalPodAutoscaler, Scale and PodDisruptionBudget.
+//! Table columns of HorizontalPodAutoscaler, Scale and PodDisruptionBudget.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -82,7 +80,7 @@ fn autoscaler(scaler: &Object, now: Now) -> Row {
     .into()
 }
 
-/// What is measured beside what is wanted. A measurement belongs to the metric at its position.
+/// Current and target value of each metric. Status and spec are matched by index.
 fn metrics(scaler: &Object) -> String {
     let measured = list(scaler, "status.currentMetrics");
     let metric =

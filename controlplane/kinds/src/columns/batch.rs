@@ -1,6 +1,4 @@
-//! Work that ends.
-//!
-//! Owns the columns of Job and CronJob.
+//! Table columns of Job and CronJob.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 

@@ -1,6 +1,4 @@
-//! The vocabulary of cells: what is read from an object, and what stands there where nothing is.
-//!
-//! Owns small functions from an object and a path to a [`Value`].
+//! Helpers that read a field of an object into a table cell.
 //!
 //! # Invariants
 //! - A missing field is Go's zero value, since upstream reads structs.
@@ -15,7 +13,7 @@ pub(super) const NONE: &str = "<none>";
 pub(super) const UNSET: &str = "<unset>";
 pub(super) const UNKNOWN: &str = "<unknown>";
 
-/// The value at a path with points between the names.
+/// The value at a dotted path.
 pub(super) fn at<'a>(object: &'a Object, path: &str) -> Option<&'a Value> {
     let (parents, last) = path.rsplit_once('.').unwrap_or(("", path));
     let parents = parents.split('.').filter(|name| !name.is_empty());
@@ -58,12 +56,11 @@ pub(super) fn part<'a>(object: &'a Object, path: &str) -> Option<&'a Object> {
     at(object, path).and_then(Value::as_object)
 }
 
-/// The entry of a map whose keys have points.
+/// The entry of a map whose keys contain dots.
 pub(super) fn entry<'a>(object: &'a Object, path: &str, key: &str) -> Option<&'a str> {
     part(object, path)?.str(key)
 }
 
-/// A cell with a string of our own.
 pub(super) fn said(text: impl AsRef<str>) -> Value {
     Value::from(text.as_ref())
 }
@@ -73,7 +70,7 @@ pub(super) fn name(object: &Object) -> Value {
     text(object, "metadata.name")
 }
 
-/// The time since the object was made.
+/// The time since the object was created.
 pub(super) fn age(object: &Object, now: Now) -> Value {
     since(object, "metadata.creationTimestamp", now)
 }
@@ -83,7 +80,7 @@ pub(super) fn since(object: &Object, path: &str, now: Now) -> Value {
     said(now.since(at(object, path).and_then(Value::as_str)))
 }
 
-/// The point in time at which the object was made.
+/// The creation timestamp.
 pub(super) fn created(object: &Object) -> Value {
     match word(object, "metadata.creationTimestamp") {
         "" => said("0001-01-01T00:00:00Z"),
@@ -96,12 +93,12 @@ pub(super) fn text(object: &Object, path: &str) -> Value {
     said(word(object, path))
 }
 
-/// A string, or other words if there is none or an empty one.
+/// A string, or `otherwise` if it is missing or empty.
 pub(super) fn text_or(object: &Object, path: &str, otherwise: &str) -> Value {
     said(Some(word(object, path)).filter(|text| !text.is_empty()).unwrap_or(otherwise))
 }
 
-/// What a pointer leads to, or other words if it leads nowhere.
+/// An optional field, or `otherwise` if it is unset.
 pub(super) fn pointed(object: &Object, path: &str, otherwise: &str) -> Value {
     match at(object, path) {
         Some(Value::Int(number)) => said(number.to_string()),
@@ -115,7 +112,7 @@ pub(super) fn number(object: &Object, path: &str) -> Value {
     Value::Int(int(object, path))
 }
 
-/// A truth value; false if there is none.
+/// A boolean; false if there is none.
 pub(super) fn holds(object: &Object, path: &str) -> bool {
     at(object, path).and_then(Value::as_bool).unwrap_or_default()
 }
@@ -176,7 +173,7 @@ pub(super) fn containers(object: &Object, path: &str) -> [Value; 2] {
     })
 }
 
-/// Some of several texts; `<unset>` if they say nothing.
+/// The first strings and a count of the rest; `<unset>` if empty.
 pub(super) fn few(texts: &[String], most: usize) -> String {
     Some(shortened(texts, texts.len(), most, ","))
         .filter(|text| !text.is_empty())

@@ -1,6 +1,4 @@
-//! Namespaces and what is kept in them for others to read.
-//!
-//! Owns the columns of small kinds of the core group.
+//! Table columns of Namespace, ConfigMap, Secret, ServiceAccount, ResourceQuota and ComponentStatus.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -78,7 +76,7 @@ pub(super) const KINDS: &[&Printed] = &[
     ),
 ];
 
-/// What is used of what there is, by resource; limits stand apart.
+/// Used and hard quantities by resource; limits have their own column.
 fn quota(quota: &Object, now: Now) -> Row {
     let mut resources: Vec<&str> = part(quota, "status.hard")
         .into_iter()

@@ -1,6 +1,4 @@
-//! Devices and who claims them.
-//!
-//! Owns the columns of the group `resource.k8s.io`.
+//! Table columns of `resource.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -105,7 +103,7 @@ fn state(claim: &Object) -> String {
     states.iter().filter(|(_, holds)| *holds).map(|(state, _)| *state).collect::<Vec<_>>().join(",")
 }
 
-/// What was found out about pools of devices; dashes as long as there is nothing.
+/// The row of a ResourcePoolStatusRequest; counts are dashes until there is a result.
 fn pools(request: &Object, now: Now) -> Row {
     let end = items(request, "status.conditions")
         .filter(|condition| word(condition, "status") == "True")

@@ -1,6 +1,4 @@
-//! Events: what happened, to what, and how often.
-//!
-//! Owns the columns of Event.
+//! Table columns of Event.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -34,7 +32,7 @@ fn row(event: &Object, now: Now) -> Row {
     let first = time("firstTimestamp").or(time("eventTime"));
     let (last, count) = match part(event, "series") {
         Some(series) => (at(series, "lastObservedTime").and_then(Value::as_str), int(series, "count")),
-        // What happened once has no count.
+        // A single occurrence has no count.
         None => {
             (time("lastTimestamp").or(first), if int(event, "count") == 0 { 1 } else { int(event, "count") })
         }
@@ -59,7 +57,7 @@ fn row(event: &Object, now: Now) -> Row {
     .into()
 }
 
-/// Who says so, and where that runs.
+/// The reporting component and its host or instance.
 fn source(event: &Object) -> String {
     let either = |old, new| match word(event, old) {
         "" => word(event, new),

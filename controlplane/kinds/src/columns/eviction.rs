@@ -1,6 +1,4 @@
-//! Pods that are asked to go.
-//!
-//! Owns the columns of the group `lifecycle.k8s.io`.
+//! Table columns of `lifecycle.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -94,7 +92,7 @@ fn status(object: &Object) -> String {
     }
 }
 
-/// The one that empties the pod now, or did so last.
+/// The active responder, or else the last one that finished.
 struct Responder {
     /// Its name, and how many had their turn.
     place: String,
@@ -126,7 +124,7 @@ impl Responder {
         responder
     }
 
-    /// Takes what the responder says of itself.
+    /// Fills in the responder's entry of `status.responders`.
     fn hear(&mut self, state: &str, told: &Object, now: Now) {
         let time = |field| at(told, field).and_then(Value::as_str);
         let ago = |field| time(field).map(|time| format!("{} ago", now.since(Some(time))));
@@ -156,7 +154,7 @@ impl Responder {
     }
 }
 
-/// Who still wants the pod to go.
+/// The requesters that have not withdrawn.
 fn requesters(eviction: &Object) -> String {
     let wants = |requester: &&Object| word(requester, "intent") != "Withdrawn";
     let mut found: Vec<_> = items(eviction, "status.requesters")

@@ -1,6 +1,4 @@
-//! What the API itself consists of.
-//!
-//! Owns the columns of custom resource definitions, API services and the versions of what is stored.
+//! Table columns of CustomResourceDefinition, APIService, StorageVersion and StorageVersionMigration.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresourcedefinition/tableconvertor`, k8s.io/kube-aggregator
 //! `pkg/registry/apiservice/etcd`, k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.

@@ -1,6 +1,4 @@
-//! Which requests wait for which others.
-//!
-//! Owns the columns of the group `flowcontrol.apiserver.k8s.io`.
+//! Table columns of `flowcontrol.apiserver.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, `pkg/apis/flowcontrol/util`.
 
@@ -75,7 +73,7 @@ fn flow(flow: &Object, now: Now) -> Row {
 }
 
 fn level(level: &Object, now: Now) -> Row {
-    // Numbers, in columns that are said to hold texts.
+    // Numbers, although the columns are declared as strings.
     let of = |parent: &str, field: &str| match part(level, parent) {
         Some(parent) => number(parent, field),
         None => said(NONE),

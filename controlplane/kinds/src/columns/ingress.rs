@@ -1,6 +1,4 @@
-//! Ways into the cluster, and rules between its pods.
-//!
-//! Owns the columns of the group `networking.k8s.io`.
+//! Table columns of `networking.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -111,7 +109,7 @@ fn class(class: &Object, now: Now) -> Row {
     .into()
 }
 
-/// What an address belongs to: resource and group, namespace, name.
+/// The `parentRef`: resource and group, namespace, name.
 fn parent(address: &Object) -> String {
     let Some(parent) = part(address, "spec.parentRef") else { return NONE.to_owned() };
     let dotted = |group: &str| if group.is_empty() { String::new() } else { format!(".{group}") };

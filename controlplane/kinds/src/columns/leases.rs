@@ -1,6 +1,4 @@
-//! Who holds what for a while.
-//!
-//! Owns the columns of the group `coordination.k8s.io`.
+//! Table columns of `coordination.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -19,7 +17,7 @@ pub(super) const KINDS: &[&Printed] = &[
         &[
             NAME,
             Column::text("LeaseName", Field("coordination.v1alpha2.LeaseCandidateSpec", "leaseName")),
-            // Upstream looks for these two where they are not.
+            // Upstream's lookup of these two descriptions finds nothing.
             Column::text("BinaryVersion", Words("")),
             Column::text("EmulationVersion", Words("")),
             AGE,

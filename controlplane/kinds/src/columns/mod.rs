@@ -1,10 +1,8 @@
-//! What people see of objects: the columns of a table, and the cells of a row.
-//!
-//! Owns [`Columns`], what a table is made with, and [`of`], the columns of each built-in kind.
+//! Table output of the built-in kinds, as `kubectl get` shows it.
 //!
 //! # Invariants
-//! - Names, types, texts and cells are upstream's to the letter.
-//! - `tests/recorded/columns.jsonl` holds what upstream prints of generated objects.
+//! - Column names, types, descriptions and cells are upstream's to the letter; `tests/recorded/cells.jsonl.gz` holds upstream's
+//!   cells for generated objects.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion`, and the few resources that print themselves.
 
@@ -35,9 +33,9 @@ pub use age::Now;
 
 use keelson_schema::{Object, Text, Value};
 
-/// What makes a table of objects: the columns of a built-in kind, or those a custom resource asks for.
+/// Converts objects to a table, for a built-in kind or a custom resource.
 pub trait Columns: Send + Sync {
-    /// The definitions, as a table lists them. `document` knows the documentation of the API's fields.
+    /// The column definitions. `document` looks up the documentation of API fields.
     fn definitions(&self, document: &Document) -> Vec<Object>;
 
     /// A row for each object. Some kinds are sorted or marked in a list, so a list of one is not the one alone.
@@ -65,11 +63,11 @@ pub type Document = dyn Fn(&'static str, &'static str) -> Text;
 /// A row of a table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
-    /// The position of its object among those the rows were asked for.
+    /// The index of its object in the input.
     pub object: usize,
     /// One for each column, mostly.
     pub cells: Vec<Value>,
-    /// Why the object is done with, if it is: reason and message.
+    /// Reason and message of the row's Completed condition, if any.
     pub completed: Option<(&'static str, &'static str)>,
 }
 
@@ -90,23 +88,23 @@ pub struct Printed {
     pub kind: &'static str,
     columns: &'static [Column],
     row: fn(&Object, Now) -> Row,
-    /// What becomes of the rows of a list.
+    /// Post-processes the rows of a list.
     list: fn(&[Object], &mut [Row]),
     maker: Maker,
 }
 
-/// Which program of upstream makes the tables of a kind: they differ where nobody looks.
+/// The upstream implementation that prints a kind; they differ in details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Maker {
     /// The printers of k8s.io/kubernetes.
     Printers,
-    /// What serves kinds without printers, and definitions of custom resources.
+    /// The convertors for kinds without printers and for CRDs.
     Fallback,
-    /// What serves API services.
+    /// kube-aggregator's, for APIService.
     Aggregator,
 }
 
-/// The columns of a kind; upstream's plain ones for a kind that has none of its own.
+/// The columns of a kind; upstream's default ones if it has no printer.
 pub fn of(group: &str, kind: &str) -> &'static Printed {
     let named = |known: &&&Printed| known.kind == kind;
     let mut all = FAMILIES.iter().copied().flatten();
@@ -192,14 +190,13 @@ struct Column {
     kind: &'static str,
     format: &'static str,
     about: About,
-    /// 0 is always shown, 1 only where there is room.
+    /// 0 is always shown, 1 only in wide output.
     priority: i64,
 }
 
-/// What a column is described with.
+/// The source of a column's description.
 #[derive(Clone, Copy, Debug)]
 enum About {
-    /// Words of its own.
     Words(&'static str),
     /// The documentation of a field: its type, its name.
     Field(&'static str, &'static str),
@@ -258,5 +255,5 @@ const META: &str = "meta.v1.ObjectMeta";
 const NAME: Column = Column::text("Name", About::Field(META, "name")).formatted("name");
 /// The column nearly every kind ends with.
 const AGE: Column = Column::text("Age", About::Field(META, "creationTimestamp"));
-/// The time behind the age.
+/// The creation timestamp.
 const CREATED: Column = Column::new("Created At", "date", About::Field(META, "creationTimestamp"));

@@ -1,6 +1,4 @@
-//! Nodes.
-//!
-//! Owns the columns of Node.
+//! Table columns of Node.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -62,7 +60,7 @@ fn status(node: &Object) -> String {
     format!("{status}{closed}")
 }
 
-/// What the labels say a node is for.
+/// The node's roles, from its labels.
 fn roles(node: &Object) -> String {
     let labels = part(node, "metadata.labels").into_iter().flat_map(Object::iter);
     let mut roles: Vec<&str> = labels

@@ -1,6 +1,4 @@
-//! Kinds without columns of their own.
-//!
-//! Owns the two columns that upstream gives to everything else.
+//! The default table columns, for kinds without a printer.
 //!
 //! Source: k8s.io/apiserver `registry/rest/table.go`.
 

@@ -1,6 +1,4 @@
-//! Pods: what they do in one word, made of what their containers do.
-//!
-//! Owns the columns of Pod.
+//! Table columns of Pod, whose status is summarized from its containers.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, `printPod`.
 
@@ -62,7 +60,7 @@ fn row(pod: &Object, now: Now) -> Row {
     Row { completed, ..cells.into() }
 }
 
-/// What a pod that is deleted says instead.
+/// Overrides the status of a pod that is being deleted.
 fn reason(pod: &Object, reason: String) -> String {
     let is_over = matches!(word(pod, "status.phase"), "Succeeded" | "Failed");
     match at(pod, "metadata.deletionTimestamp") {
@@ -72,7 +70,7 @@ fn reason(pod: &Object, reason: String) -> String {
     }
 }
 
-/// How many of the gates are open.
+/// How many readiness gates are true.
 fn gates(pod: &Object) -> String {
     let gates = items(pod, "spec.readinessGates");
     let open = |gate: &&Object| is_true(condition(pod, "status.conditions", word(gate, "conditionType")));
@@ -107,7 +105,7 @@ impl<'a> Restarts<'a> {
     }
 }
 
-/// What the containers of a pod say together.
+/// The aggregated container statuses of a pod.
 struct Seen<'a> {
     reason: String,
     containers: usize,
@@ -132,15 +130,14 @@ impl<'a> Seen<'a> {
         let (waits, of_sidecars) = seen.initialization(pod);
         let initialized = is_true(condition(pod, "status.conditions", "Initialized"));
         if !waits || initialized {
-            // What ran once to prepare the pod is over, its restarts too.
+            // After initialization, only the restarts of sidecars still count.
             seen.restarts = of_sidecars;
             seen.containers(pod);
         }
         seen
     }
 
-    /// Follows the containers that prepare the pod up to the first that is not done. Gives whether there is one, and
-    /// the restarts of those that go on running beside the others.
+    /// Walks the init containers up to the first unfinished one. Returns whether there is one, and the restarts of the sidecars.
     fn initialization(&mut self, pod: &'a Object) -> (bool, Restarts<'a>) {
         let mut of_sidecars = Restarts::default();
         for (at, container) in items(pod, "status.initContainerStatuses").enumerate() {
@@ -170,7 +167,7 @@ impl<'a> Seen<'a> {
         (false, of_sidecars)
     }
 
-    /// The first container that has something to say is heard last, and so wins.
+    /// Iterates in reverse, so that the first container with a reason wins.
     fn containers(&mut self, pod: &'a Object) {
         let (mut runs, mut failure) = (false, None);
         for container in items(pod, "status.containerStatuses").rev() {
@@ -201,12 +198,11 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// Whether a container that prepares the pod goes on running beside the others.
+/// Whether an init container is a sidecar.
 fn is_sidecar(container: &&Object) -> bool {
     word(container, "restartPolicy") == "Always"
 }
 
-/// How a container ended.
 fn ended(end: &Object) -> String {
     match (word(end, "reason"), int(end, "signal")) {
         ("", 0) => format!("ExitCode:{}", int(end, "exitCode")),

@@ -1,6 +1,4 @@
-//! Which pods come first, and which come together.
-//!
-//! Owns the columns of the groups `scheduling.k8s.io` and `node.k8s.io`.
+//! Table columns of `scheduling.k8s.io` and `node.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -33,7 +31,7 @@ pub(super) const KINDS: &[&Printed] = &[
     ),
     &Printed::new(
         ("node.k8s.io", "v1", "RuntimeClass"),
-        // Upstream looks for the words about handlers where there are none.
+        // Upstream's lookup of this description finds nothing.
         &[NAME, Column::text("Handler", Words("")), AGE],
         |class, now| [name(class), text(class, "handler"), age(class, now)].into(),
     ),
@@ -75,7 +73,7 @@ fn composite(group: &Object, now: Now) -> Row {
     [name(group), said(policy), said(workload), age(group, now)].into()
 }
 
-/// How the pods of a group are placed, and what the group is of.
+/// The scheduling policy and the workload of a pod group.
 fn of_group(group: &Object) -> [&str; 2] {
     let policy = if part(group, "spec.schedulingPolicy.gang").is_some() { "Gang" } else { "Basic" };
     [policy, part(group, "spec.workloadRef").map_or(NONE, |workload| word(workload, "workloadName"))]

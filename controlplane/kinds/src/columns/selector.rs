@@ -1,6 +1,4 @@
-//! Label selectors in words.
-//!
-//! Owns the text of a `LabelSelector`.
+//! Formats a `LabelSelector` for a table cell.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1/helpers.go`, `labels/selector.go`.
 

@@ -1,6 +1,4 @@
-//! How pods are reached: services and what is behind them.
-//!
-//! Owns the columns of Service, Endpoints and EndpointSlice.
+//! Table columns of Service, Endpoints and EndpointSlice.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -59,7 +57,6 @@ fn service(service: &Object, now: Now) -> Row {
     .into()
 }
 
-/// Where a service is reached from outside.
 fn outside(service: &Object) -> String {
     let mut addresses = words(service, "spec.externalIPs");
     let balancers = balancers(service);

@@ -1,6 +1,4 @@
-//! Storage: volumes, claims to them, and who provides them.
-//!
-//! Owns the columns of volumes and of the group `storage.k8s.io`.
+//! Table columns of PersistentVolume, PersistentVolumeClaim and `storage.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`, `pkg/apis/core/helper`.
 
@@ -140,7 +138,7 @@ fn volume(volume: &Object, now: Now) -> Row {
 }
 
 fn claim(claim: &Object, now: Now) -> Row {
-    // A claim without a volume has neither size nor modes, whatever it asks for.
+    // An unbound claim shows neither capacity nor access modes.
     let (capacity, modes) = match word(claim, "spec.volumeName") {
         "" => ("", String::new()),
         _ => (quantity(claim, "status.capacity", "storage"), access_modes(claim, "status.accessModes")),
@@ -166,7 +164,7 @@ fn phase(object: &Object) -> Value {
     }
 }
 
-/// The class of a volume or claim; an annotation from before there was a field wins.
+/// The storage class of a volume or claim; the beta annotation wins over the field.
 fn class_name(object: &Object) -> Value {
     match entry(object, "metadata.annotations", "volume.beta.kubernetes.io/storage-class") {
         Some(class) => said(class),

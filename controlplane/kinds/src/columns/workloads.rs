@@ -1,6 +1,4 @@
-//! What runs pods from a template: deployments and those beside them.
-//!
-//! Owns the columns of the group `apps`, of replication controllers and of templates.
+//! Table columns of `apps`, ReplicationController and PodTemplate.
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
@@ -106,7 +104,7 @@ pub(super) const KINDS: &[&Printed] = &[
     ),
 ];
 
-/// Where the containers of a pod are that is made from a template.
+/// The path to the containers of the pod template.
 const POD_CONTAINERS: &str = "spec.template.spec.containers";
 const READY: About = Words("Number of the pod with ready state");
 pub(super) const CONTAINERS: Column =
@@ -124,7 +122,7 @@ fn deployment(deployment: &Object, now: Now) -> Row {
         age(deployment, now),
         names,
         images,
-        // Alone among all, it has other words for a malformed selector and none for an empty one.
+        // Only Deployment prints `<invalid>` for a malformed selector and nothing for an empty one.
         said(written(part(deployment, "spec.selector")).unwrap_or_else(|| "<invalid>".to_owned())),
     ]
     .into()

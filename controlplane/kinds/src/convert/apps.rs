@@ -1,6 +1,4 @@
-//! Workloads: what old versions had fields for and newer ones keep in annotations.
-//!
-//! Owns rollbacks of deployments, generations of daemons' templates, the kind inside templates of claims.
+//! Conversions of workloads: fields of old versions that newer ones keep in annotations.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/v1/conversion.go`.
 
@@ -43,7 +41,7 @@ fn number(text: &str) -> Result<i64, String> {
     })
 }
 
-/// The revision an old version wants to go back to: a field there, an annotation since.
+/// `spec.rollbackTo`: a field in old versions, an annotation in newer ones.
 pub(super) fn rollback_up(object: &mut Object) -> Result<(), String> {
     let revision =
         match annotation(object, ROLLBACK) {
@@ -69,7 +67,7 @@ pub(super) fn rollback_down(object: &mut Object) -> Result<(), String> {
     Ok(())
 }
 
-/// The generation of a template of daemons: a field in the oldest version, an annotation since.
+/// A DaemonSet's template generation: a field in the oldest version, an annotation in newer ones.
 pub(super) fn generation_up(object: &mut Object) -> Result<(), String> {
     if let Some(generation) = annotation(object, TEMPLATE_GENERATION).map(number).transpose()? {
         annotate(object, TEMPLATE_GENERATION, None);
@@ -98,7 +96,7 @@ pub(super) fn blank(kind: &str, object: &mut Object) {
     }
 }
 
-/// Sets fields of a rolling update that are missing where the update is there: upstream holds numbers there.
+/// Sets the missing fields of a rolling update to zero: upstream's internal type has no pointers there.
 fn zeros(object: &mut Object, strategy: &str, fields: &[&'static str]) {
     let Some(update) = below(object, &["spec", strategy, "rollingUpdate"]) else { return };
     for field in fields {
@@ -114,7 +112,7 @@ pub(super) fn rolling(object: &mut Object) {
     }
 }
 
-/// Claims say their kind although their place does.
+/// Volume claim templates get an explicit `kind` and `apiVersion`.
 pub(super) fn stateful(object: &mut Object) {
     zeros(object, "updateStrategy", &["partition"]);
     let Some(spec) = below(object, &["spec"]) else { return };

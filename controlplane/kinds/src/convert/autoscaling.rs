@@ -1,9 +1,9 @@
-//! Autoscalers: what their first version cannot say stands in annotations.
+//! Conversions of HorizontalPodAutoscaler: fields that an old version lacks round-trip through annotations.
 //!
-//! Owns v1 and v2beta1, whose metrics have one form, and the annotations of both.
+//! v1 and v2beta1 share the old form of metrics.
 //!
 //! # Invariants
-//! - An annotation that cannot be read counts for nothing.
+//! - An annotation that does not parse is ignored.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/autoscaling/v1/conversion.go`, `pkg/apis/autoscaling/annotations.go`.
 
@@ -26,7 +26,7 @@ const TOLERANCES: [(&str, &str); 2] = [
     ("scaleUp", "autoscaling.alpha.kubernetes.io/scale-up-tolerance"),
 ];
 
-/// Fields of a metric: of which source, how the old form calls it, where the new form has it.
+/// A field of a metric: its source, its old name, its new path.
 type Field = (&'static str, &'static str, &'static [&'static str]);
 
 const WANTED: [Field; 15] = [
@@ -90,7 +90,7 @@ fn metric_up(metric: &mut Object, fields: &[Field]) {
             let value = source.remove(old);
             let value = value.or_else(|| PLAIN.contains(&(of, old)).then(|| Value::from("0")));
             let (Some(value), [part, name]) = (value, new) else { continue };
-            // Of an average, a total of zero says nothing.
+            // With an average, a zero `targetValue` means unset.
             let averages =
                 (of, *old) == ("object", "targetValue") && source.at(&["target", "averageValue"]).is_some();
             if !averages || value.as_str() != Some("0") {
@@ -127,7 +127,7 @@ fn metric_down(metric: &mut Object, fields: &[Field]) {
     }
 }
 
-/// The metric that the first version has a field for.
+/// The CPU utilization metric, the only one that v1 has a field for.
 fn processor(part: &'static str, utilization: Value) -> Value {
     let mut metric = Object::new();
     metric.set(Text::fixed("type"), Value::from("Resource"));
@@ -140,7 +140,7 @@ fn processor(part: &'static str, utilization: Value) -> Value {
     Value::Object(metric)
 }
 
-/// The use of processors that a metric is about.
+/// The average utilization, if this is a CPU metric.
 fn utilization(metric: &Value, part: &str) -> Option<Value> {
     let metric = metric.as_object()?;
     let is =
@@ -311,8 +311,7 @@ pub(super) fn v2beta2_down(object: &mut Object) -> Result<(), String> {
 const RULES: [&str; 4] = ["stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance"];
 const POLICY: [&str; 3] = ["type", "value", "periodSeconds"];
 
-/// The behavior stands in an annotation under the names its fields have in upstream's code, and Go reads them in
-/// whatever case.
+/// The behavior annotation uses Go's field names, which Go decodes case-insensitively.
 fn behavior_up(object: &mut Object) {
     let Some(text) = annotation(object, BEHAVIOR) else { return };
     let Ok(Value::Object(read)) = json::decode_any(&Bytes::from(text)) else { return };

@@ -1,6 +1,4 @@
-//! Definitions of custom resources in their first stable version. They are held and kept in the beta one, which says more.
-//!
-//! Owns what stands once for all versions in the beta one, and in each version since.
+//! Conversion of CustomResourceDefinition between v1 and v1beta1, the hub and storage version, which can express more.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/v1/conversion.go`.
 
@@ -9,7 +7,7 @@ use keelson_schema::{Object, Text, Value};
 use crate::strategy::same;
 use crate::tree::{below, is_empty, items, put, rename};
 
-/// Fields of all versions, and what each version calls them.
+/// Top-level fields of v1beta1, and their per-version names.
 const SHARED: [(&str, &str); 4] = [
     ("subresources", "subresources"),
     ("validation", "schema"),

@@ -1,8 +1,8 @@
-//! Fields of equal names in two versions.
+//! Conversion of fields that have the same name in both versions.
 //!
 //! # Invariants
-//! - What the new version does not know goes.
-//! - A zero that only a pointer can say appears and disappears with the pointer.
+//! - Fields that the target version lacks are dropped.
+//! - An explicit zero appears where a field becomes a pointer, and disappears where it stops being one.
 //!
 //! Source: what conversion-gen writes for such fields.
 
@@ -11,15 +11,15 @@ use keelson_schema::{Object, Schema, Text, Value};
 
 use super::Version;
 
-/// Fields that objects are held with although only old versions have them: see the steps of newer ones.
+/// Fields that the hub form carries although only old versions have them: see the steps of newer ones.
 const HELD: [&str; 2] = ["rollbackTo", "templateGeneration"];
 
-/// Fields whose zero value was no value, and is no pointer since.
+/// Fields whose zero value meant unset, and so converts to a nil pointer.
 const BARE: [(&str, &str); 2] = [("ResourceSliceSpec", "nodeName"), ("ResourceSliceSpec", "allNodes")];
 
 /// Makes an object of one version look like one of another.
 pub(super) fn fit(schema: Schema, kind: &str, from: Version<'_>, to: Version<'_>, object: &mut Object) {
-    // A minor that lacks one of the versions has no objects of it, but may be asked for what another minor kept.
+    // A minor that lacks one of the versions may still have to read an object that another minor stored.
     let id = |version: Version<'_>| {
         let found = schema.kind(version.group, version.version, kind);
         found.or_else(|| Schema::current().kind(version.group, version.version, kind))
@@ -101,7 +101,7 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-/// What a pointer says of a plain value that was zero.
+/// The value of a pointer that is converted from a plain zero.
 fn zero(schema: Schema, shape: ShapeId) -> Option<Value> {
     let table = schema.table();
     let Shape::Pointer(inner) = table.shape(shape) else { return None };

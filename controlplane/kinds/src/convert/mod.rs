@@ -1,11 +1,10 @@
 //! Conversions between the versions of a kind.
 //!
 //! # Invariants
-//! - Every version of a kind is turned into the one form objects are held in, and from that into any other, so that a version
-//!   needs two ways and not one to each.
+//! - Every conversion goes through the kind's hub version, so that a version needs two functions and not one per other version.
 //! - Fields with one name in both versions need no code.
-//! - What a version cannot say stands in the annotations upstream puts it in, and comes back. An object that is converted to its
-//!   own version takes the same way: upstream settles some fields there.
+//! - Fields that a version lacks round-trip through upstream's annotations.
+//! - Conversion to the same version also goes through the hub, where upstream normalizes some fields.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
 
@@ -22,7 +21,7 @@ use std::sync::OnceLock;
 
 use keelson_schema::{Object, Schema, Value};
 
-/// The annotation that holds the generation of a template of daemons since there is no field for it.
+/// The annotation that holds a DaemonSet's template generation in versions without the field.
 pub(crate) const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 /// A group and version.
@@ -35,7 +34,7 @@ pub struct Version<'a> {
 }
 
 impl Version<'_> {
-    /// Both in one word.
+    /// The `apiVersion` string.
     pub fn api_version(self) -> String {
         if self.group.is_empty() {
             self.version.to_owned()
@@ -45,15 +44,13 @@ impl Version<'_> {
     }
 }
 
-/// A step of a conversion: changes an object in its place.
+/// A step of a conversion: changes an object in place.
 type Step = fn(&mut Object) -> Result<(), String>;
 
-/// What a version of a kind needs besides fields of equal names.
+/// The manual conversions of a version, besides fields of equal names.
 #[derive(Clone, Copy)]
 struct Steps {
-    /// From this version to the form objects are held in.
     up: Step,
-    /// From that form to this version.
     down: Step,
 }
 
@@ -67,10 +64,10 @@ const MOVED: [(&str, &str, &str); 6] = [
     ("extensions", "NetworkPolicy", "networking.k8s.io"),
 ];
 
-/// Turns an object of a kind and version into one of another version, and says so in it.
+/// Converts an object to another version and sets its `apiVersion`.
 ///
 /// # Errors
-/// What the old version keeps in an annotation cannot be read; the text is upstream's.
+/// Upstream's message for a round-trip annotation that does not parse.
 pub fn convert(
     schema: Schema,
     kind: &str,
@@ -82,7 +79,7 @@ pub fn convert(
     if let Some(steps) = steps(kind, from) {
         (steps.up)(object)?;
     }
-    // A version has a place for all it says itself.
+    // Within one version, every field already fits.
     let changes = from != to;
     if changes && from != held {
         fit::fit(schema, kind, from, held, object);
@@ -100,8 +97,7 @@ pub fn convert(
     Ok(())
 }
 
-/// Annotations of a kind that stand for fields of the form in which upstream holds it. Who is shown metadata alone does not
-/// see them.
+/// The annotations that stand for fields of upstream's internal type. PartialObjectMetadata omits them.
 pub fn annotated(kind: &str) -> &'static [&'static str] {
     match kind {
         "DaemonSet" => &[TEMPLATE_GENERATION],
@@ -111,16 +107,16 @@ pub fn annotated(kind: &str) -> &'static [&'static str] {
     }
 }
 
-/// Completes an object that says nothing, as a bookmark has one: upstream holds numbers in some places, and writes them.
+/// Fills in the empty object of a bookmark: upstream's internal types have plain numbers in some places, which it serializes.
 pub fn blank(kind: &str, object: &mut Object) {
     apps::blank(kind, object);
 }
 
-/// Kinds whose newest version says less than another.
+/// Kinds whose newest version expresses less than an older one.
 const SAYS_MORE: [(&str, &str); 2] =
     [("CustomResourceDefinition", "v1beta1"), ("PodCertificateRequest", "v1beta1")];
 
-/// The version whose form the objects of a kind are held in: the newest, in the group they belong to now.
+/// The hub version of a kind: the newest, in its current group.
 fn held(kind: &str, group: &str) -> Option<Version<'static>> {
     type Known = HashMap<&'static str, Vec<Version<'static>>>;
     static KNOWN: OnceLock<Known> = OnceLock::new();
@@ -151,7 +147,7 @@ fn age(version: &str) -> (u8, u32, u32) {
     }
 }
 
-/// The steps of versions that differ in more than names can say.
+/// The steps of versions that need more than conversion by field name.
 fn steps(kind: &str, version: Version<'_>) -> Option<Steps> {
     let both = |up, down| Some(Steps { up, down });
     match (version.group, version.version, kind) {
@@ -193,7 +189,7 @@ fn steps(kind: &str, version: Version<'_>) -> Option<Steps> {
     }
 }
 
-/// What upstream settles in each object, whatever its version.
+/// The changes that upstream's conversion makes to every object, whatever its version.
 fn settle(kind: &str, held: Version<'_>, object: &mut Object) {
     match (held.group, kind) {
         ("", "Node") => others::node(object),

@@ -1,6 +1,4 @@
-//! Ingresses and endpoint slices of beta versions.
-//!
-//! Owns backends of ingresses, places of endpoints.
+//! Conversions of the beta versions of Ingress and EndpointSlice.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/v1beta1/conversion.go`, `pkg/apis/discovery/v1beta1/conversion.go`.
 
@@ -11,7 +9,7 @@ use crate::tree::{below, is_empty, items, put, rename};
 const ZONE: &str = "topology.kubernetes.io/zone";
 const HOST: &str = "kubernetes.io/hostname";
 
-/// Shows every backend of an ingress whose default one stands in `default`.
+/// Applies `change` to every backend; `default` is the field of the default backend.
 fn backends(object: &mut Object, default: &str, change: fn(&mut Object)) {
     let Some(spec) = below(object, &["spec"]) else { return };
     if let Some(backend) = below(spec, &[default]) {

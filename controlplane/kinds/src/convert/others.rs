@@ -1,6 +1,4 @@
-//! Kinds of which a version differs in a field or two.
-//!
-//! Owns events, priority levels, runtime classes, budgets, subjects, nodes, secrets.
+//! Conversions of kinds whose versions differ in a field or two.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
 
@@ -32,7 +30,7 @@ pub(super) fn event_down(object: &mut Object) -> Result<(), String> {
     Ok(())
 }
 
-/// The shares of a level in requests at once, under their old name and their new one.
+/// The old and new name of a priority level's concurrency shares.
 const SHARES: (&str, &str) = ("assuredConcurrencyShares", "nominalConcurrencyShares");
 
 pub(super) fn shares_up(object: &mut Object) -> Result<(), String> {
@@ -62,7 +60,7 @@ pub(super) fn zero_shares_up(object: &mut Object) -> Result<(), String> {
     Ok(())
 }
 
-/// Zero is the default where no pointer can say it, so an annotation does.
+/// The field is not a pointer in v1beta3, so an annotation keeps an explicit zero from being defaulted.
 pub(super) fn zero_shares_down(object: &mut Object) -> Result<(), String> {
     let shares = object.at(&["spec", "limited"]).and_then(Value::as_object);
     let is_zero = |limited: &Object| limited.get(SHARES.1).and_then(Value::as_i64).unwrap_or_default() == 0;
@@ -109,7 +107,7 @@ fn by_no_label(operator: &str) -> Value {
     Value::Object(selector)
 }
 
-/// An empty selector selected nothing, and selects all since.
+/// An empty selector matches no pod in v1beta1, and all pods in v1.
 pub(super) fn budget_up(object: &mut Object) -> Result<(), String> {
     let Some(selector) = below(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
         return Ok(());
@@ -142,7 +140,7 @@ pub(super) fn budget_down(object: &mut Object) -> Result<(), String> {
 
 const ACCESS: &str = "rbac.authorization.k8s.io";
 
-/// Subjects said a version where they say a group since.
+/// Subjects have `apiVersion` in v1alpha1, and `apiGroup` in later versions.
 pub(super) fn subjects_up(object: &mut Object) -> Result<(), String> {
     for subject in items(object, "subjects") {
         let version = subject.remove("apiVersion");
@@ -184,7 +182,7 @@ pub(super) fn subjects_down(object: &mut Object) -> Result<(), String> {
     Ok(())
 }
 
-/// A node's range of addresses and the list of them begin alike; the older field counts.
+/// Keeps `podCIDR` and `podCIDRs[0]` in sync; `podCIDR` wins.
 pub(super) fn node(object: &mut Object) {
     let Some(spec) = below(object, &["spec"]) else { return };
     let first = spec.list("podCIDRs").first().cloned();
@@ -197,7 +195,7 @@ pub(super) fn node(object: &mut Object) {
     }
 }
 
-/// Texts of a secret become its data, and are not told again.
+/// Merges the write-only `stringData` into `data`.
 pub(super) fn secret(object: &mut Object) {
     let Some(Value::Object(texts)) = object.remove("stringData") else { return };
     if texts.is_empty() {
@@ -210,7 +208,7 @@ pub(super) fn secret(object: &mut Object) {
     }
 }
 
-/// The first forms of a scale say the selector of its pods as a text, and as a map where that can say it.
+/// Old versions of Scale have the selector as a string, and also as a map if a map can express it.
 pub(super) fn scale(object: &mut Object) {
     let Some(status) = below(object, &["status"]) else { return };
     let labels = status.remove("selector");

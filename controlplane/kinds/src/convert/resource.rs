@@ -1,6 +1,4 @@
-//! Devices of resource.k8s.io/v1beta1, which stand one level deeper or higher than since.
-//!
-//! Owns requests of claims, devices of slices.
+//! Conversions of resource.k8s.io/v1beta1, which nests requests and devices differently.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/v1beta1/conversion.go`.
 
@@ -8,7 +6,7 @@ use keelson_schema::{Object, Text, Value};
 
 use crate::tree::{below, items};
 
-/// What stands beside a request's name in v1beta1, and below `exactly` since.
+/// Fields of a request in v1beta1 that later versions have under `exactly`.
 const EXACTLY: [&str; 8] = [
     "deviceClassName",
     "selectors",
@@ -29,7 +27,7 @@ fn shift(from: &mut Object, to: &mut Object, fields: &[&'static str]) {
     }
 }
 
-/// Shows the requests of a claim or of a template of claims.
+/// Applies `change` to the requests of a claim or claim template.
 fn requests(object: &mut Object, change: fn(&mut Object)) {
     let nested = object.kind() == "ResourceClaimTemplate";
     let path: &[&str] = if nested { &["spec", "spec", "devices"] } else { &["spec", "devices"] };

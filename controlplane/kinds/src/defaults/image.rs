@@ -1,14 +1,14 @@
-//! The tag of an image's name.
+//! Parses image references, to default the pull policy.
 //!
 //! # Invariants
-//! - A name that is none has no tag.
+//! - A malformed reference has no tag.
 //!
 //! Source: github.com/distribution/reference, `normalize.go`, `regexp.go`; k8s.io/kubernetes `pkg/util/parsers`.
 
 const NAME_BYTES_MAX: usize = 255;
 const TAG_BYTES_MAX: usize = 128;
 
-/// Whether a name stands for the newest image: by its tag, or by saying neither tag nor digest.
+/// Whether the tag is `latest`, or there is neither tag nor digest.
 pub(super) fn is_latest(image: &str) -> bool {
     match parse(image) {
         Some((Some(tag), _)) => tag == "latest",
@@ -43,7 +43,7 @@ fn parse(image: &str) -> Option<(Option<&str>, Option<&str>)> {
     well.then_some((tag, digest))
 }
 
-/// Whether what stands before the first slash is a host and no part of the path.
+/// Whether the part before the first slash is a registry host.
 fn is_domain_like(first: &str) -> bool {
     first.contains(['.', ':']) || first == "localhost" || first.bytes().any(|byte| byte.is_ascii_uppercase())
 }

@@ -1,9 +1,7 @@
-//! Defaults: what the fields are that an author leaves out.
-//!
-//! Owns [`Defaults`], the rules of every type in the order in which they hold.
+//! Defaulting of the built-in kinds.
 //!
 //! # Invariants
-//! - A type is defaulted the same way wherever it stands, so every template of pods agrees.
+//! - A type is defaulted the same way wherever it occurs, so all pod templates agree.
 //! - The rules are those of the version in which the object is written.
 //! - Defaulting twice changes nothing.
 //!
@@ -23,7 +21,7 @@ use keelson_schema::{Object, Schema, Text, Value};
 use crate::reach::{Reach, Ways};
 use rules::Rule;
 
-/// The defaults of a minor version; see the module.
+/// The defaulting rules of one Kubernetes minor version.
 #[derive(Debug)]
 pub struct Defaults {
     ways: Ways<Rule>,
@@ -61,7 +59,7 @@ impl Defaults {
         })
     }
 
-    /// Sets what is missing in an object of type `id`. `now` is the time as objects have it: few fields are a time.
+    /// Defaults an object of type `id`. `now` is an API timestamp, for the few fields that default to the current time.
     pub fn apply(&self, id: TypeId, object: &mut Object, now: &str) {
         let Some(plan) = self.ways.plan(id) else { return };
         for rule in &plan.rules {

@@ -1,6 +1,4 @@
-//! Defaults of pods and of what they are made of.
-//!
-//! Owns the steps of pods, containers, volumes and quantities.
+//! Defaulting of pods, containers, volumes and resource quantities.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/v1/defaults.go`.
 
@@ -10,7 +8,7 @@ use keelson_schema::{Object, Text, Value};
 use super::image;
 use crate::tree::{below, is_empty, items};
 
-/// What changes without a new name is pulled each time.
+/// A `latest` image can change under its name, so it is always pulled.
 fn policy_of(image: &str) -> Value {
     Value::from(if image::is_latest(image) { "Always" } else { "IfNotPresent" })
 }
@@ -22,7 +20,7 @@ pub(super) fn pull_policy(container: &mut Object) {
     }
 }
 
-/// A volume that says no source is an empty folder.
+/// A volume without a source is an `emptyDir`.
 pub(super) fn volume(volume: &mut Object) {
     if !volume.iter().any(|(name, _)| *name != "name") {
         volume.child("emptyDir");
@@ -35,7 +33,7 @@ pub(super) fn volume(volume: &mut Object) {
     }
 }
 
-/// The account has two names, of which the newer counts.
+/// Keeps `serviceAccountName` and the deprecated `serviceAccount` in sync; the former wins.
 pub(super) fn service_account(spec: &mut Object) {
     let (newer, older) = ("serviceAccountName", "serviceAccount");
     let known = spec.get(newer).or_else(|| spec.get(older)).cloned();
@@ -45,7 +43,7 @@ pub(super) fn service_account(spec: &mut Object) {
     }
 }
 
-/// What holds for pods, and not for templates of them.
+/// Defaults that apply to pods but not to pod templates.
 pub(super) fn pod(pod: &mut Object) {
     let Some(spec) = below(pod, &["spec"]) else { return };
     if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|period| period < 0) {
@@ -65,7 +63,7 @@ pub(super) fn pod(pod: &mut Object) {
     }
 }
 
-/// What is limited and not requested is requested up to its limit.
+/// A missing request defaults to the limit.
 fn request_limits(container: &mut Object) {
     let Some(resources) = below(container, &["resources"]) else { return };
     let Some(limits) = resources.object("limits").cloned() else { return };
@@ -77,7 +75,7 @@ fn request_limits(container: &mut Object) {
     }
 }
 
-/// A pod's address and the list of them begin alike.
+/// Keeps `podIP` and `podIPs[0]` in sync.
 pub(super) fn addresses(status: &mut Object) {
     let first = status.list("podIPs").first().and_then(Value::as_object);
     let first = first.map(|address| address.get("ip").cloned().unwrap_or(Value::from("")));

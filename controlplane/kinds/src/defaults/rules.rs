@@ -1,8 +1,8 @@
-//! Reads `rules.txt`, and fills objects by it.
+//! Parses and applies the defaulting rules in `rules.txt`.
 //!
 //! # Invariants
-//! - The values of a rule were decoded as the type they belong to, so that they look like an author's.
-//! - A rule never changes what is there.
+//! - A rule's values are decoded as their type, so that they look like a client's.
+//! - Filling in values never overwrites a field that is set.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use crate::tree::is_empty;
 
 const TEXT: &str = include_str!("rules.txt");
 
-/// What is done to an object of a type.
+/// One defaulting rule of a type.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     when: Vec<Condition>,
@@ -70,7 +70,7 @@ impl Condition {
     }
 }
 
-/// Sets what is missing; an empty list is.
+/// Sets missing fields; an empty list counts as missing.
 fn fill(object: &mut Object, values: &Object) {
     for (name, value) in values.iter() {
         match (object.get_mut(name), value) {
@@ -114,18 +114,18 @@ pub(super) fn read(schema: Schema) -> HashMap<TypeId, Vec<Rule>> {
     rules
 }
 
-/// The rule of a default that stands in the schema.
+/// The rule for a `+default` marker in the schema.
 pub(super) fn marked(schema: Schema, id: TypeId, field: &Field) -> Option<Rule> {
     let value = field.rule("default")?;
     let values = values(schema, id, &format!("{{\"{}\":{value}}}", field.name));
-    // The zero value of what is no pointer needs no words.
+    // A zero default of a non-pointer field needs no rule.
     let says = !values.is_empty() || matches!(schema.table().shape(field.shape), Shape::Pointer(_));
     // A marker sets all of its field or nothing.
     let when = vec![Condition { path: vec![field.name], test: Test::Absent }];
     says.then_some(Rule { when, action: Action::Fill(values) })
 }
 
-/// Values as an author of an object of type `id` would write them.
+/// Decodes a rule's JSON as type `id`.
 fn values(schema: Schema, id: TypeId, text: &str) -> Object {
     let read = json::decode(schema, id, &Bytes::copy_from_slice(text.as_bytes()), false);
     read.unwrap_or_else(|error| panic!("{text}: {error}")).object

@@ -1,7 +1,7 @@
-//! The signer of requests for certificates from before they named one.
+//! Defaults `signerName` of a v1beta1 CertificateSigningRequest.
 //!
 //! # Invariants
-//! - A request that cannot be read, or that asks for more than a node's certificate, has the signer that signs nothing by itself.
+//! - A request that does not parse, or is not for a kubelet certificate, gets `kubernetes.io/legacy-unknown`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/v1beta1/defaults.go`.
 

@@ -1,6 +1,4 @@
-//! Defaults that follow from other fields.
-//!
-//! Owns the steps that `rules.txt` names with `do=`, but for those of pods.
+//! Defaults that are computed from other fields: the `do=` steps of `rules.txt`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/*/*/defaults.go`.
 
@@ -9,7 +7,7 @@ use keelson_schema::{Object, Text, Value};
 use super::{pods, signer};
 use crate::tree::{below, is_empty, items, text};
 
-/// Changes an object; the time is the one at which it is read.
+/// Defaults an object; `now` is the time of decoding.
 pub(super) type Step = fn(&mut Object, now: &str);
 
 /// A step by the name it has in `rules.txt`.
@@ -36,7 +34,7 @@ pub(super) fn named(name: &str) -> Option<Step> {
     })
 }
 
-/// Labels that an object without any has from its template.
+/// An object without labels inherits those of its template.
 fn inherit_labels(object: &mut Object) -> Option<Value> {
     let labels = object.at(&["spec", "template", "metadata", "labels"])?.clone();
     let own = object.object("metadata").and_then(|metadata| metadata.get("labels"));
@@ -96,7 +94,7 @@ fn name_label(object: &mut Object) {
     }
 }
 
-/// Pods may take all a node has, unless it says less.
+/// `allocatable` defaults to `capacity`.
 fn allocatable(status: &mut Object) {
     if let (None, Some(capacity)) = (status.get("allocatable"), status.get("capacity")) {
         let capacity = capacity.clone();
@@ -117,7 +115,7 @@ fn limits(item: &mut Object) {
     }
 }
 
-/// Where zero cannot be told from nothing, an annotation says that zero is meant.
+/// Zero and unset look the same here, so an annotation marks an explicit zero.
 fn shares(object: &mut Object) {
     let zero = object.object("metadata").and_then(|metadata| metadata.object("annotations"));
     let zero = zero.is_some_and(|annotations| annotations.get(super::ZERO_SHARES).is_some());
@@ -135,7 +133,7 @@ fn time_added(taint: &mut Object, now: &str) {
     }
 }
 
-/// The first form of definitions had one version, which stands beside the list since.
+/// Keeps a CRD's legacy `spec.version` and `spec.versions` in sync.
 fn versions(object: &mut Object) {
     let spec = object.child("spec");
     let first = spec.list("versions").first().and_then(Value::as_object);
@@ -153,7 +151,7 @@ fn versions(object: &mut Object) {
     }
 }
 
-/// Names of a defined kind, and the version in which its objects are kept first.
+/// Defaults a CRD's names and `status.storedVersions`.
 fn definition(object: &mut Object) {
     let kind = text(object, &["spec", "names", "kind"]).to_owned();
     if !kind.is_empty() {

@@ -1,10 +1,8 @@
-//! Amounts of several resources, by their names.
-//!
-//! Owns [`Amounts`], a ResourceList that can be computed with.
+//! Arithmetic on resource lists.
 //!
 //! # Invariants
-//! - Exact.
-//! - The form of a sum is that of its first part.
+//! - Arithmetic is exact.
+//! - A sum has the format, binary or decimal, of its first operand.
 //!
 //! Source: k8s.io/apiserver `pkg/quota/v1/resources.go`.
 
@@ -14,18 +12,18 @@ use keelson_schema::{Object, Value};
 
 use super::Amount;
 
-/// Equal are those with the same names and numbers, however they are written.
+/// Quantities by resource name. Equality ignores their format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amounts(BTreeMap<String, Amount>);
 
 impl Amounts {
-    /// Those of a field such as `hard`, `used`, `requests` or `limits`; none if it is absent.
+    /// Reads a field such as `hard`, `used`, `requests` or `limits`; empty if it is absent.
     pub fn read(list: Option<&Value>) -> Amounts {
         let entries = list.and_then(Value::as_object).into_iter().flat_map(Object::iter);
         entries.map(|(name, amount)| (name.as_str().to_owned(), Amount::of(Some(amount)))).collect()
     }
 
-    /// The same as a field.
+    /// The list as a field value.
     pub fn write(&self) -> Object {
         let mut list = Object::new();
         for (name, amount) in &self.0 {
@@ -34,22 +32,22 @@ impl Amounts {
         list
     }
 
-    /// Whether nothing is named.
+    /// Whether the list has no resources.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The amount of a resource, if it is named.
+    /// The quantity of a resource.
     pub fn get(&self, name: &str) -> Option<Amount> {
         self.0.get(name).copied()
     }
 
-    /// Names a resource, or changes its amount.
+    /// Sets the quantity of a resource.
     pub fn set(&mut self, name: impl Into<String>, amount: Amount) {
         self.0.insert(name.into(), amount);
     }
 
-    /// What is named, in order.
+    /// The resource names, sorted.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
@@ -67,7 +65,7 @@ impl Amounts {
         }
     }
 
-    /// Takes those of another list away; what becomes of it may be less than nothing.
+    /// Subtracts another list; results may be negative.
     pub fn subtract(&mut self, less: &Amounts) {
         for (name, amount) in less.iter() {
             let rest = self.get(name).unwrap_or_default().minus(amount);
@@ -75,7 +73,7 @@ impl Amounts {
         }
     }
 
-    /// Makes each at least as large as that of another list.
+    /// Takes the maximum of both lists for each resource.
     pub fn raise(&mut self, least: &Amounts) {
         for (name, amount) in least.iter() {
             if self.get(name).is_none_or(|held| held < amount) {
@@ -84,12 +82,12 @@ impl Amounts {
         }
     }
 
-    /// Keeps what has one of these names.
+    /// Keeps the resources whose name passes `has`.
     pub fn keep(&mut self, mut has: impl FnMut(&str) -> bool) {
         self.0.retain(|name, _| has(name));
     }
 
-    /// The names whose amount is more than a limit that is set for them.
+    /// The resources that exceed their entry in `limits`.
     pub fn above(&self, limits: &Amounts) -> Vec<&str> {
         let is_above = |name: &&str| limits.get(name).is_some_and(|limit| self.0[*name] > limit);
         self.names().filter(is_above).collect()

@@ -1,6 +1,4 @@
-//! What claims for volumes count for: themselves and the storage they ask for, in all and by class.
-//!
-//! Owns their usage and its names.
+//! Quota usage of PersistentVolumeClaims: count and requested storage, in total and by storage class.
 //!
 //! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/persistent_volume_claims.go`.
 
@@ -11,7 +9,7 @@ use crate::tree::text;
 
 const CLAIMS: &str = "persistentvolumeclaims";
 const STORAGE: &str = "requests.storage";
-/// Between a class and what is counted of it.
+/// Separates the storage class from the resource name.
 const OF_CLASS: &str = ".storageclass.storage.k8s.io/";
 
 pub(super) fn tracks(name: &str) -> bool {
@@ -39,7 +37,7 @@ pub(super) fn usage(claim: &Object) -> Amounts {
     sum
 }
 
-/// What it asks for, or what a change of its size has taken already if that is more.
+/// The requested storage, or the storage allocated by a resize if that is more.
 fn storage(claim: &Object) -> Option<Amount> {
     let of = |value: &Value| Amount::of(Some(value)).rounded_up();
     let asked = of(claim.at(&["spec", "resources", "requests", "storage"])?);

@@ -1,9 +1,7 @@
-//! What claims for devices count for: themselves and, by class, the most devices that they can get.
-//!
-//! Owns [`Around`], what is known beside the claim, and their usage.
+//! Quota usage of ResourceClaims: their count, and the maximum number of devices by class.
 //!
 //! # Invariants
-//! - What a pod has paid for already, the claim that was made for it does not pay again.
+//! - Extended resources that are charged to a pod are not charged again to the claim created for it.
 //!
 //! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/resource_claims.go`; k8s.io/dynamic-resource-allocation
 //! `deviceclass/extendedresourcecache`.
@@ -17,18 +15,18 @@ use super::{Amount, Amounts, pods};
 use crate::tree::text;
 
 const CLAIMS: &str = "count/resourceclaims.resource.k8s.io";
-/// After the name of a class.
+/// The suffix after a class name.
 const OF_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
-/// Before it, where pods ask for devices without a claim.
+/// The prefix of a class's implicit extended resource.
 const BY_CLASS: &str = "requests.deviceclass.resource.kubernetes.io/";
 const REQUESTS: &str = "requests.";
 /// Devices that one claim can get at most.
 const MOST: i64 = 32;
 
-/// What is known of the world, beside the object that is looked at.
+/// The cluster state that evaluators need besides the object.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Around<'a> {
-    /// The time as objects have it.
+    /// The current time, as an API timestamp.
     pub now: &'a str,
     /// All DeviceClasses.
     pub classes: &'a [Value],
@@ -39,14 +37,14 @@ pub struct Around<'a> {
 }
 
 impl<'a> Around<'a> {
-    /// The name under which pods ask for devices of a class, if it has one of its own.
+    /// The `extendedResourceName` of a class, if it has one.
     fn name_of(self, class: &str) -> Option<&'a str> {
         let mut classes = self.classes.iter().filter_map(Value::as_object);
         let class = classes.find(|known| text(known, &["metadata", "name"]) == class)?;
         Some(text(class, &["spec", "extendedResourceName"])).filter(|name| !name.is_empty())
     }
 
-    /// Whether pods get devices of some class by this name.
+    /// Whether a class provides this extended resource.
     fn has_name(self, name: &str) -> bool {
         let mut classes = self.classes.iter().filter_map(Value::as_object);
         let implied = name.strip_prefix(DEVICES);
@@ -106,7 +104,7 @@ pub(super) fn usage(claim: &Object, around: Around<'_>) -> Amounts {
     sum
 }
 
-/// The pod for which a claim was made because it asks for devices by a name; its name and id.
+/// Name and UID of the pod for whose extended resources the claim was created.
 pub fn pod_of(claim: &Object) -> Option<(&str, &str)> {
     let marked = ["metadata", "annotations", "resource.kubernetes.io/extended-resource-claim"];
     let owners = claim.object("metadata")?.list("ownerReferences").iter().filter_map(Value::as_object);
@@ -116,7 +114,7 @@ pub fn pod_of(claim: &Object) -> Option<(&str, &str)> {
         .then(|| (text(owner, &["name"]), text(owner, &["uid"])))
 }
 
-/// What the pod counts for that a claim was made for; nothing if the pod has another claim.
+/// The usage of the claim's owner pod; empty if the pod has another claim.
 fn paid_by_pod(claim: &Object, around: Around<'_>) -> Amounts {
     let Some((name, uid)) = pod_of(claim) else { return Amounts::default() };
     let is_owner =

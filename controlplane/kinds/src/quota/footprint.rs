@@ -1,11 +1,8 @@
-//! What a pod takes of a node: the sum of what runs at once, or the most that one container needs while the pod begins.
-//!
-//! Owns [`requests`], [`limits`], [`has_own`], and the sums below them.
+//! A pod's effective requests and limits: the sum of its containers, or the peak during initialization if that is more.
 //!
 //! # Invariants
-//! - What a container was given counts beside what it asks for, whichever is more, so that a change of its size is paid for
-//!   before it is made.
-//! - Where the pod as a whole says how much, that holds.
+//! - The larger of desired and allocated resources counts, so that a resize is charged before it happens.
+//! - Pod-level resources override the sum.
 //!
 //! Source: k8s.io/component-helpers `resource/helpers.go`.
 
@@ -15,7 +12,7 @@ use super::Amounts;
 use crate::tree::text;
 use crate::validate::resource_names::is_pages;
 
-/// What a pod asks for.
+/// The effective requests of a pod.
 pub fn requests(pod: &Object) -> Amounts {
     let mut sum = wanted(pod, "requests");
     sum.raise(&summed(pod, granted));
@@ -25,7 +22,7 @@ pub fn requests(pod: &Object) -> Amounts {
     sum
 }
 
-/// How much it may take at most.
+/// The effective limits of a pod.
 pub fn limits(pod: &Object) -> Amounts {
     let given = |container: &Object, status: Option<&Object>, is_infeasible: bool| match status
         .and_then(|status| status.at(&["resources", "limits"]))
@@ -43,28 +40,27 @@ pub fn limits(pod: &Object) -> Amounts {
     sum
 }
 
-/// What the containers of a pod ask for together, in `requests` or `limits`.
+/// The aggregate `requests` or `limits` in the containers' specs.
 pub(crate) fn together(pod: &Object, list: &str) -> Amounts {
     summed(pod, |container, _, _| said(container, list))
 }
 
-/// Whether pods as a whole may ask for it.
+/// Whether a resource can be set at pod level.
 pub(crate) fn is_of_pods(name: &str) -> bool {
     matches!(name, "cpu" | "memory") || is_pages(name)
 }
 
-/// Whether the pod as a whole says how much it needs.
+/// Whether `spec.resources` sets a supported resource.
 pub fn has_own(pod: &Object) -> bool {
     let own = |list| Amounts::read(pod.at(&["spec", "resources", list]));
     ["requests", "limits"].into_iter().any(|list| own(list).names().any(is_of_pods))
 }
 
-/// What the containers ask for now; nothing if the pod cannot have it.
+/// The resources in the spec; empty if the resize is infeasible.
 fn wanted(pod: &Object, list: &str) -> Amounts {
     if is_infeasible(pod) { Amounts::default() } else { together(pod, list) }
 }
 
-/// What the pod as a whole says holds.
 fn settle(pod: &Object, sum: &mut Amounts, list: &str) {
     let own = Amounts::read(pod.at(&["spec", "resources", list]));
     own.iter().filter(|(name, _)| is_of_pods(name)).for_each(|(name, amount)| sum.set(name, amount));
@@ -89,7 +85,7 @@ fn granted(container: &Object, status: Option<&Object>, is_infeasible: bool) -> 
     }
 }
 
-/// Its node has no room for the size that is asked for.
+/// Whether the pending resize does not fit the node.
 fn is_infeasible(pod: &Object) -> bool {
     let conditions = pod.object("status").map(|status| status.list("conditions")).unwrap_or_default();
     let mut conditions = conditions.iter().filter_map(Value::as_object);
@@ -97,8 +93,8 @@ fn is_infeasible(pod: &Object) -> bool {
     pending.is_some_and(|pending| pending.str("reason") == Some("Infeasible"))
 }
 
-/// The sum of what runs at once, or the most that one needs while the pod begins. `of` reads the amounts of one container, by its
-/// status and whether the pod cannot have the size that it asks for.
+/// The sum of the running containers, or the peak during initialization. `of` reads one container's resources, given its status
+/// and whether the resize is infeasible.
 fn summed(pod: &Object, of: impl Fn(&Object, Option<&Object>, bool) -> Amounts) -> Amounts {
     let is_infeasible = is_infeasible(pod);
     let (none, empty) = (Object::new(), Object::new());
@@ -114,7 +110,7 @@ fn summed(pod: &Object, of: impl Fn(&Object, Option<&Object>, bool) -> Amounts) 
     for container in spec.list("containers").iter().filter_map(Value::as_object) {
         sum.add(&amounts(container));
     }
-    // Containers that begin before the others and stay are there while the next ones begin.
+    // Sidecars keep running while later init containers start.
     let (mut staying, mut most) = (Amounts::default(), Amounts::default());
     for container in spec.list("initContainers").iter().filter_map(Value::as_object) {
         let mut needed = amounts(container);

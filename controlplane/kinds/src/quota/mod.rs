@@ -1,10 +1,8 @@
-//! How much of a quota an object takes.
-//!
-//! Owns [`Evaluator`], one for each resource, and what it computes with.
+//! Quota evaluators: the usage of an object, and the quotas that it matches.
 //!
 //! # Invariants
-//! - Both count alike.
-//! - Pure functions of objects in the version that is stored.
+//! - Quota admission and the quota controller share these evaluators, so they count alike.
+//! - Pure functions of objects in their storage version.
 //!
 //! Source: k8s.io/kubernetes `pkg/quota/v1`, k8s.io/apiserver `pkg/quota/v1`.
 
@@ -41,32 +39,32 @@ const IGNORED: [(&str, &str); 10] = [
 /// Objects of the core group that a quota also counts by their bare name.
 const BARE: [&str; 4] = ["configmaps", "resourcequotas", "replicationcontrollers", "secrets"];
 
-/// What a quota counts of the objects of one resource.
+/// The quota evaluator of one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Evaluator {
-    /// Pods: what they ask for.
+    /// Requests and limits.
     Pods,
-    /// Services: load balancers and ports of nodes.
+    /// Load balancers and node ports.
     Services,
-    /// PersistentVolumeClaims: storage, by class.
+    /// Storage, by class.
     Claims,
-    /// ResourceClaims: devices, by class.
+    /// Devices, by class.
     Devices,
-    /// Any other: how many there are, under these names.
+    /// Any other resource: the object count, under these names.
     Objects(Vec<String>),
 }
 
-/// What is about to happen to an object.
+/// The operation under admission.
 #[derive(Clone, Copy, Debug)]
 pub enum Change<'a> {
-    /// It is made.
+    /// A create.
     Create,
-    /// It takes the place of this one.
+    /// An update, with the old object.
     Update(&'a Object),
 }
 
 impl Evaluator {
-    /// That of a resource; none if quotas do not count it.
+    /// The evaluator of a resource; none if quotas ignore it.
     pub fn of(group: &str, resource: &str) -> Option<Evaluator> {
         Some(match (group, resource) {
             known if IGNORED.contains(&known) => return None,
@@ -82,7 +80,7 @@ impl Evaluator {
         })
     }
 
-    /// Whether a quota's resource of this name counts something of these objects.
+    /// Whether this evaluator measures the quota resource `name`.
     pub fn tracks(&self, name: &str, around: Around<'_>) -> bool {
         match self {
             Evaluator::Pods => pods::tracks(name),
@@ -93,7 +91,7 @@ impl Evaluator {
         }
     }
 
-    /// What an object counts for.
+    /// The quota usage of an object.
     pub fn usage(&self, object: &Object, around: Around<'_>) -> Amounts {
         match self {
             Evaluator::Pods => pods::usage(object, around.now),
@@ -104,7 +102,7 @@ impl Evaluator {
         }
     }
 
-    /// Whether an object meets a condition.
+    /// Whether an object is in a scope.
     pub fn is_in(&self, scope: &Scope, object: &Object) -> bool {
         match self {
             Evaluator::Pods => scope.has_pod(object),
@@ -113,14 +111,14 @@ impl Evaluator {
         }
     }
 
-    /// Whether a quota is for an object: it limits something of its kind, and all its conditions are met.
+    /// Whether a quota applies to an object: it limits a tracked resource, and all its scopes match.
     pub fn concerns(&self, quota: &Object, object: &Object, around: Around<'_>) -> bool {
         let hard = Amounts::read(quota.at(&["status", "hard"]));
         hard.names().any(|name| self.tracks(name, around))
             && Scope::of_quota(quota).iter().all(|scope| self.is_in(scope, object))
     }
 
-    /// Whether a change can change what an object counts for. `subresource` is empty for the object itself.
+    /// Whether an operation can change usage. `subresource` is empty for the object itself.
     pub fn handles(&self, change: Change<'_>, subresource: &str, object: &Object) -> bool {
         match (self, subresource, change) {
             (Evaluator::Pods, "", Change::Update(old)) => scope::is_limited(old) != scope::is_limited(object),
@@ -130,7 +128,7 @@ impl Evaluator {
         }
     }
 
-    /// What an object fails to say where these resources are limited, in upstream's words.
+    /// Upstream's error if the object omits requests or limits that the `limited` resources require.
     pub fn lacks(&self, limited: &[&str], object: &Object) -> Option<String> {
         match self {
             Evaluator::Pods => pods::lacks(object, limited),
@@ -138,7 +136,7 @@ impl Evaluator {
         }
     }
 
-    /// Whether a change of an object gives back what others may have, so that quotas are counted anew.
+    /// Whether an update may release quota, so that usage must be recalculated.
     pub fn gives_back(&self, old: &Object, new: &Object, now: &str) -> bool {
         match self {
             Evaluator::Pods => {
@@ -159,7 +157,7 @@ impl Evaluator {
     }
 }
 
-/// Whether a container was given more or less.
+/// Whether the resources in a container's status changed.
 fn resized(old: &Object, new: &Object) -> bool {
     let given = |pod: &Object| -> Vec<(String, Option<Value>)> {
         let Some(status) = pod.object("status") else { return Vec::new() };

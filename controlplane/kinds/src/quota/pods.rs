@@ -1,9 +1,7 @@
-//! What pods count for.
-//!
-//! Owns their usage, the names it has, and what a pod has to say where a quota limits processors or memory.
+//! Quota usage and constraints of pods.
 //!
 //! # Invariants
-//! - A pod that has ended, or that should have gone long ago, counts as an object and takes nothing else.
+//! - A pod that is terminal, or past its deletion grace period, counts only toward `count/pods`.
 //!
 //! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/pods.go`.
 
@@ -17,10 +15,10 @@ use crate::tree::text;
 use crate::validate::resource_names::{is_extended, is_native, is_pages};
 
 const REQUESTS: &str = "requests.";
-/// Devices of a class, as a pod asks for them without a claim.
+/// The prefix of a device class's implicit extended resource.
 pub(super) const DEVICES: &str = "deviceclass.resource.kubernetes.io/";
 const COMPUTED: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
-/// What a container has to name where a quota limits it. Others were never added, on purpose.
+/// Resources that every container must specify if a quota limits them. Others were never added, on purpose.
 const REQUIRED: [&str; 6] =
     ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
 
@@ -32,7 +30,7 @@ pub(super) fn tracks(name: &str) -> bool {
         || is_of_devices(name)
 }
 
-/// Whether a quota limits devices by it.
+/// Whether a quota resource limits requests for an extended resource.
 pub(super) fn is_of_devices(name: &str) -> bool {
     name.strip_prefix(REQUESTS).is_some_and(|bare| !is_native(name) || bare.starts_with(DEVICES))
 }
@@ -46,7 +44,7 @@ pub(super) fn usage(pod: &Object, now: &str) -> Amounts {
     sum
 }
 
-/// Whether it has neither ended nor overstayed the time in which it was to go.
+/// Whether the pod is neither terminal nor past its deletion grace period.
 pub(super) fn takes_something(pod: &Object, now: &str) -> bool {
     if matches!(text(pod, &["status", "phase"]), "Failed" | "Succeeded") {
         return false;
@@ -76,7 +74,7 @@ fn counted(requests: &Amounts, limits: &Amounts) -> Amounts {
     sum
 }
 
-/// What its containers do not say and have to.
+/// The error for containers that omit a required request or limit.
 pub(super) fn lacks(pod: &Object, limited: &[&str]) -> Option<String> {
     if footprint::has_own(pod) {
         return None;

@@ -1,9 +1,7 @@
-//! Which objects a quota is for.
-//!
-//! Owns [`Scope`], one condition, and whether a pod or a claim meets it.
+//! Quota scopes.
 //!
 //! # Invariants
-//! - Objects of other resources meet none.
+//! - Only pods and PersistentVolumeClaims can match a scope.
 //!
 //! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core` (`podMatchesScopeFunc`, `pvcMatchesScopeFunc`), k8s.io/apiserver
 //! `pkg/quota/v1/generic/evaluator.go`.
@@ -13,19 +11,19 @@ use keelson_schema::{Object, Value};
 use crate::strategy::quality;
 use crate::tree::{is_empty, text};
 
-/// A condition of a quota or of admission's configuration.
+/// A scope requirement, from a quota or the admission configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     /// `BestEffort`, `PriorityClass`, ...
     pub name: String,
     /// `In`, `NotIn`, `Exists` or `DoesNotExist`.
     pub operator: String,
-    /// What `In` and `NotIn` are about.
+    /// The operands of `In` and `NotIn`.
     pub values: Vec<String>,
 }
 
 impl Scope {
-    /// All conditions of a quota: `scopes` and `scopeSelector` of its `spec`.
+    /// All scopes of a quota: `spec.scopes` and `spec.scopeSelector`.
     pub fn of_quota(quota: &Object) -> Vec<Scope> {
         let Some(spec) = quota.object("spec") else { return Vec::new() };
         let exists = |name: &str| Scope { name: name.into(), operator: "Exists".into(), values: Vec::new() };
@@ -77,7 +75,7 @@ impl Scope {
         self.name == "VolumeAttributesClass" && self.meets(&Vec::from_iter(classes))
     }
 
-    /// Whether one of the values an object has meets it, or that it has none.
+    /// Whether one of the object's values, or their absence, satisfies the operator.
     fn meets(&self, held: &[&str]) -> bool {
         let is_named = |value: &&str| self.values.iter().any(|named| named == value);
         match self.operator.as_str() {
@@ -90,12 +88,10 @@ impl Scope {
     }
 }
 
-/// Whether a pod ends after some time by itself.
 pub(super) fn is_limited(pod: &Object) -> bool {
     pod.at(&["spec", "activeDeadlineSeconds"]).and_then(Value::as_i64).is_some_and(|seconds| seconds >= 0)
 }
 
-/// Whether it wants to be near to pods of other namespaces, or far from them.
 fn looks_elsewhere(pod: &Object) -> bool {
     let is_elsewhere = |term: &Object| {
         !is_empty(term.get("namespaces"))

@@ -1,9 +1,7 @@
-//! What services count for: themselves, load balancers and ports of nodes.
-//!
-//! Owns their usage and its names.
+//! Quota usage of Services: their count, load balancers and node ports.
 //!
 //! # Invariants
-//! - The ports of a node count before they are given out.
+//! - Node ports count before they are allocated.
 //!
 //! Source: k8s.io/kubernetes `pkg/quota/v1/evaluator/core/services.go`.
 

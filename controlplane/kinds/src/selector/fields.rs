@@ -1,9 +1,7 @@
 //! Field selectors: `metadata.name=a,status.phase!=Running`.
 //!
-//! Owns [`Selector`], its parser and what it matches.
-//!
 //! # Invariants
-//! - Which fields a kind has is the caller's.
+//! - The caller checks which fields a kind supports.
 //! - A field that an object lacks has the empty value.
 //!
 //! Source: k8s.io/apimachinery `fields`.
@@ -29,7 +27,7 @@ impl Selector {
     /// Parses a selector.
     ///
     /// # Errors
-    /// Upstream's words.
+    /// Upstream's message.
     pub fn parse(text: &str) -> Result<Selector, String> {
         let mut parts = split(text);
         parts.sort_unstable();

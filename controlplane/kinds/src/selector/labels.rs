@@ -1,9 +1,7 @@
 //! Label selectors: `app=web,tier in (a,b),!canary`.
 //!
-//! Owns [`Selector`], its parser and what it matches.
-//!
 //! # Invariants
-//! - Requirements are sorted by key, the values of one by themselves.
+//! - Requirements are sorted by key, and their values are sorted.
 //! - Errors have upstream's words.
 //!
 //! Source: k8s.io/apimachinery `labels`.
@@ -42,13 +40,13 @@ pub enum Operator {
 pub struct Requirement {
     /// Key of the label.
     pub key: String,
-    /// See [`Operator`].
+    /// The relation between key and values.
     pub operator: Operator,
     /// Sorted, each once.
     pub values: Vec<String>,
 }
 
-/// Conditions that must all hold; none of them holds for everything.
+/// Requirements that must all hold; an empty selector matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Selector {
     requirements: Vec<Requirement>,
@@ -58,7 +56,7 @@ impl Selector {
     /// Parses a selector.
     ///
     /// # Errors
-    /// Upstream's words.
+    /// Upstream's message.
     pub fn parse(text: &str) -> Result<Selector, String> {
         Parser { tokens: tokens(text), at: 0 }.requirements().map(Selector::of)
     }
@@ -95,7 +93,7 @@ impl Requirement {
     /// Checks a requirement. `values` come sorted.
     ///
     /// # Errors
-    /// Upstream's words.
+    /// Upstream's message.
     pub fn new(key: String, operator: Operator, values: Vec<String>) -> Result<Requirement, String> {
         let mut faults = Vec::new();
         let wrong_key = names::label_key(&key);
@@ -303,7 +301,7 @@ impl Parser {
         }
     }
 
-    /// The next word, where `in` and `notin` are names.
+    /// The next token, with `in` and `notin` as identifiers.
     fn ahead(&self) -> Token {
         match &self.tokens[self.at] {
             keyword @ (Token::In | Token::NotIn) => Token::Name(keyword.text().to_owned()),

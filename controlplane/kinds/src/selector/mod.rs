@@ -1,7 +1,5 @@
 //! Label selectors and field selectors, as requests and objects have them.
 //!
-//! Owns [`labels`], [`fields`], and selectors that stand in objects ([`written`]).
-//!
 //! # Invariants
 //! - Pure.
 //!

@@ -1,12 +1,11 @@
-//! The words of a label selector.
+//! The lexer for label selectors.
 //!
 //! # Invariants
 //! - The last token is [`Token::End`].
-//! - A zero byte ends a word as the end of the text does, which is upstream's.
+//! - A zero byte ends a token like the end of input, as upstream.
 //!
 //! Source: k8s.io/apimachinery `labels.Lexer`.
 
-/// A word.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Token {
     /// A key, a value, or `in` and `notin` where they stand for values.
@@ -23,7 +22,7 @@ pub(super) enum Token {
     Greater,
     Less,
     End,
-    /// Symbols that mean nothing; what there is to say.
+    /// Unknown symbols, with the error message.
     Wrong(String),
 }
 
@@ -48,7 +47,7 @@ impl Token {
     }
 }
 
-/// All words of a selector.
+/// Splits a selector into tokens.
 pub(super) fn tokens(text: &str) -> Vec<Token> {
     let mut rest = text;
     let mut found = Vec::new();
@@ -85,7 +84,7 @@ fn word(text: &str) -> (Token, &str) {
     (token, after_zero(rest))
 }
 
-/// The longest symbol that means something; what follows it is looked at again.
+/// The longest known symbol; the rest is scanned again.
 fn symbol(text: &str) -> (Token, &str) {
     let run = text.bytes().position(|byte| !is_symbol(byte)).unwrap_or(text.len());
     let mut found = None;

@@ -1,6 +1,4 @@
-//! Label selectors as objects have them, and as texts.
-//!
-//! Owns [`of_object`] and the text of a selector.
+//! Converts a `LabelSelector` to a selector, and a selector to a string.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1/helpers.go` (`LabelSelectorAsSelector`), `labels`.
 
@@ -11,10 +9,10 @@ use keelson_schema::{Object, Value};
 
 use super::labels::{Operator, Requirement, Selector};
 
-/// The selector of a `LabelSelector`. A missing one matches nothing, which is the caller's to know.
+/// Converts a `LabelSelector`. The caller handles a missing one, which matches nothing.
 ///
 /// # Errors
-/// Upstream's words.
+/// Upstream's message.
 pub fn of_object(object: &Object) -> Result<Selector, String> {
     let mut found = of_labels(object.object("matchLabels"))?;
     for expression in object.list("matchExpressions").iter().filter_map(Value::as_object) {

@@ -1,6 +1,4 @@
-//! Groups that other servers serve.
-//!
-//! Owns the kind APIService.
+//! Validation of APIService.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/apis/apiregistration/validation`.
 

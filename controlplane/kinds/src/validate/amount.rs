@@ -1,9 +1,7 @@
-//! The number a quantity stands for.
-//!
-//! Owns [`Amount`], quantities that can be compared and added.
+//! Resource quantities that can be compared and added.
 //!
 //! # Invariants
-//! - Exact.
+//! - Arithmetic is exact.
 //! - The texts are canonical, as the codecs leave them.
 //!
 //! Source: k8s.io/apimachinery `api/resource/quantity.go`.
@@ -16,7 +14,7 @@ use keelson_schema::special::quantity::canonical;
 /// Billionths in one.
 const ONE: i128 = 1_000_000_000;
 
-/// A quantity in billionths, and whether it is counted in powers of two. Equal are those that stand for one number.
+/// A quantity in billionths, with a binary or decimal format. Equality ignores the format.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Amount {
     billionths: i128,
@@ -44,7 +42,7 @@ impl Ord for Amount {
 }
 
 impl Amount {
-    /// Nothing.
+    /// Zero.
     pub const ZERO: Amount = Amount { billionths: 0, binary: false };
 
     /// The amount of a field; zero if it is absent.
@@ -52,7 +50,7 @@ impl Amount {
         value.and_then(Value::as_str).and_then(Amount::parse).unwrap_or_default()
     }
 
-    /// The amount of a text in any form.
+    /// Parses a quantity in any notation.
     pub fn parse(text: &str) -> Option<Amount> {
         let text = canonical(text).ok()?;
         let digits = text.find(|c: char| !c.is_ascii_digit() && c != '-' && c != '+').unwrap_or(text.len());
@@ -85,12 +83,12 @@ impl Amount {
         Some(Amount { billionths: number.saturating_mul(factor), binary })
     }
 
-    /// So many of something.
+    /// An integer quantity.
     pub fn count(number: impl Into<i128>) -> Amount {
         Amount { billionths: number.into() * ONE, binary: false }
     }
 
-    /// The whole number, away from zero where there is a fraction.
+    /// The integer value, rounded away from zero.
     pub fn whole(self) -> i128 {
         let rest = self.billionths % ONE;
         self.billionths / ONE + rest.signum()
@@ -109,18 +107,18 @@ impl Amount {
         self.billionths / thousandth + (self.billionths % thousandth).signum()
     }
 
-    /// Both together, in the form of the first unless that is nothing.
+    /// The sum, in the format of `self` unless that is zero.
     pub fn plus(self, other: Amount) -> Amount {
         let binary = if self.billionths == 0 { other.binary } else { self.binary };
         Amount { billionths: self.billionths.saturating_add(other.billionths), binary }
     }
 
-    /// What is left without the other, in the form of the first unless that is nothing.
+    /// The difference, in the format of `self` unless that is zero.
     pub fn minus(self, other: Amount) -> Amount {
         self.plus(Amount { billionths: -other.billionths, ..other })
     }
 
-    /// The same, or the next whole number above.
+    /// Rounds up to an integer.
     #[must_use]
     pub fn rounded_up(self) -> Amount {
         let down = self.billionths.div_euclid(ONE);

@@ -1,6 +1,4 @@
-//! Autoscalers: how many pods a workload has, by what is measured.
-//!
-//! Owns the kind HorizontalPodAutoscaler.
+//! Validation of HorizontalPodAutoscaler.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/autoscaling/validation`, `pkg/registry/autoscaling/horizontalpodautoscaler`.
 
@@ -15,10 +13,10 @@ use crate::names;
 const PERIOD_SECONDS_MAX: i64 = 1800;
 const WINDOW_SECONDS_MAX: i64 = 3600;
 const METRICS: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
-/// The rules of what a metric is about.
+/// The validator of a metric source.
 type Source = fn(&mut Faults, &Place, Versions);
 
-/// Where a metric says what it is about, in upstream's order, and the type that goes with it.
+/// Field, metric type and validator of each source, in upstream's order.
 const SOURCES: [(&str, &str, Source); 5] = [
     ("object", "Object", object),
     ("external", "External", external),
@@ -83,7 +81,7 @@ fn spec(out: &mut Faults, spec: &Place, old: Option<&Place>) {
     let behavior = spec.get("behavior");
     scaling(out, &behavior.get("scaleUp"));
     scaling(out, &behavior.get("scaleDown"));
-    // Declared rules come last.
+    // Declarative rules come last.
     out.not_negative(&least);
     if most.number() == 0 {
         out.required(&most, "");
@@ -215,7 +213,7 @@ fn container_resource(out: &mut Faults, source: &Place, _: Versions) {
     utilization(out, source);
 }
 
-/// Of a resource there is a share or an amount.
+/// A resource target is either a utilization or an average value.
 fn utilization(out: &mut Faults, source: &Place) {
     let target = self::target(out, source);
     match (target.get("averageUtilization").is_set(), target.get("averageValue").is_set()) {
@@ -239,7 +237,7 @@ fn identifier(out: &mut Faults, metric: &Place) {
     }
 }
 
-/// What the metric is held at.
+/// Validates and returns the metric's target.
 fn target<'p, 'v>(out: &mut Faults, source: &'p Place<'p, 'v>) -> Place<'p, 'v> {
     let target = source.get("target");
     let (kind, share) = (target.get("type"), target.get("averageUtilization"));
@@ -260,7 +258,7 @@ fn target<'p, 'v>(out: &mut Faults, source: &'p Place<'p, 'v>) -> Place<'p, 'v> 
     target
 }
 
-/// How fast the number of pods changes in one direction.
+/// The scaling rules of one direction.
 fn scaling(out: &mut Faults, rules: &Place) {
     if !rules.is_set() {
         return;

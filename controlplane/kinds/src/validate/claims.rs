@@ -1,6 +1,4 @@
-//! Claims for volumes.
-//!
-//! Owns the kind PersistentVolumeClaim, and templates of claims.
+//! Validation of PersistentVolumeClaim and claim templates.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePersistentVolumeClaim`), `pkg/api/persistentvolumeclaim`.
 
@@ -18,7 +16,7 @@ use crate::field::FieldError;
 use crate::names;
 
 pub(crate) const MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
-/// The states of a volume that grows.
+/// The values of `allocatedResourceStatuses`.
 const RESIZES: [&str; 5] = [
     "ControllerResizeInProgress",
     "ControllerResizeInfeasible",
@@ -27,7 +25,7 @@ const RESIZES: [&str; 5] = [
     "NodeResizePending",
 ];
 const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
-/// Faults an old claim has, each of which its next version may have too.
+/// Checks that an update relaxes because of the old claim.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Spared {
     selector_values: bool,
@@ -43,13 +41,12 @@ fn whole(out: &mut Faults, claim: &Place, spared: Spared) {
     spec(out, &claim.get("spec"), spared);
 }
 
-/// The template of a claim that is made for a pod.
+/// The claim template of an ephemeral volume.
 pub(crate) fn template(out: &mut Faults, template: &Place) {
     metadata::template(out, &template.get("metadata"));
     spec(out, &template.get("spec"), Spared::default());
 }
 
-/// How often and where a volume is used.
 pub(crate) fn access_modes(out: &mut Faults, modes: &Place) {
     for mode in modes.items() {
         out.one_of(&Place { path: modes.path, value: mode.value }, &MODES);
@@ -84,7 +81,7 @@ pub(crate) fn spec(out: &mut Faults, spec: &Place, spared: Spared) {
     let same =
         ["apiGroup", "kind", "name"].iter().all(|name| source.get(name).value == reference.get(name).value);
     if source.is_set() && (far || (reference.is_set() && !same)) {
-        // Upstream shows a path, which has no fields that others see.
+        // Upstream shows a `field.Path`, which has no exported fields.
         let why = if far {
             "may not be specified when dataSourceRef.namespace is specified"
         } else {
@@ -156,7 +153,7 @@ pub(crate) fn updated(out: &mut Faults, claim: &Place, old: &Place) {
     }
 }
 
-/// All that makes a claim stays, but its size and class of attributes once it is bound.
+/// The spec is immutable, except for the size and attributes class of a bound claim.
 fn changes(out: &mut Faults, claim: &Place, old: &Place) {
     let (spec, old_spec) = (claim.get("spec"), old.get("spec"));
     let mut new = spec.inside().cloned().unwrap_or_default();
@@ -215,7 +212,7 @@ pub(crate) fn status_updated(out: &mut Faults, claim: &Place, old: &Place) {
     resizes(out, &status);
 }
 
-/// How far a volume has grown: only its storage does.
+/// Validates `allocatedResourceStatuses` and `allocatedResources`.
 fn resizes(out: &mut Faults, status: &Place) {
     let states = status.get("allocatedResourceStatuses");
     for (name, state) in states.entries() {
@@ -238,7 +235,7 @@ fn resizes(out: &mut Faults, status: &Place) {
     }
 }
 
-/// What a claim can count: storage, and what others define. True if it is that.
+/// A key must be `storage` or a non-native resource. True if it is valid.
 fn resource_key(out: &mut Faults, at: &Place, name: &str) -> bool {
     let before = out.len();
     out.form_of(at, name, names::label_key);
@@ -257,7 +254,6 @@ pub(crate) fn warnings(claim: &Place) -> Vec<String> {
     old.into_iter().chain(spec_warnings(&claim.get("spec"))).collect()
 }
 
-/// The warnings about what is claimed.
 pub(crate) fn spec_warnings(spec: &Place) -> Vec<String> {
     let mut warnings = Vec::new();
     let resources = spec.get("resources");

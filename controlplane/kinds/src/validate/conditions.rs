@@ -1,6 +1,4 @@
-//! Conditions: what is true of an object, and since when.
-//!
-//! Owns the rules of conditions of the common type.
+//! Validation of `metav1.Condition` lists.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1/validation` (`ValidateConditions`).
 

@@ -1,6 +1,4 @@
-//! Kinds that hold little more than data: ConfigMap, Secret, ServiceAccount, Namespace.
-//!
-//! Owns their rules.
+//! Validation of ConfigMap, Secret, ServiceAccount and Namespace.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateConfigMap`, `ValidateSecret`, `ValidateNamespace`).
 
@@ -16,7 +14,7 @@ use crate::names;
 const DATA_BYTES_MAX: usize = 1 << 20;
 const ACCOUNT: &str = "kubernetes.io/service-account.name";
 
-/// Data that was said to stay.
+/// Forbids changes once `immutable` is set.
 fn kept(out: &mut Faults, object: &Place, old: &Place, fields: &[&str]) {
     if !old.get("immutable").flag() {
         return;
@@ -79,7 +77,7 @@ pub(crate) mod secret {
         if size > DATA_BYTES_MAX {
             out.too_long(&data, DATA_BYTES_MAX);
         }
-        // What is null is there, and empty.
+        // A null value counts as present and empty.
         let has = |key: &str| data.key(key).value.is_some();
         let need = |out: &mut Faults, keys: &[&str]| {
             keys.iter().filter(|key| !has(key)).for_each(|key| out.required(&data.key(key), ""));
@@ -104,7 +102,7 @@ pub(crate) mod secret {
         }
     }
 
-    /// What a client of a registry keeps: JSON, an object.
+    /// A Docker config must be a JSON object.
     fn document(out: &mut Faults, entry: &Place) {
         let bytes: &[u8] = match entry.value {
             None => return out.required(entry, ""),
@@ -135,14 +133,14 @@ pub(crate) mod secret {
         created(out, object);
     }
 
-    /// A certificate that no server can use may be kept.
+    /// An unusable TLS key pair is only a warning.
     pub(crate) fn warnings(object: &Place) -> Vec<String> {
         if object.get("type").text() != "kubernetes.io/tls" {
             return Vec::new();
         }
         let data = object.get("data");
         let [certificate, key] = ["tls.crt", "tls.key"].map(|name| certificates::bytes(&data.key(name)));
-        certificates::pair_fault(certificate, key).into_iter().collect()
+        certificates::key_pair_error(certificate, key).into_iter().collect()
     }
 }
 
@@ -204,7 +202,7 @@ pub(crate) mod namespace {
         }
     }
 
-    /// What must happen before a namespace goes.
+    /// An update of the `finalize` subresource.
     pub(crate) fn finalized(out: &mut Faults, object: &Place, old: &Place) {
         metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
         let spec = object.get("spec");

@@ -1,6 +1,4 @@
-//! Schedules of cron, and the time zones they are in.
-//!
-//! Owns what is wrong with either, in the words of upstream's parser.
+//! Validation of cron schedules and time zones, with the messages of upstream's parser.
 //!
 //! # Invariants
 //! - The zones are those Go knows, by name alone.
@@ -20,7 +18,7 @@ const ZONE_BYTES_MAX: usize = 14;
 /// The names of all zones, sorted. Written by `record/validate`.
 static ZONES: LazyLock<Vec<&str>> = LazyLock::new(|| include_str!("../../data/zones.txt").lines().collect());
 
-/// A field of a schedule: its least and most, and the names of its numbers.
+/// A field of a schedule: its range, and the names of its numbers.
 struct Field {
     least: u64,
     most: u64,
@@ -38,7 +36,7 @@ const FIELDS: [Field; 5] = [
 /// Reads a schedule.
 ///
 /// # Errors
-/// What upstream says of it.
+/// Upstream's message.
 pub(crate) fn parse(schedule: &str) -> Result<(), String> {
     let mut rest = schedule;
     if schedule.starts_with("TZ=") || schedule.starts_with("CRON_TZ=") {
@@ -139,7 +137,6 @@ fn plain_number(text: &str) -> Result<u64, String> {
     u64::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {text}"))
 }
 
-/// What is wrong with the name of a time zone.
 pub(crate) fn zone_faults(zone: &str) -> Vec<String> {
     if zone.is_empty() {
         return vec!["timeZone must be nil or non-empty string".to_owned()];

@@ -1,6 +1,4 @@
-//! Rules that are data: what upstream declares beside the fields of its types.
-//!
-//! Owns `data/declared.txt` and how it is read.
+//! Declarative validation: the rules of upstream's field tags, read from `data/declared.txt`.
 //!
 //! # Invariants
 //! - Errors have the words of upstream's generated code, which differ from those of rules written by hand.
@@ -24,26 +22,23 @@ struct Field {
     /// Its name, or `-` for the type itself.
     name: &'static str,
     rules: Vec<Rule>,
-    /// Where it is a pointer, an empty string is there.
+    /// For a pointer, an empty string counts as set.
     is_pointer: bool,
     /// The type of its items, which errors show in its order.
     item: Option<TypeId>,
 }
 
 enum Rule {
-    /// The field is there.
     Needed,
-    /// There are no more items.
     Most(usize),
-    /// No two items have the same in these fields, or are the same if there are none.
+    /// Items are unique by these keys, or as a whole without keys.
     Unique(Vec<&'static str>),
-    /// There are no more bytes.
     Bytes(usize),
     One(Vec<&'static str>),
-    /// Exactly one of the fields is there.
+    /// Exactly one of the fields is set.
     Exactly(Vec<&'static str>),
     Form(Check),
-    /// The form of the keys of a map.
+    /// The format of a map's keys.
     Keys(Check),
     Of(&'static str),
     Each(&'static str),
@@ -128,7 +123,7 @@ pub(super) fn check(out: &mut Faults, at: &Place, kind: &str) {
     }
 }
 
-/// False if the rest of a field's rules is left out.
+/// Applies a rule; false if the field's remaining rules are skipped.
 fn holds(out: &mut Faults, at: &Place, field: &Field, rule: &Rule) -> bool {
     let is_bare = at.is_empty() && !matches!(at.value, Some(value) if value.as_object().is_some());
     let absent = !at.is_set() || (is_bare && !field.is_pointer);
@@ -252,7 +247,7 @@ fn uuid(out: &mut Faults, at: &Place) {
     }
 }
 
-/// A resource of devices, which a quota can count as one of requests.
+/// An extended resource name, which must stay valid with the quota prefix `requests.`.
 fn extended_resource(out: &mut Faults, at: &Place) {
     let text = at.text();
     if !text.contains('/') {

@@ -1,4 +1,4 @@
-//! The lines in which two texts differ, in the unified form.
+//! Unified diffs, for errors about objects that are mostly immutable.
 //!
 //! # Invariants
 //! - The pairs of lines are those Python's difflib finds, as upstream uses a port of it.
@@ -9,8 +9,7 @@
 use std::collections::HashMap;
 use std::fmt::Write;
 
-/// Texts with more lines are told as one change between what is equal at both ends: the search for pairs takes the
-/// square of the lines at worst.
+/// Longer texts are shown as one change between their common prefix and suffix: matching is quadratic at worst.
 const LINES_MAX: usize = 10_000;
 /// Equal lines around a change.
 const CONTEXT: usize = 3;
@@ -25,7 +24,7 @@ struct Block {
     lines: usize,
 }
 
-/// What happens to lines.
+/// A range of equal or replaced lines: difflib's opcode.
 #[derive(Clone, Copy)]
 struct Step {
     equal: bool,

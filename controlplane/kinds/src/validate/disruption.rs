@@ -1,9 +1,7 @@
-//! Disruption budgets: how many pods may be missing on purpose.
-//!
-//! Owns the kind PodDisruptionBudget.
+//! Validation of PodDisruptionBudget.
 //!
 //! # Invariants
-//! - No rule of metadata but those that hold for all kinds.
+//! - Metadata gets only the checks common to all kinds.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/policy/validation`.
 

@@ -1,6 +1,4 @@
-//! Endpoints: the addresses behind a service, in the old form.
-//!
-//! Owns the kind Endpoints.
+//! Validation of Endpoints.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateEndpoints`), `pkg/registry/core/endpoint`.
 

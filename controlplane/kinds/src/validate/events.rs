@@ -1,9 +1,7 @@
-//! Events: what happened to an object.
-//!
-//! Owns the kind Event, whose rules depend on the version in which it is written.
+//! Validation of Event, which depends on the API group of the request.
 //!
 //! # Invariants
-//! - Fields have the names of the core group, as the event is kept.
+//! - Fields have the names of the core group, in which events are stored.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation/events.go`.
 
@@ -14,7 +12,7 @@ use super::place::{Path, Place};
 const SHORT_BYTES_MAX: usize = 128;
 const MESSAGE_BYTES_MAX: usize = 1024;
 
-/// Rules that hold for all versions; `reporter` is what the version calls who reports.
+/// Rules for all versions; `reporter` is the version's name for `reportingComponent`.
 fn always(out: &mut Faults, event: &Place, reporter: &'static str) {
     let metadata = event.get("metadata");
     let (own, object) = (metadata.get("namespace").text(), event.get("involvedObject"));

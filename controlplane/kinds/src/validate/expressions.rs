@@ -1,8 +1,8 @@
-//! Expressions in objects: whether they compile, and to what.
+//! Compiles and type-checks the CEL expressions of admission policies and webhooks.
 //!
 //! # Invariants
-//! - What an object held before is read as it was accepted then.
-//! - What is new must be understood by the minor before, too.
+//! - Expressions of the old object compile in the environment for stored expressions.
+//! - New expressions must also be valid in the previous minor version.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateCELCondition`).
 
@@ -22,11 +22,11 @@ pub(crate) struct Compiler {
     variables: Option<Vec<(String, Type)>>,
 }
 
-/// An expression, and what it must be.
+/// The environment and result type of an expression.
 pub(crate) struct Wanted<'w> {
-    /// What the old object had in such places.
+    /// The old object's expressions in the same fields.
     pub(crate) kept: &'w [&'w str],
-    /// Types of the value; none for any.
+    /// Allowed result types; empty for any.
     pub(crate) types: &'w [Type],
     pub(crate) authorizer: bool,
     pub(crate) patches: bool,
@@ -49,7 +49,7 @@ impl Compiler {
         self
     }
 
-    /// Compiles `text`, which stands at a place, and tells what is wrong with it.
+    /// Compiles `text` and reports errors at `at`. Returns the result type.
     pub(crate) fn check(
         &self,
         out: &mut Faults,

@@ -1,9 +1,7 @@
-//! What rules are made of: checks of a field that tell what is wrong with it.
-//!
-//! Owns [`Faults`], the list of errors with a method for each usual check.
+//! A list of field errors, with a method for each common check.
 //!
 //! # Invariants
-//! - Errors stand in the order of upstream's checks, since a client sees them all.
+//! - Errors are in the order of upstream's checks, since a client sees them all.
 //!
 //! Source: k8s.io/apimachinery `util/validation`, k8s.io/kubernetes `pkg/apis/core/validation`.
 
@@ -27,11 +25,11 @@ pub(crate) struct Faults {
     found: Vec<FieldError>,
 }
 
-/// A check of a text that says what is wrong with it.
+/// Checks a string and returns the error messages.
 pub(crate) type Form = fn(&str) -> Vec<String>;
 
 impl Faults {
-    /// The errors, each once: upstream drops what it tells twice.
+    /// The errors, deduplicated as upstream does.
     pub(crate) fn into_errors(self) -> Vec<FieldError> {
         let mut texts = HashSet::with_capacity(self.found.len());
         self.found.into_iter().filter(|error| texts.insert(error.to_string())).collect()
@@ -59,17 +57,17 @@ impl Faults {
         self.push(FieldError::new(Fault::Forbidden, at.path.to_string(), why));
     }
 
-    /// The text is malformed.
+    /// The field's string is invalid.
     pub(crate) fn invalid(&mut self, at: &Place, why: impl Into<String>) {
         self.invalid_text(at, at.text(), why);
     }
 
-    /// The error shows another text than the field's.
+    /// The error shows another string than the field's.
     pub(crate) fn invalid_text(&mut self, at: &Place, text: &str, why: impl Into<String>) {
         self.push(FieldError::of_str(Fault::Invalid, at.path.to_string(), text, why));
     }
 
-    /// The error shows a number, a truth value or JSON.
+    /// The error shows a number, a boolean or JSON.
     pub(crate) fn invalid_shown(&mut self, at: &Place, shown: impl Display, why: impl Into<String>) {
         self.push(FieldError::of(Fault::Invalid, at.path.to_string(), shown, why));
     }
@@ -79,7 +77,7 @@ impl Faults {
         self.invalid_shown(at, internal::json(name, at.value), why);
     }
 
-    /// The text stands here twice.
+    /// The value is a duplicate.
     pub(crate) fn duplicate(&mut self, at: &Place, text: &str) {
         self.push(FieldError::of_str(Fault::Duplicate, at.path.to_string(), text, ""));
     }
@@ -118,7 +116,7 @@ impl Faults {
         self.push(FieldError::of(Fault::TooMany, at.path.to_string(), at.len(), why));
     }
 
-    /// The text is there. True if it is.
+    /// Requires a non-empty value. True if there is one.
     pub(crate) fn need(&mut self, at: &Place) -> bool {
         if at.is_empty() {
             self.required(at, "");
@@ -126,47 +124,47 @@ impl Faults {
         !at.is_empty()
     }
 
-    /// The text has a form.
+    /// Checks the format of the field's string.
     pub(crate) fn form(&mut self, at: &Place, form: Form) {
         self.form_of(at, at.text(), form);
     }
 
-    /// A text has a form; errors are told of `at`.
+    /// Checks the format of `text`; errors are reported at `at`.
     pub(crate) fn form_of(&mut self, at: &Place, text: &str, form: Form) {
         for why in form(text) {
             self.invalid_text(at, text, why);
         }
     }
 
-    /// The text is there and has a form.
+    /// Requires the string and checks its format.
     pub(crate) fn need_form(&mut self, at: &Place, form: Form) {
         if self.need(at) {
             self.form(at, form);
         }
     }
 
-    /// The text has a form if there is one.
+    /// Checks the format unless the string is empty.
     pub(crate) fn form_if_any(&mut self, at: &Place, form: Form) {
         if !at.is_empty() {
             self.form(at, form);
         }
     }
 
-    /// The text is one of `known`.
+    /// The string must be one of `known`.
     pub(crate) fn one_of(&mut self, at: &Place, known: &[&str]) {
         if !known.contains(&at.text()) {
             self.not_supported(at, known);
         }
     }
 
-    /// As [`Faults::one_of`], for a field behind a pointer.
+    /// As [`Self::one_of`], for an optional field.
     pub(crate) fn one_of_if_set(&mut self, at: &Place, known: &[&str]) {
         if at.is_set() {
             self.one_of(at, known);
         }
     }
 
-    /// The text is there and one of `known`.
+    /// Requires the string, which must be one of `known`.
     pub(crate) fn need_one_of(&mut self, at: &Place, known: &[&str]) {
         if self.need(at) {
             self.one_of(at, known);
@@ -194,7 +192,7 @@ impl Faults {
         }
     }
 
-    /// The number is between two, both allowed.
+    /// The number must be in an inclusive range.
     pub(crate) fn within(&mut self, at: &Place, least: i64, most: i64) {
         if !(least..=most).contains(&at.number()) {
             self.invalid_shown(at, at.number(), range(least, most));
@@ -244,7 +242,7 @@ impl Faults {
         self.form(at, names::label_key);
     }
 
-    /// The name of a driver, in the words of upstream's declared rules.
+    /// The name of a driver, in the words of upstream's declarative rules.
     pub(crate) fn driver_name(&mut self, at: &Place) {
         const LETTERS_MAX: usize = 63;
         self.form(at, names::long_name_caseless);
@@ -276,7 +274,7 @@ impl Faults {
         self.no_backsteps(at);
     }
 
-    /// As [`Faults::local_path`]; what begins with two dots is taken.
+    /// As [`Self::local_path`]; names that begin with `..` are reserved.
     pub(crate) fn free_local_path(&mut self, at: &Place) {
         self.local_path(at);
         if at.text().starts_with("..") && !at.text().starts_with("../") {
@@ -284,21 +282,21 @@ impl Faults {
         }
     }
 
-    /// A path that does not go up.
+    /// A path without `..` segments.
     pub(crate) fn no_backsteps(&mut self, at: &Place) {
         if goes_up(at.text()) {
             self.invalid(at, "must not contain '..'");
         }
     }
 
-    /// As [`Faults::immutable`], for upstream's declared rules, which show no value.
+    /// As [`Self::immutable`], for upstream's declarative rules, which show no value.
     pub(crate) fn fixed(&mut self, at: &Place, old: &Place, name: &'static str) {
         if !internal::same(name, at.value, old.value) {
             self.invalid_shown(at, "null", IMMUTABLE);
         }
     }
 
-    /// A field that stays as it was made; `name` is upstream's type.
+    /// An immutable field; `name` is upstream's type.
     pub(crate) fn immutable(&mut self, at: &Place, old: &Place, name: &'static str) {
         if !internal::same(name, at.value, old.value) {
             self.invalid_as(at, name, IMMUTABLE);
@@ -306,12 +304,12 @@ impl Faults {
     }
 }
 
-/// Whether a path has a part that goes up.
+/// Whether a path has a `..` segment.
 pub(crate) fn goes_up(path: &str) -> bool {
     path.split('/').any(|part| part == "..")
 }
 
-/// What a number must be that is outside of its range.
+/// The message for a number out of range.
 pub(crate) fn range(least: i64, most: i64) -> String {
     format!("must be between {least} and {most}, inclusive")
 }

@@ -1,7 +1,4 @@
-//! Values as upstream's errors show them: JSON of the internal types, with Go's names and all fields.
-//!
-//! Owns [`json`], what a field looks like in an error; [`same`], whether two fields are equal to upstream; [`changes`], the lines
-//! that differ.
+//! Upstream's internal types: their JSON in errors (Go's names, all fields), semantic equality and diffs.
 //!
 //! # Invariants
 //! - The types are data, written by `record/validate`.
@@ -24,9 +21,8 @@ enum Shape {
     Bool,
     Quantity,
     Time,
-    /// A number or a string.
     Either,
-    /// Shown as it is in the version that is stored.
+    /// Shown as it is in the storage version.
     Json,
     Struct(&'static str),
     Pointer(Box<Shape>),
@@ -37,7 +33,7 @@ enum Shape {
 #[derive(Debug)]
 struct Field {
     shown: &'static str,
-    /// Where it is in the version that is stored; empty if it is not.
+    /// The path in the storage version; empty if there is none.
     path: Vec<&'static str>,
     shape: Shape,
     omitted: bool,
@@ -90,7 +86,7 @@ impl Field {
         value?.as_object()?.at(&self.path).filter(|value| **value != Value::Null)
     }
 
-    /// The value itself, where upstream has a field for each type that it can be of. A schema allows what fits it.
+    /// The value itself, for Go unions with one field per type. A schema also implies `Allows: true`.
     fn alternative<'v>(&self, value: &'v Value) -> Option<&'v Value> {
         static YES: Value = Value::Bool(true);
         match (&self.shape, value) {
@@ -102,7 +98,7 @@ impl Field {
     }
 }
 
-/// The fields of a value of upstream's type `name` that say something, in its order.
+/// The non-zero fields of a value of upstream's type `name`, in its order.
 pub(crate) fn set_fields(name: &'static str, value: Option<&Value>) -> impl Iterator<Item = &'static str> {
     let says = move |field: &&Field| match field.of(value) {
         None | Some(Value::Bool(false)) => false,

@@ -1,6 +1,4 @@
-//! Addresses and ranges of IP.
-//!
-//! Owns what upstream accepts in fields that are older than its strict rules, and the warnings about what it accepts.
+//! Validation of IP addresses and CIDRs, in legacy and strict fields, and warnings about unusual forms.
 //!
 //! Source: k8s.io/apimachinery `util/validation/ip.go`; k8s.io/utils `net`.
 
@@ -8,7 +6,7 @@ use std::net::IpAddr;
 
 use keelson_schema::go::quoted;
 
-/// An address as older servers read it: parts of IPv4 may begin with zeros.
+/// Parses an address as older servers do: IPv4 octets may have leading zeros.
 pub fn lenient(text: &str) -> Option<IpAddr> {
     text.parse().ok().or_else(|| without_zeros(text)?.parse().ok())
 }
@@ -31,12 +29,12 @@ fn is_mapped(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.to_ipv4_mapped().is_some())
 }
 
-/// What Go makes of an address: a mapped one is one of IPv4.
+/// Formats as Go does: an IPv4-mapped address becomes IPv4.
 fn canonical(address: IpAddr) -> String {
     address.to_canonical().to_string()
 }
 
-/// What is wrong with an address.
+/// Validates an address in a legacy field.
 pub(crate) fn address(text: &str) -> Vec<String> {
     let Some(found) = lenient(text) else {
         return vec!["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)".to_owned()];
@@ -50,19 +48,19 @@ pub(crate) fn address(text: &str) -> Vec<String> {
     faults
 }
 
-/// What is wrong with an address that must be written in its one usual form.
+/// Validates an address that must be in canonical form.
 pub(crate) fn strict(text: &str) -> Vec<String> {
     let usual = lenient(text).map(canonical).filter(|usual| usual != text);
     let unusual = usual.map(|usual| format!("must be in canonical form ({})", quoted(&usual)));
     or(address(text), unusual)
 }
 
-/// The faults, or the one that counts only if there are none.
+/// The errors, or `other` if there are none.
 fn or(faults: Vec<String>, other: Option<String>) -> Vec<String> {
     if faults.is_empty() { other.into_iter().collect() } else { faults }
 }
 
-/// As [`strict`], for a range.
+/// As [`strict`], for a CIDR.
 pub(crate) fn strict_range(text: &str) -> Vec<String> {
     let usual = lenient_range(text)
         .map(|(address, length)| format!("{}/{length}", canonical(masked(address, length))));
@@ -70,7 +68,7 @@ pub(crate) fn strict_range(text: &str) -> Vec<String> {
     or(range(text), unusual.map(|usual| format!("must be in canonical form ({})", quoted(&usual))))
 }
 
-/// What is wrong with the address of an interface, which says the length of its network.
+/// Validates an interface address with its prefix length.
 pub(crate) fn interface(text: &str) -> Vec<String> {
     let Some((address, length)) = lenient_range(text) else {
         return vec!["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned()];
@@ -81,7 +79,7 @@ pub(crate) fn interface(text: &str) -> Vec<String> {
     if usual == text { Vec::new() } else { vec![format!("must be in canonical form ({})", quoted(&usual))] }
 }
 
-/// Whether a range is a part of another, and smaller.
+/// Whether one CIDR is a strict subset of another.
 pub(crate) fn is_strictly_within(inner: (IpAddr, u32), outer: (IpAddr, u32)) -> bool {
     inner.0.is_ipv4() == outer.0.is_ipv4()
         && inner.1 > outer.1
@@ -110,7 +108,7 @@ fn masked(address: IpAddr, length: u32) -> IpAddr {
     }
 }
 
-/// What is wrong with a range.
+/// Validates a CIDR in a legacy field.
 pub(crate) fn range(text: &str) -> Vec<String> {
     let Some((address, length)) = lenient_range(text) else {
         return vec!["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".to_owned()];
@@ -142,7 +140,7 @@ pub(crate) fn address_warning(path: &str, text: &str) -> Option<String> {
     })
 }
 
-/// The warnings about a range that is written in an unusual form.
+/// The warnings about a CIDR in an unusual form.
 pub(crate) fn range_warnings(path: &str, text: &str) -> Vec<String> {
     let Some((address, length)) = lenient_range(text) else { return Vec::new() };
     let net = format!("{}/{length}", canonical(masked(address, length)));
@@ -166,7 +164,7 @@ pub(crate) fn range_warnings(path: &str, text: &str) -> Vec<String> {
     warnings
 }
 
-/// Whether there are exactly one address of each family; none if one of them is no address.
+/// Whether both IP families occur; none if an address does not parse.
 pub(crate) fn is_dual<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<bool> {
     let mut families = [false; 2];
     for text in texts {
@@ -175,7 +173,7 @@ pub(crate) fn is_dual<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<bo
     Some(families == [true; 2])
 }
 
-/// What is wrong with the address of an endpoint, which must be one that others reach.
+/// Validates an endpoint's address, which must be reachable from other hosts.
 pub(crate) fn endpoint(text: &str) -> Vec<String> {
     let Some(address) = lenient(text).map(|address| address.to_canonical()) else {
         return vec!["must be a valid IP address".to_owned()];

@@ -1,4 +1,4 @@
-//! When a job has failed, and when it is done.
+//! Validation of a Job's pod failure policy and success policy.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/batch/validation` (`validatePodFailurePolicy`, `validateSuccessPolicy`).
 
@@ -15,7 +15,7 @@ const RULES_MAX: usize = 20;
 const EXIT_CODES_MAX: usize = 255;
 const INDEXES_BYTES_MAX: usize = 64 << 10;
 
-/// Told when one of `known` is missing, in Go's way to print a list.
+/// Requires one of `known`; the error lists them as Go prints a slice.
 fn need_listed(out: &mut Faults, field: &Place, known: &[&str]) {
     if field.is_empty() {
         let known: Vec<_> = known.iter().map(|name| quoted(name)).collect();

@@ -1,8 +1,8 @@
-//! What may be said of how far a job is.
+//! Validation of the status of Job.
 //!
 //! # Invariants
-//! - A job that has ended stays so, and what was wrong before is refused only where it changes, since a status may lag behind the
-//!   spec.
+//! - A finished job stays finished.
+//! - An existing violation is rejected only if its fields change, since the status may lag behind the spec.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/batch/validation` (`ValidateJobUpdateStatus`), `pkg/registry/batch/job/strategy.go`
 //! (`getStatusValidationOptions`).
@@ -52,7 +52,7 @@ fn wrong_time(out: &mut Faults, at: &Place, why: &str) {
     out.invalid_shown(at, shown, why);
 }
 
-/// Pods that ended and are in no count yet: each once.
+/// The UIDs in `uncountedTerminatedPods` must be unique.
 fn uncounted(out: &mut Faults, pods: &Place) {
     let mut seen = BTreeSet::new();
     for list in ["succeeded", "failed"] {
@@ -66,7 +66,7 @@ fn uncounted(out: &mut Faults, pods: &Place) {
     }
 }
 
-/// How a job ends, and when.
+/// The terminal conditions and `completionTime`.
 fn ends(out: &mut Faults, status: &Place, before: &Place) {
     let turns = |kind| is(status, kind) != is(before, kind);
     let (complete, failed, target) =
@@ -103,7 +103,7 @@ fn ends(out: &mut Faults, status: &Place, before: &Place) {
     }
 }
 
-/// A job that has ended began, and has no pods that run or wait to be counted.
+/// A finished job has a start time, and no active or uncounted pods.
 fn leaves_nothing(out: &mut Faults, spec: &Place, status: &Place, before: &Place) {
     if !is_finished(status) {
         return;
@@ -131,7 +131,7 @@ fn leaves_nothing(out: &mut Faults, spec: &Place, status: &Place, before: &Place
     }
 }
 
-/// Which of the pods of an indexed job are done, and which are given up.
+/// `completedIndexes` and `failedIndexes`.
 fn indexes(out: &mut Faults, spec: &Place, status: &Place, before: &Place) {
     let (done, lost) = (status.get("completedIndexes"), status.get("failedIndexes"));
     let done_differs = done.text() != before.get("completedIndexes").text();
@@ -199,7 +199,7 @@ fn check_indexes(text: &str, count: i64) -> Result<(), String> {
     Ok(())
 }
 
-/// The first index that is in both; what cannot be read is told elsewhere.
+/// The first index that is in both; parse errors are reported elsewhere.
 fn overlap(done: &str, lost: &str, count: i64) -> Option<i64> {
     let read = |text: &str| text.split(',').filter_map(|part| interval(part, count).ok()).collect::<Vec<_>>();
     let (done, lost) = (read(done), read(lost));
@@ -226,7 +226,7 @@ fn pods(out: &mut Faults, status: &Place, before: &Place) {
     }
 }
 
-/// A job whose success is decided does not fail, and none succeeds without what its policy wants.
+/// `SuccessCriteriaMet` excludes failure, and a job with a success policy needs it to complete.
 fn succeeds(out: &mut Faults, spec: &Place, status: &Place) {
     let met = is(status, "SuccessCriteriaMet");
     if met && is(status, "Failed") {
@@ -241,7 +241,7 @@ fn succeeds(out: &mut Faults, spec: &Place, status: &Place) {
     }
 }
 
-/// What was said once and cannot be taken back.
+/// Conditions, counters and times that cannot be reverted.
 fn follows(out: &mut Faults, spec: &Place, status: &Place, before: &Place) {
     for kind in ["Failed", "Complete", "FailureTarget"] {
         if is(before, kind) && !is(status, kind) {

@@ -1,6 +1,4 @@
-//! Jobs, whose pods end.
-//!
-//! Owns the kind Job.
+//! Validation of Job.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/batch/validation`, `pkg/registry/batch`, `pkg/api/job`.
 
@@ -30,7 +28,7 @@ pub(crate) fn created(out: &mut Faults, job: &Place) {
     name_of_last(out, job);
 }
 
-/// The selector that is made for a job finds its pods and no others.
+/// The generated selector must match the job's pods and no others.
 fn generated_selector(out: &mut Faults, job: &Place) {
     let (metadata, spec) = (job.get("metadata"), job.get("spec"));
     let selector = spec.get("selector");
@@ -67,7 +65,7 @@ fn generated_selector(out: &mut Faults, job: &Place) {
     }
 }
 
-/// The last pod of an indexed job has a host name that is a label.
+/// The hostname of an indexed job's last pod must be a DNS label.
 fn name_of_last(out: &mut Faults, job: &Place) {
     let (metadata, spec) = (job.get("metadata"), job.get("spec"));
     let (name, count) = (metadata.get("name"), spec.get("completions").number());
@@ -155,7 +153,7 @@ pub(crate) fn spec(out: &mut Faults, spec: &Place, spared: Spared) {
     }
 }
 
-/// A domain and a path.
+/// `managedBy`: a domain-prefixed path.
 fn manager(out: &mut Faults, manager: &Place) {
     if out.need(manager) {
         match manager.text().split_once('/').filter(|(domain, path)| !domain.is_empty() && !path.is_empty()) {
@@ -230,7 +228,7 @@ pub(crate) fn updated(out: &mut Faults, job: &Place, old: &Place) {
     name_of_last(out, job);
 }
 
-/// While a job is suspended, where its pods run and what they use may change.
+/// Scheduling directives and resources are mutable while a job is suspended.
 fn template_changes(out: &mut Faults, spec: &Place, old: &Place) {
     let (old_spec, status) = (old.get("spec"), old.get("status"));
     let (template, old_template) = (spec.get("template"), old_spec.get("template"));

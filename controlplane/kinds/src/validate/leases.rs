@@ -1,6 +1,4 @@
-//! Leases: who is at work, and until when.
-//!
-//! Owns the kind Lease.
+//! Validation of Lease.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/coordination/validation`.
 

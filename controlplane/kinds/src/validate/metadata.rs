@@ -1,6 +1,4 @@
-//! What is wrong with the metadata that every object has.
-//!
-//! Owns the rules of creation and update for all kinds, and the forms of names.
+//! Validation of ObjectMeta and object names.
 //!
 //! Source: k8s.io/apimachinery `api/validation/objectmeta.go`, `apis/meta/v1/validation`.
 
@@ -20,7 +18,7 @@ const STANDARD_FINALIZERS: [&str; 3] = ["kubernetes", "orphan", "foregroundDelet
 const MANAGER_BYTES_MAX: usize = 128;
 const SUBRESOURCE_BYTES_MAX: usize = 256;
 
-/// What a template must not say of what is made from it; the order is that of the fields.
+/// Metadata that a template must not set, in field order.
 const OF_OBJECTS: [&str; 13] = [
     "name",
     "generateName",
@@ -37,7 +35,7 @@ const OF_OBJECTS: [&str; 13] = [
     "managedFields",
 ];
 
-/// The form of a kind's names; `prefix` for what a generated name begins with.
+/// Validates a kind's names; `prefix` is true for `generateName`.
 pub type NameForm = fn(name: &str, prefix: bool) -> Vec<String>;
 
 /// A DNS subdomain, as most kinds have it.
@@ -50,12 +48,12 @@ pub fn label_name(name: &str, prefix: bool) -> Vec<String> {
     names::dns_label(&masked(name, prefix))
 }
 
-/// Whatever can stand in a path.
+/// A URL path segment.
 pub fn segment_name(name: &str, prefix: bool) -> Vec<String> {
     if prefix { names::path_segment_prefix(name) } else { names::path_segment(name) }
 }
 
-/// A prefix may end with a dash, since more follows. Upstream forgives the letter before it too.
+/// A prefix may end with a dash, since more follows. Upstream masks the character before it too.
 fn masked(name: &str, prefix: bool) -> String {
     let rest = name.strip_suffix('-').filter(|rest| prefix && !rest.is_empty());
     match rest.and_then(|rest| name.get(..rest.len() - 1)) {
@@ -64,7 +62,7 @@ fn masked(name: &str, prefix: bool) -> String {
     }
 }
 
-/// What is wrong with the metadata of a new object whose kind has no rules here. `path` is where they are.
+/// Validates the metadata at `path` on create, for a kind without rules here.
 pub fn faults_of_new(
     path: &str,
     metadata: Option<&Value>,
@@ -76,7 +74,7 @@ pub fn faults_of_new(
     out.into_errors()
 }
 
-/// The same for an object that follows another, whose metadata were `old`.
+/// As [`validate_object_meta`], for an update; `old` is the old metadata.
 pub fn faults_of_next(path: &str, metadata: Option<&Value>, old: Option<&Value>) -> Vec<FieldError> {
     let mut out = Faults::default();
     let at = |value| Place { path: Path::Name(&Path::Root, path), value };
@@ -148,21 +146,21 @@ pub(crate) fn standard_finalizer(out: &mut Faults, finalizer: &Place) {
     }
 }
 
-/// The metadata of what is made from a template: labels and annotations.
+/// The metadata of a template: only labels and annotations.
 pub(crate) fn template(out: &mut Faults, metadata: &Place) {
     annotations(out, &metadata.get("annotations"));
     selectors::labels(out, &metadata.get("labels"));
     for name in OF_OBJECTS {
         let field = metadata.get(name);
         if field.is_set() {
-            // Upstream makes the name from that in Go, and takes only the first letter down.
+            // Upstream lowercases only the first letter of the Go name.
             let name = if name == "uid" { "uID" } else { name };
             out.forbidden(&metadata.named(name, field.value), "cannot be set");
         }
     }
 }
 
-/// What any object may change of its metadata.
+/// The update checks for any object.
 pub(crate) fn common_update(out: &mut Faults, metadata: &Place, old: &Place) {
     if old.get("deletionTimestamp").is_set() {
         late_finalizers(out, &metadata.get("finalizers"), &old.get("finalizers"));
@@ -192,13 +190,13 @@ pub(crate) fn common_update(out: &mut Faults, metadata: &Place, old: &Place) {
     managers(out, &metadata.get("managedFields"));
 }
 
-/// What an object of a kind may change of its metadata.
+/// The update checks for a built-in kind.
 pub(crate) fn updated(out: &mut Faults, metadata: &Place, old: &Place) {
     common_update(out, metadata, old);
     standard_finalizers(out, metadata);
 }
 
-/// What goes takes no new finalizers.
+/// A terminating object takes no new finalizers.
 fn late_finalizers(out: &mut Faults, finalizers: &Place, old: &Place) {
     let mut new: Vec<_> =
         finalizers.texts().filter(|name| !old.texts().any(|held| held == *name)).map(quoted).collect();
@@ -211,7 +209,7 @@ fn late_finalizers(out: &mut Faults, finalizers: &Place, old: &Place) {
     out.forbidden(finalizers, &format!("{why} []string{{{}}}", new.join(", ")));
 }
 
-/// Annotations: their keys, and how much they are together.
+/// The keys and total size of annotations.
 pub(crate) fn annotations(out: &mut Faults, annotations: &Place) {
     let mut bytes = 0;
     for (key, value) in annotations.entries() {

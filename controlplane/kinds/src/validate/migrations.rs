@@ -1,6 +1,4 @@
-//! Migrations: objects are written again, in the version that is stored now.
-//!
-//! Owns the kind StorageVersionMigration.
+//! Validation of StorageVersionMigration.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/storagemigration/validation`.
 

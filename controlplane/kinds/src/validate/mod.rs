@@ -1,9 +1,7 @@
-//! Validation: whether an object may be kept, and what is to be told about it.
-//!
-//! Owns [`Rules`], the rules of a kind, and the order in which they run.
+//! Validation of the built-in kinds, which runs after defaulting and before an object is stored.
 //!
 //! # Invariants
-//! - Objects are in the version that is stored.
+//! - Objects are in their storage version.
 //! - Errors have upstream's paths, codes, words and order, since clients compare them and people search for them.
 //!
 //! Source: k8s.io/apiserver `registry/rest` (`BeforeCreate`, `BeforeUpdate`); k8s.io/kubernetes `pkg/registry/*/strategy.go`.
@@ -69,21 +67,21 @@ use metadata::{NameForm, segment_name};
 use place::{Path, Place};
 pub use rules::Rules;
 
-/// What was found: errors, or warnings if there are none.
+/// Errors, or warnings if there are none.
 #[derive(Debug, Default, PartialEq)]
 pub struct Findings {
-    /// Why the object cannot be kept.
+    /// The reasons to reject the object.
     pub errors: Vec<FieldError>,
-    /// What its author may want to know.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
 }
 
-/// Runs rules on an object as a place: an object is a value only inside of another.
+/// Runs `run` on the object as the root field.
 fn with<T>(object: Object, run: impl FnOnce(&Place) -> T) -> T {
     run(&Place { path: Path::Root, value: Some(&Value::Object(object)) })
 }
 
-/// Checks a new object.
+/// Validates a create.
 pub fn created(rules: &Rules, namespaced: bool, form: NameForm, object: Object) -> Findings {
     with(object, |object| {
         let mut out = Faults::default();
@@ -100,7 +98,7 @@ pub fn created(rules: &Rules, namespaced: bool, form: NameForm, object: Object) 
     })
 }
 
-/// Checks what a service says of its addresses, before it is given any; nothing else of it.
+/// Validates only a Service's cluster IP fields, before allocation.
 pub fn service_addresses(service: &Object, old: Option<&Object>) -> Vec<FieldError> {
     let mut out = Faults::default();
     with(service.clone(), |service| match old {
@@ -112,7 +110,7 @@ pub fn service_addresses(service: &Object, old: Option<&Object>) -> Vec<FieldErr
     out.into_errors()
 }
 
-/// Checks what all kinds have in common of the change of an object's metadata.
+/// Validates only the metadata of an update, by the rules common to all kinds.
 pub fn changed_metadata(namespaced: bool, object: &Object, old: &Object) -> Vec<FieldError> {
     let mut out = Faults::default();
     with(object.clone(), |object| {
@@ -124,7 +122,7 @@ pub fn changed_metadata(namespaced: bool, object: &Object, old: &Object) -> Vec<
     out.into_errors()
 }
 
-/// Checks an object that follows another.
+/// Validates an update.
 pub fn updated(rules: &Rules, part: Part, namespaced: bool, object: Object, old: Object) -> Findings {
     with(object, |object| {
         with(old, |old| {

@@ -1,6 +1,4 @@
-//! Nodes.
-//!
-//! Owns the kind Node.
+//! Validation of Node.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateNode`, `ValidateNodeUpdate`), `pkg/registry/core/node`.
 
@@ -49,7 +47,7 @@ fn amounts(out: &mut Faults, node: &Place) {
     }
 }
 
-/// What a node says it can do: names in order, each once.
+/// `declaredFeatures` must be sorted and unique.
 fn features(out: &mut Faults, features: &Place) {
     let mut last: Option<&str> = None;
     for feature in features.items() {
@@ -66,7 +64,6 @@ fn features(out: &mut Faults, features: &Place) {
     }
 }
 
-/// What is wrong with the name of a feature.
 fn feature_fault(name: &str) -> Option<String> {
     const BYTES_MAX: usize = 253;
     if name.len() > BYTES_MAX {
@@ -84,7 +81,7 @@ fn feature_fault(name: &str) -> Option<String> {
     })
 }
 
-/// Upstream tells of taints as if they were metadata.
+/// Upstream reports taints under `metadata`.
 fn taints(out: &mut Faults, taints: &Place) {
     let mut given = BTreeSet::new();
     for taint in taints.items() {
@@ -110,7 +107,7 @@ pub(crate) fn updated(out: &mut Faults, node: &Place, old: &Place) {
     status_updated(out, node, old);
 }
 
-/// What holds for the status too.
+/// The checks for every update, including one of the status.
 pub(crate) fn status_updated(out: &mut Faults, node: &Place, old: &Place) {
     let (metadata, spec, old_spec) = (node.get("metadata"), node.get("spec"), old.get("spec"));
     metadata::updated(out, &metadata, &old.get("metadata"));

@@ -1,6 +1,4 @@
-//! Volumes that outlive pods.
-//!
-//! Owns the kind PersistentVolume.
+//! Validation of PersistentVolume.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePersistentVolumeSpec`), `pkg/volume/validation`,
 //! `pkg/api/persistentvolume`.
@@ -43,7 +41,7 @@ const SOURCES: [Source; 22] = [
     Source::new("storageos", &[], sources::storage_os),
     Source::new("csi", &[], csi),
 ];
-/// Storage that is mounted with options.
+/// Volume sources that support mount options.
 const MOUNTED: [&str; 13] = [
     "gcePersistentDisk",
     "awsElasticBlockStore",
@@ -161,7 +159,7 @@ fn spec(out: &mut Faults, spec: &Place, name: &str, spare_nodes: bool) {
     }
 }
 
-/// A volume that stands in an attachment, since it was never one of its own.
+/// The `inlineVolumeSpec` of a VolumeAttachment.
 pub(crate) fn inline(out: &mut Faults, spec: &Place) {
     const WHERE: &str = "in the context of inline volumes";
     let (modes, policy, mode) =
@@ -194,7 +192,6 @@ pub(crate) fn inline(out: &mut Faults, spec: &Place) {
     }
 }
 
-/// Options for mounting are only for what is mounted with them.
 fn options(out: &mut Faults, volume: &Place) {
     let (metadata, spec) = (volume.get("metadata"), volume.get("spec"));
     let annotations = metadata.get("annotations");
@@ -212,7 +209,7 @@ pub(crate) fn updated(out: &mut Faults, volume: &Place, old: &Place) {
     whole(out, volume, spare_nodes);
     options(out, volume);
     whole(out, volume, spare_nodes);
-    // A secret to grow the volume with may come later.
+    // `controllerExpandSecretRef` may be added later.
     let mut new = spec.inside().cloned().unwrap_or_default();
     if old_spec.get("csi").is_set()
         && !old_spec.get("csi").get("controllerExpandSecretRef").is_set()
@@ -240,7 +237,7 @@ pub(crate) fn updated(out: &mut Faults, volume: &Place, old: &Place) {
     }
 }
 
-/// Labels of nodes that have new names.
+/// Beta node labels and their GA names.
 const RENAMED: [(&str, &str); 5] = [
     ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
     ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
@@ -249,7 +246,7 @@ const RENAMED: [(&str, &str); 5] = [
     ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
 ];
 
-/// Whether a volume is on the same nodes, where a label may have got its new name.
+/// Whether node affinity is unchanged, apart from beta labels updated to GA.
 fn same_nodes(affinity: &Place, old: &Place) -> bool {
     let mut renamed = old.value.cloned();
     let terms = |value: &Value| -> Vec<Value> {

@@ -1,7 +1,7 @@
-//! A field, where it stands and what it holds.
+//! A field under validation: its path and its value.
 //!
 //! # Invariants
-//! - A path is a chain of references on the stack, which is written only when there is an error to tell.
+//! - A path is a chain of references on the stack, formatted only for an error.
 //! - A field that is absent reads as Go's zero value.
 //!
 //! Source: k8s.io/apimachinery `util/validation/field/path.go`.
@@ -11,7 +11,7 @@ use std::fmt;
 use keelson_schema::special::time::{self, Precision};
 use keelson_schema::{Object, Value};
 
-/// The way to a field.
+/// A field path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Path<'p> {
     /// The object itself.
@@ -49,7 +49,7 @@ impl<'v> Place<'_, 'v> {
         Place { path: Path::Name(&self.path, name), value: self.inside().and_then(|object| object.get(name)) }
     }
 
-    /// An error about `value` that is told of a field of this one: upstream's paths are not always those of the fields.
+    /// `value` under the child path `name`: the paths in upstream's errors are not always those of the fields.
     pub(crate) fn named<'q>(&'q self, name: &'q str, value: Option<&'v Value>) -> Place<'q, 'v> {
         Place { path: Path::Name(&self.path, name), value }
     }
@@ -69,7 +69,7 @@ impl<'v> Place<'_, 'v> {
         (0..self.list().len()).map(|at| self.index(at))
     }
 
-    /// The entries of the map, sorted by key; upstream has them in the order of chance.
+    /// The entries of the map, sorted by key; upstream's order is random.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&'v str, Place<'_, 'v>)> {
         let entries = self.inside().into_iter().flat_map(Object::iter);
         entries.map(|(key, value)| {
@@ -126,12 +126,12 @@ impl<'v> Place<'_, 'v> {
         self.value?.as_i64()
     }
 
-    /// The truth value.
+    /// The boolean.
     pub(crate) fn flag(&self) -> bool {
         self.flag_if_set().unwrap_or_default()
     }
 
-    /// The truth value behind a pointer.
+    /// The boolean behind a pointer.
     pub(crate) fn flag_if_set(&self) -> Option<bool> {
         self.value?.as_bool()
     }

@@ -1,6 +1,4 @@
-//! Priorities of pods.
-//!
-//! Owns the kind PriorityClass.
+//! Validation of PriorityClass.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/scheduling/validation`, `pkg/apis/scheduling/v1/helpers.go`.
 
@@ -9,7 +7,7 @@ use super::metadata::{self, subdomain_name};
 use super::place::Place;
 use super::rules::Rules;
 
-/// Those of the system itself.
+/// The system priority classes.
 const SYSTEM: [(&str, i64); 2] =
     [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
 const MOST: i64 = 1_000_000_000;

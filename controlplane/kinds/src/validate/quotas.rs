@@ -1,6 +1,4 @@
-//! How much a namespace may have: LimitRange and ResourceQuota.
-//!
-//! Owns their rules.
+//! Validation of LimitRange and ResourceQuota.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateLimitRange`, `ValidateResourceQuota`).
 
@@ -73,7 +71,7 @@ pub(crate) mod limits {
         names.into_iter().for_each(|name| relations(out, limit, name));
     }
 
-    /// The least is below the default, the default below the most.
+    /// Checks min <= default request <= default <= max, and the ratio.
     fn relations(out: &mut Faults, limit: &Place, name: &str) {
         let of_pod = limit.get("type").text() == "Pod";
         let lists =
@@ -145,7 +143,7 @@ pub(crate) mod quota {
         ["pods", "cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"];
     const CONFLICTS: [[&str; 2]; 2] = [["BestEffort", "NotBestEffort"], ["NotTerminating", "Terminating"]];
 
-    /// Whether a scope says something of a resource; none if the scope is unknown.
+    /// Whether a scope applies to a resource; none if the scope is unknown.
     fn applies(scope: &str, resource: &str) -> Option<bool> {
         Some(match scope {
             "Terminating"

@@ -1,6 +1,4 @@
-//! The group `rbac.authorization.k8s.io`: who may do what.
-//!
-//! Owns roles, bindings, and both for the whole cluster.
+//! Validation of `rbac.authorization.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/rbac/validation`.
 
@@ -52,7 +50,7 @@ fn cluster_role_updated(out: &mut Faults, role: &Place, old: &Place) {
     need_verbs(out, role);
 }
 
-/// A declared rule, which comes after all others.
+/// A declarative rule, which comes after all others.
 fn need_verbs(out: &mut Faults, role: &Place) {
     for rule in role.get("rules").items() {
         out.need(&rule.get("verbs"));
@@ -104,7 +102,7 @@ fn created(out: &mut Faults, binding: &Place, namespaced: bool) {
     out.need(&binding.get("roleRef").get("name"));
 }
 
-/// A binding stays with its role: who may change it could otherwise hand out what he does not have.
+/// `roleRef` is immutable: otherwise a user who may update the binding could escalate privileges.
 fn updated(out: &mut Faults, binding: &Place, old: &Place, namespaced: bool) {
     self::binding(out, binding, namespaced, false);
     metadata::updated(out, &binding.get("metadata"), &old.get("metadata"));
@@ -118,7 +116,7 @@ fn need_subjects(out: &mut Faults, binding: &Place) {
     }
 }
 
-/// `is_new`: the role's name is a declared rule then, which comes after all others.
+/// `is_new`: the role's name is a declarative rule then, which comes after all others.
 fn binding(out: &mut Faults, binding: &Place, namespaced: bool, is_new: bool) {
     metadata::created(out, &binding.get("metadata"), namespaced, segment_name);
     let role = binding.get("roleRef");
@@ -132,7 +130,6 @@ fn binding(out: &mut Faults, binding: &Place, namespaced: bool, is_new: bool) {
     }
 }
 
-/// Who is given the role.
 fn subject(out: &mut Faults, subject: &Place, namespaced: bool) {
     let (kind, group) = (subject.get("kind"), subject.get("apiGroup"));
     match kind.text() {

@@ -1,6 +1,4 @@
-//! The names of what can be counted: CPUs, memory, devices, objects.
-//!
-//! Owns the standard names and their kinds.
+//! Classification and validation of resource names: standard, huge pages, extended.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/helper`.
 
@@ -46,12 +44,11 @@ pub(crate) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-/// Whether more can be promised than there is.
 pub(crate) fn may_exceed(name: &str) -> bool {
     is_native(name) && !is_pages(name)
 }
 
-/// Whether it is a device or something else that only a node knows.
+/// Whether it is an extended resource, such as a device.
 pub(crate) fn is_extended(name: &str) -> bool {
     !is_native(name)
         && !name.starts_with("requests.")
@@ -69,7 +66,7 @@ fn is_standard(name: &str) -> bool {
     is_of_quota(name) || name == "storage"
 }
 
-/// A name of any resource; it stands at `at`. True if it is one.
+/// Validates any resource name. True if it is valid.
 pub(crate) fn any(out: &mut Faults, at: &Place, name: &str) -> bool {
     let before = out.len();
     out.form_of(at, name, names::label_key);
@@ -99,14 +96,13 @@ pub(crate) fn of_quota(out: &mut Faults, at: &Place, name: &str) {
     }
 }
 
-/// An amount that is not less than nothing.
 pub(crate) fn not_negative(out: &mut Faults, at: &Place) {
     if Amount::of(at.value) < Amount::ZERO {
         out.invalid(at, "must be greater than or equal to 0");
     }
 }
 
-/// How much of a resource there is: not less than nothing, and whole for what is counted.
+/// A quantity must not be negative, and must be an integer for counts and extended resources.
 pub(crate) fn amount(out: &mut Faults, at: &Place, name: &str) {
     not_negative(out, at);
     if (COUNTED.contains(&name) || is_extended(name)) && Amount::of(at.value).is_fractional() {

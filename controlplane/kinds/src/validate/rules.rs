@@ -1,9 +1,7 @@
-//! Which rules a kind has.
-//!
-//! Owns the table.
+//! The table of validation functions by kind.
 //!
 //! # Invariants
-//! - A kind that is not in it has the rules of metadata alone.
+//! - For a kind that is not listed, only metadata is validated.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/*/strategy.go`.
 
@@ -164,7 +162,7 @@ fn batch(kind: &str) -> Rules {
     }
 }
 
-/// Warnings that are told again only when the object is a new generation.
+/// Warnings that an update repeats only if the generation changes.
 fn changed(object: &Place, old: Option<&Place>, find: impl Fn(&Place) -> Vec<String>) -> Vec<String> {
     let generation = |object: &Place| object.get("metadata").get("generation").number();
     match old.filter(|old| generation(old) == generation(object)) {
@@ -177,7 +175,7 @@ fn of_template(object: &Place, old: Option<&Place>) -> Vec<String> {
     changed(object, old, |object| template_warnings(&object.get("spec").get("template")))
 }
 
-/// Names that end up in those of pods.
+/// Adds the warning for a name that becomes part of pod names but is not a DNS label.
 fn named(object: &Place, old: Option<&Place>, others: Vec<String>) -> Vec<String> {
     let metadata = object.get("metadata");
     let why = names::dns_label(metadata.get("name").text());

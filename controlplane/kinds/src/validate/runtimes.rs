@@ -1,6 +1,4 @@
-//! Runtimes: what runs containers.
-//!
-//! Owns the kind RuntimeClass.
+//! Validation of RuntimeClass.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/node/validation`, `pkg/api/node`.
 
@@ -24,7 +22,7 @@ pub(super) fn rules(kind: &str) -> Rules {
 fn created(out: &mut Faults, object: &Place) {
     metadata::created(out, &object.get("metadata"), false, subdomain_name);
     rest(out, object);
-    // Declared rules come last.
+    // Declarative rules come last.
     out.need_form(&object.get("handler"), names::short_name);
 }
 

@@ -1,6 +1,4 @@
-//! CronJob: jobs that begin at set times.
-//!
-//! Owns the kind CronJob.
+//! Validation of CronJob.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/batch/validation` (`validateCronJobSpec`).
 
@@ -12,7 +10,7 @@ use super::place::Place;
 use super::pods::Spared;
 use crate::field::{Fault, FieldError};
 
-/// What the name of a job adds to that of its cron job.
+/// The suffix that a Job's name adds to that of its CronJob.
 const SUFFIX_BYTES: usize = 11;
 
 pub(crate) fn created(out: &mut Faults, object: &Place) {

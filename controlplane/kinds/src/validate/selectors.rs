@@ -1,6 +1,4 @@
-//! Labels, and what selects by them.
-//!
-//! Owns rules of labels, label selectors and node selectors, and whether a selector matches.
+//! Validation of labels, label selectors and node selectors.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1/validation`, `labels`; k8s.io/kubernetes `pkg/apis/core/validation`
 //! (`ValidateNodeSelector`).
@@ -19,7 +17,7 @@ pub(crate) fn labels(out: &mut Faults, labels: &Place) {
     }
 }
 
-/// A selector by labels; `spared` if an old one had values of a wrong form.
+/// With `allow_invalid_values`, label values in expressions are not checked: the old selector had invalid ones.
 pub(crate) fn by_labels(out: &mut Faults, selector: &Place, spared: bool) {
     labels(out, &selector.get("matchLabels"));
     for rule in selector.get("matchExpressions").items() {
@@ -41,7 +39,6 @@ pub(crate) fn by_labels(out: &mut Faults, selector: &Place, spared: bool) {
     }
 }
 
-/// Whether something is wrong with a selector.
 pub(crate) fn has_faults(selector: &Place) -> bool {
     let mut faults = Faults::default();
     by_labels(&mut faults, selector, false);
@@ -89,7 +86,6 @@ pub(crate) fn map_matches(selector: &Place, labels: &Place) -> bool {
     selector.entries().all(|(key, value)| labels.key(key).text_if_set() == Some(value.text()))
 }
 
-/// A selector of nodes.
 pub(crate) fn by_nodes(out: &mut Faults, selector: &Place, spared: bool) {
     let terms = selector.get("nodeSelectorTerms");
     if terms.is_empty() {
@@ -100,7 +96,7 @@ pub(crate) fn by_nodes(out: &mut Faults, selector: &Place, spared: bool) {
     }
 }
 
-/// One of the terms of which a node must match any.
+/// A node selector term.
 pub(crate) fn node_term(out: &mut Faults, term: &Place, spared: bool) {
     for rule in term.get("matchExpressions").items() {
         let (operator, values) = (rule.get("operator"), rule.get("values"));
@@ -142,7 +138,7 @@ pub(crate) fn node_term(out: &mut Faults, term: &Place, spared: bool) {
     }
 }
 
-/// Whether a term has a value that is none of a label.
+/// Whether a term has an invalid label value.
 pub(crate) fn has_odd_values(terms: &Place) -> bool {
     let wrong = |value: &str| !names::label_value(value).is_empty();
     terms

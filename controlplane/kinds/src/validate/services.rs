@@ -1,6 +1,4 @@
-//! Services.
-//!
-//! Owns the kind Service.
+//! Validation of Service.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateService`, `ValidateServiceClusterIPsRelatedFields`,
 //! `ValidateEndpoints`), `pkg/api/service`.
@@ -98,7 +96,6 @@ fn whole(out: &mut Faults, service: &Place, old: Option<&Place>) {
     traffic(out, &spec);
 }
 
-/// A service that is only a name for another.
 fn outside(out: &mut Faults, spec: &Place) {
     for name in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
         if !spec.get(name).is_empty() {
@@ -131,7 +128,7 @@ fn port<'v>(out: &mut Faults, port: &Place<'_, 'v>, need_name: bool, given: &mut
     }
 }
 
-/// Whether a client stays at one pod.
+/// Session affinity.
 fn affinity(out: &mut Faults, spec: &Place) {
     let (affinity, config) = (spec.get("sessionAffinity"), spec.get("sessionAffinityConfig"));
     out.need_one_of(&affinity, &["ClientIP", "None"]);
@@ -155,7 +152,7 @@ fn affinity(out: &mut Faults, spec: &Place) {
     }
 }
 
-/// The addresses of a service in its cluster: none, one, or one of each family.
+/// The cluster IPs: none, one, or one of each family.
 pub(crate) fn addresses(out: &mut Faults, spec: &Place, old: Option<&Place>) {
     if kind(spec) == "ExternalName" {
         return;
@@ -247,7 +244,7 @@ fn balancer_class(out: &mut Faults, spec: &Place) {
     if kind(spec) == "LoadBalancer" { out.label_key(&class) } else { out.forbidden(&class, ONLY_BALANCED) }
 }
 
-/// Who may reach a balancer, and how. Upstream spells the field like this.
+/// The load balancer fields. The capital in `LoadBalancerSourceRanges` is upstream's.
 fn balancing(out: &mut Faults, annotations: &Place, spec: &Place, old: Option<&Place>) {
     let (balanced, ranges) = (kind(spec) == "LoadBalancer", spec.get("loadBalancerSourceRanges"));
     let annotation = annotations.key(RANGES);
@@ -313,7 +310,7 @@ fn traffic(out: &mut Faults, spec: &Place) {
     out.one_of_if_set(&spec.get("trafficDistribution"), &ways);
 }
 
-/// Addresses stay, but a second one may come and go.
+/// Cluster IPs are immutable, but the secondary one may be added or removed.
 fn address_changes(out: &mut Faults, spec: &Place, old: &Place) {
     let outside = kind(spec) == "ExternalName" || kind(old) == "ExternalName";
     if outside || (is_headless(spec) && is_headless(old)) {
@@ -337,7 +334,7 @@ fn address_changes(out: &mut Faults, spec: &Place, old: &Place) {
     released(out, spec, new.len(), held.len(), "clusterIP");
 }
 
-/// Who gives back a second address or family says that there is to be one.
+/// Releasing the secondary IP or family requires `SingleStack`.
 fn released(out: &mut Faults, spec: &Place, new: usize, held: usize, what: &str) {
     let policy = spec.get("ipFamilyPolicy");
     if new == 1 && held > 1 && policy.text() != "SingleStack" {

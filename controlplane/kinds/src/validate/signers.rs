@@ -1,6 +1,4 @@
-//! The names of signers, and of the bundles of trust that follow them.
-//!
-//! Owns both forms, and that of what is told to a signer besides.
+//! Validation of signer names, ClusterTrustBundle names and user annotations for signers.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation/names.go`.
 
@@ -44,7 +42,7 @@ pub(crate) fn name(out: &mut Faults, signer: &Place) {
     }
 }
 
-/// The first part that is wrong is told.
+/// Only the first invalid label is reported.
 fn parts(out: &mut Faults, signer: &Place, text: &str, form: fn(&str) -> Vec<String>) {
     let wrong = text.split('.').map(|part| (part, form(part))).find(|(_, why)| !why.is_empty());
     for (part, why) in wrong.into_iter().flat_map(|(part, why)| why.into_iter().map(move |why| (part, why))) {
@@ -52,7 +50,7 @@ fn parts(out: &mut Faults, signer: &Place, text: &str, form: fn(&str) -> Vec<Str
     }
 }
 
-/// What a pod tells its signer besides: the keys have a domain.
+/// User annotations for a signer: keys must be domain-prefixed.
 pub(crate) fn annotations(out: &mut Faults, annotations: &Place) {
     let mut bytes = 0;
     for (key, value) in annotations.entries() {
@@ -74,7 +72,7 @@ pub(crate) fn annotations(out: &mut Faults, annotations: &Place) {
     }
 }
 
-/// What is wrong with the name of a bundle; one of a signer begins with its name.
+/// Validates a bundle's name, which may have a signer prefix.
 pub(crate) fn bundle_name(name: &str) -> Vec<String> {
     match name.rsplit_once(':') {
         None => names::dns_subdomain(name),

@@ -1,6 +1,4 @@
-//! Slices of endpoints: the addresses behind a service.
-//!
-//! Owns the kind EndpointSlice.
+//! Validation of EndpointSlice.
 //!
 //! # Invariants
 //! - `deprecatedTopology` needs no rule, since requests of this version cannot write it.
@@ -23,7 +21,7 @@ const ENDPOINTS_MAX: usize = 1000;
 const PORTS_MAX: usize = 20_000;
 const ADDRESSES_MAX: usize = 100;
 const HINTS_MAX: usize = 8;
-/// Controllers of Kubernetes, which write addresses as they should be.
+/// Built-in controllers, which write canonical addresses.
 const OWN: [&str; 2] = ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
 
 pub(super) fn rules(kind: &str) -> Rules {
@@ -48,7 +46,7 @@ fn updated(out: &mut Faults, object: &Place, old: &Place) {
     amounts(out, object);
 }
 
-/// Declared rules, which come after all others.
+/// Declarative rules, which come after all others.
 fn amounts(out: &mut Faults, object: &Place) {
     for endpoint in object.get("endpoints").items() {
         let addresses = endpoint.get("addresses");
@@ -134,7 +132,7 @@ fn endpoint(out: &mut Faults, endpoint: &Place, kind: &str) {
         && self::hints(out, &hints.get("forNodes"), names::dns_subdomain);
 }
 
-/// A domain of two parts or more; the first fault is told.
+/// A domain of at least two segments; only the first error is reported.
 fn domain(out: &mut Faults, domain: &Place) {
     if !out.need(domain) {
         return;
@@ -151,7 +149,7 @@ fn domain(out: &mut Faults, domain: &Place) {
     }
 }
 
-/// Who an endpoint is meant for. False if there are too many to look at them.
+/// Topology hints. False if there are too many to validate.
 fn hints(out: &mut Faults, hints: &Place, form: fn(&str) -> Vec<String>) -> bool {
     if hints.len() > HINTS_MAX {
         out.too_many(hints, HINTS_MAX);

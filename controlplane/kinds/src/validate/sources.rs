@@ -1,9 +1,7 @@
-//! Storage that volumes of pods and persistent volumes have in common.
-//!
-//! Owns [`Source`], one kind of storage, and the rules that need more than fields to be there.
+//! Validation of the volume sources that pods and PersistentVolumes share.
 //!
 //! # Invariants
-//! - The names in errors are upstream's, slips included.
+//! - The names in errors are upstream's, typos included.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validate*VolumeSource`).
 
@@ -19,7 +17,7 @@ const DRIVER_BYTES_MAX: usize = 63;
 /// Characters of a name and a portal of iSCSI together.
 const PORTAL_BYTES_MAX: usize = 64;
 
-/// What a rule knows of the volume around its source.
+/// The volume that a source belongs to.
 #[derive(Clone, Copy)]
 pub(crate) struct Around<'a> {
     /// The volume, or the spec of a persistent one.
@@ -35,15 +33,15 @@ pub(crate) struct Around<'a> {
 
 type Rule = fn(&mut Faults, &Place, Around);
 
-/// One kind of storage.
+/// One type of volume source.
 pub(crate) struct Source {
     /// The field.
     pub(crate) field: &'static str,
-    /// What the field is called when it is one too many.
+    /// Its name in the error for more than one volume type.
     refused_as: &'static str,
-    /// What the field is called when something in it is wrong.
+    /// Its name in the paths of other errors.
     told_as: &'static str,
-    /// Fields that must be there.
+    /// Its required fields.
     needs: &'static [&'static str],
     rule: Rule,
 }
@@ -58,10 +56,9 @@ impl Source {
     }
 }
 
-/// Nothing but the fields that must be there.
 pub(crate) fn no_more(_: &mut Faults, _: &Place, _: Around) {}
 
-/// Exactly one kind of storage, which is in order.
+/// Requires exactly one volume source, and validates it.
 pub(crate) fn one(out: &mut Faults, sources: &[Source], around: Around) {
     let volume = &around.volume;
     let mut given = 0;
@@ -71,7 +68,7 @@ pub(crate) fn one(out: &mut Faults, sources: &[Source], around: Around) {
             continue;
         }
         given += 1;
-        // Upstream does not ask here for persistent volumes.
+        // Upstream omits this check for a PersistentVolume's `flexVolume`.
         let asked = source.field != "flexVolume" || !around.persistent;
         if given > 1 && asked {
             out.forbidden(&volume.named(source.refused_as, None), "may not specify more than 1 volume type");
@@ -119,7 +116,7 @@ pub(crate) fn nfs(out: &mut Faults, source: &Place, _: Around) {
     }
 }
 
-/// What iSCSI calls its ends.
+/// Whether a name is a valid iSCSI IQN, EUI or NAA.
 fn is_qualified(name: &str) -> bool {
     let wide = |text: &str, characters: usize| {
         text.len() == characters && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
@@ -288,14 +285,14 @@ pub(crate) fn azure_disk(out: &mut Faults, source: &Place, _: Around) {
     }
 }
 
-/// A secret that is named, if there is one.
+/// An optional `secretRef` needs a name.
 pub(crate) fn secret_name(out: &mut Faults, source: &Place, _: Around) {
     if source.get("secretRef").is_set() {
         out.need(&source.get("secretRef").get("name"));
     }
 }
 
-/// A secret of any namespace, if there is one.
+/// An optional `secretRef` needs a name and a namespace.
 pub(crate) fn secret_place(out: &mut Faults, source: &Place, around: Around) {
     secret_name(out, source, around);
     if source.get("secretRef").is_set() {
@@ -309,7 +306,7 @@ pub(crate) fn storage_os(out: &mut Faults, source: &Place, around: Around) {
     if around.persistent { secret_place(out, source, around) } else { secret_name(out, source, around) }
 }
 
-/// The name of a driver of CSI.
+/// A CSI driver name.
 pub(crate) fn driver(out: &mut Faults, driver: &Place) {
     if !out.need(driver) {
         return;
@@ -327,7 +324,6 @@ pub(crate) fn driver(out: &mut Faults, driver: &Place) {
     }
 }
 
-/// The warnings about storage that is gone.
 pub(crate) fn gone(volume: &Place, names: &[(&str, &str, &str)]) -> Vec<String> {
     let set =
         |name: &str| volume.inside().and_then(|volume| volume.get(name)).is_some_and(|it| *it != Value::Null);

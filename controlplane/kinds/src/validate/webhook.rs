@@ -1,6 +1,4 @@
-//! Where a webhook is: the URL or the service that answers.
-//!
-//! Owns the rules of both.
+//! Validation of a webhook's URL, service reference and review versions.
 //!
 //! Source: k8s.io/apiserver `util/webhook/validation.go`.
 
@@ -41,7 +39,7 @@ pub(super) fn has_host(text: &str) -> bool {
     Url::parse(text).is_ok_and(|url| !url.host.is_empty() && !url.scheme.is_empty())
 }
 
-/// The versions of reviews that a webhook reads; one of them is known if it must.
+/// A webhook's review versions; with `know_one`, the server must support at least one.
 pub(super) fn reviews(out: &mut Faults, versions: &Place, know_one: bool) {
     let mut given = Vec::new();
     for version in versions.items() {
@@ -57,7 +55,7 @@ pub(super) fn reviews(out: &mut Faults, versions: &Place, know_one: bool) {
     }
 }
 
-/// A service of the cluster. Upstream takes its name for its namespace, and the other way round.
+/// A service reference. Upstream swaps name and namespace in its errors.
 pub(super) fn service(out: &mut Faults, service: &Place) {
     let (port, path) = (service.get("port"), service.get("path"));
     out.need(&service.named("name", service.get("namespace").value));

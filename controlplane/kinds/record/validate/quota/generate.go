@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Makes objects in which what quotas look at is there as often as not.
+// Generates objects in which each field that matters to quotas is set half of the time.
 type generator struct{ *rand.Rand }
 
 func pick[T any](g *generator, from ...T) T { return from[g.Intn(len(from))] }
@@ -87,7 +87,7 @@ func (g *generator) pod() *core.Pod {
 		pod.Status.Conditions = []core.PodCondition{{Type: core.PodResizePending, Status: "True", Reason: reason}}
 	}
 	if g.Intn(5) == 0 {
-		// Either long ago or far away: the recording asks with the time of its own day.
+		// Far in the past or future, since the recorder uses the current time.
 		at := meta.Date(pick(g, 2020, 2090), 1, 1, 0, 0, 0, 0, time.UTC)
 		pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &at, maybe[int64](g, 30)
 	}
@@ -151,7 +151,7 @@ func (g *generator) storage() *core.PersistentVolumeClaim {
 	return claim
 }
 
-// Pods that ask for devices by their names, so that claims are made for them.
+// Pods that request devices as extended resources, so that claims are created for them.
 func (g *generator) owners() []core.Pod {
 	pods := []core.Pod{}
 	for i := range 8 {

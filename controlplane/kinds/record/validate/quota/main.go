@@ -1,5 +1,5 @@
-// Quota prints what Kubernetes' own evaluators say of generated objects: what each counts for, which scopes it is in and
-// what it fails to say. The tests of keelson-kinds replay it.
+// Quota prints the results of Kubernetes' own quota evaluators for generated objects: usage, matching scopes and violated
+// constraints. The tests of keelson-kinds replay it.
 //
 //	cd controlplane/kinds/record/validate && go run ./quota ../../tests/recorded/quota.jsonl.gz
 //
@@ -27,7 +27,7 @@ import (
 	"k8s.io/kubernetes/pkg/quota/v1/install"
 )
 
-// A line of the recording. The first one holds what is there beside the objects of the others.
+// A line of the recording. The first one holds the context shared by the others.
 type line struct {
 	Resource string            `json:"resource,omitempty"`
 	Object   runtime.Object    `json:"object,omitempty"`
@@ -102,7 +102,7 @@ func main() {
 	check(err)
 	factory.Start(context.Background().Done())
 	factory.WaitForCacheSync(context.Background().Done())
-	// The mapping of classes hears of them a moment later.
+	// The device class mapping is updated asynchronously.
 	time.Sleep(time.Second)
 
 	file, err := os.Create(os.Args[1])

@@ -1,6 +1,4 @@
-//! Bindings: where a policy holds, and with which parameters.
-//!
-//! Owns the kinds ValidatingAdmissionPolicyBinding and MutatingAdmissionPolicyBinding.
+//! Validation of ValidatingAdmissionPolicyBinding and MutatingAdmissionPolicyBinding.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateValidatingAdmissionPolicyBinding`).
 
@@ -23,7 +21,7 @@ pub(super) fn validating(out: &mut Faults, object: &Place) {
     needed(out, object);
 }
 
-/// Declared rules, which come after all others.
+/// Declarative rules, which come after all others.
 fn needed(out: &mut Faults, object: &Place) {
     let spec = object.get("spec");
     out.need(&spec.get("policyName"));

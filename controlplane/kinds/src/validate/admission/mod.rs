@@ -1,6 +1,4 @@
-//! The group `admissionregistration.k8s.io`: who else is asked before an object is kept.
-//!
-//! Owns webhooks, policies and their bindings, and the rules that say for which requests they are.
+//! Validation of `admissionregistration.k8s.io`: webhooks, policies and their bindings.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation`.
 
@@ -16,7 +14,7 @@ use super::place::Place;
 use super::rules::Rules;
 use crate::names;
 
-/// Names of what is configured by files beside the server.
+/// The name suffix reserved for static manifests.
 const STATIC: &str = ".static.k8s.io";
 const CONDITIONS_MAX: usize = 64;
 
@@ -39,7 +37,7 @@ pub(super) fn rules(kind: &str) -> Rules {
     rules.warn(|object, old| old.and_then(|_| static_name(object)).into_iter().collect())
 }
 
-/// What is to be said of a name that is reserved; it is refused in a new object.
+/// The warning for a reserved name; on create it is an error.
 fn static_name(object: &Place) -> Option<String> {
     let metadata = object.get("metadata");
     let told = static_fault(metadata.get("name").text());
@@ -61,12 +59,12 @@ fn not_static(out: &mut Faults, object: &Place) {
     static_fault(name.text()).into_iter().for_each(|why| out.invalid(&name, why));
 }
 
-/// The texts at a field of all items of a list.
+/// The strings at a field of all items of a list.
 fn texts<'v>(list: &Place<'_, 'v>, field: &str) -> Vec<&'v str> {
     list.items().map(|item| item.get(field).text()).collect()
 }
 
-/// Expressions that a request must fulfil besides; `kept` are those of the old object.
+/// Validates `matchConditions`; `stored` are the old object's expressions.
 fn conditions(out: &mut Faults, conditions: &Place, parameters: bool, kept: &[&str]) {
     let compiler = Compiler::new(parameters);
     if conditions.len() > CONDITIONS_MAX {

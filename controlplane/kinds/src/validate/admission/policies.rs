@@ -1,6 +1,4 @@
-//! Policies: expressions that requests must fulfil, or that change objects.
-//!
-//! Owns the kinds ValidatingAdmissionPolicy and MutatingAdmissionPolicy.
+//! Validation of ValidatingAdmissionPolicy and MutatingAdmissionPolicy.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateValidatingAdmissionPolicySpec`,
 //! `validateMutatingAdmissionPolicySpec`).
@@ -42,12 +40,12 @@ fn keeps_conditions(object: &Place, old: &Place) -> bool {
     ["paramKind", "matchConditions"].iter().all(|name| spec.get(name).value == old_spec.get(name).value)
 }
 
-/// The texts at a field of all items of a list of the old object.
+/// The strings at a field of all items of a list of the old object.
 fn kept<'v>(old: Option<&Place<'_, 'v>>, list: &str, field: &str) -> Vec<&'v str> {
     old.map(|old| super::texts(&old.get("spec").get(list), field)).unwrap_or_default()
 }
 
-/// What both kinds have. Gives what compiles the rest.
+/// Validates the fields of both kinds. Returns the compiler for the remaining expressions.
 fn common(out: &mut Faults, object: &Place, mutating: bool, old: Option<&Place>) -> Compiler {
     super::metadata(out, object);
     let spec = object.get("spec");
@@ -216,7 +214,7 @@ fn mutating(out: &mut Faults, object: &Place, old: Option<&Place>) {
     out.need_one_of(&spec.get("reinvocationPolicy"), &["IfNeeded", "Never"]);
 }
 
-/// A change is said in one of two ways.
+/// A mutation is either a JSON patch or an apply configuration.
 fn mutation(out: &mut Faults, compiler: &Compiler, mutation: &Place, kept: &[&str]) {
     let kind = mutation.get("patchType");
     let (chosen, other) = match kind.text() {

@@ -1,6 +1,4 @@
-//! Which requests a webhook or a policy is for.
-//!
-//! Owns rules by operation, group, version and resource, and what selects objects besides.
+//! Validation of the rules and selectors by which webhooks and policies match requests.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateRuleWithOperations`,
 //! `validateMatchResources`).
@@ -16,7 +14,7 @@ const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const MUTATING: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
 pub(super) const MATCHES: [&str; 2] = ["Equivalent", "Exact"];
 
-/// A star stands for all, so it stands alone.
+/// A wildcard must be the only entry.
 fn lone_star(out: &mut Faults, list: &Place, others: &str) {
     if list.len() > 1 && list.texts().any(|item| item == "*") {
         out.invalid_as(list, "[]string", format!("if '*' is present, must not specify other {others}"));
@@ -40,7 +38,7 @@ pub(super) fn rule(out: &mut Faults, rule: &Place) {
     out.one_of_if_set(&rule.get("scope"), &["*", "Cluster", "Namespaced"]);
 }
 
-/// Resources and their subresources, either of which may be a star.
+/// Resources and their subresources, either of which may be a wildcard.
 fn resources(out: &mut Faults, resources: &Place) {
     out.need(resources);
     let (mut whole, mut everywhere) = (BTreeSet::new(), BTreeSet::new());
@@ -74,7 +72,7 @@ fn resources(out: &mut Faults, resources: &Place) {
     }
 }
 
-/// What a policy, or a binding, is for.
+/// The `MatchResources` of a policy or binding.
 pub(super) fn matched(out: &mut Faults, matched: &Place) {
     let policy = matched.get("matchPolicy");
     if policy.is_set() {
@@ -103,7 +101,7 @@ pub(super) fn matched(out: &mut Faults, matched: &Place) {
     }
 }
 
-/// What goes cannot be changed any more.
+/// A mutating policy cannot match DELETE.
 pub(super) fn changeable(out: &mut Faults, matched: &Place) {
     let rules = matched.get("resourceRules");
     for rule in rules.items() {

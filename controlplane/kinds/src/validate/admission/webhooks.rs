@@ -1,6 +1,4 @@
-//! Webhooks: who is asked over HTTP.
-//!
-//! Owns the kinds MutatingWebhookConfiguration and ValidatingWebhookConfiguration.
+//! Validation of MutatingWebhookConfiguration and ValidatingWebhookConfiguration.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateMutatingWebhook`).
 
@@ -12,7 +10,7 @@ use super::requests;
 use crate::names;
 
 const HARMLESS: [&str; 2] = ["None", "NoneOnDryRun"];
-/// Resources no webhook is asked about.
+/// Resources that are never sent to webhooks.
 const UNSEEN: [&str; 6] = [
     "selfsubjectreviews.authentication.k8s.io",
     "tokenreviews.authentication.k8s.io",
@@ -22,7 +20,7 @@ const UNSEEN: [&str; 6] = [
     "subjectaccessreviews.authorization.k8s.io",
 ];
 
-/// Faults that old webhooks have, each of which the new ones may have too.
+/// Checks that an update relaxes because of the old webhooks.
 #[derive(Clone, Default)]
 struct Spared<'v> {
     /// Expressions that were there before.
@@ -113,7 +111,7 @@ fn hook(out: &mut Faults, hook: &Place, spared: &Spared<'_>) {
     }
 }
 
-/// A name of three parts; the first fault is told.
+/// A domain of at least three segments; only the first error is reported.
 fn name_form(out: &mut Faults, name: &Place) {
     if !out.need(name) {
         return;

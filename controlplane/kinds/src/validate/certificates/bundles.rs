@@ -1,6 +1,4 @@
-//! Bundles of trust: the authorities a signer's certificates go back to.
-//!
-//! Owns the kind ClusterTrustBundle.
+//! Validation of ClusterTrustBundle.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`ValidateClusterTrustBundle`).
 

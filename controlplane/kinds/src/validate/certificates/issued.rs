@@ -1,9 +1,7 @@
-//! What becomes of a pod's request for a certificate: it is issued, denied or failed, once.
-//!
-//! Owns the status of PodCertificateRequest.
+//! Validation of the status of PodCertificateRequest, which is issued, denied or failed once.
 //!
 //! # Invariants
-//! - A certificate is for the key that was asked for, and the status says when it begins and ends.
+//! - The certificate is for the requested key, and the status repeats its validity period.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`ValidatePodCertificateRequestStatusUpdate`).
 
@@ -58,7 +56,7 @@ pub(super) fn updated(out: &mut Faults, object: &Place, old: &Place) {
     }
 }
 
-/// Whether a pod's request has another status than before. Upstream lets only those write one who may sign.
+/// Whether the status of a PodCertificateRequest changed. Upstream then requires permission to sign.
 pub fn is_answered(request: &Object, old: &Object) -> bool {
     !internal::same(STATUS, request.get("status"), old.get("status"))
 }
@@ -68,7 +66,7 @@ fn is(status: &Place, kind: &str) -> bool {
     conditions.items().any(|it| it.get("type").text() == kind && it.get("status").text() == "True")
 }
 
-/// There is one end at most, and nothing else. Upstream writes these paths with a dot before the index.
+/// At most one terminal condition, and no others. Upstream writes these paths with a dot before the index.
 fn ends(out: &mut Faults, conditions: &Place) {
     let mut count = 0;
     for (at, condition) in conditions.items().enumerate() {
@@ -88,7 +86,7 @@ fn ends(out: &mut Faults, conditions: &Place) {
     }
 }
 
-/// Each of these steps is told alone.
+/// Stops at the first step that fails.
 fn issued(out: &mut Faults, status: &Place, spec: &Place) {
     let chain = status.get("certificateChain");
     if chain.len() > CHAIN_BYTES_MAX {
@@ -124,7 +122,7 @@ fn issued(out: &mut Faults, status: &Place, spec: &Place) {
     }
     for block in blocks {
         if block.label != "CERTIFICATE" {
-            // The word is upstream's.
+            // The typo is upstream's.
             let why = "issued certificate chain must consist entirely of CERTFICATE PEM blocks";
             return out.invalid(&chain, why);
         }
@@ -139,7 +137,7 @@ fn certificate(der: &[u8]) -> Option<X509Certificate<'_>> {
     rest.is_empty().then_some(found)
 }
 
-/// The other names of the certificate: hosts and addresses of mail.
+/// The certificate's DNS names and email addresses.
 fn others(out: &mut Faults, chain: &Place, leaf: &X509Certificate) {
     let found = leaf.subject_alternative_name().ok().flatten();
     let names = || found.iter().flat_map(|names| &names.value.general_names);

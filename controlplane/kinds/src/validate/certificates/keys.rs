@@ -1,6 +1,4 @@
-//! Public keys, and what is signed with them.
-//!
-//! Owns [`Key`], the kinds of keys as Go tells them apart, and the signatures of requests.
+//! Public key types as Go distinguishes them, and signature checks of certificate requests.
 //!
 //! Source: Go's `crypto/x509` (`parsePublicKey`, `CheckSignature`).
 
@@ -20,7 +18,7 @@ pub(super) enum Key {
     Elliptic(Curve),
     /// The bits of the modulus, in whole bytes.
     Rsa(usize),
-    /// Of a kind that Go reads and nobody takes here: DSA, X25519.
+    /// A type that Go parses but the API rejects: DSA, X25519.
     Foreign,
     /// Of a kind that Go does not know.
     Unknown,
@@ -72,13 +70,13 @@ impl Curve {
         }
     }
 
-    /// Whether the point is written whole and lies on the curve.
+    /// Whether the point is uncompressed and lies on the curve.
     fn has(self, point: &[u8]) -> bool {
         point.first() == Some(&4)
             && self.signed(256).is_none_or(|algorithm| ParsedPublicKey::new(algorithm, point).is_ok())
     }
 
-    /// How signatures of a hash of so many bits are checked.
+    /// The verification algorithm for a hash of this size.
     fn signed(self, bits: usize) -> Option<&'static EcdsaVerificationAlgorithm> {
         Some(match (self, bits) {
             (Curve::P256, 256) => &algorithm::ECDSA_P256_SHA256_ASN1,
@@ -95,13 +93,13 @@ impl Curve {
     }
 }
 
-/// A request, DER, with nothing behind it.
+/// Parses a DER request without trailing data.
 pub(super) fn request(der: &[u8]) -> Option<X509CertificationRequest<'_>> {
     let (rest, request) = X509CertificationRequest::from_der(der).ok()?;
     rest.is_empty().then_some(request)
 }
 
-/// Whether who asks has the private key.
+/// Whether the request is signed with its own key.
 pub fn is_signed(request: &X509CertificationRequest) -> bool {
     let info = &request.certification_request_info;
     let bits = match request.signature_algorithm.algorithm.to_id_string().as_str() {
@@ -125,7 +123,7 @@ fn verified(
     UnparsedPublicKey::new(algorithm, &key.subject_public_key.data).verify(text, signature).is_ok()
 }
 
-/// Whether `proof` is the signature of a text by a key, as requests carried it before they carried one of PKCS #10.
+/// Whether `proof` is the key's signature of `text`: the proof of possession that preceded the PKCS #10 stub.
 pub(super) fn proves(key: &SubjectPublicKeyInfo, text: &str, proof: &[u8]) -> bool {
     /// Go takes a salt of any length; these are those that signers choose: the hash's, the longest, none.
     static SALTED: [RsaParameters; 3] = [

@@ -1,4 +1,4 @@
-//! Addresses of mail, as Go reads them.
+//! Email addresses, as Go parses them.
 //!
 //! Source: Go's `net/mail` (`ParseAddress`), RFC 5322.
 

@@ -1,6 +1,4 @@
-//! The group `certificates.k8s.io`.
-//!
-//! Owns requests for certificates, bundles of trust, and what is read of their PEM.
+//! Validation of `certificates.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/validation`.
 
@@ -14,7 +12,7 @@ mod signing;
 
 pub use issued::is_answered;
 pub use keys::is_signed;
-pub(super) use pairs::fault as pair_fault;
+pub(super) use pairs::key_pair_error;
 use x509_parser::pem::Pem;
 
 use super::faults::Faults;
@@ -43,12 +41,11 @@ pub(super) fn bytes<'v>(at: &Place<'_, 'v>) -> &'v [u8] {
     }
 }
 
-/// The blocks of PEM in a text; what is between them does not count.
+/// The PEM blocks of a text; data between them is ignored.
 fn blocks(text: &[u8]) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(text).map_while(Result::ok)
 }
 
-/// The value is wrong, and is not shown.
 fn unshown(out: &mut Faults, at: &Place, why: &str) {
     out.push(FieldError::new(Fault::Invalid, at.path.to_string(), why));
 }

@@ -1,4 +1,4 @@
-//! A certificate and its private key, as a Secret keeps them for servers.
+//! Checks the certificate and private key of a TLS Secret.
 //!
 //! Source: Go's `crypto/tls` (`X509KeyPair`).
 
@@ -20,7 +20,7 @@ static CURVES: [&EcdsaSigningAlgorithm; 3] = [
     &algorithm::ECDSA_P521_SHA512_ASN1_SIGNING,
 ];
 
-/// What a private key says of its public one.
+/// The public half of a key.
 #[derive(Debug, PartialEq)]
 enum Public {
     /// Modulus and exponent, without zeros before them.
@@ -29,8 +29,8 @@ enum Public {
     Edwards(Vec<u8>),
 }
 
-/// Why a server could not use two PEM texts, in the words of Go; none if it could.
-pub(crate) fn fault(certificates: &[u8], key: &[u8]) -> Option<String> {
+/// Go's error for an unusable pair of PEM texts; none if they match.
+pub(crate) fn key_pair_error(certificates: &[u8], key: &[u8]) -> Option<String> {
     let (certificate, key) = match certificate(certificates).and_then(|it| Ok((it, private_key(key)?))) {
         Ok(found) => found,
         Err(why) => return Some(format!("tls: {why}")),

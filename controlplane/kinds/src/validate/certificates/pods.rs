@@ -1,10 +1,8 @@
-//! Requests for certificates of pods: the agent of a node asks, for one pod and one key.
-//!
-//! Owns the kind PodCertificateRequest, without its status.
+//! Validation of PodCertificateRequest, without its status.
 //!
 //! # Invariants
-//! - A request never changes.
-//! - Who asks has shown to have the private key.
+//! - The spec is immutable.
+//! - The requester has proved possession of the private key.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`ValidatePodCertificateRequestCreate`).
 
@@ -105,13 +103,13 @@ fn key(out: &mut Faults, spec: &Place) {
     }
 }
 
-/// A key, DER, with nothing behind it, of a kind that is known.
+/// Parses a DER key of a known type, without trailing data.
 pub(super) fn public_key(der: &[u8]) -> Option<SubjectPublicKeyInfo<'_>> {
     let (rest, key) = SubjectPublicKeyInfo::from_der(der).ok()?;
     (rest.is_empty() && !matches!(Key::of(&key), None | Some(Key::Unknown))).then_some(key)
 }
 
-/// Says so if a key is weak. `curves` are those that upstream names, which takes P521 too wherever it is.
+/// Reports a weak key. `curves` is the list in upstream's message; P521 is accepted even where it is not listed.
 fn is_strong(out: &mut Faults, at: &Place, key: Key, curves: &str) -> bool {
     match key {
         Key::Elliptic(Curve::P224) => {

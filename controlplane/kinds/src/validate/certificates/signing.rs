@@ -1,9 +1,7 @@
-//! Requests for certificates: who asks, for what, and who has said yes or no.
-//!
-//! Owns the kind CertificateSigningRequest, its status and its approval.
+//! Validation of CertificateSigningRequest, with its status and approval.
 //!
 //! # Invariants
-//! - Only an approval decides, only the status has a certificate, and neither is taken back.
+//! - Only `approval` approves or denies, only `status` sets the certificate, and neither can be undone.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/validation` (`validateCertificateSigningRequestUpdate`).
 
@@ -48,7 +46,7 @@ const USAGES: [&str; 23] = [
     "timestamping",
 ];
 
-/// Faults an old request has, each of which its next version may have too.
+/// Checks that an update relaxes because of the old request.
 #[derive(Clone, Copy, Default)]
 struct Spared {
     both_decisions: bool,
@@ -60,7 +58,7 @@ struct Spared {
     unknown_usages: bool,
 }
 
-/// What a write may change besides.
+/// The subresource of an update, which decides the fields that may change.
 #[derive(Clone, Copy, PartialEq)]
 enum Right {
     Nothing,
@@ -181,7 +179,7 @@ fn conditions(out: &mut Faults, conditions: &Place, spared: Spared) {
     }
 }
 
-/// A declared rule, which comes last: a request is granted or refused, not both.
+/// A declarative rule, which comes last: a request is not both approved and denied.
 fn decided(out: &mut Faults, object: &Place) {
     let status = object.get("status");
     let conditions = status.get("conditions");

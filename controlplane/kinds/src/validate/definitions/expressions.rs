@@ -1,16 +1,14 @@
-//! Rules of custom resources, in CEL.
-//!
-//! Owns the forms of rules.
+//! Validation of the fields of `x-kubernetes-validations`.
 //!
 //! # Invariants
-//! - Whether a rule compiles is said by keelson-custom, which knows the types of its schema.
+//! - Rules are not compiled here but in keelson-custom, which knows the schema's types.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
 
 use super::super::faults::Faults;
 use super::super::place::Place;
 
-/// What can be said of rules without compiling them.
+/// The checks that need no compilation.
 pub(super) fn forms(out: &mut Faults, rules: &Place) {
     let broken = |text: &str| text.contains(['\n', '\r']);
     for rule in rules.items() {

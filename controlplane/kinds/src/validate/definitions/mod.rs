@@ -1,10 +1,8 @@
-//! Definitions of custom resources.
-//!
-//! Owns the kind CustomResourceDefinition.
+//! Validation of CustomResourceDefinition.
 //!
 //! # Invariants
-//! - A definition is in its beta version, in which it is kept: what is the same for all versions stands once, and errors name it
-//!   there. Whether defaults fit their schema, and whether its rules can be used, is said by keelson-custom.
+//! - The CRD is in its storage version, v1beta1: fields shared by all versions are at the top level, and errors name them there.
+//! - Defaults and the compilation of CEL rules are checked by keelson-custom.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation`.
 
@@ -33,7 +31,7 @@ pub(super) fn rules(kind: &str) -> Rules {
     }
 }
 
-/// What keeps the schemas of a definition of version v1 from being structural. Only one that was kept before they had to be has any.
+/// The violations that make the schemas of a v1 CRD non-structural. Only a CRD stored before that was required has any.
 ///
 /// # Errors
 /// A schema that has no structural form at all: of which version, and why.
@@ -108,7 +106,7 @@ fn status_updated(out: &mut Faults, object: &Place, old: &Place) {
     self::names(out, &object.get("status").get("acceptedNames"));
 }
 
-/// What is not in the spec alone.
+/// The checks beyond the spec.
 fn rest(out: &mut Faults, object: &Place, old: Option<&Place>) {
     let (spec, status) = (object.get("spec"), object.get("status"));
     names(out, &status.get("acceptedNames"));
@@ -121,7 +119,7 @@ fn rest(out: &mut Faults, object: &Place, old: Option<&Place>) {
     }
 }
 
-/// Objects may be kept in these versions, so they stay until all objects are written again.
+/// Objects may be stored in these versions, so they must stay until a storage migration.
 fn stored_versions(out: &mut Faults, stored: &Place, versions: &Place) {
     if stored.is_empty() {
         return out.invalid_as(stored, "[]string", "must have at least one stored version");
@@ -146,7 +144,7 @@ fn stored_versions(out: &mut Faults, stored: &Place, versions: &Place) {
     }
 }
 
-/// Groups of Kubernetes itself say who has agreed to them.
+/// Protected groups need the API approval annotation.
 fn approval(out: &mut Faults, object: &Place, old: Option<&Place>) {
     let group = object.get("spec").get("group").text();
     let is_own =
@@ -236,7 +234,6 @@ fn label(out: &mut Faults, name: &Place, mixed: &str) {
     }
 }
 
-/// Who turns objects of one version into another.
 fn conversion(out: &mut Faults, conversion: &Place, know_reviews: bool) {
     if !conversion.is_set() {
         return;

@@ -1,6 +1,4 @@
-//! Schemas of custom resources.
-//!
-//! Owns which parts of OpenAPI a schema may use, and the extensions of Kubernetes.
+//! Validation of a CRD's OpenAPI schema and its `x-kubernetes-*` extensions.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`validateCustomResourceDefinitionValidation`).
 
@@ -13,7 +11,7 @@ use super::{expressions, structural};
 
 const SHAPE: &str = "apiextensions.JSONSchemaProps";
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
-/// What a schema can say of a whole object whose status is written by itself. The names are those of upstream's type.
+/// The fields allowed at the root if the status subresource is enabled, by their Go names.
 const AT_ROOT: [&str; 22] = [
     "Description",
     "Type",
@@ -45,7 +43,7 @@ const REFUSED: [&str; 6] =
 const UNREADABLE: [&str; 7] =
     ["id", "$schema", "$ref", "patternProperties", "dependencies", "additionalItems", "definitions"];
 
-/// What is known of a schema from those around it.
+/// The context that a schema inherits from its ancestors.
 #[derive(Clone, Copy, Default)]
 struct Around<'a> {
     root: bool,
@@ -175,7 +173,7 @@ fn each(out: &mut Faults, schema: &Place, around: Around) {
     expressions::forms(out, &schema.get("x-kubernetes-validations"));
 }
 
-/// What a schema must not use.
+/// Rejects unsupported keywords in one node.
 fn own(out: &mut Faults, schema: &Place, around: Around) {
     let kind = schema.get("type");
     if !kind.is_empty() {
@@ -202,7 +200,7 @@ fn own(out: &mut Faults, schema: &Place, around: Around) {
     }
 }
 
-/// How appliers see lists and maps.
+/// Validates the list type and map type extensions.
 fn lists_and_maps(out: &mut Faults, schema: &Place) {
     let (kind, open) = (schema.get("type"), schema.get("x-kubernetes-preserve-unknown-fields"));
     let (map, list, keys) = (
@@ -240,7 +238,7 @@ fn lists_and_maps(out: &mut Faults, schema: &Place) {
     }
 }
 
-/// An extension is for one type only. True if it stands at another.
+/// An extension requires the type `wanted`. True if an error was reported.
 fn typed(out: &mut Faults, kind: &Place, extension: &Place, wanted: &str) -> bool {
     if !extension.is_set() || kind.text() == wanted {
         return false;
@@ -268,7 +266,7 @@ fn atomic_items(out: &mut Faults, items: &Place) {
     }
 }
 
-/// A list whose items are found by the values of some fields.
+/// A list of type `map`.
 fn list_map(out: &mut Faults, keys: &Place, items: &Place) {
     if keys.is_empty() {
         out.required(keys, "must not be empty if x-kubernetes-list-type is map");
@@ -297,7 +295,7 @@ fn list_map(out: &mut Faults, keys: &Place, items: &Place) {
     }
 }
 
-/// Fields by which items are found are always there.
+/// Map keys must be required or defaulted, and not nullable.
 fn key_fields(out: &mut Faults, keys: &Place, items: &Place) {
     let properties = items.get("properties");
     let told = "this property is in x-kubernetes-list-map-keys, so it";

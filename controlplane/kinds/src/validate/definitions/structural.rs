@@ -1,6 +1,4 @@
-//! Structural schemas: each field has one type, which nothing nested changes.
-//!
-//! Owns the rules that make a schema structural.
+//! Checks that a schema is structural: each field has one type, which no junctor changes.
 //!
 //! # Invariants
 //! - Errors are sorted by their text, as upstream sorts them.
@@ -21,7 +19,7 @@ enum Level {
 }
 
 const CLAUSES: [&str; 3] = ["allOf", "anyOf", "oneOf"];
-/// What a part of a condition must not say, since it belongs to the field itself.
+/// Keywords that are forbidden inside a junctor, since they belong to the field itself.
 const OF_FIELDS: [(&str, &str); 10] = [
     ("title", "empty"),
     ("description", "empty"),
@@ -44,7 +42,7 @@ pub(super) fn check(out: &mut Faults, schema: &Place) {
     found.into_iter().for_each(|error| out.push(error));
 }
 
-/// The schema of all other properties, if it is one.
+/// `additionalProperties`, if it is a schema.
 fn others<'p, 'v>(schema: &'p Place<'_, 'v>) -> Place<'p, 'v> {
     let others = schema.get("additionalProperties");
     Place { value: others.value.filter(|value| value.as_object().is_some()), ..others }
@@ -114,7 +112,7 @@ fn embedded_type(out: &mut Faults, kind: &Place) {
     }
 }
 
-/// What every object has: its version, its kind and its metadata.
+/// The schemas of `apiVersion`, `kind` and `metadata`.
 fn meta(out: &mut Faults, properties: &Place, level: Level, is_object: bool) {
     for name in ["kind", "apiVersion"] {
         let field = properties.key(name);
@@ -142,7 +140,7 @@ fn meta(out: &mut Faults, properties: &Place, level: Level, is_object: bool) {
     }
 }
 
-/// Whether conditions only say that a value is a number or a text.
+/// Whether an `anyOf` is exactly integer or string.
 fn is_either(clauses: &Place) -> bool {
     let only = |clause: &Place, kind: &str| {
         clause.inside().is_some_and(|clause| clause.len() == 1) && clause.get("type").text() == kind
@@ -150,7 +148,7 @@ fn is_either(clauses: &Place) -> bool {
     clauses.len() == 2 && only(&clauses.index(0), "integer") && only(&clauses.index(1), "string")
 }
 
-/// The conditions of a schema, or of a part of one.
+/// The junctors and the pattern of a schema.
 fn conditions(out: &mut Faults, schema: &Place, level: Level, skip_any: bool, skip_first: bool) {
     for list in CLAUSES {
         let clauses = schema.get(list);
@@ -197,7 +195,7 @@ fn nested(out: &mut Faults, schema: &Place, level: Level, skip_any: bool) {
     }
 }
 
-/// What a condition speaks of is in the schema itself.
+/// Every field that a junctor mentions must also be specified outside of it.
 fn complete(out: &mut Faults, condition: &Place, schema: &Place, is_nested: bool) {
     if !schema.is_set() {
         return out.required(schema, &format!("because it is defined in {}", condition.path));

@@ -1,6 +1,4 @@
-//! The versions of a custom resource: schemas, subresources, columns, fields to select by.
-//!
-//! Owns what can stand in each version or once for all.
+//! Validation of a CRD's versions: schemas, subresources, printer columns and selectable fields.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apis/apiextensions/validation` (`validateCustomResourceDefinitionVersion`).
 
@@ -52,7 +50,6 @@ pub(super) fn all(out: &mut Faults, spec: &Place) {
     }
 }
 
-/// Whether objects keep fields that no schema knows.
 pub(super) fn keeps_unknown(spec: &Place) -> bool {
     spec.get("preserveUnknownFields").flag()
 }
@@ -93,7 +90,7 @@ fn deprecation(out: &mut Faults, version: &Place) {
     }
 }
 
-/// What a version has, or all of them; the fields have other names there.
+/// The fields that occur per version or at the top level, under different names.
 pub(super) fn parts(
     out: &mut Faults,
     owner: &Place,
@@ -160,7 +157,7 @@ fn column(out: &mut Faults, column: &Place) {
 
 const SELECTABLE_MAX: usize = 8;
 
-/// Fields by which objects can be selected: plain values that the schema knows.
+/// Selectable fields must be scalars that the schema specifies.
 fn selectable(out: &mut Faults, fields: &Place, schema: &Place) {
     let mut given = Vec::new();
     for field in fields.items() {

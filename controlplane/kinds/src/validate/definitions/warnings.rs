@@ -1,7 +1,7 @@
-//! What authors of schemas are told that is no error.
+//! Warnings about a CRD's schemas.
 //!
 //! # Invariants
-//! - Nobody is told again what the old definition had.
+//! - Warnings that apply to the old CRD are not repeated.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/registry/customresourcedefinition/strategy.go`,
 //! `pkg/apiserver/validation/formats.go`.

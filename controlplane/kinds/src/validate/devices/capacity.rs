@@ -1,6 +1,4 @@
-//! How a device that several share is divided.
-//!
-//! Owns policies of capacities.
+//! Validation of the request policy of a shared device's capacity.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`validateRequestPolicy`).
 

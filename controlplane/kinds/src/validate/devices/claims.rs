@@ -1,6 +1,4 @@
-//! Claims for devices, and templates of them.
-//!
-//! Owns the kinds ResourceClaim and ResourceClaimTemplate.
+//! Validation of ResourceClaim and ResourceClaimTemplate.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`validateDeviceClaim`).
 
@@ -14,7 +12,7 @@ use super::super::place::Place;
 use crate::field::{Fault, FieldError};
 use crate::names;
 
-/// Lists that are longer are refused as a whole, by declared rules.
+/// Longer lists are rejected as a whole, by declarative rules.
 const ITEMS_MAX: usize = 32;
 const CHOICES_MAX: usize = 8;
 const EXPRESSION_BYTES_MAX: usize = 10 << 10;
@@ -56,7 +54,7 @@ pub(super) fn items<'p, 'v>(list: &'p Place<'p, 'v>, most: usize) -> impl Iterat
     list.items().take(if list.len() > most { 0 } else { most })
 }
 
-/// The names of a claim's requests, and of the choices in them.
+/// The names of a claim's requests and subrequests.
 pub(super) fn requests(claim: &Place) -> Vec<String> {
     let mut known = Vec::new();
     for request in claim.get("requests").items() {
@@ -107,7 +105,7 @@ fn request(out: &mut Faults, request: &Place) {
     }
 }
 
-/// Which devices, and how many.
+/// Selectors, allocation mode, count and tolerations of a request.
 fn devices(out: &mut Faults, request: &Place) {
     selectors(out, &request.get("selectors"));
     let (mode, count) = (request.get("allocationMode"), request.get("count"));
@@ -159,7 +157,7 @@ pub(super) fn selectors(out: &mut Faults, selectors: &Place) {
     }
 }
 
-/// Names of requests, or of the choices in them.
+/// References to requests or subrequests.
 pub(super) fn references(out: &mut Faults, names: &Place, known: &[String]) {
     items(names, ITEMS_MAX).for_each(|name| reference(out, &name, known));
 }
@@ -176,7 +174,7 @@ pub(super) fn reference(out: &mut Faults, name: &Place, known: &[String]) {
     }
 }
 
-/// What a driver is told.
+/// The opaque configuration for a driver.
 pub(super) fn configuration(out: &mut Faults, config: &Place) {
     let opaque = config.get("opaque");
     if opaque.is_set() {
@@ -186,7 +184,7 @@ pub(super) fn configuration(out: &mut Faults, config: &Place) {
     }
 }
 
-/// An object of any form.
+/// Any JSON object.
 pub(super) fn parameters(out: &mut Faults, parameters: &Place) {
     match parameters.value {
         None | Some(Value::Null) => out.required(parameters, ""),

@@ -1,6 +1,4 @@
-//! Classes of devices, and taints that are given to many at once.
-//!
-//! Owns the kinds DeviceClass and DeviceTaintRule.
+//! Validation of DeviceClass and DeviceTaintRule.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`ValidateDeviceClass`, `ValidateDeviceTaintRule`).
 
@@ -20,16 +18,16 @@ pub(super) fn created(out: &mut Faults, object: &Place) {
 }
 
 pub(super) fn updated(out: &mut Faults, object: &Place, old: &Place) {
-    // Upstream looks at the metadata between, which has the same faults then.
+    // Upstream validates the metadata in between, with the same errors.
     let selectors = |object: &Place| object.get("spec").get("selectors").value.cloned();
     class(out, object, selectors(object) == selectors(old));
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
     declared::check(out, object, "DeviceClass");
 }
 
-/// `spare_selectors`: they are as they were, and were right then.
+/// `spare_selectors`: the selectors are unchanged, and so not validated again.
 fn class(out: &mut Faults, object: &Place, spare_selectors: bool) {
-    // The form of the name is declared.
+    // A declarative rule checks the name.
     let form = |name: &str, prefix: bool| if prefix { subdomain_name(name, true) } else { Vec::new() };
     metadata::created(out, &object.get("metadata"), false, form);
     let spec = object.get("spec");

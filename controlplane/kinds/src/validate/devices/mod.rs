@@ -1,9 +1,7 @@
-//! The group `resource.k8s.io`: devices, and who uses them.
-//!
-//! Owns claims, their templates, classes, taints and slices.
+//! Validation of `resource.k8s.io` (dynamic resource allocation).
 //!
 //! # Invariants
-//! - What upstream declares beside its types is in `data/declared.txt` and checked last.
+//! - Declarative rules are in `data/declared.txt` and run last.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/validation`.
 
@@ -46,7 +44,7 @@ fn pool(out: &mut Faults, name: &Place) {
     name.text().split('/').for_each(|part| out.form_of(name, part, names::dns_subdomain));
 }
 
-/// The key of an attribute or a capacity, which may have the domain of who defines it.
+/// The name of an attribute or capacity, with an optional domain.
 fn key(out: &mut Faults, at: &Place, key: &str) {
     let key = keelson_schema::Value::from(key);
     let at = Place { path: at.path, value: Some(&key) };
@@ -69,7 +67,6 @@ fn key(out: &mut Faults, at: &Place, key: &str) {
     }
 }
 
-/// What keeps claims away from a device.
 fn taint(out: &mut Faults, taint: &Place) {
     out.label_key(&taint.get("key"));
     out.form_if_any(&taint.get("value"), names::label_value);

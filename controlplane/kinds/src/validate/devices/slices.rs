@@ -1,6 +1,4 @@
-//! Slices: the devices a driver offers.
-//!
-//! Owns the kind ResourceSlice.
+//! Validation of ResourceSlice.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`validateResourceSliceSpec`).
 
@@ -86,7 +84,7 @@ fn counted(out: &mut Faults, counters: &Place) {
     }
 }
 
-/// A name, a selector or a flag: which nodes reach the devices. Gives what is set.
+/// Validates `nodeName`, `nodeSelector` and `allNodes`. Returns those that are set.
 fn chosen(out: &mut Faults, owner: &Place, no_name: &str) -> Vec<&'static str> {
     let (name, selector, all) = (owner.get("nodeName"), owner.get("nodeSelector"), owner.get("allNodes"));
     let mut set = Vec::new();
@@ -145,7 +143,7 @@ fn device(out: &mut Faults, device: &Place, before: Option<&Place>, by_device: b
         out.bytes_at_most(&attribute.get("string"), VALUE_BYTES_MAX);
         version(out, &attribute.get("version"));
     }
-    // What has not changed was right once.
+    // Unchanged capacities are not validated again.
     let is_held = before.is_some_and(|before| before.get("capacity").value == capacities.value);
     for (name, amount) in capacities.entries().filter(|_| !is_held) {
         super::key(out, &capacities, name);
@@ -181,7 +179,7 @@ fn version(out: &mut Faults, version: &Place) {
     out.bytes_at_most(version, VALUE_BYTES_MAX);
 }
 
-/// Whether a text is a version of three numbers, with what may follow them.
+/// Whether a string is a semantic version.
 fn is_semantic(text: &str) -> bool {
     let is_number = |part: &str| {
         !part.is_empty()
@@ -200,7 +198,7 @@ fn is_semantic(text: &str) -> bool {
         && build.is_none_or(|build| build.split('.').all(is_word))
 }
 
-/// Conditions a pod waits for before it is bound, and those that end the waiting.
+/// Binding conditions and binding failure conditions.
 fn binding(out: &mut Faults, device: &Place) {
     let (good, bad) = (device.get("bindingConditions"), device.get("bindingFailureConditions"));
     for list in [&good, &bad] {

@@ -1,9 +1,7 @@
-//! What became of a claim: its devices, and who uses them.
-//!
-//! Owns the status of the kind ResourceClaim.
+//! Validation of the status of ResourceClaim.
 //!
 //! # Invariants
-//! - What is allocated stays until it is given back as a whole.
+//! - An allocation is immutable; it can only be removed as a whole.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/validation` (`ValidateResourceClaimStatusUpdate`).
 
@@ -83,7 +81,7 @@ fn users(out: &mut Faults, status: &Place) {
     }
 }
 
-/// Only devices that are allocated are used, and nobody begins to use what is leaving.
+/// `reservedFor` needs an allocation, and takes no new entries once the claim is being deleted.
 fn whose(out: &mut Faults, status: &Place, before: &Place, is_leaving: bool) {
     let (users, held) = (status.get("reservedFor"), before.get("reservedFor"));
     if users.is_empty() {
@@ -97,7 +95,7 @@ fn whose(out: &mut Faults, status: &Place, before: &Place, is_leaving: bool) {
     }
 }
 
-/// What a driver says of a device.
+/// An entry of `status.devices`.
 fn device(out: &mut Faults, device: &Place, allocated: &[Device<'_>]) {
     sources::driver(out, &device.get("driver"));
     super::pool(out, &device.get("pool"));
@@ -138,7 +136,7 @@ fn allocation(out: &mut Faults, allocation: &Place, claim: &Place) {
     }
 }
 
-/// What must hold before a pod is bound for a device, and what says that it never will.
+/// Binding conditions and binding failure conditions.
 fn bindings(out: &mut Faults, result: &Place) {
     let (wanted, failed) = (result.get("bindingConditions"), result.get("bindingFailureConditions"));
     for list in [&wanted, &failed] {

@@ -1,6 +1,4 @@
-//! Priority levels: how many requests of a flow are served at once, and which wait.
-//!
-//! Owns the kind PriorityLevelConfiguration.
+//! Validation of PriorityLevelConfiguration.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation` (`ValidatePriorityLevelConfiguration`).
 
@@ -14,7 +12,7 @@ use crate::tree::put;
 
 const ZERO_SHARES: &str = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares";
 const QUEUES_MAX: i64 = 10_000_000;
-/// Bits of the hash that deals a flow its queues.
+/// Bits of the hash for shuffle sharding.
 const HASH_BITS: i64 = 60;
 
 pub(super) fn created(out: &mut Faults, object: &Place) {
@@ -79,7 +77,7 @@ fn shares(out: &mut Faults, exempt: &Place) {
     out.within(&exempt.get("lendablePercent"), 0, 100);
 }
 
-/// What happens to requests that cannot be served at once.
+/// Validates `limitResponse`.
 fn response(out: &mut Faults, response: &Place) {
     let (kind, queuing) = (response.get("type"), response.get("queuing"));
     match kind.text() {
@@ -112,7 +110,7 @@ fn queuing(out: &mut Faults, queuing: &Place) {
     }
 }
 
-/// Declared rules, which come last: of what describes a type, only that of the type is there.
+/// Declarative rules, which come last: only the union member that `type` names may be set.
 fn declared(out: &mut Faults, spec: &Place) {
     let (kind, limited) = (spec.get("type"), spec.get("limited"));
     if kind.text() != "Exempt" && spec.get("exempt").is_set() {

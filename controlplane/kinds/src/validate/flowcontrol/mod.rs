@@ -1,6 +1,4 @@
-//! The group `flowcontrol.apiserver.k8s.io`: which requests wait for which.
-//!
-//! Owns flow schemas and priority levels, and those of them that nobody may change.
+//! Validation of `flowcontrol.apiserver.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation`.
 
@@ -31,8 +29,8 @@ pub(super) fn rules(kind: &str) -> Rules {
     }
 }
 
-/// Those of the first objects of a cluster that must stay as they are, since requests that fit nothing else go by them; the
-/// same as in `controlplane/boot/objects.txt`.
+/// The mandatory bootstrap objects, whose specs are fixed because requests that match nothing else depend on them; the same as in
+/// `controlplane/boot/objects.txt`.
 static MANDATORY: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let decode = |line: &'static str| {
         let body = Bytes::from_static(line.as_bytes());
@@ -42,7 +40,7 @@ static MANDATORY: LazyLock<Vec<Object>> = LazyLock::new(|| {
     include_str!("mandatory.jsonl").lines().map(decode).collect()
 });
 
-/// What the spec of an object must be, if it is one that is fixed.
+/// The fixed spec of a mandatory object.
 fn mandatory(kind: &str, name: &str) -> Option<&'static Value> {
     let mut all = MANDATORY.iter();
     all.find(|object| object.kind() == kind && text(object, &["metadata", "name"]) == name)?.get("spec")

@@ -1,6 +1,4 @@
-//! Flow schemas: which requests belong together, and to which priority level.
-//!
-//! Owns the kind FlowSchema.
+//! Validation of FlowSchema.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation` (`ValidateFlowSchema`).
 
@@ -116,7 +114,7 @@ fn subject(out: &mut Faults, subject: &Place) {
     }
 }
 
-/// Whether a star stands for all; it stands alone then.
+/// Whether the list has a wildcard, which must be its only entry.
 fn any(out: &mut Faults, list: &Place, others: &str) -> bool {
     let any = list.texts().any(|item| item == "*");
     if any && list.len() > 1 {

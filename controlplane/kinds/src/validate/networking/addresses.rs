@@ -1,6 +1,4 @@
-//! Addresses of services: those that are taken, and the ranges they are from.
-//!
-//! Owns the kinds IPAddress and ServiceCIDR.
+//! Validation of IPAddress and ServiceCIDR.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateIPAddress`, `ValidateServiceCIDR`).
 
@@ -10,7 +8,7 @@ use super::super::metadata::{self, subdomain_name};
 use super::super::place::Place;
 use crate::names;
 
-/// An address is named as it is written.
+/// The name is the address in canonical form.
 fn address_name(name: &str, _: bool) -> Vec<String> {
     ip::strict(name)
 }
@@ -19,7 +17,7 @@ pub(super) fn created(out: &mut Faults, object: &Place) {
     taken(out, object, Faults::form_if_any);
     let spec = object.get("spec");
     let parent = spec.get("parentRef");
-    // Declared rules come last.
+    // Declarative rules come last.
     if !parent.is_set() {
         return out.required(&parent, "");
     }
@@ -73,7 +71,7 @@ fn ranges(out: &mut Faults, spec: &Place) {
     }
 }
 
-/// Ranges stay; a second one may come.
+/// CIDRs are immutable, but a second one may be added.
 pub(super) fn range_updated(out: &mut Faults, object: &Place, old: &Place) {
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
     let (spec, old_spec) = (object.get("spec"), old.get("spec"));

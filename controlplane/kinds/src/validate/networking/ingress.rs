@@ -1,6 +1,4 @@
-//! Ingresses: which requests from outside reach which service.
-//!
-//! Owns the kind Ingress.
+//! Validation of Ingress.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateIngressCreate`, `ValidateIngressUpdate`).
 
@@ -13,7 +11,7 @@ use crate::names;
 const CLASS: &str = "kubernetes.io/ingress.class";
 const PATH_TYPES: [&str; 3] = ["Exact", "ImplementationSpecific", "Prefix"];
 
-/// Faults an old ingress has, each of which its next version may have too.
+/// Checks that an update skips because the old ingress fails them.
 #[derive(Clone, Copy, Default)]
 struct Spared {
     secret_names: bool,
@@ -133,7 +131,7 @@ fn path(out: &mut Faults, rule: &Place) {
     backend(out, &rule.get("backend"));
 }
 
-/// Where requests go: to a service, or to what another kind stands for.
+/// A backend is either a service or a resource.
 fn backend(out: &mut Faults, backend: &Place) {
     let (resource, service) = (backend.get("resource"), backend.get("service"));
     match (resource.is_set(), service.is_set()) {

@@ -1,6 +1,4 @@
-//! Ingress classes: who serves ingresses.
-//!
-//! Owns the kind IngressClass.
+//! Validation of IngressClass.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateIngressClass`, `ValidateIngressClassUpdate`).
 
@@ -42,7 +40,7 @@ fn parameters(out: &mut Faults, parameters: &Place) {
         }
         Some(_) => out.one_of(&scope, &["Cluster", "Namespace"]),
     }
-    // Declared rules come last.
+    // Declarative rules come last.
     out.need(&parameters.get("kind"));
     out.need(&parameters.get("name"));
 }

@@ -1,6 +1,4 @@
-//! The group `networking.k8s.io`.
-//!
-//! Owns ingresses and their classes, network policies, addresses and ranges of services.
+//! Validation of `networking.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/validation`, `pkg/registry/networking`.
 

@@ -1,6 +1,4 @@
-//! Network policies: which pods talk to whom.
-//!
-//! Owns the kind NetworkPolicy.
+//! Validation of NetworkPolicy.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateNetworkPolicy`), `pkg/registry/networking/networkpolicy`.
 
@@ -12,10 +10,10 @@ use super::super::metadata::{self, subdomain_name};
 use super::super::place::Place;
 use super::super::selectors;
 
-/// The rules of a direction, and who is at the other end of them.
+/// For each direction, the fields of its rules and of their peers.
 const DIRECTIONS: [(&str, &str); 2] = [("ingress", "from"), ("egress", "to")];
 
-/// What an old policy had, and its next version may have too.
+/// Values that an update may keep from the old policy.
 #[derive(Default)]
 struct Spared<'v> {
     selector_values: bool,
@@ -63,7 +61,7 @@ fn spec(out: &mut Faults, spec: &Place, spared: &Spared) {
     } else {
         types.items().for_each(|kind| out.one_of(&kind, &["Ingress", "Egress"]));
     }
-    // Declared rules come last.
+    // Declarative rules come last.
     each_block(spec, |block| {
         out.need(&block.get("cidr"));
     });

@@ -1,6 +1,4 @@
-//! Annotations of pods that mean something.
-//!
-//! Owns their rules, and that profiles in fields agree with those in annotations.
+//! Validation of pod annotations: mirror pod, deletion cost, seccomp and AppArmor.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodSpecificAnnotations`).
 
@@ -9,14 +7,14 @@ use super::super::place::Place;
 use super::each_container;
 use keelson_schema::go::quoted;
 
-/// A pod of a node's own files, which the API server only shows.
+/// Marks the mirror of a static pod.
 pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
 pub(super) const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 pub(super) const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// Whether the cost of a deletion is one, if it is said.
+/// Whether the deletion cost is valid or absent.
 pub(super) fn is_deletion_cost(metadata: &Place) -> bool {
     let annotations = metadata.get("annotations");
     let Some(text) = annotations.key(DELETION_COST).text_if_set() else { return true };
@@ -59,7 +57,7 @@ fn seccomp(out: &mut Faults, profile: &Place) {
     match profile.text() {
         "runtime/default" | "docker/default" | "unconfined" => {}
         text => match text.strip_prefix("localhost/") {
-            // What is told is the path alone.
+            // The error shows only the path.
             Some(path) => {
                 if path.starts_with('/') {
                     out.invalid_text(profile, path, "must be a relative path");
@@ -73,7 +71,7 @@ fn seccomp(out: &mut Faults, profile: &Place) {
     }
 }
 
-/// Annotations that stay as they are. `old` and `metadata` are those of pods.
+/// Immutable annotations. `old` and `metadata` are those of pods.
 pub(super) fn changes(out: &mut Faults, metadata: &Place, old: &Place) {
     let (new, old) = (metadata.get("annotations"), old.get("annotations"));
     for (key, value) in old.entries() {
@@ -101,7 +99,7 @@ fn tell(out: &mut Faults, annotations: &Place, key: &str, app_armor: &str, mirro
     }
 }
 
-/// Profiles that are written in both ways are equal.
+/// A profile set by both annotation and field must match.
 pub(super) fn agree(out: &mut Faults, metadata: &Place, spec: &Place) {
     let annotations = metadata.get("annotations");
     let security = spec.get("securityContext");
@@ -127,7 +125,7 @@ pub(super) fn agree(out: &mut Faults, metadata: &Place, spec: &Place) {
     });
 }
 
-/// An annotation and a profile; what differs is told at `told`.
+/// Compares an annotation with a profile; a mismatch gets the path of `reported`.
 fn one(out: &mut Faults, annotation: &Place, profile: &Place, told: &Place, of: &str, defaults: &[&str]) {
     if !annotation.is_set() || !profile.is_set() {
         return;

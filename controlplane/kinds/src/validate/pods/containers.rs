@@ -1,6 +1,4 @@
-//! Containers of all three sorts.
-//!
-//! Owns what all containers have in common, and what only regular, initial and ephemeral ones may have.
+//! Validation of regular, init and ephemeral containers.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateContainers`, `validateInitContainers`,
 //! `validateEphemeralContainers`).
@@ -19,7 +17,7 @@ const EXIT_CODES_MAX: usize = 255;
 
 const WITHOUT_POLICY: &str = "must specify restartPolicy when restart rules are used";
 
-/// What an ephemeral container must not have; the names are those of upstream's errors.
+/// The names are those of upstream's errors.
 const LASTING: [&str; 9] = [
     "ports",
     "resources",
@@ -75,7 +73,7 @@ pub(super) fn initial(out: &mut Faults, spec: &Place, pod: &Context) {
         } else if !name.is_empty() {
             given.insert(name.text());
         }
-        // They run one by one, so that their ports do not meet. Upstream counts from the first in its errors.
+        // Init containers run one at a time, so their ports cannot conflict. Upstream's errors always have index 0.
         host_ports(out, &containers, std::iter::once(container));
         if stays {
             probes::all(out, &container, pod);
@@ -148,7 +146,7 @@ pub(super) fn pull_policy(out: &mut Faults, policy: &Place) {
     out.need_one_of(policy, &PULL_POLICIES);
 }
 
-/// Pods, other than templates, do without spaces around the image.
+/// Whitespace around the image is rejected in pods, but not in templates.
 pub(super) fn image_space(out: &mut Faults, container: &Place) {
     let image = container.get("image");
     if image.text().trim() != image.text() {
@@ -179,7 +177,7 @@ fn ports(out: &mut Faults, ports: &Place) {
     }
 }
 
-/// No two containers have the same port of the node.
+/// Host ports must be unique across containers.
 fn host_ports<'p, 'v: 'p>(
     out: &mut Faults,
     list: &Place<'_, 'v>,
@@ -201,7 +199,7 @@ fn host_ports<'p, 'v: 'p>(
     }
 }
 
-/// When a container starts again.
+/// `restartPolicy` and `restartPolicyRules`.
 fn restarts(out: &mut Faults, container: &Place) {
     let (policy, rules) = (container.get("restartPolicy"), container.get("restartPolicyRules"));
     if policy.is_set() {

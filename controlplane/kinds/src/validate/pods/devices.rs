@@ -1,6 +1,4 @@
-//! Claims for devices that a pod makes or uses.
-//!
-//! Owns `resourceClaims`, and what the status says of them.
+//! Validation of a pod's `resourceClaims` and their statuses.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validatePodResourceClaims`, `validatePodResourceClaimStatuses`,
 //! `validatePodExtendedResourceClaimStatus`).
@@ -46,7 +44,7 @@ pub(super) fn claims(out: &mut Faults, claims: &Place, metadata: Option<&Place>)
     }
 }
 
-/// The claims that were made for a pod.
+/// The claims that were created for a pod.
 pub(super) fn made(out: &mut Faults, status: &Place, spec: &Place) {
     let claims = spec.get("resourceClaims");
     let mut given = BTreeSet::new();
@@ -100,7 +98,7 @@ fn mappings(out: &mut Faults, extended: &Place, spec: &Place) {
     }
 }
 
-/// The names of the resources that a container asks for, if there is one of this name.
+/// The resources that the named container requests; none if it does not exist.
 fn requests<'v>(spec: &Place<'_, 'v>, container: &str) -> Option<Vec<&'v str>> {
     ["containers", "initContainers"].iter().find_map(|list| {
         let list = spec.get(list);

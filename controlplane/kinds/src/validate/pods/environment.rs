@@ -1,6 +1,4 @@
-//! The environment of a container: variables and where they come from.
-//!
-//! Owns `env`, `envFrom` and references to fields of the pod.
+//! Validation of `env`, `envFrom` and downward API references.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateEnv`, `validateObjectFieldSelector`).
 
@@ -25,7 +23,7 @@ const FIELDS: [&str; 9] = [
 /// Fields of a pod that are known by name, but in no variable and no file.
 const OTHER_FIELDS: [&str; 5] =
     ["metadata.annotations", "metadata.labels", "spec.restartPolicy", "spec.schedulerName", "status.phase"];
-/// Amounts of a container that can be told to it.
+/// Resources that `resourceFieldRef` can name.
 const AMOUNTS: [&str; 6] = [
     "limits.cpu",
     "limits.ephemeral-storage",
@@ -136,7 +134,7 @@ pub(super) fn field(out: &mut Faults, reference: &Place, known: &[&str]) {
     }
 }
 
-/// A reference to an amount of a container.
+/// A `resourceFieldRef`.
 pub(super) fn amount(out: &mut Faults, reference: &Place, is_file: bool) {
     let (container, resource) = (reference.get("containerName"), reference.get("resource"));
     let pages =
@@ -164,7 +162,7 @@ pub(super) fn amount(out: &mut Faults, reference: &Place, is_file: bool) {
     }
 }
 
-/// Files with variables are in empty directories.
+/// A `fileKeyRef` must name an `emptyDir` volume.
 pub(super) fn files(out: &mut Faults, spec: &Place) {
     each_container(spec, |container| {
         for variable in container.get("env").items() {

@@ -1,6 +1,4 @@
-//! Pods, and the templates they are made of.
-//!
-//! Owns the rules of a PodSpec as a whole, in upstream's order; the parts have a file each.
+//! Validation of PodSpec, for pods and pod templates, in upstream's order.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation/validation.go` (`ValidatePodSpec`), with the feature gates of 1.37 as they
 //! are by default.
@@ -43,12 +41,12 @@ const SEARCHES_MAX: usize = 32;
 const SEARCHES_BYTES_MAX: usize = 2048;
 const HOSTNAME_BYTES_MAX: usize = 64;
 
-/// What the rules of a part must know of its pod.
+/// The pod-level facts that container validation needs.
 #[derive(Default)]
 pub(crate) struct Context<'v> {
-    /// The volumes that are in order, by name.
+    /// The valid volumes, by name.
     volumes: BTreeMap<&'v str, &'v Object>,
-    /// The names of the claims for devices.
+    /// The names in `resourceClaims`.
     claims: BTreeSet<&'v str>,
     grace: Option<i64>,
     restart: &'v str,
@@ -57,7 +55,7 @@ pub(crate) struct Context<'v> {
     spared: Spared,
 }
 
-/// Who the spec belongs to.
+/// The object that holds the spec.
 #[derive(Clone, Copy)]
 pub(crate) enum Owner<'p, 'v> {
     /// A pod, with its metadata.
@@ -141,12 +139,12 @@ pub(crate) fn spec(out: &mut Faults, spec: &Place, owner: Owner, spared: Spared)
     environment::files(out, spec);
 }
 
-/// What a runtime needs for each pod beside its containers.
+/// The pod overhead of a RuntimeClass.
 pub(crate) fn overhead(out: &mut Faults, overhead: &Place) {
     resources::overhead(out, overhead, &Context::default());
 }
 
-/// On the network of its node, a container's ports are those of the node.
+/// With `hostNetwork`, `hostPort` must equal `containerPort`.
 fn host_ports(out: &mut Faults, spec: &Place, is_pod: bool) {
     if !spec.get("hostNetwork").flag() {
         return;
@@ -216,7 +214,7 @@ fn host_name(out: &mut Faults, spec: &Place) {
     out.form(&name, names::dns_subdomain);
 }
 
-/// Who the pod is, and where it runs.
+/// The service account and the node name.
 fn identity(out: &mut Faults, spec: &Place) {
     let account = spec.get("serviceAccountName");
     out.form_if_any(&account, names::dns_subdomain);
@@ -229,7 +227,7 @@ fn identity(out: &mut Faults, spec: &Place) {
     out.form_if_any(&spec.get("nodeName"), names::dns_subdomain);
 }
 
-/// Whether a volume mounted under a name can be a device.
+/// Whether a volume is backed by a claim, and so can be a block device.
 fn is_claim(volume: &Object) -> bool {
     volume
         .get("persistentVolumeClaim")

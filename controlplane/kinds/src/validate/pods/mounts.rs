@@ -1,6 +1,4 @@
-//! Where the volumes of a pod are in a container.
-//!
-//! Owns mounts and devices.
+//! Validation of `volumeMounts` and `volumeDevices`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateVolumeMounts`, `ValidateVolumeDevices`).
 
@@ -45,7 +43,7 @@ pub(super) fn all(out: &mut Faults, container: &Place, pod: &Context) {
     self::devices(out, &devices, &mounts, pod);
 }
 
-/// The part of the volume that is mounted. Upstream tells of it as if it were a field of the list.
+/// `subPath` and `subPathExpr`. Upstream reports them without the list index.
 fn part(out: &mut Faults, mounts: &Place, mount: &Place) {
     let (path, expression) = (mount.get("subPath"), mount.get("subPathExpr"));
     if !path.is_empty() {

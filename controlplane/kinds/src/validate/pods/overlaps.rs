@@ -1,6 +1,4 @@
-//! Files of one volume that are in each other's way.
-//!
-//! Owns the warnings about their paths.
+//! Warnings about overlapping file paths within a volume.
 //!
 //! Source: k8s.io/kubernetes `pkg/api/pod/warnings.go` (`warningsForOverlappingVirtualPaths`).
 
@@ -8,7 +6,7 @@ use keelson_schema::go::quoted;
 
 use super::super::place::Place;
 
-/// A path, and what is there in words; no words where all files come from one source.
+/// A path and a description of its source, which is empty if all files have the same one.
 type Named = (String, String);
 
 pub(super) fn of_volume(out: &mut Vec<String>, volume: &Place) {

@@ -1,6 +1,4 @@
-//! Pods themselves: what a new one may be, and what of one can change.
-//!
-//! Owns the rules of the kind.
+//! Validation of Pod: create, update, status and ephemeral containers.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodCreate`, `ValidatePodUpdate`, `ValidatePodStatusUpdate`),
 //! `pkg/registry/core/pod`.
@@ -80,7 +78,7 @@ fn annotation_changes(out: &mut Faults, pod: &Place, old: &Place, spared: Spared
     annotations::all(out, &pod.get("metadata"), &pod.get("spec"), spared.deletion_cost);
 }
 
-/// A deadline only comes nearer. False if nothing else is to be told.
+/// `activeDeadlineSeconds` may only decrease. False if validation stops here.
 fn deadline(out: &mut Faults, new: &Place, old: &Place) -> bool {
     let before = out.len();
     match (new.number_if_set(), old.number_if_set()) {
@@ -97,7 +95,7 @@ fn deadline(out: &mut Faults, new: &Place, old: &Place) -> bool {
     out.len() == before
 }
 
-/// Tolerations are only added; how long they hold may change.
+/// Tolerations can only be added; `tolerationSeconds` may change.
 fn tolerations(out: &mut Faults, new: &Place, old: &Place, spared: Spared) {
     let timeless = |toleration: &Value| {
         let mut object = toleration.as_object().cloned().unwrap_or_default();
@@ -121,7 +119,7 @@ fn removed_gates(out: &mut Faults, new: &Place, old: &Place) {
     }
 }
 
-/// All other fields stay. Those that may change are made equal before both are compared.
+/// All other fields are immutable. The mutable ones are made equal before the specs are compared.
 fn others(out: &mut Faults, spec: &Place, old: &Place) {
     if internal::same("core.PodSpec", spec.value, old.value) {
         return;
@@ -164,7 +162,7 @@ fn put(object: &mut Object, name: &'static str, value: Option<&Value>) {
     }
 }
 
-/// Before its gates are gone, a pod may be bound more narrowly to nodes.
+/// A pod with scheduling gates may narrow its node selector and node affinity.
 fn while_gated(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object) {
     let (selector, old_selector) = (spec.get("nodeSelector"), old.get("nodeSelector"));
     if old_selector.entries().any(|(key, value)| selector.key(key).value != value.value) {
@@ -216,7 +214,6 @@ fn only_adds(term: &Place, old: &Place) -> bool {
     lists.iter().all(same) && !(was_empty && lists.iter().any(|list| !term.get(list).is_empty()))
 }
 
-/// The status, which only says what happened.
 pub(crate) fn status_updated(out: &mut Faults, pod: &Place, old: &Place) {
     let spared = Spared::by(&old.get("metadata"), &old.get("spec"));
     metadata::updated(out, &pod.get("metadata"), &old.get("metadata"));
@@ -284,7 +281,7 @@ fn addresses(out: &mut Faults, status: &Place, old: &Place) {
     }
 }
 
-/// A new container to look into a pod with: nothing else changes.
+/// An update of the `ephemeralcontainers` subresource, which can only add containers.
 pub(crate) fn ephemeral_updated(out: &mut Faults, pod: &Place, old: &Place) {
     let spared = Spared::by(&old.get("metadata"), &old.get("spec"));
     let metadata = old.get("metadata");

@@ -1,6 +1,4 @@
-//! Probes, and what runs when a container starts and stops.
-//!
-//! Owns handlers and their numbers.
+//! Validation of probes and lifecycle hooks.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateProbe`, `validateHandler`, `validateLifecycle`).
 
@@ -87,7 +85,7 @@ fn common(out: &mut Faults, probe: &Place, grace: Option<i64>) {
     }
 }
 
-/// Exactly one way to ask or to tell a container.
+/// A handler has exactly one action.
 fn handler(out: &mut Faults, handler: &Place, grace: Option<i64>) {
     let kinds = ["exec", "httpGet", "tcpSocket", "grpc", "sleep"];
     let mut given = kinds.iter().map(|name| handler.get(name)).filter(Place::is_set);

@@ -1,6 +1,4 @@
-//! Volumes whose files come from several places.
-//!
-//! Owns projected volumes.
+//! Validation of projected volumes.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateProjectionSources`), `names.go`.
 
@@ -21,7 +19,7 @@ const CERTIFICATE_SECONDS_MAX: i64 = 91 * 86400;
 const KUBERNETES_CERTIFICATE_SECONDS_MAX: i64 = 86400;
 const KEYS: [&str; 6] = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
 
-/// The paths that are taken. Upstream tells of a second use at the volume.
+/// The paths in use. Upstream reports a duplicate at the volume.
 struct Paths<'a, 'p, 'v> {
     volume: &'a Place<'p, 'v>,
     taken: BTreeSet<&'v str>,

@@ -1,9 +1,7 @@
-//! Giving a pod more or less to use while it runs.
-//!
-//! Owns the rules of the subresource `resize`.
+//! Validation of a pod's `resize` subresource.
 //!
 //! # Invariants
-//! - What the subresource does not write is the old pod's already.
+//! - Fields that the subresource does not write have already been reset to the old pod's.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodResize`).
 
@@ -54,7 +52,7 @@ pub(crate) fn resized(out: &mut Faults, pod: &Place, old: &Place) {
     }
 }
 
-/// Pods that stay as they are.
+/// Static and Windows pods cannot be resized.
 fn never(pod: &Place) -> Option<&'static str> {
     let (metadata, spec) = (pod.get("metadata"), pod.get("spec"));
     if metadata.get("annotations").key(annotations::MIRROR).is_set() {
@@ -63,7 +61,6 @@ fn never(pod: &Place) -> Option<&'static str> {
     (spec.get("os").get("name").text() == "windows").then_some("windows")
 }
 
-/// Whether something is said of the pod as a whole.
 fn sums(spec: &Place) -> bool {
     let resources = spec.get("resources");
     resources.get("requests").len() + resources.get("limits").len() > 0
@@ -73,7 +70,6 @@ fn removes(new: &Place, old: &Place) -> bool {
     old.len() > new.len() || old.entries().any(|(name, _)| !new.key(name).is_set())
 }
 
-/// What the containers may use together.
 fn together(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object) {
     let (new, held) = (spec.get("resources"), old.get("resources"));
     if held.is_set() && !new.is_set() {
@@ -94,7 +90,6 @@ fn together(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object) {
     }
 }
 
-/// Gives processors and memory the amounts they had.
 fn take_back(resources: &mut Object, old: Option<&Object>) {
     for list in ["limits", "requests"] {
         let mut amounts = resources.object(list).cloned().unwrap_or_default();

@@ -1,6 +1,4 @@
-//! What containers and pods ask for and may use.
-//!
-//! Owns requests, limits and claims; what is changed without a restart.
+//! Validation of resource requests, limits, claims and resize policies.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateResourceRequirements`, `validatePodResources`);
 //! k8s.io/component-helpers `resource`.
@@ -14,7 +12,7 @@ use super::super::resource_names::{self, is_pages, may_exceed};
 use super::Context;
 use crate::names;
 
-/// The check of a resource's name, which stands at a place.
+/// The validator of a resource name.
 type Named = fn(&mut Faults, &Place, &str);
 
 pub(super) fn of_container(out: &mut Faults, resources: &Place, pod: &Context) {
@@ -23,13 +21,13 @@ pub(super) fn of_container(out: &mut Faults, resources: &Place, pod: &Context) {
     claims(out, &resources.get("claims"), pod);
 }
 
-/// What the pod itself needs beside its containers. Upstream checks it as if it were limits.
+/// Upstream validates the pod overhead as if it were limits.
 pub(super) fn overhead(out: &mut Faults, overhead: &Place, pod: &Context) {
     let both = [overhead.named("limits", overhead.value), overhead.named("requests", None)];
     requirements(out, overhead, both, resource_names::of_container, pod);
 }
 
-/// Whether an amount of pages is made of whole pages.
+/// Whether a huge page quantity is a multiple of the page size.
 pub(super) fn fits_pages(name: &str, amount: Amount) -> bool {
     let Some(size) = name.strip_prefix("hugepages-") else { return true };
     match Amount::parse(size) {
@@ -48,7 +46,7 @@ fn shown<'v>(amount: &Place<'_, 'v>) -> &'v str {
     if amount.is_empty() { "0" } else { amount.text() }
 }
 
-/// Pages need a container that has something else too.
+/// Huge pages require CPU or memory.
 fn lone_pages<'v>(out: &mut Faults, resources: &Place, names: impl Iterator<Item = &'v str> + Clone) {
     if names.clone().any(is_pages) && !names.clone().any(|name| matches!(name, "cpu" | "memory")) {
         out.forbidden(resources, "HugePages require cpu or memory");
@@ -126,7 +124,6 @@ fn claims(out: &mut Faults, claims: &Place, pod: &Context) {
     }
 }
 
-/// What happens to a container whose resources change.
 pub(super) fn resizing(out: &mut Faults, policies: &Place, restart: &str) {
     let mut given = BTreeSet::new();
     for policy in policies.items() {
@@ -136,7 +133,7 @@ pub(super) fn resizing(out: &mut Faults, policies: &Place, restart: &str) {
         }
         for (field, known) in [(&resource, ["cpu", "memory"]), (&action, ["NotRequired", "RestartContainer"])]
         {
-            // Upstream tells of the list.
+            // Upstream reports the list's path.
             let at = Place { path: policies.path, value: field.value };
             out.need_one_of(&at, &known);
         }
@@ -147,7 +144,7 @@ pub(super) fn resizing(out: &mut Faults, policies: &Place, restart: &str) {
     }
 }
 
-/// The resources of a pod as a whole.
+/// Pod-level resources.
 pub(super) fn of_pod(out: &mut Faults, spec: &Place, pod: &Context) {
     let resources = spec.get("resources");
     if !resources.is_set() {
@@ -173,7 +170,7 @@ pub(super) fn of_pod(out: &mut Faults, spec: &Place, pod: &Context) {
     totals(out, spec, &resources);
 }
 
-/// The sum of all containers: those that run together, or what is needed before them, whichever is more.
+/// The sum of the running containers, or the peak during initialization if that is more.
 fn sum<'v>(spec: &Place<'_, 'v>, list: &str) -> BTreeMap<&'v str, Amount> {
     let add = |to: &mut BTreeMap<&'v str, Amount>, container: &Place<'_, 'v>| {
         let resources = container.get("resources");

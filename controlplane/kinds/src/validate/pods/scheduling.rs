@@ -1,6 +1,4 @@
-//! Where a pod may run.
-//!
-//! Owns affinity, tolerations, taints, spreading and gates.
+//! Validation of affinity, tolerations, topology spread constraints and scheduling gates.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateAffinity`, `ValidateTolerations`,
 //! `validateTopologySpreadConstraints`).
@@ -214,7 +212,6 @@ pub(crate) fn tolerations(out: &mut Faults, tolerations: &Place, spared: Spared)
     }
 }
 
-/// What a taint does to pods.
 pub(crate) fn taint_effect(out: &mut Faults, effect: &Place) {
     out.one_of(effect, &["NoSchedule", "PreferNoSchedule", "NoExecute"]);
 }

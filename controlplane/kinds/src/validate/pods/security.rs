@@ -1,6 +1,4 @@
-//! What a pod and its containers may do to their node.
-//!
-//! Owns security contexts of pods and containers, for Linux and Windows.
+//! Validation of pod and container security contexts, for Linux and Windows.
 //!
 //! # Invariants
 //! - Privileged containers are allowed, as every cluster's API server does it.
@@ -68,7 +66,7 @@ fn sysctls(out: &mut Faults, spec: &Place, spared: Spared) {
     }
 }
 
-/// Settings of a namespace that the pod shares with its node.
+/// Rejects sysctls of a namespace that the pod shares with the host.
 pub(super) fn host_sysctls(out: &mut Faults, spec: &Place) {
     let security = spec.get("securityContext");
     security.get("sysctls").items().for_each(|sysctl| host_sysctl(out, spec, &sysctl.get("name")));
@@ -192,7 +190,7 @@ fn windows(out: &mut Faults, options: &Place) {
     }
 }
 
-/// What is wrong with a user of Windows, `DOMAIN\User`.
+/// Validates a Windows user name, `DOMAIN\User`.
 fn windows_user(name: &str) -> Vec<&'static str> {
     if name.is_empty() {
         return vec![" cannot be an empty string"];
@@ -236,7 +234,7 @@ fn windows_user(name: &str) -> Vec<&'static str> {
     faults
 }
 
-/// Either all containers are processes of a Windows node, or none is.
+/// Either all containers are Windows HostProcess containers, or none is.
 pub(super) fn host_processes(out: &mut Faults, spec: &Place) {
     let security = spec.get("securityContext");
     let options = security.get("windowsOptions");

@@ -1,7 +1,7 @@
-//! What is let through because an object had it already when the rule came.
+//! Pod validation options: an update may keep violations that predate a rule.
 //!
 //! # Invariants
-//! - Nothing is spared in a new object.
+//! - No check is relaxed on create.
 //!
 //! Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`GetValidationOptionsFromPodSpecAndMeta`).
 
@@ -11,7 +11,7 @@ use super::super::place::Place;
 use super::super::selectors;
 use super::{annotations, each_container, resources, scheduling, security};
 
-/// Faults an old pod has, each of which its next version may have too.
+/// Each flag relaxes a check that the old pod fails.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Spared {
     pub(crate) selector_values: bool,
@@ -31,7 +31,7 @@ pub(crate) struct Spared {
 }
 
 impl Spared {
-    /// What the old pod or template had: its metadata and its spec.
+    /// Derives the options from the old pod or template.
     pub(crate) fn by(metadata: &Place, spec: &Place) -> Spared {
         let found = |rule: &dyn Fn(&mut Faults)| {
             let mut faults = Faults::default();

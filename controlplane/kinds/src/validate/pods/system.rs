@@ -1,6 +1,4 @@
-//! What depends on the operating system of a pod's node.
-//!
-//! Owns fields that only Linux or only Windows has, and namespaces of users.
+//! Validation of OS-specific pod fields and of `hostUsers`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateOS`, `validateWindows`, `validateHostUsers`).
 
@@ -74,7 +72,7 @@ fn windows(out: &mut Faults, spec: &Place) {
     each_container(spec, |container| check(&container.get("securityContext"), &OF_CONTAINER));
 }
 
-/// A pod with users of its own shares little with its node. Upstream spells the fields like this.
+/// A pod in a user namespace cannot share host namespaces. The capitalization of the fields is upstream's.
 pub(super) fn namespaces(out: &mut Faults, spec: &Place, spared: Spared) {
     if spec.get("hostUsers").flag_if_set() != Some(false) {
         return;

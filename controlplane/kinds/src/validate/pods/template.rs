@@ -1,6 +1,4 @@
-//! Templates of pods, as workloads have them.
-//!
-//! Owns the rules of a template, and of the kind PodTemplate.
+//! Validation of PodTemplateSpec and PodTemplate.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodTemplateSpec`).
 
@@ -11,13 +9,12 @@ use super::super::selectors;
 use super::{Owner, Spared, annotations, spec};
 
 impl Spared {
-    /// What an old template had.
     pub(crate) fn by_template(template: &Place) -> Spared {
         Spared::by(&template.get("metadata"), &template.get("spec"))
     }
 }
 
-/// A template. Upstream tells of its labels and annotations as if they were its own fields.
+/// Upstream reports a template's labels and annotations without `metadata` in the path.
 pub(crate) fn all(out: &mut Faults, template: &Place, spared: Spared) {
     let (metadata, spec) = (template.get("metadata"), template.get("spec"));
     labels_and_annotations(out, template, spared);

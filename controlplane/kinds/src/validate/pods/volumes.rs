@@ -1,6 +1,4 @@
-//! The volumes of a pod.
-//!
-//! Owns the kinds of storage a pod can have, and their names.
+//! Validation of a pod's volumes.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateVolumes`, `validateVolumeSource`).
 
@@ -18,7 +16,7 @@ use super::super::sources::{self, Around, no_more};
 use super::{Spared, containers, environment, projected};
 use crate::names;
 
-/// The fields of a pod that a file can have.
+/// The pod fields that a downward API file can expose.
 pub(super) const FILE_FIELDS: [&str; 5] =
     ["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
 
@@ -56,7 +54,7 @@ const SOURCES: [Source; 30] = [
     Source::new("image", &[], image),
 ];
 
-/// Checks all volumes; gives those that are in order.
+/// Validates all volumes; returns the valid ones.
 pub(super) fn all<'v>(
     out: &mut Faults,
     volumes: &Place<'_, 'v>,
@@ -107,7 +105,7 @@ fn git(out: &mut Faults, source: &Place, _: Around) {
     out.local_path(&source.get("directory"));
 }
 
-/// Files made of keys.
+/// A Secret or ConfigMap volume.
 fn keys(out: &mut Faults, source: &Place, _: Around) {
     out.mode_if_set(&source.get("defaultMode"));
     out.id_if_set(&source.get("defaultUser"));
@@ -128,7 +126,7 @@ fn downward(out: &mut Faults, source: &Place, _: Around) {
     source.get("items").items().for_each(|item| field_to_path(out, source, &item));
 }
 
-/// A file with a field of the pod. Upstream tells of all files as if they were one.
+/// A downward API file. Upstream reports it without its index.
 pub(super) fn field_to_path(out: &mut Faults, at: &Place, item: &Place) {
     let told = Place { path: at.path, value: item.value };
     let (field, amount) = (told.get("fieldRef"), told.get("resourceFieldRef"));

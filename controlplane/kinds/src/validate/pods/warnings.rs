@@ -1,6 +1,4 @@
-//! What is allowed in a pod and likely not meant.
-//!
-//! Owns the warnings about pods and templates.
+//! Warnings about pods and pod templates that passed validation.
 //!
 //! Source: k8s.io/kubernetes `pkg/api/pod/warnings.go`, `pkg/api/node/util.go`.
 
@@ -60,7 +58,7 @@ const GONE: [(&str, &str, &str); 7] = [
     ("glusterfs", "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
 ];
 
-/// The warning about a label of nodes, if it is out of use.
+/// The warning for a deprecated node label.
 pub(crate) fn node_label_message(key: &str) -> Option<&'static str> {
     NODE_LABELS.iter().find(|(label, _)| *label == key).map(|(_, message)| *message)
 }
@@ -189,7 +187,7 @@ fn fractional(out: &mut Vec<String>, amount: &Place) {
     }
 }
 
-/// Profiles that are only written as annotations, and what else is odd about a container.
+/// Profiles set only by annotation, and the other per-container warnings.
 fn profiles(out: &mut Vec<String>, owner: &Place, is_template: bool) {
     let (spec, metadata) = (owner.get("spec"), owner.get("metadata"));
     let annotations = metadata.get("annotations");

@@ -1,6 +1,4 @@
-//! Attachments: which volume is to be at which node.
-//!
-//! Owns the kind VolumeAttachment.
+//! Validation of VolumeAttachment.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateVolumeAttachment`).
 
@@ -18,7 +16,7 @@ const MESSAGE_BYTES_MAX: usize = 1024;
 pub(super) fn created(out: &mut Faults, object: &Place) {
     metadata::created(out, &object.get("metadata"), false, subdomain_name);
     rest(out, object);
-    // Declared rules come last.
+    // Declarative rules come last.
     let spec = object.get("spec");
     let driver = spec.get("attacher");
     if out.need(&driver) {

@@ -1,6 +1,4 @@
-//! Capacity: how much storage of a class there is for some nodes.
-//!
-//! Owns the kind CSIStorageCapacity.
+//! Validation of CSIStorageCapacity.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateCSIStorageCapacity`), `pkg/api/node`.
 

@@ -1,6 +1,4 @@
-//! Classes: how volumes are made, and what they are like.
-//!
-//! Owns the kinds StorageClass and VolumeAttributesClass.
+//! Validation of StorageClass and VolumeAttributesClass.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateStorageClass`, `ValidateVolumeAttributesClass`).
 
@@ -23,7 +21,7 @@ const CHANGED: [(&str, &str); 4] = [
 
 pub(super) fn created(out: &mut Faults, class: &Place) {
     whole(out, class);
-    // A declared rule comes last.
+    // A declarative rule comes last.
     out.need(&class.get("provisioner"));
 }
 
@@ -52,7 +50,7 @@ fn whole(out: &mut Faults, class: &Place) {
     topologies(out, &class.get("allowedTopologies"));
 }
 
-/// Who makes the volumes; the case of letters is not looked at.
+/// A provisioner or driver name, ignoring case.
 fn driver(out: &mut Faults, driver: &Place) {
     if !driver.is_empty() {
         out.form_of(driver, &driver.text().to_lowercase(), names::label_key);
@@ -72,7 +70,7 @@ fn parameters(out: &mut Faults, parameters: &Place) {
     }
 }
 
-/// Where volumes may be. Upstream takes a term without rules for one that is there twice.
+/// `allowedTopologies`. Upstream reports an empty term as a duplicate.
 fn topologies(out: &mut Faults, terms: &Place) {
     let mut given = vec![BTreeMap::new()];
     for term in terms.items() {

@@ -1,6 +1,4 @@
-//! Drivers of storage, and what they say of nodes.
-//!
-//! Owns the kinds CSIDriver and CSINode.
+//! Validation of CSIDriver and CSINode.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateCSIDriver`, `ValidateCSINode`),
 //! `pkg/registry/storage/csidriver`.
@@ -120,7 +118,7 @@ pub(super) fn node_created(out: &mut Faults, object: &Place) {
     }
 }
 
-/// The labels a driver knows places by; errors are told of the driver.
+/// `topologyKeys`; errors are reported at the driver.
 fn keys(out: &mut Faults, driver: &Place) {
     let mut given = BTreeSet::new();
     for key in driver.get("topologyKeys").items() {
@@ -134,7 +132,7 @@ fn keys(out: &mut Faults, driver: &Place) {
     }
 }
 
-/// What a driver said of its node stays, but for how many volumes there can be.
+/// A driver's entry is immutable, except for `allocatable`.
 pub(super) fn node_updated(out: &mut Faults, object: &Place, old: &Place) {
     node_created(out, object);
     let (spec, old_spec) = (object.get("spec"), old.get("spec"));

@@ -1,6 +1,4 @@
-//! The group `storage.k8s.io`.
-//!
-//! Owns classes of storage and of attributes, attachments, drivers, their nodes and their capacity.
+//! Validation of `storage.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/storage/validation`, `pkg/registry/storage`, `pkg/api/storage`.
 

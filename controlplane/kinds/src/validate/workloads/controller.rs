@@ -1,6 +1,4 @@
-//! ReplicationController: the oldest of the workloads, which selects by a plain map.
-//!
-//! Owns its rules.
+//! Validation of ReplicationController.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidateReplicationController`).
 
@@ -12,7 +10,7 @@ use crate::validate::place::Place;
 use crate::validate::pods::{Spared, template};
 use crate::validate::selectors;
 
-/// Any name: it is checked last, as upstream's newer rules are.
+/// Accepts any name: a declarative rule checks it last.
 fn any_name(_: &str, _: bool) -> Vec<String> {
     Vec::new()
 }
@@ -43,7 +41,7 @@ fn spec(out: &mut Faults, spec: &Place, spared: Spared) {
     runs_always(out, &template, "ReplicationController");
 }
 
-/// What upstream checks after all else.
+/// Declarative rules, which come last.
 fn numbers(out: &mut Faults, object: &Place) {
     let (metadata, spec) = (object.get("metadata"), object.get("spec"));
     out.form_if_any(&metadata.get("name"), names::long_name);

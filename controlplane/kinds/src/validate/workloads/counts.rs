@@ -1,10 +1,8 @@
-//! How many pods a workload has, as its status says.
-//!
-//! Owns the rules of that status for each kind.
+//! Validation of the replica counts in a workload's status.
 //!
 //! # Invariants
 //! - No number is negative, and parts are not more than the whole.
-//! - Faults come in the order of the kind's own rules.
+//! - Errors come in the order of the kind's own rules.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation`, `pkg/apis/core/validation` (`ValidateReplicationControllerStatus`).
 
@@ -12,13 +10,13 @@ use crate::validate::faults::Faults;
 use crate::validate::metadata;
 use crate::validate::place::Place;
 
-/// What the status of a kind counts.
+/// The counters in a kind's status.
 struct Counts {
     /// Numbers that are not negative.
     all: &'static [&'static str],
     /// Those that are not more than `replicas`.
     parts: &'static [&'static str],
-    /// How the number of ready pods is called where more are said to be available.
+    /// The name of `readyReplicas` in the error for too many available replicas.
     ready: &'static str,
 }
 
@@ -121,7 +119,7 @@ impl Counts {
     }
 }
 
-/// The number of names that were taken only grows.
+/// `collisionCount` never decreases.
 fn collisions(out: &mut Faults, object: &Place, old: &Place) {
     let (status, before) = (object.get("status"), old.get("status"));
     let (count, held) = (status.get("collisionCount"), before.get("collisionCount"));

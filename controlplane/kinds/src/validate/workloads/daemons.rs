@@ -1,6 +1,4 @@
-//! DaemonSet.
-//!
-//! Owns its rules.
+//! Validation of DaemonSet.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateDaemonSet`).
 

@@ -1,6 +1,4 @@
-//! Deployment.
-//!
-//! Owns its rules.
+//! Validation of Deployment.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateDeployment`).
 

@@ -1,6 +1,4 @@
-//! Kinds that keep pods running.
-//!
-//! Owns ReplicationController, ReplicaSet, Deployment, StatefulSet, DaemonSet and ControllerRevision.
+//! Validation of the `apps` kinds and ReplicationController.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation`, `pkg/apis/core/validation` (`ValidateReplicationController`).
 
@@ -20,7 +18,7 @@ use crate::names;
 const UNMATCHED: &str = "`selector` does not match template `labels`";
 const LABELS: &str = "{}string";
 
-/// What a template in a workload is not free to choose; `kind` stands in the error.
+/// A workload's template needs `restartPolicy: Always` and no active deadline; `kind` is for the message.
 fn runs_always(out: &mut Faults, template: &Place, kind: &str) {
     let spec = template.get("spec");
     out.one_of(&spec.get("restartPolicy"), &["Always"]);
@@ -35,7 +33,7 @@ fn unmatched(out: &mut Faults, template: &Place) {
     out.invalid_as(&metadata.get("labels"), LABELS, UNMATCHED);
 }
 
-/// The selector of a workload, which has rules.
+/// A workload's selector must not be empty.
 fn selector(out: &mut Faults, selector: &Place, kind: &str) {
     if !selector.is_set() {
         return out.required(selector, "");
@@ -47,7 +45,7 @@ fn selector(out: &mut Faults, selector: &Place, kind: &str) {
     }
 }
 
-/// Whether the template has the labels that are selected; tells if not. False if the selector cannot be read.
+/// Checks that the selector matches the template's labels. False if the selector is malformed.
 fn selects(out: &mut Faults, spec: &Place, unreadable: &str) -> bool {
     let (selector, template) = (spec.get("selector"), spec.get("template"));
     let metadata = template.get("metadata");
@@ -59,7 +57,7 @@ fn selects(out: &mut Faults, spec: &Place, unreadable: &str) -> bool {
     selectors::matches(&selector, &metadata.get("labels")).is_some()
 }
 
-/// A number or a share; what is wrong with a share shows it as a value of its type.
+/// A non-negative integer or a percentage.
 pub(super) fn number_or_percent(out: &mut Faults, value: &Place) {
     match value.text_if_set() {
         Some(text) => names::percent(text).into_iter().for_each(|why| out.invalid(value, why)),
@@ -67,7 +65,7 @@ pub(super) fn number_or_percent(out: &mut Faults, value: &Place) {
     }
 }
 
-/// The number, or that of percents; what is neither counts as nothing.
+/// The integer or percentage; 0 if it is neither.
 fn amount(value: &Place) -> i64 {
     match value.text_if_set() {
         Some(text) => text.strip_suffix('%').unwrap_or(text).parse().unwrap_or(0),
@@ -82,12 +80,12 @@ pub(super) fn at_most_all(out: &mut Faults, value: &Place) {
     }
 }
 
-/// Shows a number as it is, a share in quotes.
+/// Shows an integer as it is, a percentage in quotes.
 fn refuse(out: &mut Faults, value: &Place, why: &str) {
     out.invalid_as(value, "json", why);
 }
 
-/// Whether a selector has a value that is none of a label.
+/// Whether a selector has an invalid label value.
 pub(super) fn has_odd_values(selector: &Place) -> bool {
     let wrong = |value: &str| !names::label_value(value).is_empty();
     selector.get("matchExpressions").items().any(|rule| rule.get("values").texts().any(wrong))

@@ -1,6 +1,4 @@
-//! ReplicaSet, and the rules it shares with Deployment.
-//!
-//! Owns its rules.
+//! Validation of ReplicaSet, partly shared with Deployment.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateReplicaSet`).
 

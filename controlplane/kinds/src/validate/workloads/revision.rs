@@ -1,6 +1,4 @@
-//! ControllerRevision: a state of a workload that others go back to.
-//!
-//! Owns its rules.
+//! Validation of ControllerRevision.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateControllerRevisionCreate`).
 

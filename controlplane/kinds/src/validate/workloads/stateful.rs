@@ -1,6 +1,4 @@
-//! StatefulSet: pods with names and volumes of their own.
-//!
-//! Owns its rules.
+//! Validation of StatefulSet.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation` (`ValidateStatefulSet`).
 
@@ -14,7 +12,7 @@ use crate::validate::metadata::{self, label_name};
 use crate::validate::place::Place;
 use crate::validate::pods::{Spared, template};
 
-/// What is not asked of a set that is there already.
+/// Checks that an update skips.
 #[derive(Clone, Copy, Default)]
 struct Known {
     is_old: bool,
