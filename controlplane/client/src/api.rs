@@ -1,6 +1,4 @@
-//! The API as a client sees it: requests and answers of HTTP.
-//!
-//! Owns [`Api`], a port, and what travels with a request: as whom it is sent ([`User`]) and under which lead ([`Fence`]).
+//! The transport to the Kubernetes API: HTTP requests and responses, with a [`User`] and a [`Fence`] in the extensions.
 //!
 //! # Invariants
 //! - Nothing here knows a server. In the same process one is behind an adapter; elsewhere it is reached with a kubeconfig.
@@ -16,26 +14,25 @@ use http::{Request, Response};
 
 use crate::error::ApiError;
 
-/// Something that answers requests of the Kubernetes API.
+/// A transport to an API server.
 #[async_trait]
 pub trait Api: Send + Sync {
-    /// Answers a request. Its extensions have a [`User`], and a [`Fence`] if only the leader may do it.
+    /// Sends a request. Its extensions have a [`User`], and a [`Fence`] if only the leader may perform it.
     ///
     /// # Errors
-    /// There is no answer. Whatever the server refuses is one.
+    /// No response arrived. An error status is a response.
     async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError>;
 }
 
-/// The body of an answer.
+/// A response body.
 pub enum Body {
-    /// All of it.
     Whole(Bytes),
-    /// What comes little by little; it ends where the connection does.
+    /// A streamed body; it ends with the connection.
     Stream(BoxStream<'static, Bytes>),
 }
 
 impl Body {
-    /// All bytes, once there are no more.
+    /// Reads the body to its end.
     pub async fn collected(self) -> Bytes {
         match self {
             Body::Whole(bytes) => bytes,
@@ -59,34 +56,30 @@ impl fmt::Debug for Body {
     }
 }
 
-/// In a request's extensions: as whom it is sent. A server elsewhere knows that by the certificate or token of the connection, and
-/// this is for nothing.
+/// The caller's identity, in a request's extensions. A remote server ignores it and authenticates the connection's certificate or
+/// token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// Its name.
     pub name: Arc<str>,
-    /// Its groups, besides that of everybody who is known.
+    /// Groups besides `system:authenticated`.
     pub groups: Arc<[String]>,
 }
 
 impl User {
-    /// A user of some groups.
     pub fn new(name: &str, groups: impl IntoIterator<Item = String>) -> User {
         User { name: name.into(), groups: groups.into_iter().collect() }
     }
 
-    /// A service account.
     pub fn service_account(namespace: &str, name: &str) -> User {
         let groups = ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
         User::new(&format!("system:serviceaccount:{namespace}:{name}"), groups)
     }
 }
 
-/// In a request's extensions: it may only write while a Lease of `kube-system` has this version. So a write that is under way
-/// when another takes the lead does nothing.
+/// A fencing token, in a request's extensions: the write succeeds only while a Lease of `kube-system` has this resource version.
+/// So a write in flight during a leader change does nothing.
 ///
-/// A server that does not know this takes the write. What is sent to such a one rests on the time for which a lead is renewed, and
-/// on preconditions.
+/// Other API servers ignore the token. With them, safety rests on the renew deadline and on preconditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fence {
     /// The name of the Lease.

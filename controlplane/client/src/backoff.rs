@@ -1,10 +1,8 @@
-//! How long to wait before something is tried again.
-//!
-//! Owns [`after`], the time after so many failures, and [`Backoff`], which lets it pass.
+//! Exponential backoff with jitter.
 //!
 //! # Invariants
-//! - Twice as long each time, up to a limit.
-//! - Chance takes up to half of it away, so that those who failed together do not come back together.
+//! - The delay doubles each time, up to a limit.
+//! - Jitter removes up to half of it, so that clients that failed together do not retry together.
 //!
 //! Source: client-go `util/workqueue/default_rate_limiters.go`.
 
@@ -14,7 +12,7 @@ use std::time::Duration;
 use crate::clock::Clock;
 
 const FIRST: Duration = Duration::from_millis(5);
-/// As long as the server takes at most to get over something by itself.
+/// The longest that the server takes to recover by itself.
 const LONGEST: Duration = Duration::from_secs(60);
 
 /// The time to wait after some failures in a row.
@@ -32,12 +30,11 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// One that has seen no attempt yet.
     pub fn new(clock: Arc<dyn Clock>) -> Backoff {
         Backoff { clock, attempts: 0 }
     }
 
-    /// Forgets the attempts so far: the last one was worth it.
+    /// Resets the delay after a successful attempt.
     pub fn reset(&mut self) {
         self.attempts = 0;
     }

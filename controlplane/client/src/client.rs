@@ -1,9 +1,9 @@
-//! Requests to the API, as somebody.
+//! A REST client that acts as one user.
 //!
 //! # Invariants
-//! - What is written for a leader carries the version of its Lease ([`Fence`]). A write that is refused for that waits for the
-//!   next version: it comes at once if the Lease was only renewed, and never where the lead is lost, in which case whoever runs
-//!   the work lets go of it.
+//! - A leader's writes carry the resource version of its Lease ([`Fence`]).
+//! - A fenced write waits for the next version and retries. That comes at once if the Lease was only renewed, and never if
+//!   leadership is lost, in which case the leader elector cancels the work.
 //!
 //! Source: client-go `rest`, `metadata`.
 
@@ -21,9 +21,9 @@ use crate::api::{Api, Body, Fence, User};
 use crate::error::{ApiError, IgnoreNotFound};
 use crate::views::{Metadata, Partial, Uid};
 
-/// The form in which objects are whole.
+/// The media type of full objects.
 pub(crate) const JSON: &str = "application/json";
-/// The form in which they have only what all have.
+/// The media type of metadata-only objects.
 pub(crate) const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
 /// Cheap to clone.
@@ -31,25 +31,25 @@ pub(crate) const METADATA: &str = "application/json;as=PartialObjectMetadata;g=m
 pub struct Client {
     api: Arc<dyn Api>,
     user: User,
-    /// Name and version of the program. By the part before the slash servers know whose fields it has written.
+    /// Program name and version. Servers take the part before the slash as the field manager.
     agent: &'static str,
-    /// The Lease by which this process leads; none for who does not have to.
+    /// The leader lease of this process; none if writes need no leadership.
     fence: Option<watch::Receiver<Fence>>,
 }
 
 impl Client {
-    /// Asks as a user. `agent` is name and version of the program whose part this is: `kube-scheduler/v1.37.0`.
+    /// `agent` is the user agent, such as `kube-scheduler/v1.37.0`.
     pub fn new(api: Arc<dyn Api>, user: User, agent: &'static str) -> Client {
         Client { api, user, agent, fence: None }
     }
 
-    /// The same as a service account of `kube-system`, whose rights are those of one controller.
+    /// A client for a controller's service account in `kube-system`.
     #[must_use]
     pub fn as_account(&self, name: &str) -> Client {
         Client { user: User::service_account("kube-system", name), ..self.clone() }
     }
 
-    /// The same for work that only the holder of a Lease may do; `fence` tells its versions.
+    /// A client whose writes are fenced by the latest version of a Lease.
     #[must_use]
     pub(crate) fn under(&self, fence: watch::Receiver<Fence>) -> Client {
         Client { fence: Some(fence), ..self.clone() }
@@ -58,12 +58,12 @@ impl Client {
     /// Reads an object. `T` is a view, or [`Value`] for the whole tree.
     ///
     /// # Errors
-    /// There is none, or the user may not read it; this is so below, too.
+    /// Not found or forbidden; likewise in the methods below.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
         self.get_as(path, JSON).await
     }
 
-    /// The same; none if there is none.
+    /// Like [`Self::get`], with `None` for 404.
     pub async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ApiError> {
         self.get(path).await.ignore_not_found()
     }
@@ -82,19 +82,19 @@ impl Client {
         Ok(self.get_as::<Partial>(path, METADATA).await?.metadata)
     }
 
-    /// The same of all objects at a path.
+    /// The metadata of all objects at a path.
     pub async fn list_metadata(&self, path: &str) -> Result<Vec<Metadata>, ApiError> {
         let accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
         let List { items }: List<Partial> = self.get_as(path, accept).await?;
         Ok(items.into_iter().map(|item| item.metadata).collect())
     }
 
-    /// All objects at a path, which may have selectors. Where a cache is at hand, ask that.
+    /// All objects at a path, which may have selectors. Prefer a cache if there is one.
     pub async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, ApiError> {
         Ok(self.get::<List<T>>(path).await?.items)
     }
 
-    /// One of the objects at a path, for who may list them and not read one alone.
+    /// Reads one object through a list, for users who may `list` but not `get`.
     pub async fn find_listed(&self, all: &str, name: &str) -> Result<Option<Value>, ApiError> {
         let mut list: Value = self.get(&only(all, name)).await?;
         let Some(mut found) = list["items"].as_array_mut().and_then(Vec::pop) else { return Ok(None) };
@@ -117,18 +117,18 @@ impl Client {
     pub async fn get_tree(&self, path: &str) -> Result<Tree, ApiError> {
         match tree::decode_any(&self.send(Asked::get(path)).await?) {
             Ok(TreeValue::Object(object)) => Ok(object),
-            _ => Err(ApiError::new(format!("the answer of {path} is no object"))),
+            _ => Err(ApiError::new(format!("the response from {path} is not an object"))),
         }
     }
 
-    /// Makes an object in the collection at a path; gives it as it is then.
+    /// Creates an object in the collection at a path; returns the stored object.
     pub async fn create(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
         let answer =
             self.send(Asked { method: Method::POST, body: object.to_string().into(), ..Asked::get(path) });
         read(path, &answer.await?)
     }
 
-    /// Puts an object in the place of the one that was read; gives it as it is then.
+    /// Replaces an object; returns the stored object.
     pub async fn update(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
         let answer =
             self.send(Asked { method: Method::PUT, body: object.to_string().into(), ..Asked::get(path) });
@@ -141,7 +141,7 @@ impl Client {
         self.send(Asked { method: Method::PUT, accept: METADATA, body, ..Asked::get(path) }).await.map(drop)
     }
 
-    /// Changes an object by a strategic merge patch, which knows the lists that are sets of named things.
+    /// Sends a strategic merge patch.
     pub async fn patch(&self, path: &str, patch: &Value) -> Result<(), ApiError> {
         self.send_patch(path, "application/strategic-merge-patch+json", patch.to_string().into()).await
     }
@@ -152,7 +152,7 @@ impl Client {
         self.send_patch(path, "application/merge-patch+json", patch.into()).await
     }
 
-    /// Makes some fields of an object a manager's own (server-side apply).
+    /// Server-side apply as a field manager, forcing conflicts.
     pub async fn apply(&self, path: &str, manager: &str, object: Vec<u8>) -> Result<(), ApiError> {
         let path = format!("{path}?fieldManager={manager}&force=true");
         self.send_patch(&path, "application/apply-patch+yaml", object.into()).await
@@ -182,7 +182,7 @@ impl Client {
         self.send(Asked { method: Method::DELETE, body, ..Asked::get(path) }).await.map(drop)
     }
 
-    /// The answer to a watch, which goes on.
+    /// Opens a watch.
     pub(crate) async fn watch(&self, path: &str, accept: &str) -> Result<Body, ApiError> {
         let answer = self.api.answer(self.request(&Asked { accept, ..Asked::get(path) })).await?;
         let status = answer.status();
@@ -232,7 +232,6 @@ impl Client {
     }
 }
 
-/// What is asked.
 struct Asked<'a> {
     method: Method,
     path: &'a str,
@@ -249,7 +248,7 @@ impl<'a> Asked<'a> {
 
 fn read<T: DeserializeOwned>(path: &str, answer: &[u8]) -> Result<T, ApiError> {
     let read = serde_json::from_slice(answer);
-    read.map_err(|error| ApiError::new(format!("the answer of {path} cannot be read: {error}")))
+    read.map_err(|error| ApiError::new(format!("cannot decode the response from {path}: {error}")))
 }
 
 /// The path of the list in which only the object of a name is.
@@ -257,16 +256,15 @@ fn only(all: &str, name: &str) -> String {
     format!("{all}?fieldSelector=metadata.name%3D{name}")
 }
 
-/// How something is deleted.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
-    /// `Background`, `Foreground` or `Orphan`; empty for what is usual for the kind.
+    /// `Background`, `Foreground` or `Orphan`; empty for the kind's default.
     pub policy: &'static str,
-    /// Only the object with this id.
+    /// A precondition.
     pub uid: Option<Uid>,
-    /// Only if it is as it was at this revision.
+    /// A precondition.
     pub resource_version: Option<u64>,
-    /// How long it may take to end; none for as long as it says.
+    /// None for the object's own grace period.
     pub grace_seconds: Option<u32>,
 }
 
@@ -277,7 +275,7 @@ struct List<T> {
     items: Vec<T>,
 }
 
-/// A list that may be null: extension servers in Go write one so that has nothing in it.
+/// Decodes a list that may be null, as extension servers in Go write an empty one.
 pub(crate) fn made<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }

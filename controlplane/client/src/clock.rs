@@ -1,6 +1,4 @@
-//! Time and randomness.
-//!
-//! Owns [`Clock`], a port, and [`Timestamp`], a time as objects have it.
+//! Injected time and randomness ([`Clock`]), and the timestamps of API objects.
 //!
 //! # Invariants
 //! - Nothing in this crate, and nothing built on it, reads a clock or draws a number in another way, so a simulation can replay
@@ -19,11 +17,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::interned;
 
-/// What a client takes from the world besides the API.
+/// The source of time and randomness.
 pub trait Clock: Send + Sync {
     /// The time of day.
     fn now(&self) -> Timestamp;
-    /// The time since some moment in the past; never goes back. To measure with.
+    /// Monotonic time since an arbitrary start.
     fn uptime(&self) -> Duration;
     /// Completes when a time is over.
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()>;
@@ -72,7 +70,7 @@ impl Timestamp {
         self.micros.get().div_euclid(SECOND) + Instant::ZERO.seconds
     }
 
-    /// The time from another one to this; none if that is later.
+    /// The time elapsed since `earlier`; zero if that is later.
     pub fn since(self, earlier: Timestamp) -> Duration {
         let passed = self.micros.get().saturating_sub(earlier.micros.get());
         Duration::from_micros(u64::try_from(passed).unwrap_or(0))

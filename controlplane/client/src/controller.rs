@@ -1,11 +1,8 @@
-//! One loop that makes some objects what they should be.
-//!
-//! Owns [`Controller`], and [`subscribe`] and [`run`], which run several of them on shared caches.
+//! The [`Controller`] trait, and running several controllers on shared informers.
 //!
 //! # Invariants
-//! - An event only says what to look at.
-//! - What to do is decided by what is there, so an event more or less changes nothing. A controller begins when the caches have
-//!   everything that it watches.
+//! - Level-driven: events only enqueue keys, and a sync decides by the current state, so an event more or less changes nothing.
+//! - A controller starts when the caches of all resources that it watches have synced.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller`.
 
@@ -18,30 +15,30 @@ use crate::clock::Clock;
 use crate::discovery::Resource;
 use crate::informers::{Event, Informers, Subscription};
 
-/// After this time a controller of all kinds begins even if one of them cannot be listed; that of the garbage collector upstream.
+/// After this time a controller that watches all resources starts with unsynced caches; as upstream's garbage collector.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub trait Controller: Send + Sync {
-    /// Whether it is to be told of a resource.
+    /// Whether it receives the events of a resource.
     fn watches(&self, resource: &Resource) -> bool;
 
-    /// Notes what has to be looked at, mostly by adding keys to a queue; waits for nothing.
+    /// The event handler: enqueues keys and never blocks.
     fn on_event(&self, resource: &Resource, event: &Event);
 
-    /// Whether it looks after all kinds: one that cannot be listed, since its webhook or its server is broken, must not stop the work
-    /// for the others.
+    /// Whether it watches every resource. Then one that cannot be listed, since its webhook or server is broken, must not block
+    /// the others.
     fn is_for_all_kinds(&self) -> bool {
         false
     }
 
-    /// Looks at what was noted; never ends. Begins when everything that it watches has been told once.
+    /// Runs the workers; never returns. Starts when its caches have synced.
     fn run(&self) -> BoxFuture<'_, ()>;
 }
 
-/// A resource of which controllers are told.
+/// A resource that controllers are subscribed to.
 pub type Watched = (Resource, Subscription);
 
-/// Runs controllers that are told of what they watch; never ends.
+/// Runs subscribed controllers; never returns.
 pub async fn run(
     controllers: &[Arc<dyn Controller>],
     watched: &[Watched],
@@ -57,7 +54,7 @@ pub async fn run(
                 synced.await;
             } else if let Either::Right(_) = future::select(synced, clock.sleep(PATIENCE)).await {
                 tracing::warn!(
-                    "some resources cannot be listed; a controller of all kinds begins without them"
+                    "timed out waiting for caches to sync; starting the controller without some resources"
                 );
             }
             controller.run().await;
@@ -66,7 +63,7 @@ pub async fn run(
     future::join(informers.run(), future::join_all(controllers.iter().map(act))).await;
 }
 
-/// Has each controller told of what it watches among the `resources` that are served.
+/// Subscribes each controller to the served `resources` that it watches.
 pub fn subscribe(
     controllers: &[Arc<dyn Controller>],
     resources: &[Resource],

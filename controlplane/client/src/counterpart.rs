@@ -1,9 +1,9 @@
-//! The upstream component whose work a part here does: where somebody runs that, the part gives way.
+//! Detects a running kube-controller-manager or kube-scheduler, so that the built-in one can yield to it.
 //!
 //! # Invariants
-//! - The component works while it holds its Lease and renews it.
-//! - No clock of another machine is believed, a Lease is over when it has not changed for its whole time here. Two that do the
-//!   same work for a moment do no harm: each decides by what is there.
+//! - The component is active while it holds and renews its leader lease.
+//! - Remote clocks are not trusted: a Lease expires when it has not changed for its duration on the local clock.
+//! - A short overlap of the two does no harm, since both are level-driven.
 //!
 //! Source: client-go `tools/leaderelection`.
 
@@ -32,12 +32,12 @@ pub struct Counterpart {
     leases: Cache<Lease>,
     is_told: Arc<Notify>,
     _subscription: Subscription,
-    /// The version of the Lease that was seen last, and when it was new.
+    /// The Lease's last resource version, and when it was first observed.
     seen: Mutex<(u64, Duration)>,
 }
 
 impl Counterpart {
-    /// The component that leads by the Lease of this name in `kube-system`.
+    /// The component whose leader lease has this name in `kube-system`.
     pub fn new(informers: &Arc<Informers>, clock: &Arc<dyn Clock>, name: &'static str) -> Counterpart {
         let leases = informers.cache_of::<Lease>(Selection::one(NAMESPACE, name));
         let is_told = Arc::new(Notify::new());
@@ -53,24 +53,24 @@ impl Counterpart {
         }
     }
 
-    /// Whether it works, as soon as that can be known.
+    /// Whether the component is active; waits for the cache to sync.
     pub async fn works(&self) -> bool {
         tokio::select! {
             biased;
             () = self.leases.synced() => {}
             () = self.informers.run() => {}
-            // Whoever may not watch it has nobody to give way to.
-            () = self.clock.sleep(PATIENCE) => tracing::warn!(component = self.name, "cannot watch its Lease"),
+            // Without permission to watch the Lease, the component counts as inactive.
+            () = self.clock.sleep(PATIENCE) => tracing::warn!(component = self.name, "cannot watch the component's leader lease"),
         }
         self.time_left().is_some()
     }
 
-    /// Completes when it works, or when it does not. To be awaited by one at a time, beside the informers.
+    /// Waits until the component is active, or inactive. One waiter at a time; the informers must be running.
     pub async fn until(&self, works: bool) {
         loop {
             let left = self.time_left();
             if left.is_some() == works {
-                let what = if works { "works and is given way to" } else { "does not work any more" };
+                let what = if works { "upstream component holds its leader lease; yielding to it" } else { "upstream component no longer holds its leader lease; taking over" };
                 tracing::info!(component = self.name, "{what}");
                 return;
             }
@@ -88,7 +88,7 @@ impl Counterpart {
         }
     }
 
-    /// Does `work` whenever the component does not; never ends.
+    /// Runs `work` whenever the component is inactive; never returns.
     pub async fn unless_works<F: Future<Output = ()>>(&self, work: impl Fn() -> F) {
         let mut works = self.works().await;
         loop {
@@ -109,7 +109,7 @@ impl Counterpart {
         }
     }
 
-    /// How long its Lease is good for; none if nobody holds it.
+    /// The time until its Lease expires; none if it has no holder.
     fn time_left(&self) -> Option<Duration> {
         let lease = self.leases.get(NAMESPACE, self.name)?;
         let (version, now) = (lease.metadata.resource_version, self.clock.uptime());

@@ -1,4 +1,4 @@
-//! Which resources there are, from the server's discovery.
+//! The resources that a server serves, from aggregated discovery.
 //!
 //! Source: client-go `discovery` (`ServerPreferredResources`), `restmapper`.
 
@@ -15,7 +15,6 @@ const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroup
 pub struct Resource {
     /// API group, empty for the core one.
     pub group: String,
-    /// Version.
     pub version: String,
     /// Plural name, as in paths.
     pub name: String,
@@ -23,9 +22,9 @@ pub struct Resource {
     pub kind: String,
     /// Whether its objects are in namespaces.
     pub namespaced: bool,
-    /// Whether no better version of it is served.
+    /// Whether this is the preferred version.
     pub preferred: bool,
-    /// Whether the extension server that has it does not answer: its objects are there, and nobody knows which.
+    /// Whether its extension server is unavailable: its objects exist but cannot be listed.
     pub is_away: bool,
     verbs: Vec<String>,
     parts: Vec<String>,
@@ -37,12 +36,10 @@ impl Resource {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    /// Whether something can be done with its objects.
     pub fn takes(&self, verb: &str) -> bool {
         self.verbs.iter().any(|known| known == verb)
     }
 
-    /// Whether its objects have a part that is read and written by itself, such as `scale`.
     pub fn has(&self, part: &str) -> bool {
         self.parts.iter().any(|known| known == part)
     }
@@ -57,7 +54,7 @@ impl Resource {
         Resource::known(T::RESOURCE, T::NAMESPACED)
     }
 
-    /// One that every server has, by group, version, plural name and kind.
+    /// A built-in resource, by group, version, plural name and kind.
     pub fn known(names: [&str; 4], namespaced: bool) -> Resource {
         let [group, version, name, kind] = names.map(str::to_owned);
         let verbs = ["get", "list", "watch", "create", "update", "patch", "delete"].map(str::to_owned).into();
@@ -96,16 +93,16 @@ pub(crate) fn path([group, version, plural]: [&str; 3], namespace: &str, name: &
 /// The resources of a server, from its discovery.
 #[derive(Debug, Default)]
 pub struct Discovered {
-    /// All that is known, the preferred version of a group first.
+    /// The preferred version of a group comes first.
     pub resources: Vec<Resource>,
-    /// Versions of extension servers that do not answer, and of which nobody knows what is in them.
+    /// Group versions of unavailable extension servers whose resources are unknown.
     pub unknown: Vec<String>,
 }
 
-/// Asks what is served.
+/// Fetches the discovery documents.
 ///
 /// # Errors
-/// Discovery is refused, or cannot be read.
+/// The request fails, or the response cannot be decoded.
 pub async fn discover(client: &Client) -> Result<Discovered, ApiError> {
     let mut discovered = Discovered::default();
     for path in ["/api", "/apis"] {

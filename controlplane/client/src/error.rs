@@ -1,4 +1,4 @@
-//! Requests that were not done.
+//! Errors of API requests.
 //!
 //! Source: k8s.io/apimachinery `api/errors`.
 
@@ -7,45 +7,40 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
-    /// The status of the answer; 0 if there is none.
+    /// The HTTP status; 0 if there was no response.
     pub code: u16,
     /// `NotFound`, `Conflict`, ...
     pub reason: String,
-    /// What the server said.
     pub message: String,
-    /// The reasons behind the reason.
+    /// The reasons in `details.causes`.
     pub causes: Vec<String>,
     /// Resource and name of the object that it is about.
     pub about: Box<[String; 2]>,
 }
 
 impl ApiError {
-    /// Something that no server said.
+    /// A client-side error.
     pub fn new(message: impl Into<String>) -> ApiError {
         ApiError { message: message.into(), ..ApiError::default() }
     }
 
-    /// There is no such object.
     pub fn is_not_found(&self) -> bool {
         self.code == 404
     }
 
-    /// The object is another than was thought.
     pub fn is_conflict(&self) -> bool {
         self.reason == "Conflict"
     }
 
-    /// Somebody else has made it.
     pub fn is_already_exists(&self) -> bool {
         self.reason == "AlreadyExists"
     }
 
-    /// Nothing can be made in the namespace any more.
     pub fn is_namespace_terminating(&self) -> bool {
         self.causes.iter().any(|cause| cause == "NamespaceTerminating")
     }
 
-    /// Reads an answer that is no success.
+    /// Decodes an error response.
     pub(crate) fn read(code: u16, body: &[u8]) -> ApiError {
         #[derive(Default, Deserialize)]
         #[serde(default)]
@@ -82,7 +77,7 @@ impl ApiError {
     }
 }
 
-/// For who takes a missing object as one that is gone already.
+/// Treats 404 as success, for objects that may be deleted already.
 pub trait IgnoreNotFound<T> {
     /// None in the place of "not found".
     ///

@@ -1,9 +1,9 @@
-//! An API server elsewhere, as a kubeconfig names it.
+//! The HTTPS transport to a remote API server, configured by a kubeconfig.
 //!
 //! # Invariants
 //! - The server's certificate is checked.
-//! - Who asks is known by the certificate or token of the kubeconfig, whatever user a request names.
-//! - A connection on which nobody answers ends, so nobody waits for ever.
+//! - The kubeconfig's certificate or token authenticates every request, whatever user the request names.
+//! - Dead connections are detected by pings and closed.
 //!
 //! Source: client-go `rest`, `transport`.
 
@@ -35,18 +35,18 @@ use tower::Service;
 use crate::api::{Api, Body};
 use crate::error::ApiError;
 
-/// How long a connection may be silent before it is asked whether anybody is there, and how long that may take; as client-go's.
+/// Idle time before an HTTP/2 ping, and the ping's timeout; as client-go's.
 const SILENT_FOR: Duration = Duration::from_secs(30);
 const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
 
-/// As many requests and watches go over one connection: a server takes a hundred, and others would wait for the end of a watch.
+/// Streams per connection. A server allows a hundred, and further requests would wait for a watch to end.
 const STREAMS_MAX: usize = 64;
 
 type Http2 = Client<Connector, Full<Bytes>>;
 
 pub struct Https {
     connector: Connector,
-    /// Each has a connection of its own, and is held by all that goes over that.
+    /// One per connection; each open stream holds a reference.
     clients: Mutex<Vec<Arc<Http2>>>,
     /// Without a slash at its end.
     server: String,
@@ -57,18 +57,18 @@ impl Https {
     /// A client of the server that a kubeconfig names.
     ///
     /// # Errors
-    /// An authority, a certificate or a key that cannot be used.
+    /// The CA, client certificate or key is invalid.
     pub fn new(connection: Connection) -> Result<Https, ApiError> {
         let Connection { server, authority, server_name, certificate, token } = connection;
         let unfit =
-            |what: &str, error: &dyn Error| ApiError::new(format!("{what} of the kubeconfig: {error}"));
+            |what: &str, error: &dyn Error| ApiError::new(format!("invalid {what} in the kubeconfig: {error}"));
         let mut roots = RootCertStore::empty();
         if authority.is_empty() {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         } else {
             for certificate in CertificateDer::pem_slice_iter(&authority) {
-                let certificate = certificate.map_err(|error| unfit("the authority", &error))?;
-                roots.add(certificate).map_err(|error| unfit("the authority", &error))?;
+                let certificate = certificate.map_err(|error| unfit("certificate-authority", &error))?;
+                roots.add(certificate).map_err(|error| unfit("certificate-authority", &error))?;
             }
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -80,11 +80,11 @@ impl Https {
             None => settings.with_no_client_auth(),
             Some((chain, key)) => {
                 let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&chain).collect();
-                let chain = chain.map_err(|error| unfit("the certificate", &error))?;
-                let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| unfit("the key", &error))?;
+                let chain = chain.map_err(|error| unfit("client-certificate", &error))?;
+                let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| unfit("client-key", &error))?;
                 settings
                     .with_client_auth_cert(chain, key)
-                    .map_err(|error| unfit("the certificate", &error))?
+                    .map_err(|error| unfit("client-certificate", &error))?
             }
         };
         settings.alpn_protocols = vec![b"h2".to_vec()];
@@ -93,7 +93,7 @@ impl Https {
         Ok(Https { connector, clients: Mutex::default(), server, token })
     }
 
-    /// One whose connection takes another request.
+    /// A client whose connection has a free stream.
     fn client(&self) -> Arc<Http2> {
         let mut clients = self.clients.lock();
         if let Some(client) = clients.iter().find(|client| Arc::strong_count(client) <= STREAMS_MAX) {
@@ -118,7 +118,7 @@ impl Https {
                 .map_err(|error| ApiError::new(format!("cannot read {}: {error}", file.display())))?,
         };
         let value = HeaderValue::from_str(&format!("Bearer {}", token.trim()));
-        let mut value = value.map_err(|_| ApiError::new("the token of the kubeconfig is none"))?;
+        let mut value = value.map_err(|_| ApiError::new("the kubeconfig's token has characters that an HTTP header cannot hold"))?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
@@ -157,7 +157,6 @@ fn chain(error: &dyn Error) -> String {
     text
 }
 
-/// Makes connections.
 #[derive(Clone)]
 struct Connector {
     settings: Arc<ClientConfig>,
@@ -188,12 +187,10 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// What bytes go through.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// There is nothing to tell hyper of it.
 impl Connects for Box<dyn Stream> {
     fn connected(&self) -> Connected {
         Connected::new()

@@ -1,11 +1,10 @@
-//! One cache for each resource that somebody in this process watches.
+//! Shared informers: one watch and one cache per resource for the whole process.
 //!
-//! Owns [`Informers`], [`Cache`], and [`Event`], what their users are told. Invariants:
-//!
-//! - However many users a resource has, it is watched once, and each event is read once, into a view that all of them share.
-//! - Who comes late is first told of everything that is known, then of each change, without a gap.
-//! - A resource that nobody uses any more is neither watched nor kept.
-//! - Whoever is told of an object finds it, or a newer one, in the cache.
+//! # Invariants
+//! - However many users a resource has, it is watched once, and each event is decoded once, into a shared view.
+//! - A late subscriber first receives all cached objects, then each change, without a gap.
+//! - An unused resource is neither watched nor cached.
+//! - A handler finds the event's object, or a newer one, in the cache.
 //!
 //! Source: client-go `informers`, `tools/cache/shared_informer.go`.
 
@@ -26,22 +25,20 @@ use crate::reflector::{Change, Reflector};
 use crate::store::{Applied, Store};
 use crate::views::{Object, Reader, Uid, View};
 
-/// Events of a resource without a turn for others.
 const TOLD_IN_A_ROW: u64 = 32;
 
-/// What is told of a resource.
+/// An informer notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// An object is there, or is another than it was.
+    /// An object was added or updated.
     Applied {
-        /// As it was known; none if it is new.
+        /// None if it was added.
         old: Option<Object>,
-        /// As it is.
         new: Object,
     },
-    /// An object is gone; this is what was told of it last.
+    /// An object was deleted; this is its last cached state.
     Deleted(Object),
-    /// Everything that exists has been told.
+    /// The initial list, or a relist, is complete.
     Synced,
 }
 
@@ -55,10 +52,10 @@ impl Event {
     }
 }
 
-/// Takes note of an event. It must not wait, and must not subscribe.
+/// An event handler. It must not block or subscribe.
 type Handler = dyn Fn(&Event) + Send + Sync;
 
-/// Which objects of a resource are watched, where the server is to choose: a node may read its own pods alone.
+/// Server-side namespace and selectors of a watch: a node may read only its own pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Selection {
     /// Empty for all.
@@ -81,15 +78,14 @@ pub struct Informers {
     client: Client,
     clock: Arc<dyn Clock>,
     known: Mutex<HashMap<(String, Selection), Weak<Informer>>>,
-    /// Those that nobody runs yet.
+    /// Reflectors that have not been polled yet.
     opened: Mutex<Vec<BoxFuture<'static, ()>>>,
     is_opened: Notify,
-    /// Held by whoever runs them.
+    /// Locked by the caller that drives the reflectors.
     running: tokio::sync::Mutex<FuturesUnordered<BoxFuture<'static, ()>>>,
 }
 
 impl Informers {
-    /// Informers that read as a client does.
     pub fn new(client: Client, clock: Arc<dyn Clock>) -> Arc<Informers> {
         Arc::new(Informers {
             client,
@@ -101,10 +97,9 @@ impl Informers {
         })
     }
 
-    /// Keeps the caches as the API has them; never ends.
+    /// Drives all reflectors; never returns.
     ///
-    /// Everybody who uses them awaits this beside their own work: one of them does it for all, and another goes on where that one
-    /// stops.
+    /// Every user awaits this beside its own work: one of them drives for all, and another takes over when that one is dropped.
     pub async fn run(&self) {
         let mut running = self.running.lock().await;
         loop {
@@ -117,17 +112,17 @@ impl Informers {
         }
     }
 
-    /// The cache of a kind. It is filled once somebody runs the informers.
+    /// The cache of a kind; it fills while the informers run.
     pub fn cache<T: View>(&self) -> Cache<T> {
         self.cache_of(Selection::default())
     }
 
-    /// The same of some of its objects.
+    /// The cache of a selection.
     pub fn cache_of<T: View>(&self, selection: Selection) -> Cache<T> {
         Cache { informer: self.informer(&Resource::of::<T>(), selection), kind: PhantomData }
     }
 
-    /// Tells `on_event` of everything in a resource and of each change, as long as the subscription is held.
+    /// Calls `on_event` for all existing objects and each change, while the subscription is held.
     pub fn subscribe(
         &self,
         resource: &Resource,
@@ -136,7 +131,7 @@ impl Informers {
         self.subscribe_to(resource, Selection::default(), on_event)
     }
 
-    /// The same of some of its objects.
+    /// Like [`Self::subscribe`], for a selection.
     pub fn subscribe_to(
         &self,
         resource: &Resource,
@@ -178,14 +173,14 @@ impl Informers {
     }
 }
 
-/// Tells an informer of every change, until nobody uses it any more.
+/// Feeds an informer until it is dropped.
 async fn reflect(mut reflector: Reflector, informer: Weak<Informer>, unused: oneshot::Receiver<()>) {
     let told = async {
         for number in 1_u64.. {
             let change = reflector.next().await;
             let Some(informer) = informer.upgrade() else { return };
             informer.hear(change);
-            // A long list must not keep others from their work.
+            // A long list must not starve other tasks.
             if number.is_multiple_of(TOLD_IN_A_ROW) {
                 tokio::task::yield_now().await;
             }
@@ -194,13 +189,13 @@ async fn reflect(mut reflector: Reflector, informer: Weak<Informer>, unused: one
     future::select(Box::pin(told), unused).await;
 }
 
-/// The cache of a resource, and who is told of it.
+/// The cache of a resource and its event handlers.
 struct Informer {
     store: RwLock<Store>,
-    /// Held while something is told, so that all hear everything in one order.
+    /// Locked during a notification, so that all handlers see one order.
     handlers: Mutex<Vec<Arc<Handler>>>,
     is_synced: watch::Sender<bool>,
-    /// Tells its reflector when there is no informer any more.
+    /// Stops the reflector when dropped.
     _is_used: oneshot::Sender<()>,
 }
 
@@ -214,7 +209,7 @@ impl Informer {
                 let applied = self.store.write().apply(new.clone());
                 match applied {
                     Applied::Added => tell(&Event::Applied { old: None, new }),
-                    // It went and another came while nobody was told.
+                    // Deleted and recreated while the watch was down.
                     Applied::Replaced(old) if old.metadata().uid != new.metadata().uid => {
                         tell(&Event::Deleted(old));
                         tell(&Event::Applied { old: None, new });
@@ -249,7 +244,7 @@ impl Informer {
     }
 }
 
-/// Somebody who is told of a resource. Dropping it ends that.
+/// A registered event handler. Dropping it unregisters the handler.
 #[must_use]
 pub struct Subscription {
     informer: Arc<Informer>,
@@ -257,7 +252,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Completes when everything has been told once.
+    /// Waits for the cache to sync.
     pub async fn synced(&self) {
         synced(&self.informer).await;
     }
@@ -265,7 +260,7 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        // The handler itself goes after the lock: what it owns may have subscriptions, too.
+        // The handler is dropped after the lock: it may own other subscriptions.
         self.informer.handlers.lock().retain(|handler| !Arc::ptr_eq(handler, &self.on_event));
     }
 }
@@ -276,7 +271,7 @@ async fn synced(informer: &Informer) {
     drop(is_synced.wait_for(|is_synced| *is_synced).await);
 }
 
-/// The objects of a kind as they are known here. Cheap to clone; what it gives is shared.
+/// The cached objects of a kind (client-go's lister). Cheap to clone; objects are shared.
 pub struct Cache<T> {
     informer: Arc<Informer>,
     kind: PhantomData<fn() -> T>,
@@ -289,12 +284,10 @@ impl<T> Clone for Cache<T> {
 }
 
 impl<T: View> Cache<T> {
-    /// One object.
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<T>> {
         self.informer.store.read().get(namespace, name).and_then(T::of).cloned()
     }
 
-    /// All objects.
     pub fn list(&self) -> Vec<Arc<T>> {
         self.informer.store.read().iter().filter_map(T::of).cloned().collect()
     }
@@ -304,7 +297,7 @@ impl<T: View> Cache<T> {
         self.informer.store.read().select(namespace, selector).filter_map(T::of).cloned().collect()
     }
 
-    /// Those that an owner manages.
+    /// Objects with this controller reference.
     pub fn controlled_by(&self, owner: &Uid) -> Vec<Arc<T>> {
         self.informer.store.read().controlled_by(owner).filter_map(T::of).cloned().collect()
     }
@@ -319,28 +312,26 @@ impl<T: View> Cache<T> {
         self.informer.store.read().using_claim(namespace, claim).filter_map(T::of).cloned().collect()
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.informer.store.read().iter().len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The newest revision that was told. Who has written an object at a later one does not find it here yet, and must not decide
-    /// by what is here: the event of that write gives the next chance.
+    /// The newest resource version observed. A controller that wrote at a later one must not decide by this cache yet: the event
+    /// of that write requeues the key.
     pub fn revision(&self) -> u64 {
         self.informer.store.read().revision()
     }
 
-    /// Completes when everything has been told once.
+    /// Waits for the cache to sync.
     pub async fn synced(&self) {
         synced(&self.informer).await;
     }
 
-    /// Tells `on_event` of everything that is here and of each change, as long as the subscription is held.
+    /// Calls `on_event` for all cached objects and each change, while the subscription is held.
     pub fn subscribe(&self, on_event: impl Fn(&Event) + Send + Sync + 'static) -> Subscription {
         Arc::clone(&self.informer).subscribe(Arc::new(on_event))
     }

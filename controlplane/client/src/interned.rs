@@ -1,13 +1,10 @@
-//! Values of which there is one copy, however many objects have them.
-//!
-//! Owns [`intern`] and the pools behind it, and how fields of views are read so ([`shared`], [`text`]).
+//! Interning: one copy of a value, however many cached objects have it.
 //!
 //! The namespaces, nodes, label sets, owners and specs of 150,000 pods are those of some thousand templates.
 //!
 //! # Invariants
-//! - A value that no object has any more is forgotten before its pool doubles.
-//! - Nothing relies on there being one copy, which only saves memory and makes comparing cheap, so whoever makes an `Arc` of
-//!   their own is right, too.
+//! - An unused value is dropped before its pool doubles.
+//! - Nothing relies on pointer identity: interning only saves memory and speeds up comparisons, so any other `Arc` is valid too.
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
@@ -20,12 +17,11 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Error, Unexpected, Visitor};
 
-/// As many values are held without looking for ones that are not needed any more.
+/// Smaller pools are never swept.
 const SWEPT_FROM: usize = 1024;
 
 /// A type of values that are shared.
 pub(crate) trait Interned: Eq + Hash + Send + Sync + 'static {
-    /// Where they are held.
     fn pool() -> &'static Pool<Self>;
 }
 
@@ -34,7 +30,7 @@ pub(crate) struct Pool<T: ?Sized>(Mutex<Held<T>>);
 
 struct Held<T: ?Sized> {
     values: HashSet<Arc<T>>,
-    /// Once there are so many, those that nobody needs are dropped.
+    /// The size at which unused values are swept next.
     swept_at: usize,
 }
 
@@ -89,12 +85,12 @@ where
     Option::<T>::deserialize(from).map(|value| intern(value.unwrap_or_default()))
 }
 
-/// A text that is shared; null is the empty one.
+/// Decodes an interned string; null is empty.
 pub(crate) fn name<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
     text(from, |text| Some(intern(text)))
 }
 
-/// What a text says, read without copying it; null is read as the empty one.
+/// Parses a string without copying it; null is empty.
 pub(crate) fn text<'de, D, T>(from: D, read: impl FnOnce(&str) -> Option<T>) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -105,7 +101,7 @@ where
         type Value = T;
 
         fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-            write!(out, "a text that says a {}", std::any::type_name::<T>())
+            write!(out, "a string that parses as {}", std::any::type_name::<T>())
         }
 
         fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {

@@ -1,11 +1,10 @@
-//! One of several processes does the work.
+//! Leader election on a Lease.
 //!
 //! # Invariants
-//! - Whoever holds the Lease leads.
-//! - No clock of another machine is believed, a Lease is over when it has not changed for its whole time here.
-//! - And since clocks can lie, nothing rests on them where the server is ours: every write carries the version of the Lease under
-//!   which it was meant, and the server refuses it under another ([`Fence`]). Where it is not, the work ends before the Lease
-//!   does.
+//! - The holder of the Lease is the leader.
+//! - Remote clocks are not trusted: a Lease expires when it has not changed for its duration on the local clock.
+//! - With our API server, safety needs no clock: every write carries the Lease's resource version and is rejected under another
+//!   ([`Fence`]). With other servers, the work stops before the Lease expires.
 //!
 //! Source: client-go `tools/leaderelection`.
 
@@ -22,20 +21,20 @@ use crate::clock::Clock;
 use crate::error::ApiError;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-/// How long a Lease is good that nobody renews, as upstream's.
+/// The lease duration, as upstream's.
 const LEASE_SECONDS: u64 = 15;
 /// Three chances to renew it. Upstream takes two seconds; each renewal is a write, and wakes disks.
 const RENEWED_EVERY: Duration = Duration::from_secs(5);
 /// After a renewal that failed.
 const RETRIED_AFTER: Duration = Duration::from_secs(1);
-/// Who could not renew it for so long lets go of the work, as upstream: before another can take it.
+/// A leader that cannot renew for this long stops its work, as upstream: before another can acquire the Lease.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const _: () = assert!(RENEW_DEADLINE.as_secs() < LEASE_SECONDS);
 
 pub struct LeaderElector {
     client: Client,
     clock: Arc<dyn Clock>,
-    /// By this name a process that was restarted finds what it held.
+    /// The holder identity, by which a restarted process recognizes its Lease.
     identity: String,
     /// The Lease as it was written last.
     fence: watch::Sender<Fence>,
@@ -45,12 +44,12 @@ pub struct LeaderElector {
 struct Held {
     object: Value,
     version: u64,
-    /// When it was seen first as it is.
+    /// When this version was first observed.
     since: Duration,
 }
 
 impl LeaderElector {
-    /// Stands for election to a Lease of `kube-system`, under another name than all others and the same after a restart.
+    /// A candidate for a Lease of `kube-system`. `identity` must be unique, and stable across restarts.
     pub fn new(
         client: Client,
         clock: Arc<dyn Clock>,
@@ -65,46 +64,46 @@ impl LeaderElector {
         self.client.under(self.fence.subscribe())
     }
 
-    /// Does `work` whenever this one leads, and lets go of it when another does; never ends.
+    /// Runs `work` while this process is the leader, and cancels it when leadership is lost; never returns.
     pub async fn run<F: Future<Output = ()>>(&self, work: impl Fn() -> F) {
         loop {
             let held = self.elected().await;
-            tracing::info!(lease = self.lease(), identity = self.identity, "leads");
+            tracing::info!(lease = self.lease(), identity = self.identity, "acquired leader lease");
             tokio::select! {
                 biased;
                 () = self.renewed(held) => {}
                 () = work() => {}
             }
-            tracing::info!(lease = self.lease(), identity = self.identity, "no longer leads");
+            tracing::info!(lease = self.lease(), identity = self.identity, "lost leader lease");
         }
     }
 
-    /// Gives the Lease back, so that nobody has to wait for its end.
+    /// Releases the Lease, so that other candidates need not wait for it to expire.
     pub async fn resign(&self) {
         let Ok(Some(held)) = self.read(None).await else { return };
         if holder(&held.object) == self.identity {
             let mut object = held.object;
             object["spec"]["holderIdentity"] = "".into();
             object["spec"]["leaseDurationSeconds"] = 1.into();
-            // Where it fails, it ends by itself.
+            // If this fails, the Lease expires.
             drop(self.client.update(&self.path(), &object).await);
         }
     }
 
-    /// Completes when this one has the Lease.
+    /// Waits until the Lease is acquired.
     async fn elected(&self) -> Held {
         let mut seen = None;
         loop {
             match self.attempt(seen).await {
                 Ok((held, true)) => return held,
                 Ok((held, false)) => seen = Some((held.version, held.since)),
-                Err(error) => tracing::debug!(%error, "cannot take the lead"),
+                Err(error) => tracing::debug!(%error, "cannot acquire leader lease"),
             }
             self.clock.sleep(RENEWED_EVERY).await;
         }
     }
 
-    /// Completes when this one does not have the Lease any more, or cannot know.
+    /// Returns when the Lease is lost or the renew deadline passes.
     async fn renewed(&self, mut held: Held) {
         let mut pause = RENEWED_EVERY;
         loop {
@@ -115,7 +114,7 @@ impl LeaderElector {
                 Either::Left((Ok(renewed), _)) => (held, pause) = (renewed, RENEWED_EVERY),
                 Either::Left((Err(error), _)) if error.is_conflict() || error.is_not_found() => return,
                 Either::Left((Err(error), _)) => {
-                    tracing::warn!(%error, "cannot renew the lead");
+                    tracing::warn!(%error, "cannot renew leader lease");
                     pause = RETRIED_AFTER;
                 }
                 Either::Right(_) => return,
@@ -123,8 +122,8 @@ impl LeaderElector {
         }
     }
 
-    /// Takes the Lease once more. It may have changed and still be this one's: by a renewal whose answer was lost, or by somebody who
-    /// wrote something else into it.
+    /// Renews the Lease. After a conflict it may still be ours: a renewal's response was lost, or another client changed other
+    /// fields.
     async fn renew(&self, object: Value) -> Result<Held, ApiError> {
         let acquired = object["spec"]["acquireTime"].clone();
         match self.take(object).await {
@@ -140,7 +139,7 @@ impl LeaderElector {
         }
     }
 
-    /// Takes the Lease if it is free; gives it as it is, and whether it was taken.
+    /// Acquires the Lease if it is free; returns its state and whether it was acquired.
     async fn attempt(&self, seen: Option<(u64, Duration)>) -> Result<(Held, bool), ApiError> {
         let Some(held) = self.read(seen).await? else {
             let new = json!({
@@ -169,7 +168,7 @@ impl LeaderElector {
         Ok(Some(Held { object, version, since }))
     }
 
-    /// Writes the Lease as this one's, in the place of `object` and of nothing newer.
+    /// Updates the Lease with this process as holder, conditional on the resource version of `object`.
     async fn take(&self, mut object: Value) -> Result<Held, ApiError> {
         let old = &object["spec"];
         let (transitions, since) =

@@ -1,13 +1,13 @@
-//! What every client of the Kubernetes API shares: controllers, the scheduler, the agent of a node.
+//! The Kubernetes client library of the controllers, the scheduler and the node agent.
 //!
-//! - [`Api`] is the port to the API: a server in this process, or [`Https`] elsewhere; [`Client`] asks as somebody; [`Clock`] is time and randomness.
-//! - [`Informers`] keep one cache for each resource that is watched, of [`views`]: small objects that are read once for all.
-//! - [`Controller`] is a loop on them, [`WorkQueue`] what it has to look at, [`EventRecorder`] how it tells people.
-//! - [`LeaderElector`] sees to it that one of several processes does the work, [`Counterpart`] that none does it beside upstream's.
+//! - [`Api`] is the transport: a server in this process, or [`Https`]. [`Client`] sends requests as one user.
+//! - [`Informers`] keep one cache per watched resource, of [`views`]: compact objects that are decoded once and shared.
+//! - A [`Controller`] reconciles the keys in its [`WorkQueue`], and records Events with an [`EventRecorder`].
+//! - [`LeaderElector`] elects one of several processes; [`UpstreamComponent`] lets it yield to upstream's binary.
 //!
 //! # Invariants
 //! - This crate knows no server.
-//! - All time and randomness comes in through a port.
+//! - All time and randomness comes from [`Clock`].
 //!
 //! Source: k8s.io/client-go.
 

@@ -1,11 +1,10 @@
-//! Tells people what happens to an object, in Events.
-//!
-//! Owns [`EventRecorder`], one for each part that has something to say.
+//! Records Events about objects; one [`EventRecorder`] per component.
 //!
 //! # Invariants
-//! - What cannot be told keeps nothing from being done.
-//! - What is told again is counted in the Event that told it first.
-//! - About one object a part says only so much in a row, and from the tenth text with one reason on one Event has the newest.
+//! - Best effort: a failure to record never fails the caller.
+//! - A repeated Event increments the count of the first.
+//! - Events are rate limited per object. From the tenth message with one reason on, they are aggregated into one Event with the
+//!   newest message.
 //!
 //! Source: client-go `tools/record` (`event.go`, `events_cache.go`).
 
@@ -21,36 +20,36 @@ use crate::clock::Clock;
 use crate::discovery::Resource;
 use crate::views::{Metadata, View};
 
-/// So many Events about one object are made at once.
+/// The burst of Events per object.
 const BURST: f64 = 25.0;
 /// Then one in five minutes.
 const PER_SECOND: f64 = 1.0 / 300.0;
-/// From so many texts with one reason on they share an Event.
+/// The number of distinct messages with one reason at which aggregation starts.
 const SIMILAR_MAX: usize = 10;
-/// After so many seconds without one they are told apart again.
+/// Aggregation ends after this many seconds without an Event.
 const SIMILAR_FOR: f64 = 600.0;
-/// As many objects and texts are remembered; then all are forgotten.
+/// The caches are cleared at this size.
 const REMEMBERED_MAX: usize = 4096;
 
 pub struct EventRecorder {
     client: Client,
     clock: Arc<dyn Clock>,
-    /// By which name people know who speaks.
+    /// The reporting component.
     source: &'static str,
     past: Mutex<Past>,
 }
 
 #[derive(Default)]
 struct Past {
-    /// By all that is said: the path of the Event, and how often it was told.
+    /// The path and count of each Event, by its content.
     told: HashMap<String, (String, u64)>,
-    /// By object: how much may be said now, as of a time in seconds.
+    /// A token bucket per object: tokens left, and the last refill in seconds.
     left: HashMap<String, (f64, f64)>,
     /// By object, type and reason.
     similar: HashMap<String, Similar>,
 }
 
-/// What was told for one reason.
+/// Recent messages with one reason.
 #[derive(Default)]
 struct Similar {
     messages: VecDeque<String>,
@@ -58,22 +57,18 @@ struct Similar {
     last: f64,
 }
 
-/// How bad it is.
 #[derive(Clone, Copy, Debug)]
 pub enum EventType {
-    /// As it should be.
     Normal,
-    /// Somebody may have to do something.
     Warning,
 }
 
 impl EventRecorder {
-    /// A recorder for a part that people know by `source`.
     pub fn new(client: &Client, clock: &Arc<dyn Clock>, source: &'static str) -> EventRecorder {
         EventRecorder { client: client.clone(), clock: Arc::clone(clock), source, past: Mutex::default() }
     }
 
-    /// Tells something of an object.
+    /// Records an Event about an object.
     pub async fn event(&self, about: &impl Regarding, kind: EventType, reason: &str, message: &str) {
         let about = about.reference();
         let object = ["kind", "namespace", "name", "uid"].map(|name| about[name].to_string()).concat();
@@ -98,7 +93,7 @@ impl EventRecorder {
         if let Some((path, count)) = again {
             let change = json!({ "count": count, "lastTimestamp": now, "message": message });
             match self.client.patch(&path, &change).await {
-                // It has ended, and is told anew.
+                // The Event has expired; create a new one.
                 Err(error) if error.is_not_found() => {}
                 _ => return,
             }
@@ -121,7 +116,7 @@ impl EventRecorder {
         });
         match self.client.create(&all, &event).await {
             Ok(_) => drop(self.past.lock().told.insert(key, (format!("{all}/{name}"), 1))),
-            Err(error) => tracing::debug!(%error, "cannot make an event"),
+            Err(error) => tracing::debug!(%error, "cannot create an Event"),
         }
     }
 
@@ -136,7 +131,7 @@ impl EventRecorder {
     }
 }
 
-/// What an Event can be about.
+/// The involved object of an Event.
 pub trait Regarding {
     /// The `ObjectReference` that names it.
     fn reference(&self) -> Value;
@@ -178,7 +173,7 @@ impl Regarding for (&Resource, &Metadata) {
 }
 
 impl Past {
-    /// Whether a text shares its Event with others that were told for its reason.
+    /// Whether a message is aggregated with others of its reason.
     fn combines(&mut self, reason: &str, message: &str, now: f64) -> bool {
         if self.similar.len() >= REMEMBERED_MAX {
             self.similar.clear();
@@ -198,7 +193,7 @@ impl Past {
         is_full
     }
 
-    /// Whether something may be said of an object now.
+    /// Takes a token from the object's bucket, if there is one.
     fn allow(&mut self, object: &str, now: f64) -> bool {
         if self.told.len() >= REMEMBERED_MAX || self.left.len() >= REMEMBERED_MAX {
             *self = Past::default();

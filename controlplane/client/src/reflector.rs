@@ -1,12 +1,10 @@
-//! The objects of a resource as they are and as they change.
-//!
-//! Owns [`Reflector`], one watch that never ends, and [`Change`], what it tells.
+//! Lists and watches one resource, as an endless stream of [`Change`]s.
 //!
 //! # Invariants
-//! - Everything that exists is told, then every change.
-//! - A watch that ends is taken up where it ended.
-//! - Where the server no longer knows that place, everything is told again, between [`Change::Restarted`] and [`Change::Synced`].
-//!   Where a server cannot begin a watch with what exists (`sendInitialEvents`), that is listed first.
+//! - All existing objects are delivered, then every change.
+//! - A closed watch resumes at its last resource version.
+//! - If that has expired, everything is relisted, between [`Change::Restarted`] and [`Change::Synced`].
+//! - A server without `sendInitialEvents` gets a paginated list first.
 //!
 //! Source: client-go `tools/cache/reflector.go`.
 
@@ -27,21 +25,19 @@ use crate::clock::Clock;
 use crate::error::ApiError;
 use crate::views::{Object, Reader};
 
-/// In the annotations of the bookmark that ends what a watch tells first.
+/// The annotation of the bookmark that ends the initial events.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 /// Objects of a page of a list.
 const PAGE: usize = 500;
 
-/// What is told of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Everything that exists is told from here on.
+    /// A list or relist begins.
     Restarted,
-    /// An object is there, or is another than it was.
+    /// An object was added or updated.
     Applied(Object),
-    /// An object is gone.
     Deleted(Object),
-    /// Everything has been told.
+    /// The list is complete.
     Synced,
 }
 
@@ -53,23 +49,23 @@ pub(crate) struct Reflector {
     reader: Reader,
     backoff: Backoff,
     cursor: Cursor,
-    /// What is to be told next.
+    /// Changes not yet delivered.
     ready: VecDeque<Change>,
     /// The events of the watch that is open.
     lines: Option<BoxStream<'static, Bytes>>,
 }
 
-/// How far a resource was told.
+/// The state of the list and watch.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Cursor {
-    /// Everything is to be told, by a watch that begins with it.
+    /// A watch with `sendInitialEvents` is to be opened.
     #[default]
     Anew,
-    /// The same by a list, from this page on.
+    /// A paginated list, at this continue token.
     Listed(String),
-    /// A watch tells what exists.
+    /// A watch is sending its initial events.
     Initial,
-    /// All changes up to this revision.
+    /// All changes up to this resource version are delivered.
     Told(u64),
 }
 
@@ -93,7 +89,7 @@ impl Reflector {
         }
     }
 
-    /// What is told next; there is always something.
+    /// The next change; retries until there is one.
     pub(crate) async fn next(&mut self) -> Change {
         loop {
             if let Some(change) = self.ready.pop_front() {
@@ -118,7 +114,7 @@ impl Reflector {
         {
             return self.list().await;
         }
-        // The first attempt is made at once, others after a time that grows until something is told.
+        // The backoff grows until a watch delivers something.
         self.backoff.wait().await;
         let begins = match &self.cursor {
             Cursor::Listed(_) => return self.list().await,
@@ -132,7 +128,7 @@ impl Reflector {
             Ok(body) => self.lines = Some(lines(body)),
             Err(error) => {
                 match (&self.cursor, error.code) {
-                    // It knows no such beginning.
+                    // The server does not support `sendInitialEvents`.
                     (Cursor::Anew | Cursor::Initial, 400 | 422) => {
                         self.cursor = Cursor::Listed(String::new())
                     }
@@ -149,7 +145,7 @@ impl Reflector {
         Ok(())
     }
 
-    /// Reads a page of all that exists.
+    /// Reads one page of the list.
     async fn list(&mut self) -> Result<(), ApiError> {
         let Cursor::Listed(page) = &self.cursor else { return Ok(()) };
         let mut path = format!("{}?limit={PAGE}{}", self.path, self.selection);
@@ -181,22 +177,22 @@ impl Reflector {
         Ok(())
     }
 
-    /// The form in which objects are asked for.
+    /// The `Accept` header.
     fn accept(&self, metadata: &'static str) -> &'static str {
         if self.reader == Reader::Other { metadata } else { JSON }
     }
 
-    /// Reads an event. Of an object that does not fit its view the metadata are known, which is nothing to who looks for the view: one
-    /// strange object hides no others.
+    /// Decodes a watch event. An object that does not fit its view falls back to its metadata, which typed caches skip: one
+    /// malformed object hides no others.
     fn read(&self, line: &[u8]) -> serde_json::Result<WatchEvent<Object>> {
         self.reader.event(line).or_else(|error| {
             let event = Reader::Other.event(line)?;
-            tracing::error!(path = self.path, %error, "an object cannot be read and is left out");
+            tracing::error!(path = self.path, %error, "cannot decode an object; skipping it");
             Ok(event)
         })
     }
 
-    /// The same of a page.
+    /// Decodes a list page, with the same fallback.
     fn read_page(&self, answer: &[u8]) -> serde_json::Result<List<Object>> {
         self.reader.list(answer).or_else(|_| {
             let List::<Value> { metadata, items } = serde_json::from_slice(answer)?;
@@ -213,13 +209,13 @@ impl Reflector {
         match self.read(line) {
             Ok(event) => {
                 self.ready.extend(self.cursor.step(event));
-                // What exists may end with something that cannot be read.
+                // Not during the initial events, which may end in one that cannot be decoded.
                 if let Cursor::Told(_) = self.cursor {
                     self.backoff.reset();
                 }
             }
             Err(error) => {
-                tracing::warn!(path = self.path, %error, "an event cannot be read; everything is read anew");
+                tracing::warn!(path = self.path, %error, "cannot decode a watch event; relisting");
                 self.cursor = Cursor::Anew;
             }
         }
@@ -230,7 +226,7 @@ impl Reflector {
 }
 
 impl Cursor {
-    /// Goes on by an event; gives what there is to tell.
+    /// Advances by a watch event; returns the change to deliver.
     fn step(&mut self, event: WatchEvent<Object>) -> Option<Change> {
         let change = match event {
             WatchEvent::Added(object) | WatchEvent::Modified(object) => Change::Applied(object),
@@ -243,9 +239,9 @@ impl Cursor {
                 }
                 return (was_initial && is_end).then_some(Change::Synced);
             }
-            // Mostly 410: the server has forgotten the place.
+            // Mostly 410: the resource version has expired.
             WatchEvent::Error(Status { message }) => {
-                tracing::debug!(message, "a watch has ended");
+                tracing::debug!(message, "watch ended with an error; relisting");
                 *self = Cursor::Anew;
                 return None;
             }
@@ -336,7 +332,7 @@ impl<T: Into<Object>> List<T> {
     }
 }
 
-/// The lines of an answer, however it is cut on its way.
+/// Splits a response into lines, however it is chunked.
 fn lines(body: Body) -> BoxStream<'static, Bytes> {
     let pieces = match body {
         Body::Whole(bytes) => stream::once(future::ready(bytes)).boxed(),

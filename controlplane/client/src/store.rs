@@ -1,9 +1,10 @@
-//! The objects of one resource, and ways to find some of them.
+//! The indexed cache of one resource.
 //!
 //! # Invariants
 //! - Pure.
-//! - What is found comes in the order of places, which follows from the changes alone and from no hash, so a simulation can be
-//!   replayed. Indexes hold an object's place, four bytes, and not its key.
+//! - Results come in slot order, which depends on the changes alone and on no hash, so a simulation can be replayed.
+//!
+//! Indexes hold an object's slot, four bytes, not its key.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
@@ -23,7 +24,7 @@ pub(crate) struct Store {
     hasher: DefaultHashBuilder,
     /// By namespace and name.
     keys: HashTable<u32>,
-    /// By the owner that manages them.
+    /// By controller reference.
     owners: HashMap<Uid, Slots>,
     /// By their node.
     nodes: HashMap<Arc<str>, Slots>,
@@ -31,23 +32,22 @@ pub(crate) struct Store {
     claims: HashMap<NamespacedName, Slots>,
     /// By namespace and labels: a selector is compared with each set of labels once.
     labels: HashMap<Arc<str>, HashMap<Arc<Labels>, Slots>>,
-    /// While everything is told anew: what was not told yet.
+    /// During a relist: the objects not seen again yet.
     untold: HashSet<u32>,
-    /// The newest revision that an object had.
+    /// The newest resource version observed.
     revision: u64,
 }
 
-/// Places of objects, in order.
+/// Sorted slots of objects.
 type Slots = SmallVec<[u32; 4]>;
 
-/// What a change has done.
+/// The outcome of [`Store::apply`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Applied {
-    /// It is new.
     Added,
-    /// It was this before.
+    /// With the previous object.
     Replaced(Object),
-    /// It was known as it is.
+    /// This version was cached already.
     Same,
 }
 
@@ -58,22 +58,18 @@ impl Store {
         self.keys.find(hash, is_it).map(|slot| &self.objects[*slot as usize])
     }
 
-    /// All objects.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Object> {
         self.objects.iter().map(|(_, object)| object)
     }
 
-    /// Those that an owner manages.
     pub(crate) fn controlled_by(&self, owner: &Uid) -> impl Iterator<Item = &Object> {
         self.at(self.owners.get(owner).cloned().unwrap_or_default())
     }
 
-    /// Those on a node.
     pub(crate) fn on_node(&self, node: &str) -> impl Iterator<Item = &Object> {
         self.at(self.nodes.get(node).cloned().unwrap_or_default())
     }
 
-    /// Those that mount a claim.
     pub(crate) fn using_claim(&self, namespace: &str, claim: &str) -> impl Iterator<Item = &Object> {
         let key = NamespacedName::new(namespace, claim);
         self.at(self.claims.get(&key).cloned().unwrap_or_default())
@@ -96,19 +92,18 @@ impl Store {
         self.revision
     }
 
-    /// Everything is told anew from here on.
     pub(crate) fn restart(&mut self) {
         self.untold = self.objects.iter().map(|(slot, _)| place(slot)).collect();
     }
 
-    /// Everything was told: takes what was not, which is gone.
+    /// Removes and returns the objects that the relist did not contain.
     pub(crate) fn finish(&mut self) -> Vec<Object> {
         let mut gone: Vec<u32> = std::mem::take(&mut self.untold).into_iter().collect();
         gone.sort_unstable();
         gone.into_iter().map(|slot| self.take(slot)).collect()
     }
 
-    /// An object is there.
+    /// Adds or updates an object.
     pub(crate) fn apply(&mut self, object: Object) -> Applied {
         let metadata = object.metadata();
         self.revision = self.revision.max(metadata.resource_version);
@@ -146,7 +141,7 @@ impl Store {
         old.map_or(Applied::Added, Applied::Replaced)
     }
 
-    /// An object is gone; gives it as it was known.
+    /// Removes an object; returns its cached state.
     pub(crate) fn remove(&mut self, gone: &Metadata) -> Option<Object> {
         self.revision = self.revision.max(gone.resource_version);
         let hash = hash(&self.hasher, &gone.namespace, &gone.name);

@@ -1,11 +1,9 @@
-//! Keys of objects that are to be reconciled.
-//!
-//! Owns [`WorkQueue`], and [`Schedule`], the pure part, which decides whose turn it is.
+//! A deduplicating, delaying queue of keys to reconcile; [`Schedule`] is its pure core.
 //!
 //! # Invariants
-//! - A key is reconciled once at a time.
-//! - One that is added meanwhile has another turn afterwards, so nothing that happens is overlooked.
-//! - One that fails comes again after a time that grows.
+//! - A key is reconciled by one worker at a time.
+//! - A key added meanwhile is requeued afterwards, so no change is missed.
+//! - A key that fails is retried with backoff.
 //!
 //! Source: client-go `util/workqueue`.
 
@@ -30,23 +28,21 @@ pub struct WorkQueue<K> {
 }
 
 impl<K: Clone + Debug + Eq + Hash + Send> WorkQueue<K> {
-    /// An empty queue.
     pub fn new(clock: Arc<dyn Clock>) -> WorkQueue<K> {
         WorkQueue { clock, schedule: Mutex::new(Schedule::default()), added: Notify::new() }
     }
 
-    /// Gives a key a turn as soon as possible.
     pub fn add(&self, key: K) {
         self.add_after(key, Duration::ZERO);
     }
 
-    /// Gives a key a turn later, unless it has an earlier one.
+    /// Enqueues a key after a delay, unless it is due earlier.
     pub fn add_after(&self, key: K, time: Duration) {
         self.schedule.lock().add(key, self.clock.uptime() + time);
         self.added.notify_one();
     }
 
-    /// Reconciles keys, as many at once as there are `workers`; never ends.
+    /// Reconciles keys, as many at once as there are `workers`; never returns.
     pub async fn run<F, E>(&self, workers: usize, reconcile: impl Fn(K) -> F + Sync)
     where
         F: Future<Output = Result<(), E>> + Send,
@@ -78,14 +74,14 @@ impl<K: Clone + Debug + Eq + Hash + Send> WorkQueue<K> {
 
     fn end<E: Display>(&self, key: &K, done: Result<(), E>) {
         if let Err(error) = &done {
-            tracing::debug!(?key, %error, "not done yet");
+            tracing::debug!(?key, %error, "sync failed; requeuing");
         }
         let after = |failures| backoff::after(failures, &*self.clock);
         self.schedule.lock().end(key, self.clock.uptime(), done.is_ok(), after);
     }
 }
 
-/// Whose turn it is when. Times are those since some moment in the past.
+/// The due times of keys, in uptime.
 #[derive(Debug)]
 struct Schedule<K> {
     keys: HashMap<K, State>,
@@ -100,7 +96,7 @@ type Turn = (Duration, u64);
 struct State {
     turn: Option<Turn>,
     runs: bool,
-    /// It was added while somebody dealt with it, for a turn then.
+    /// The due time of an add that came while the key was being processed.
     again: Option<Duration>,
     failures: u32,
 }
@@ -112,7 +108,7 @@ impl<K> Default for Schedule<K> {
 }
 
 impl<K: Clone + Eq + Hash> Schedule<K> {
-    /// Gives a key a turn, unless it has one that is no later.
+    /// Schedules a key, unless it is due no later already.
     fn add(&mut self, key: K, at: Duration) {
         let state = self.keys.entry(key.clone()).or_default();
         if state.runs {
@@ -130,19 +126,19 @@ impl<K: Clone + Eq + Hash> Schedule<K> {
         self.turns.insert((at, self.count), key);
     }
 
-    /// The key whose turn it is; somebody deals with it until [`Self::end`].
+    /// Pops the next due key; it is being processed until [`Self::end`].
     fn begin(&mut self, now: Duration) -> Option<K> {
         let turn = self.turns.first_entry().filter(|turn| turn.key().0 <= now)?;
         let key = turn.remove();
-        let state = self.keys.get_mut(&key).expect("who has a turn is known");
-        assert!(!state.runs, "a key has one turn at a time");
+        let state = self.keys.get_mut(&key).expect("a waiting key has a state");
+        assert!(!state.runs, "a key is processed by one worker at a time");
         (state.turn, state.runs) = (None, true);
         Some(key)
     }
 
-    /// A key was dealt with. `after` tells how long one waits that has failed so often.
+    /// Finishes a key. `after` gives the backoff for a number of failures.
     fn end(&mut self, key: &K, now: Duration, is_done: bool, after: impl FnOnce(u32) -> Duration) {
-        let state = self.keys.get_mut(key).expect("who runs is known");
+        let state = self.keys.get_mut(key).expect("a key being processed has a state");
         state.runs = false;
         state.failures = if is_done { 0 } else { state.failures + 1 };
         let again = state.again.take();
@@ -153,7 +149,7 @@ impl<K: Clone + Eq + Hash> Schedule<K> {
         }
     }
 
-    /// When the next turn is.
+    /// When the next key is due.
     fn next(&self) -> Option<Duration> {
         self.turns.first_key_value().map(|((at, _), _)| *at)
     }

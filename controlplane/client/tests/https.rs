@@ -1,4 +1,4 @@
-//! A server elsewhere, reached as a kubeconfig says.
+//! The HTTPS transport, configured by a kubeconfig.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ async fn echo(request: Request<Incoming>) -> Result<Response<Answer>, Infallible
     Ok(Response::builder().status(status).body(answer).expect("an answer"))
 }
 
-/// Serves on a port of this machine; gives the port and the server's certificate.
+/// Serves on a port of this machine; returns the port and the server's certificate.
 async fn serve() -> (u16, String) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));

@@ -1,4 +1,4 @@
-//! Informers before servers that follow a script.
+//! Informers against scripted servers.
 
 use std::collections::VecDeque;
 use std::pin::pin;

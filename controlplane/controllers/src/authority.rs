@@ -1,6 +1,4 @@
-//! What only the cluster itself can sign.
-//!
-//! Owns [`Authority`], a port.
+//! The interface through which controllers sign certificates and service account tokens.
 //!
 //! # Invariants
 //! - Controllers never see a key.
@@ -9,26 +7,25 @@ use async_trait::async_trait;
 use serde_json::Value;
 use std::time::Duration;
 
-/// A certificate that somebody may have.
+/// The parameters of a certificate to issue.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
     /// The request for it (PKCS #10), DER.
     pub request: &'a [u8],
-    /// What it may be used for, by the names of Kubernetes.
+    /// Key usages, by their Kubernetes names.
     pub usages: &'a [String],
-    /// How long it is good for.
     pub lifetime: Duration,
 }
 
 #[async_trait]
 pub trait Authority: Send + Sync {
-    /// The certificates by which others know who was signed here, PEM.
+    /// The cluster's CA certificates, PEM.
     fn known_by(&self) -> &str;
 
-    /// Signs a certificate; gives it as PEM.
+    /// Signs a certificate; returns it as PEM.
     ///
     /// # Errors
-    /// What is wrong with the request, or with the authority.
+    /// The request or the CA is invalid.
     fn certificate(&self, wanted: &Wanted<'_>) -> Result<String, String>;
 
     /// Signs the claims of a token of a service account.

@@ -1,8 +1,8 @@
-//! Gives ClusterRoles that collect others the rules of those.
+//! Fills in the rules of ClusterRoles that have an `aggregationRule`.
 //!
 //! # Invariants
 //! - Rules come in the order of the roles' names, each once.
-//! - The controller becomes the owner of the rules, and of nothing else of the role.
+//! - The controller is the field manager of `rules`, and of nothing else.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/clusterroleaggregation`.
 
@@ -18,7 +18,7 @@ const MANAGER: &str = "clusterrole-aggregation-controller";
 
 pub(crate) struct ClusterRoleAggregation {
     client: Client,
-    /// All of them together: any may collect from any.
+    /// One key for all roles, since any may aggregate any other.
     queue: WorkQueue<()>,
 }
 
@@ -40,14 +40,14 @@ impl ClusterRoleAggregation {
             wanted.child("metadata").set("name", Value::from(name.as_str()));
             wanted.set(Text::fixed("rules"), Value::List(rules));
             let wanted = json::encode_any(&Value::Object(wanted));
-            // What it changes is told again, so that roles that collect from this one follow.
+            // The write's event triggers another sync, for roles that aggregate this one.
             done = done.and(self.client.apply(&format!("{ROLES}/{name}"), MANAGER, wanted).await);
         }
         done
     }
 }
 
-/// The names of the ClusterRoles of a list that collect others and say something else, and the rules they should have.
+/// The aggregated ClusterRoles whose rules are out of date, with the rules they should have.
 fn outdated(list: &Object) -> Vec<(String, Vec<Value>)> {
     let roles: Vec<&Object> = list.list("items").iter().filter_map(Value::as_object).collect();
     let wrong = |role: &&Object| {
@@ -57,12 +57,12 @@ fn outdated(list: &Object) -> Vec<(String, Vec<Value>)> {
     roles.iter().filter_map(wrong).collect()
 }
 
-/// The rules a role should have; none for one that collects nothing.
+/// The rules a role should have; none without an `aggregationRule`.
 fn collected(role: &Object, roles: &[&Object]) -> Option<Vec<Value>> {
     let selectors = role.object("aggregationRule")?.list("clusterRoleSelectors");
     let mut rules: Vec<Value> = Vec::new();
     for selector in selectors.iter().filter_map(Value::as_object) {
-        // One that cannot be read collects nothing.
+        // An invalid selector matches nothing.
         let Ok(selector) = written::of_object(selector) else { continue };
         for other in roles.iter().filter(|other| name(other) != name(role)) {
             if selector.matches_object(other) {

@@ -1,10 +1,9 @@
-//! Whether a cache has everything that was written for an owner.
+//! Read-your-writes for controllers: checked before they create, update or delete the objects of an owner.
 //!
-//! Invariants:
-//!
-//! - Who decides by a cache finds their own writes in it, however long a watch is held back; nothing is presumed after some time.
-//! - The first decision for an owner under a lead comes after a look at the API itself: what another leader wrote is known, too.
-//! - Whatever is awaited is looked up again after a while, since an object can come and go while nobody is told.
+//! # Invariants
+//! - A controller acts only on a cache that has its own writes, however late the watch is; expectations never expire.
+//! - A new leader's first action for an owner follows a live list, so the previous leader's writes are known too.
+//! - Pending writes are rechecked by a live list, since an object can be created and deleted while the watch is down.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/util/consistency`; it takes the place of `ControllerExpectations`, too.
 
@@ -16,7 +15,7 @@ use keelson_client::views::{Metadata, Uid, View};
 use keelson_client::{ApiError, Cache, Client, Clock, Selector};
 use parking_lot::Mutex;
 
-/// After this time it is looked up what has become of the writes that are awaited.
+/// After this time pending writes are rechecked against the API server.
 pub(crate) const RECHECKED_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct ConsistencyStore<T> {
@@ -26,10 +25,10 @@ pub(crate) struct ConsistencyStore<T> {
     owners: Mutex<HashMap<Uid, Awaited>>,
 }
 
-/// What the cache does not have yet.
+/// Writes that the cache has not observed yet.
 #[derive(Debug, Default)]
 struct Awaited {
-    /// Whether nothing else can have been written, as far as the API was asked.
+    /// Whether `writes` is complete, as confirmed by a live list.
     is_known: bool,
     since: Duration,
     writes: Vec<Write>,
@@ -38,20 +37,18 @@ struct Awaited {
 /// A change of one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
-    /// It was made or changed at this revision.
+    /// Created or updated at this resource version.
     Applied(Arc<str>, u64),
-    /// It is gone, or on its way out.
+    /// Deleted or terminating.
     Deleted(Arc<str>, Uid),
 }
 
-/// What a cache says of a write.
+/// Whether a cache has observed a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Told {
-    /// It is there.
     Yes,
-    /// It is still to come.
     NotYet,
-    /// There is no such object, and the cache has newer ones: it came and went, or everything is being told anew.
+    /// The cache is newer but lacks the write: the object was deleted again, or a relist is under way.
     Unclear,
 }
 
@@ -94,7 +91,7 @@ impl<T: View> ConsistencyStore<T> {
         awaited.writes.push(write);
     }
 
-    /// Nobody knows what was written, since an answer was lost: the API is asked before the next decision.
+    /// Forces a live list before the next action, since a write's response was lost.
     pub(crate) fn lost(&self, owner: &Uid) {
         self.owners.lock().entry(owner.clone()).or_default().is_known = false;
     }
@@ -105,7 +102,7 @@ impl<T: View> ConsistencyStore<T> {
     }
 
     /// Whether the cache has everything that was written for an owner, whose objects `selector` matches. If not, the event of the
-    /// write gives the next chance, or [`RECHECKED_AFTER`].
+    /// write requeues the owner, or [`RECHECKED_AFTER`] does.
     pub(crate) async fn ensure_ready(&self, owner: &Metadata, selector: &Selector) -> Result<bool, ApiError> {
         let now = self.clock.uptime();
         if let Some(awaited) = self.owners.lock().get_mut(&owner.uid).filter(|awaited| awaited.is_known) {
@@ -131,14 +128,15 @@ impl<T: View> ConsistencyStore<T> {
         Ok(is_ready)
     }
 
-    /// Writes for an owner that the cache has not seen. `listed` has the objects that its selector matches, and is no older than any write.
+    /// Writes for an owner that the cache has not seen. `listed` has the objects that its selector matches, and is no older than
+    /// any write.
     fn missed(&self, owner: &Metadata, selector: &Selector, listed: &[Metadata]) -> Vec<Write> {
         let own = listed.iter().filter(|object| object.controller().is_some_and(|by| by.uid == owner.uid));
         let applied = own.map(|object| Write::Applied(Arc::clone(&object.name), object.resource_version));
         let known = self.cache.controlled_by(&owner.uid);
         let known = known.iter().map(|object| object.metadata());
         let there: HashSet<&Uid> = listed.iter().map(|object| &object.uid).collect();
-        // Pods that have ended keep their owner, whatever becomes of their labels.
+        // Terminal pods keep their owner reference even if their labels change.
         let gone = known
             .filter(|known| selector.matches(|name| known.labels.get(name)) && !there.contains(&known.uid));
         let gone = gone.map(|known| Write::Deleted(Arc::clone(&known.name), known.uid.clone()));

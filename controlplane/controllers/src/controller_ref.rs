@@ -1,11 +1,7 @@
-//! Which objects an owner manages: it adopts those that its selector matches and nobody manages, and releases its own that it does
-//! not match any more.
-//!
-//! Owns [`claim`], the pure [`Claims`] it goes by, [`Orphans`], and [`reference`].
+//! Adoption and release: an owner adopts the orphans that its selector matches, and releases its objects that no longer match.
 //!
 //! # Invariants
-//! - Each change is for the very object that was seen (its uid is in the patch), so one of the same name that came later is left
-//!   alone.
+//! - Each patch carries the object's UID, so a recreated object of the same name is left alone.
 //! - An owner that is being deleted adopts and releases nothing.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/controller_ref_manager.go`.
@@ -18,7 +14,7 @@ use keelson_client::{ApiError, Cache, Client, Resource, Selector};
 use parking_lot::Mutex;
 use serde_json::json;
 
-/// What becomes of the objects around an owner.
+/// Objects classified for one owner.
 #[derive(Debug)]
 pub(crate) struct Claims<T> {
     /// Its own already.
@@ -50,12 +46,11 @@ impl<T: View> Claims<T> {
     }
 }
 
-/// Objects that nobody manages, so that nobody has to look for them among all others.
+/// An index of objects without a controller reference, which saves a scan of the cache.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans(Mutex<BTreeSet<NamespacedName>>);
 
 impl Orphans {
-    /// An object is there.
     pub(crate) fn applied(&self, object: &Metadata) {
         if object.controller().is_none() {
             self.0.lock().insert(object.key());
@@ -64,7 +59,6 @@ impl Orphans {
         }
     }
 
-    /// An object is gone.
     pub(crate) fn deleted(&self, object: &Metadata) {
         self.0.lock().remove(&object.key());
     }
@@ -79,7 +73,7 @@ impl Orphans {
     }
 }
 
-/// The reference by which an owner manages an object.
+/// The controller reference to an owner.
 pub(crate) fn reference<O: View>(owner: &O) -> OwnerReference {
     let (resource, metadata) = (Resource::of::<O>(), owner.metadata());
     OwnerReference {
@@ -92,7 +86,7 @@ pub(crate) fn reference<O: View>(owner: &O) -> OwnerReference {
     }
 }
 
-/// Adopts and releases what has to be; gives what the owner manages then.
+/// Adopts and releases objects; returns those that the owner controls afterwards.
 ///
 /// # Errors
 /// The first one, after everything has been tried.
@@ -124,7 +118,7 @@ pub(crate) async fn claim<O: View, T: View>(
     failed.map_or(Ok(owned), Err)
 }
 
-/// Whether an owner is still there, by the API itself: the garbage collector may be about to free its dependents.
+/// Rechecks with a live read that the owner is not being deleted: the garbage collector may be about to orphan its dependents.
 async fn can_adopt<O: View>(client: &Client, owner: &O) -> Result<(), ApiError> {
     let known = owner.metadata();
     let fresh = client.get_metadata(&O::path(&known.namespace, &known.name)).await?;
@@ -151,7 +145,7 @@ async fn release<T: View>(client: &Client, owner: &Uid, object: &T) -> Result<()
     let owners = json!([{ "$patch": "delete", "uid": owner }]);
     let patch = json!({ "metadata": { "ownerReferences": owners, "uid": uid } });
     match client.patch(&T::path(namespace, name), &patch).await {
-        // It is gone, or another of its name is there.
+        // Deleted, or recreated with another UID.
         Err(error) if error.is_not_found() || error.reason == "Invalid" => Ok(()),
         done => done,
     }

@@ -1,22 +1,20 @@
-//! Bytes in objects, which JSON has as text.
-//!
-//! Owns their way in and out.
+//! Base64 fields of JSON objects.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 
-/// The bytes of a field; none if it is absent or damaged.
+/// Decodes a field; empty if it is absent or malformed.
 pub(crate) fn bytes(value: &Value) -> Vec<u8> {
     BASE64_STANDARD.decode(value.as_str().unwrap_or_default()).unwrap_or_default()
 }
 
-/// The same as text; empty if it is none.
+/// Decodes a field as UTF-8; empty if that fails.
 pub(crate) fn text(value: &Value) -> String {
     String::from_utf8(bytes(value)).unwrap_or_default()
 }
 
-/// A field of these bytes.
+/// Encodes a field.
 pub(crate) fn value(bytes: &[u8]) -> Value {
     BASE64_STANDARD.encode(bytes).into()
 }

@@ -1,14 +1,14 @@
-//! The loops that make a cluster what its objects say.
+//! The built-in kube-controller-manager.
 //!
-//! Owns [`Controllers`], which runs them where this process leads. Each controller is a module under upstream's name, and a row
-//! of [`registry`].
+//! [`Controllers`] runs the controllers while this process is the leader. Each is a module under upstream's name, and a row of
+//! [`registry`].
 //!
 //! # Invariants
 //! - A controller reads and writes through the API, as the user and with the rights it has upstream, so any of them can be left
 //!   out and the real one run instead.
-//! - Those that make and remove pods, and what only one may write, give way to a kube-controller-manager that works
-//!   ([`Counterpart`]).
-//! - Each decides by what is there, never by what it was told, so an event more or less changes nothing.
+//! - Controllers that create and delete pods, or must be the only writer, yield to a running kube-controller-manager
+//!   ([`UpstreamComponent`]).
+//! - Controllers are level-driven, so an event more or less changes nothing.
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-controller-manager`.
 
@@ -56,30 +56,26 @@ use authority::Authority;
 use controller::Watched;
 use registry::Registration;
 
-/// The Lease of the one who runs the controllers. A real kube-controller-manager has its own: it must not wait for the end of one that
-/// does less.
+/// The leader lease. It is not kube-controller-manager's: the real one must not wait for a leader that does less.
 const LEASE: &str = "keelson-controllers";
 const COUNTERPART: &str = "kube-controller-manager";
 const AGENT: &str = "kube-controller-manager/v1.37.0";
-/// Where users define resources, and where they name servers that have more.
+/// Resources whose objects change discovery.
 const DEFINING: [(&str, &str); 2] =
     [("apiextensions.k8s.io", "customresourcedefinitions"), ("apiregistration.k8s.io", "apiservices")];
-/// How long both are left to settle before it is asked what they add.
+/// The delay between such a change and the next discovery.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
-/// How often it is asked anyway, as upstream.
+/// As upstream.
 const ASKED_EVERY: Duration = Duration::from_secs(30);
 
-/// What the program decides.
 #[derive(Clone)]
 pub struct Options {
-    /// The name under which this process leads: another for each, and the same after a restart.
+    /// The leader election identity: unique, and stable across restarts.
     pub identity: String,
-    /// Who signs for the cluster.
     pub authority: Arc<dyn Authority>,
-    /// Which controllers run, as kube-controller-manager is told: `*` for all, a name, or `-` and a name for one that does not.
+    /// As `--controllers`: `*` for the default set, `name` to enable, `-name` to disable.
     pub enabled: Vec<String>,
-    /// Ranges from which nodes have the addresses of their pods, one of each family, as `--cluster-cidr`; none where something else
-    /// gives them.
+    /// As `--cluster-cidr`, one per IP family; empty if something else allocates pod CIDRs.
     pub cluster_cidrs: Vec<String>,
 }
 
@@ -91,11 +87,11 @@ pub struct Controllers {
     options: Options,
 }
 
-/// What a controller is made of.
+/// The dependencies of a controller.
 struct Context {
-    /// Asks as the controller's own service account.
+    /// Acts as the controller's own service account.
     client: Client,
-    /// Asks as kube-controller-manager, whose right is to read everything, for accounts that may only write.
+    /// Acts as kube-controller-manager, which may read everything; for accounts that may only write.
     reader: Client,
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
@@ -106,13 +102,12 @@ struct Context {
     cluster_cidrs: Vec<String>,
 }
 
-/// The client that reads and leads for all controllers.
+/// The client for informers and leader election.
 pub fn client(api: Arc<dyn Api>) -> Client {
     Client::new(api, User::new("system:kube-controller-manager", []), AGENT)
 }
 
 impl Controllers {
-    /// Controllers that ask as `client` and know the cluster by `informers`.
     pub fn new(
         client: Client,
         informers: Arc<Informers>,
@@ -124,26 +119,25 @@ impl Controllers {
         Controllers { leader, counterpart, informers, clock, options }
     }
 
-    /// Runs them whenever this process has the lead; never ends.
+    /// Runs the controllers whenever this process is the leader; never returns.
     pub async fn run(&self) {
-        // Watches that are open are read whoever leads.
+        // Open watches are drained on followers too.
         future::join(self.informers.run(), self.leader.run(|| self.work())).await;
     }
 
-    /// Lets another have the lead, once nothing runs here any more.
+    /// Releases the leader lease. Call it after [`Self::run`] has been dropped.
     pub async fn resign(&self) {
         self.leader.resign().await;
     }
 
-    /// Runs all that are to run.
     async fn work(&self) {
         let reader = self.leader.client();
         let resources = self.resources(&reader).await;
         future::join(self.known(&reader, &resources), self.general(&reader, Arc::clone(&resources))).await;
     }
 
-    /// Runs those for kinds that every server has, and others once some give way or need not any more. Nodes that were silent for a while
-    /// are known here, so these go on whatever users do to the rest.
+    /// Runs the controllers of built-in kinds, and restarts them when a kube-controller-manager appears or disappears. Discovery
+    /// changes do not restart them, since that would reset the nodes' grace periods.
     async fn known(&self, reader: &Client, resources: &Arc<[Resource]>) {
         let mut gives_way = self.counterpart.works().await;
         let mut held = Vec::new();
@@ -159,7 +153,7 @@ impl Controllers {
         }
     }
 
-    /// Runs those for whatever is served, and anew whenever users have changed that.
+    /// Runs the controllers that depend on discovery, and restarts them when it changes.
     async fn general(&self, reader: &Client, mut resources: Arc<[Resource]>) {
         let mut held = Vec::new();
         loop {
@@ -173,7 +167,7 @@ impl Controllers {
         }
     }
 
-    /// Runs some of those that are enabled; `held` is what those before them were told of, and then what these are.
+    /// Runs the selected controllers. `watched` has the previous subscriptions, and receives the new ones.
     async fn run_those(
         &self,
         reader: &Client,
@@ -182,12 +176,12 @@ impl Controllers {
         held: &mut Vec<Watched>,
     ) {
         let controllers = self.controllers(reader, resources, are_meant);
-        // Those before are dropped only when the new ones are there, so what both watch stays in the caches.
+        // The old subscriptions are dropped after the new ones exist, so shared caches survive.
         *held = controller::subscribe(&controllers, resources, &self.informers);
         controller::run(&controllers, held, &self.informers, &*self.clock).await;
     }
 
-    /// What is served once that is not the same any more.
+    /// Waits until discovery changes; returns the new resources.
     async fn changed(&self, client: &Client, known: &Arc<[Resource]>) -> Arc<[Resource]> {
         let is_told = Arc::new(Notify::new());
         let defining =
@@ -202,7 +196,7 @@ impl Controllers {
                 biased;
                 // They mostly come several at once, and each changes several times.
                 () = is_told.notified() => self.clock.sleep(SETTLED_AFTER).await,
-                // An extension server that is updated says nothing.
+                // An upgraded extension server causes no event.
                 () = self.clock.sleep(ASKED_EVERY) => {}
             }
             let found = self.resources(client).await;
@@ -218,12 +212,11 @@ impl Controllers {
             backoff.wait().await;
             match discovery::discover(client).await {
                 Ok(discovered) => return discovered.resources.into(),
-                Err(error) => tracing::warn!(%error, "cannot find out what the API serves"),
+                Err(error) => tracing::warn!(%error, "API discovery failed; retrying"),
             }
         }
     }
 
-    /// Those that are enabled and meant.
     fn controllers(
         &self,
         reader: &Client,

@@ -1,11 +1,9 @@
-//! Objects that every namespace has.
-//!
-//! Owns [`PerNamespace`], once for the service account `default` ([`serviceaccount`]) and once for the ConfigMap
-//! `kube-root-ca.crt`, by which pods know the API server ([`root_ca_certificate_publisher`]).
+//! Controllers for the objects that every namespace has: the ServiceAccount `default` ([`serviceaccount`]) and the ConfigMap
+//! `kube-root-ca.crt` ([`root_ca_certificate_publisher`]).
 //!
 //! # Invariants
-//! - An object that is there and says what it should is left alone.
-//! - In a namespace on its way out nothing is made.
+//! - An up-to-date object is left alone.
+//! - Nothing is created in a terminating namespace.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount` (`serviceaccounts_controller.go`),
 //! `pkg/controller/certificates/rootcacertpublisher`.
@@ -29,11 +27,11 @@ pub(crate) struct PerNamespace {
     writer: Client,
     resource: &'static str,
     name: &'static str,
-    /// As it is made.
+    /// The object to create.
     object: Value,
-    /// Writes into one that is there what it should say.
+    /// Restores the managed fields of an existing object.
     settle: fn(&mut Value, &Value),
-    /// Those that stay.
+    /// The active namespaces.
     namespaces: Mutex<BTreeSet<Arc<str>>>,
     queue: WorkQueue<Arc<str>>,
 }
@@ -41,11 +39,11 @@ pub(crate) struct PerNamespace {
 /// The service account of pods that name none.
 pub(crate) fn serviceaccount(context: &Context) -> PerNamespace {
     let object = json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "name": "default" } });
-    // What people add to it is theirs.
+    // Users' changes to it are left alone.
     PerNamespace::new(context, ("serviceaccounts", "default"), object, |_, _| {})
 }
 
-/// The authority of the API server's certificate.
+/// Publishes the CA of the API server's certificate.
 pub(crate) fn root_ca_certificate_publisher(context: &Context) -> PerNamespace {
     let name = "kube-root-ca.crt";
     let object = json!({

@@ -1,12 +1,12 @@
-//! What controllers write into the status of a pod.
+//! Patches of pod conditions.
 //!
 //! Source: k8s.io/kubernetes `pkg/util/pod` (`PatchPodStatus`).
 
 use keelson_client::views::Pod;
 use serde_json::{Value, json};
 
-/// A strategic merge patch of a status that sets one condition. It names the order of all: without that the server puts what a patch
-/// has before what is there.
+/// A strategic merge patch of a status that sets one condition. It names the order of all: without that the server puts what a
+/// patch has before what is there.
 pub(crate) fn with_condition(pod: &Pod, condition: Value) -> Value {
     let kind = condition["type"].as_str().unwrap_or_default();
     let held = pod.status.conditions.iter().map(|held| held.kind());

@@ -1,11 +1,11 @@
-//! Deletes pods that no node will ever end.
+//! The pod garbage collector.
 //!
-//! Owns [`PodGc`]: pods whose node is gone or out of service, those that go and never had one, and the oldest of very many that
-//! have ended.
+//! It force deletes pods whose node is gone, terminating pods that are unscheduled or on an out-of-service node, and the oldest
+//! terminated pods beyond a threshold.
 //!
 //! # Invariants
-//! - A node counts as gone when it is not there for forty seconds, and the server says so again.
-//! - A pod that had not ended has failed before it goes.
+//! - A node counts as gone after forty seconds, confirmed by a live read.
+//! - A pod that is not terminal is marked `Failed` before it is deleted.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/podgc`.
 
@@ -26,9 +26,8 @@ use crate::pod_status::with_condition;
 const WORKERS: usize = 5;
 /// A node may come back.
 const GONE_AFTER: Duration = Duration::from_secs(40);
-/// So many pods that have ended are kept.
 const ENDED_MAX: usize = 12_500;
-/// To find the oldest of them all are looked at, so not for each that ends.
+/// Finding the oldest takes a scan of all pods, so it is batched.
 const ENDED_EVERY: Duration = Duration::from_secs(20);
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
@@ -37,7 +36,7 @@ pub(crate) struct PodGc {
     clock: Arc<dyn Clock>,
     pods: Cache<Pod>,
     nodes: Cache<Node>,
-    /// How many pods have ended.
+    /// The number of terminated pods.
     ended: AtomicUsize,
     queue: WorkQueue<Work>,
 }
@@ -46,9 +45,8 @@ pub(crate) struct PodGc {
 enum Work {
     /// The pods of a node that may be gone or out of service.
     Node(Arc<str>),
-    /// A pod that goes.
+    /// A terminating pod.
     Pod(NamespacedName),
-    /// Those that have ended.
     Ended,
 }
 
@@ -85,7 +83,7 @@ impl PodGc {
             return Ok(());
         }
         let why = (!is_out).then_some("PodGC: node no longer exists");
-        // One that somebody protects keeps no others.
+        // A pod that cannot be deleted must not block the others.
         let mut done = Ok(());
         for pod in self.pods.on_node(name).iter().filter(|pod| !is_out || pod.metadata.is_deleting()) {
             done = done.and(self.end(pod, why).await);
@@ -93,13 +91,13 @@ impl PodGc {
         done
     }
 
-    /// Whether no node ends a pod: it has none, or one that is out of service.
+    /// Whether a pod is unscheduled or on an out-of-service node.
     fn is_left_alone(&self, pod: &Pod) -> bool {
         let node = pod.node_name.as_ref().map(|node| self.nodes.get("", node));
         node.is_none_or(|node| node.is_some_and(|node| is_out(&node)))
     }
 
-    /// Deletes the oldest of those that have ended, those first that their node had no room for.
+    /// Deletes terminated pods beyond the threshold: evicted ones first, then the oldest.
     async fn ended(&self) -> Result<(), ApiError> {
         let mut ended = self.pods.list();
         ended.retain(|pod| pod.has_ended());
@@ -114,11 +112,11 @@ impl PodGc {
         done
     }
 
-    /// Says that a pod has failed, and `why` it was to go, unless it has ended; and deletes it at once.
+    /// `why` is the message of the `DisruptionTarget` condition, if the pod is to get one.
     async fn end(&self, pod: &Pod, why: Option<&str>) -> Result<(), ApiError> {
         let metadata = &pod.metadata;
         let path = Pod::path(&metadata.namespace, &metadata.name);
-        tracing::info!(pod = %metadata.key(), "deletes a pod that no node will end");
+        tracing::info!(pod = %metadata.key(), "force deleting pod: it has terminated, or its node is missing or out of service");
         if !pod.has_ended() {
             let mut status = json!({});
             if let Some(why) = why {
@@ -152,13 +150,13 @@ impl PodGc {
         {
             self.queue.add_after(Work::Node(Arc::clone(node)), GONE_AFTER);
         }
-        // Any other node ends its pods itself.
+        // Otherwise the kubelet finishes the deletion.
         if pod.metadata.is_deleting() && self.is_left_alone(pod) {
             self.queue.add(Work::Pod(pod.metadata.key()));
         }
     }
 
-    /// Counts a pod that has ended, or one less.
+    /// Updates the count of terminated pods.
     fn count(&self, before: Option<&Object>, after: Option<&Object>) {
         let has_ended = |object: Option<&Object>| match object {
             Some(Object::Pod(pod)) => pod.has_ended(),
@@ -176,7 +174,7 @@ impl PodGc {
     }
 }
 
-/// Whether somebody said of a node that it is off, and it does not say otherwise.
+/// Whether a node has the out-of-service taint and is not ready.
 fn is_out(node: &Node) -> bool {
     node.taint(OUT_OF_SERVICE).is_some() && !node.is_ready()
 }

@@ -1,9 +1,7 @@
-//! Which controllers there are, and which of them run.
-//!
-//! Owns [`REGISTRY`], the one place where a controller is entered.
+//! The table of all controllers ([`REGISTRY`]), and their selection by name.
 //!
 //! # Invariants
-//! - Names, older names, accounts and what is off unless it is named are upstream's.
+//! - Names, aliases, service accounts and defaults are upstream's.
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-controller-manager` (`names`, `app`), k8s.io/controller-manager `app/helper.go`.
 
@@ -40,14 +38,14 @@ use crate::volume::{PvProtection, PvcProtection, VacProtection};
 pub struct Registration {
     /// As kube-controller-manager calls it.
     pub name: &'static str,
-    /// As it did before; empty if it never had another name.
+    /// Its legacy name; empty if it has none.
     pub alias: &'static str,
     /// Whether it runs without being named.
     pub by_default: bool,
-    /// Whether it stops while a kube-controller-manager works: two of its kind would undo each other's work. The others go on, since
-    /// that one may lack the keys or flags that they need there.
+    /// Whether it stops while a kube-controller-manager runs, since two instances would undo each other's work. The others
+    /// continue, since that one may lack the keys or flags that they need.
     pub(crate) gives_way: bool,
-    /// Whether it looks after whatever is served, and begins anew when users change that.
+    /// Whether it depends on discovery, and restarts when that changes.
     pub(crate) is_general: bool,
     /// Its service account; empty if it acts as kube-controller-manager itself.
     pub(crate) account: &'static str,
@@ -64,7 +62,6 @@ const fn entry(
     Registration { name, alias, by_default, gives_way: false, is_general: false, account, new }
 }
 
-/// One for whatever is served.
 const fn general(
     name: &'static str,
     alias: &'static str,
@@ -74,7 +71,6 @@ const fn general(
     Registration { is_general: true, ..entry(name, alias, true, account, new) }
 }
 
-/// One that gives way.
 const fn yielding(
     name: &'static str,
     alias: &'static str,
@@ -155,8 +151,7 @@ impl Registration {
         word == self.name || (word == self.alias && !word.is_empty())
     }
 
-    /// Whether it runs, by what was said: `*` for all that are usual, a name, or `-` and a name for one that does not. What is said
-    /// first of a controller counts.
+    /// Evaluates `--controllers`: `*` for the default set, `name` to enable, `-name` to disable. The first match wins.
     pub(crate) fn is_enabled(&self, said: &[String]) -> bool {
         let chosen = said.iter().find_map(|word| match word.strip_prefix('-') {
             Some(word) if self.is(word) => Some(false),

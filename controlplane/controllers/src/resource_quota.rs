@@ -1,8 +1,8 @@
-//! Counts what is there against the quotas of its namespace.
+//! The resource quota controller: recalculates `status.used`.
 //!
 //! # Invariants
-//! - What an object counts for says [`keelson_kinds::quota`], as at admission, which charges new objects by itself.
-//! - Here everything is counted again when something gave back what it had, when the limits change, and now and then.
+//! - Usage comes from the evaluators of [`keelson_kinds::quota`], as at admission, which charges new objects itself.
+//! - A quota is recalculated when usage may have dropped, when its spec changes, and periodically.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/resourcequota`.
 
@@ -19,7 +19,6 @@ use keelson_schema::{Object as Tree, Text, Value};
 use crate::Context;
 
 const WORKERS: usize = 5;
-/// Whatever was overlooked is found after this time.
 const COUNTED_AGAIN_AFTER: Duration = Duration::from_secs(300);
 const QUOTAS: &str = "resourcequotas";
 
@@ -27,7 +26,6 @@ pub(crate) struct ResourceQuotaController {
     client: Client,
     clock: Arc<dyn Clock>,
     quotas: Cache<ResourceQuota>,
-    /// What is counted, and how.
     counted: Vec<(Resource, Evaluator)>,
     queue: WorkQueue<NamespacedName>,
 }
@@ -65,7 +63,7 @@ impl ResourceQuotaController {
         let [hard_before, used_before] = before.map(Amounts::read);
         let is_new = before.iter().any(Option::is_none);
         let (mut used, counted) = self.count(&namespace, &hard, &Scope::of_quota(&quota)).await?;
-        // What nobody here can count keeps what was said of it.
+        // A resource without an evaluator here keeps its previous usage.
         for (name, amount) in used_before.iter().filter(|(name, _)| hard.get(name).is_some()) {
             if used.get(name).is_none() {
                 used.set(name, amount);
@@ -81,8 +79,8 @@ impl ResourceQuotaController {
         self.client.update_tree(&format!("{all}/{name}/status"), quota).await.and(counted)
     }
 
-    /// The usage of a namespace by objects in all scopes, as far as `hard` limits it; with the error of those that could not be listed,
-    /// whose resources are left out.
+    /// The usage of a namespace by objects in all scopes, as far as `hard` limits it; with the error of those that could not be
+    /// listed, whose resources are left out.
     async fn count(
         &self,
         namespace: &str,
@@ -137,7 +135,7 @@ impl ResourceQuotaController {
         }
     }
 
-    /// Has those quotas counted again that limit something of a resource; without a namespace, those of all.
+    /// Enqueues the quotas that track a resource; without a namespace, in all namespaces.
     fn recount(&self, evaluator: &Evaluator, namespace: Option<&str>) {
         let quotas = match namespace {
             Some(namespace) => self.quotas.select(namespace, &Selector::default()),
@@ -159,11 +157,11 @@ impl ResourceQuotaController {
     }
 }
 
-/// Whether an object may count for less than before. What counts for more was charged when it was admitted.
+/// Whether an update may lower usage. Increases were charged at admission.
 fn may_be_less(old: &Object, new: &Object) -> bool {
     match (old, new) {
         (Object::Pod(old), Object::Pod(new)) => {
-            // What a resize gives back counts until it is done.
+            // Resources freed by a resize count until it completes.
             let resize = |pod: &Pod| {
                 let of = |kind| pod.condition(kind).map(Condition::reason).map(str::to_owned);
                 [of("PodResizePending"), of("PodResizeInProgress")]
@@ -189,7 +187,7 @@ impl Controller for ResourceQuotaController {
     }
 
     fn on_event(&self, resource: &Resource, event: &Event) {
-        // What admission and this controller write into the status is no reason to count.
+        // Status updates, by admission or this controller, need no recalculation.
         if let Event::Applied { old, new: Object::ResourceQuota(quota) } = event
             && !matches!(old, Some(Object::ResourceQuota(old)) if old.spec == quota.spec)
         {
@@ -202,7 +200,7 @@ impl Controller for ResourceQuotaController {
             }
             Event::Applied { .. } => {}
             Event::Deleted(object) => self.recount(evaluator, Some(&object.metadata().namespace)),
-            // Some may have changed while nobody listened.
+            // Changes may have been missed while the watch was down.
             Event::Synced => self.recount(evaluator, None),
         }
     }

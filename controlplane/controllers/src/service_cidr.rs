@@ -1,8 +1,8 @@
-//! Lets ranges of service addresses go only when nobody needs them.
+//! The ServiceCIDR controller: protects ranges in use from deletion.
 //!
 //! # Invariants
-//! - A range that stays has the finalizer and says that it is ready.
-//! - One that goes keeps it while it is the only one that has some service's address.
+//! - An active ServiceCIDR has the finalizer and is `Ready`.
+//! - A terminating one keeps the finalizer while it alone contains some Service's IP.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/servicecidrs`.
 
@@ -22,23 +22,22 @@ use crate::Context;
 
 const GROUP: &str = "networking.k8s.io";
 const ALL: &str = "/apis/networking.k8s.io/v1/servicecidrs";
-/// The addresses that services have, and not others for themselves.
+/// The IPAddresses of the Service IP allocator.
 const ADDRESSES: &str = "/apis/networking.k8s.io/v1/ipaddresses?labelSelector=ipaddress.kubernetes.io%2Fmanaged-by%3Dipallocator.k8s.io";
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 const MANAGER: &str = "service-cidr-controller";
-/// Until then a kube-apiserver beside us may still give addresses of it.
+/// For this long another kube-apiserver may still allocate from a terminating range.
 const GRACE: Duration = Duration::from_secs(10);
 const WORKERS: usize = 5;
 
 pub(crate) struct ServiceCidrController {
     client: Client,
     clock: Arc<dyn Clock>,
-    /// All there are, by name: each may be what another needs to go.
+    /// All ServiceCIDRs: a change of any may unblock the deletion of another.
     names: Mutex<BTreeSet<Arc<str>>>,
     queue: WorkQueue<Arc<str>>,
 }
 
-/// A range as others see it.
 struct Held {
     name: String,
     ranges: Vec<Cidr>,
@@ -83,7 +82,7 @@ impl ServiceCidrController {
         let end = Timestamp::parse(since).map(|since| since + GRACE);
         let left = end.map(|end| end.since(self.clock.now())).unwrap_or_default();
         if !left.is_zero() {
-            // Much may have happened then.
+            // Everything is checked again then.
             self.queue.add_after(name, left);
             return Ok(());
         }
@@ -108,13 +107,13 @@ impl ServiceCidrController {
     }
 
     async fn finalize(&self, path: &str, range: &Value, finalizers: &[&str]) -> Result<(), ApiError> {
-        // Who else changed them is not overwritten.
+        // A concurrent change of the finalizers must not be overwritten.
         let version = &range["metadata"]["resourceVersion"];
         let changed = json!({ "finalizers": finalizers, "resourceVersion": version });
         self.client.patch_metadata(path, changed).await.ignore_not_found().map(drop)
     }
 
-    /// Says whether addresses are given of it, unless that is said.
+    /// Applies the `Ready` condition, if it differs.
     async fn say(
         &self,
         path: &str,
@@ -169,7 +168,7 @@ impl Cidr {
     fn parse(text: &str) -> Option<Cidr> {
         let (address, prefix) = text.split_once('/')?;
         let (address, prefix): (IpAddr, u32) = (address.parse().ok()?, prefix.parse().ok()?);
-        // The network's own address and, in IPv4, the last one are nobody's.
+        // The network address and IPv4's broadcast address are not allocatable.
         let (first, last) = match address {
             IpAddr::V4(address) => {
                 let hosts = u32::MAX.checked_shr(prefix).unwrap_or(0);
@@ -213,7 +212,7 @@ impl Controller for ServiceCidrController {
                 names.remove(&range.metadata().name);
             }
             Event::Synced | Event::Deleted(_) => {}
-            // A new address keeps no range that does not go, and is looked at where one does.
+            // A new address matters only to a terminating range, whose sync lists the addresses anyway.
             Event::Applied { .. } => return,
         }
         names.iter().for_each(|name| self.queue.add(Arc::clone(name)));

@@ -1,6 +1,4 @@
-//! Tells nodes how long they may keep what they know of Secrets and ConfigMaps, by the size of the cluster.
-//!
-//! Owns [`Ttl`], an annotation of nodes.
+//! Annotates nodes with the TTL of their Secret and ConfigMap caches, by the size of the cluster.
 //!
 //! # Invariants
 //! - A cluster that grows and shrinks around a limit does not change all its nodes each time.
@@ -20,14 +18,14 @@ use crate::Context;
 
 const WORKERS: usize = 5;
 const ANNOTATION: &str = "node.alpha.kubernetes.io/ttl";
-/// The fewest and the most nodes for which a time in seconds is kept.
+/// Minimum nodes, maximum nodes, and the TTL in seconds. The ranges overlap for hysteresis.
 const STEPS: [(usize, usize, u32); 5] =
     [(0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, usize::MAX, 300)];
 
 pub(crate) struct Ttl {
     client: Client,
     nodes: Cache<Node>,
-    /// The place in [`STEPS`].
+    /// An index into [`STEPS`].
     step: AtomicUsize,
     queue: WorkQueue<Arc<str>>,
 }

@@ -1,8 +1,8 @@
-//! Deletes jobs some time after they have finished, where they say so.
+//! Deletes finished Jobs after their `ttlSecondsAfterFinished`.
 //!
 //! # Invariants
-//! - A job's pods go before it.
-//! - The server says again that it has finished.
+//! - A Job is deleted in the foreground, after its pods.
+//! - A live read confirms the expiry first.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/ttlafterfinished`.
 
@@ -25,7 +25,7 @@ pub(crate) struct TtlAfterFinished {
     queue: WorkQueue<NamespacedName>,
 }
 
-/// When a job is to go; none if it stays or still runs.
+/// None if the Job has no TTL or has not finished.
 fn end(job: &Job) -> Option<Timestamp> {
     Some(job.finished_at()? + Duration::from_secs(job.spec.ttl_seconds_after_finished?.into()))
 }

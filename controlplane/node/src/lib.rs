@@ -1,13 +1,13 @@
-//! The agent of a node: it runs the pods that are bound to the node, and shows in the API what becomes of them.
+//! The node agent (kubelet): runs the pods bound to a node and reports their status.
 //!
-//! - [`core`] decides: pure machines of a pod and of a node.
-//! - [`runtime`] is the port to what runs containers, with one that only plays them ([`runtime::Simulated`]).
-//! - [`SimulatedNodes`] are nodes of this process on that one, thousands if need be.
+//! - [`core`] has the pure state machines of a pod and a node.
+//! - [`runtime`] is the container runtime interface, with a simulated implementation ([`runtime::Simulated`]).
+//! - [`SimulatedNodes`] runs nodes on that runtime in this process, thousands if need be.
 //!
 //! # Invariants
-//! - What a simulated node shows is what a kubelet shows, as the same core stands before each runtime.
+//! - A simulated node reports what a kubelet reports, since every runtime is behind the same core.
 //! - Each node acts as its own user, with the rights of a node.
-//! - [`is_simulated`] tells whom nobody can reach.
+//! - [`is_simulated`] identifies the nodes that must not be dialled.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet`.
 

@@ -1,8 +1,8 @@
 //! Nodes that run nothing.
 //!
 //! # Invariants
-//! - Nobody can tell their pods from real ones by the API, but for a label of the node.
-//! - Nobody may dial them.
+//! - In the API, only a label of the node distinguishes their pods from real ones.
+//! - They must never be dialled.
 
 use std::sync::Arc;
 
@@ -79,17 +79,17 @@ impl SimulatedNodes {
         SimulatedNodes { informers, nodes, runtime, agents, wanted, options }
     }
 
-    /// Runs the nodes; never ends.
+    /// Runs the nodes; never returns.
     pub fn run(&self) -> BoxFuture<'_, ()> {
         let all = future::join3(self.informers.run(), self.agents.run(), self.keep_count());
         Box::pin(all.map(drop))
     }
 
-    /// Has as many nodes as are wanted; never ends.
+    /// Has as many nodes as are wanted; never returns.
     async fn keep_count(&self) {
         let usual = self.options.count;
         self.nodes.synced().await;
-        // As many as an earlier process had, where nobody can understand what is wanted.
+        // If the ConfigMap is invalid, the count of the earlier process stays.
         let held = self.simulated().iter().map(|(number, _)| *number).max().unwrap_or(usual);
         let mut count = self.wanted.next(usual, held).await;
         self.resize(0, count);
@@ -147,13 +147,13 @@ impl SimulatedNodes {
     }
 }
 
-/// Who watches all pods, which no node may, and removes nodes, which none may either.
+/// The client that watches all pods and deletes Nodes; a node may do neither.
 fn admin(api: &Arc<dyn Api>) -> Client {
     let user = User::new("system:simulated-nodes", ["system:masters".to_owned()]);
     Client::new(Arc::clone(api), user, "simulated-nodes/v1.37.0")
 }
 
-/// People count from 1.
+/// Names count from 1.
 fn name(number: u32) -> String {
     format!("{PREFIX}{}", number + 1)
 }
@@ -163,8 +163,8 @@ fn number(name: &str) -> Option<u32> {
     name.strip_prefix(PREFIX)?.parse().ok()
 }
 
-/// Whether a node is simulated: whoever is at its addresses and those of its pods is a stranger, and nobody may dial them. A Node that
-/// is gone, whose pods may still be there for a while, is known by its name.
+/// Whether a node is simulated. Its addresses and those of its pods may belong to unrelated hosts and must not be dialled. A
+/// deleted Node, whose pods may remain for a while, is recognized by its name.
 pub fn is_simulated(name: &str, node: Option<&Object>) -> bool {
     let label = |node: &Object| {
         node.object("metadata")?.object("labels")?.get(&format!("{DOMAIN}/{LABEL}")).map(drop)

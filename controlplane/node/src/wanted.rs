@@ -1,8 +1,8 @@
-//! How many simulated nodes there are to be.
+//! The desired number of simulated nodes.
 //!
 //! # Invariants
-//! - A ConfigMap says it while nodes run, `kube-system/simulated-nodes` with the key `nodes`.
-//! - Where there is none, the options do. What cannot be understood changes nothing, and its author is told in an Event.
+//! - The key `nodes` of the ConfigMap `kube-system/simulated-nodes` sets it at run time; without it, the options do.
+//! - An invalid value changes nothing and produces an Event.
 
 use std::sync::Arc;
 
@@ -42,8 +42,8 @@ impl Wanted {
         }
     }
 
-    /// The number that is wanted, each time it may be another: `usual` where nobody says one, `held` where it cannot be understood. The
-    /// first is told at once.
+    /// Waits for a possible change and returns the count: `usual` if it is unset, `current` if it is invalid. The first call
+    /// returns at once.
     pub(crate) async fn next(&self, usual: u32, held: u32) -> u32 {
         self.is_told.notified().await;
         let mut backoff = Backoff::new(Arc::clone(&self.clock));
@@ -51,7 +51,7 @@ impl Wanted {
             backoff.wait().await;
             match self.client.find(&self.path).await {
                 Ok(map) => break map,
-                Err(error) => tracing::debug!(%error, "cannot read how many nodes are wanted"),
+                Err(error) => tracing::debug!(%error, "cannot read the ConfigMap simulated-nodes"),
             }
         };
         let Some(map) = map else { return usual };

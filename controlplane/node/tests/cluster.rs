@@ -1,4 +1,4 @@
-//! Simulated nodes in a cluster in memory, whose API server judges them as nodes.
+//! Simulated nodes in an in-memory cluster, whose API server authorizes them as nodes.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-/// Runs a story in a cluster with simulated nodes, whose requests are looked at by `NodeRestriction`. Whatever a node may not do
-/// fails it.
+/// Runs a scenario in a cluster with simulated nodes, whose requests are looked at by `NodeRestriction`. Whatever a node may not
+/// do fails it.
 fn tell<F: Future<Output = ()>>(options: Options, story: impl FnOnce(Cluster, Arc<SimulatedNodes>) -> F) {
     Cluster::tell(|cluster| async move {
         let settings = Settings { enabled: vec!["NodeRestriction".to_owned()], ..Settings::default() };
@@ -55,7 +55,7 @@ fn nodes_at(cluster: &Cluster, api: Arc<dyn Api>, options: Options) -> Arc<Simul
     Arc::new(SimulatedNodes::new(api, cluster.world.clone(), options))
 }
 
-/// An API that refuses the first write that ends a pod.
+/// An API that rejects the first write that ends a pod.
 struct Overloaded {
     api: Arc<dyn Api>,
     has_refused: AtomicBool,

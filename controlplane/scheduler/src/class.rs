@@ -1,11 +1,10 @@
-//! Pods that are equal in everything that a plugin reads.
-//!
-//! Owns [`Class`], [`Classes`], and [`Columns`], what plugins say of each node whatever its pods are.
+//! Equivalence classes of pods, and the cached per-node plugin results of each ([`Columns`]).
 //!
 //! # Invariants
-//! - Columns are those of a fresh computation.
-//! - Classes that were searched for last keep them, others compute them again. A class is found by the addresses of its parts,
-//!   which views share; where two equal parts have two addresses there are two classes, which costs memory and nothing else.
+//! - The pods of a class are equal in everything that a plugin reads.
+//! - Columns equal a fresh computation. The most recently used classes keep theirs; others recompute them.
+//! - A class is keyed by the addresses of its interned parts. Equal parts at two addresses make two classes, which only costs
+//!   memory.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -22,26 +21,22 @@ use crate::requests::PodRequests;
 
 /// As many classes keep their columns, of some 20 bytes a node each.
 const SEARCHED_MAX: usize = 32;
-/// As many classes are held without looking for ones that have no pods any more.
+/// Below this many classes, empty ones are not swept.
 const SWEPT_FROM: usize = 64;
 
-/// The place of a class.
 pub(crate) type ClassId = usize;
 
 #[derive(Debug)]
 pub(crate) struct Class {
-    /// What its pods share.
     pub(crate) spec: Arc<PodSpec>,
     /// Held so that their addresses, by which the class is found, stay theirs.
     _parts: (Option<Arc<Affinity>>, Vec<Arc<NodeSelector>>),
     /// The node that the pods name.
     pub(crate) node_name: Option<Arc<str>>,
-    /// Their requests.
     pub(crate) requests: PodRequests,
-    /// Their terms about nodes.
     pub(crate) node_affinity: NodeAffinity,
     volumes: Vec<NodeSelectorTerms>,
-    /// Why no node is looked for.
+    /// Why the pods are unschedulable on any node.
     pub(crate) blocked: Option<Arc<str>>,
 }
 
@@ -59,7 +54,7 @@ impl Class {
         }
     }
 
-    /// The first plugin that refuses a node whatever pods it has.
+    /// The first plugin that rejects a node whatever pods it has.
     fn refusal(&self, node: &Node) -> Option<Plugin> {
         let tolerations = &self.spec.tolerations;
         if !node_name::fits(self.node_name.as_deref(), &node.metadata.name) {
@@ -94,7 +89,8 @@ impl Class {
 /// Which nodes reach the volumes of a pod, and why it cannot be tried.
 pub(crate) type Demands = (Vec<Arc<NodeSelector>>, Option<Arc<str>>);
 
-/// What a pod demands besides its spec. `volumes` are the nodes that reach its volumes, or the reason why it has to wait for them.
+/// What a pod demands besides its spec. `volumes` are the nodes that reach its volumes, or the reason why it has to wait for
+/// them.
 pub(crate) fn demands(pod: &Pod, volumes: Result<Vec<Arc<NodeSelector>>, String>) -> Demands {
     let unsupported = unsupported(pod).map(|field| format!("{field} is not supported yet"));
     let (selectors, blocked) = match volumes {
@@ -122,7 +118,7 @@ fn unsupported(pod: &Pod) -> Option<&'static str> {
     }
 }
 
-/// What plugins say of each node for one class, whatever pods the nodes have.
+/// Per-node plugin results for one class that do not depend on the nodes' pods.
 #[derive(Debug, Default)]
 pub(crate) struct Columns {
     /// [`Nodes::static_version`] of the last look at all nodes.
@@ -131,7 +127,7 @@ pub(crate) struct Columns {
     images: (u64, usize),
     /// [`Nodes::changed`] by slot, as of the last look at it.
     checked: Vec<u64>,
-    /// The plugin that refuses a node.
+    /// The plugin that rejects a node.
     pub(crate) refusal: Vec<Option<Plugin>>,
     /// Raw score of TaintToleration.
     pub(crate) taints: Vec<i32>,
@@ -204,7 +200,7 @@ pub(crate) struct Classes {
     ids: HashMap<Key, ClassId>,
     /// Those with columns, the last searched for at the end.
     searched: VecDeque<ClassId>,
-    /// For classes that are blocked, of which nobody reads any.
+    /// Empty columns for blocked classes; never read.
     none: Columns,
     swept_at: usize,
 }
@@ -250,7 +246,6 @@ impl Classes {
         self.held[id].pods -= 1;
     }
 
-    /// A class.
     #[cfg(test)]
     pub(crate) fn get(&self, id: ClassId) -> &Class {
         &self.held[id].class
@@ -261,7 +256,7 @@ impl Classes {
         &mut self.held[id].refused
     }
 
-    /// Forgets refusals that no longer hold, since a node has room now; gives their classes.
+    /// Clears the fit errors of the classes that fit a node now, and returns those classes.
     pub(crate) fn reopen(&mut self, nodes: &Nodes, slot: Slot) -> Vec<ClassId> {
         let mut opened = Vec::new();
         for (id, held) in &mut self.held {

@@ -1,10 +1,11 @@
 //! Decides which pod goes to which node.
 //!
-//! Events of the API go in; bindings and reports come out. Invariants:
+//! Informer events go in; bindings and reports come out.
 //!
+//! # Invariants
 //! - Time is given with each call; there is no IO and no randomness.
 //! - A pod takes its share of a node from the decision on, until it is gone or its binding fails.
-//! - A class that was refused fits no node: whenever a node gets room, the classes that fit it now are found, and tried again.
+//! - A class with a fit error fits no node: whenever a node gets room, the classes that fit it now are retried.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler` (`schedule_one.go`, `eventhandlers.go`).
 
@@ -27,9 +28,9 @@ use crate::volumes::Volumes;
 
 /// Pods with another `schedulerName` are none of ours.
 const SCHEDULER_NAME: &str = "default-scheduler";
-/// An unchanged message is told again after this time, since events are deleted after an hour.
+/// An unchanged message is reported again after this time, since Events expire after an hour.
 const REPEATED_AFTER: Duration = Duration::from_secs(30 * 60);
-/// After so many refusals in a row others have a turn: whoever renews the lead, for one.
+/// After so many unschedulable pods in a row other tasks get to run, such as the renewal of the leader lease.
 const REFUSED_IN_A_ROW: usize = 64;
 
 /// A pod and the node that was chosen for it.
@@ -84,7 +85,7 @@ pub struct Core {
     reported: HashMap<Uid, Reported>,
 }
 
-/// What people know of a pending pod.
+/// The last report about a pending pod.
 #[derive(Debug)]
 struct Reported {
     reason: &'static str,
@@ -92,13 +93,13 @@ struct Reported {
     at: Duration,
     is_changed: bool,
     is_pending: bool,
-    /// It could not be written, since the pod is another than it is known here.
+    /// The write conflicted, since the cached pod is stale.
     is_stale: bool,
 }
 
 impl Core {
-    /// A scheduler of an empty cluster. `percentage_of_nodes_to_score` ends a search when so many nodes are feasible; 100 looks at
-    /// all nodes, 0 adapts the percentage to their number.
+    /// A scheduler of an empty cluster. `percentage_of_nodes_to_score` ends a search when so many nodes are feasible; 100 looks
+    /// at all nodes, 0 adapts the percentage to their number.
     pub fn new(percentage_of_nodes_to_score: usize) -> Core {
         Core { percentage: percentage_of_nodes_to_score, ..Core::default() }
     }
@@ -130,7 +131,7 @@ impl Core {
             let uid = self.queue.pop(now)?;
             let queued = self.queue.get(&uid).expect("a pod that was popped is in flight");
             let (pod, class) = (Arc::clone(&queued.pod), queued.class);
-            debug_assert!(!pod.metadata.is_deleting(), "a pod on its way out is not queued");
+            debug_assert!(!pod.metadata.is_deleting(), "a terminating pod is not queued");
             match self.decide(&pod, class) {
                 Ok(slot) => {
                     let usage = self.usage(&pod);
@@ -155,7 +156,7 @@ impl Core {
         self.dequeue(pod, now);
     }
 
-    /// A binding was refused or failed. The pod is tried again after its back-off, if it still has no node.
+    /// A binding was rejected or failed. The pod is tried again after its back-off, if it still has no node.
     pub fn not_bound(&mut self, pod: &Uid, error: &str, now: Duration) {
         if self.assigned.get(pod).is_some_and(|assigned| assigned.is_assumed) {
             self.unassign(pod, now);
@@ -168,7 +169,7 @@ impl Core {
         self.apply_pod(&queued, now);
     }
 
-    /// The next thing that people should know of a pending pod.
+    /// The next report to write.
     pub fn next_report(&mut self) -> Option<Report> {
         while let Some(uid) = self.reports.pop_front() {
             let (Some(reported), Some(queued)) = (self.reported.get_mut(&uid), self.queue.get(&uid)) else {
@@ -195,7 +196,7 @@ impl Core {
         self.reported.remove(pod);
     }
 
-    /// A report was not written because the pod was another than at this version. It is made again once that is known here.
+    /// A report conflicted at this resource version. It is repeated once the cache has a newer one.
     pub fn is_stale(&mut self, pod: &Uid, version: u64) {
         let (Some(reported), Some(queued)) = (self.reported.get_mut(pod), self.queue.get(pod)) else {
             return;
@@ -253,7 +254,7 @@ impl Core {
             return;
         }
         let is_pending = known.is_some_and(|known| known.is_pending);
-        // A change that nobody was told of stays one.
+        // An unreported change stays a change.
         let is_changed = !is_same || known.is_some_and(|known| known.is_changed);
         if !is_pending {
             self.reports.push_back(pod.clone());
@@ -287,7 +288,7 @@ impl Core {
         if let Some(slot) = self.nodes.apply(node) {
             self.reopen(slot, now);
         }
-        // What people were told, that there are no nodes, holds no longer.
+        // The message that there are no nodes is out of date.
         if is_first {
             self.queue.wake_all(now);
         }
@@ -398,8 +399,8 @@ impl Core {
         }
     }
 
-    /// Sees to it that one pod of a class is due as long as the class may fit a node: pods of a class are tried one after the other, and
-    /// the first refusal holds for all.
+    /// Keeps one pod of a class due while the class may fit a node: its pods are tried one after the other, and the first failure
+    /// holds for all.
     fn relay(&mut self, class: ClassId, now: Duration) {
         if self.classes.refused(class).is_none() && !self.queue.is_due(class) {
             self.queue.wake(class, now);

@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    /// The API answers a binding: it is refused for a pod that has a node or is gone.
+    /// The API answers a binding: it is rejected for a pod that has a node or is gone.
     fn end(&mut self, is_done: bool) {
         let Some(Binding { pod, node }) = self.in_flight.pop_front() else { return };
         let uid = pod.metadata.uid.to_string();

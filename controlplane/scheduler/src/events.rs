@@ -1,7 +1,7 @@
 //! Events of the scheduler, in the form of `events.k8s.io`.
 //!
 //! # Invariants
-//! - An event that cannot be made is dropped.
+//! - An Event that cannot be created is dropped.
 //! - Notes end after 1024 bytes.
 //!
 //! Source: client-go `tools/events`, k8s.io/kubernetes `pkg/scheduler/schedule_one.go`.
@@ -30,13 +30,11 @@ impl Events {
         Events { client, clock, instance: format!("{CONTROLLER}-{identity}") }
     }
 
-    /// Tells that a pod has a node.
     pub(crate) async fn scheduled(&self, pod: &Pod, node: &str) {
         let note = format!("Successfully assigned {} to {node}", pod.metadata.key());
         self.make(pod, ["Normal", "Scheduled", "Binding"], &note).await;
     }
 
-    /// Tells why a pod waits.
     pub(crate) async fn failed(&self, pod: &Pod, message: &str) {
         self.make(pod, ["Warning", "FailedScheduling", "Scheduling"], message).await;
     }
@@ -67,7 +65,7 @@ impl Events {
         });
         let path = format!("/apis/events.k8s.io/v1/namespaces/{namespace}/events");
         if let Err(error) = self.client.create(&path, &event).await {
-            tracing::debug!(%error, reason, "cannot make an event");
+            tracing::debug!(%error, reason, "cannot create an Event");
         }
     }
 }

@@ -1,9 +1,7 @@
-//! The steps of one decision: prefilter, filter, score, choice.
-//!
-//! Owns [`Search`], and [`Explanation`], the same steps with what each plugin said.
+//! The scheduling cycle: prefilter, filter, score, select. An [`Explanation`] has each plugin's result.
 //!
 //! # Invariants
-//! - Filters run in upstream's order and the first refusal of a node counts.
+//! - Filters run in upstream's order and the first rejection of a node counts.
 //! - Scores are whole numbers, summed by weight.
 //! - Of equal nodes the one is chosen that a heap of upstream's would give.
 //!
@@ -48,7 +46,7 @@ pub struct Explanation {
 pub struct NodeExplanation {
     /// Name of the node.
     pub name: Arc<str>,
-    /// Refusal or scores.
+    /// Rejection or scores.
     pub verdict: Verdict,
 }
 
@@ -57,7 +55,7 @@ pub struct NodeExplanation {
 pub enum Verdict {
     /// The pod names other nodes, so no filter runs.
     Ineligible,
-    /// A plugin refuses the node.
+    /// A plugin rejects the node.
     Refused {
         /// The first that does.
         plugin: Plugin,
@@ -159,7 +157,7 @@ impl Search<'_> {
         self.columns.refusal[slot].is_none() && self.class.has_room(self.nodes, slot)
     }
 
-    /// The first plugin that refuses a node, its reasons, and whether fewer pods on the node could change that.
+    /// The first plugin that rejects a node, its reasons, and whether fewer pods on the node could change that.
     fn refusal(&self, slot: Slot) -> Option<(Plugin, Vec<Cow<'static, str>>, bool)> {
         let fixed = |plugin, reason: &'static str| Some((plugin, vec![reason.into()], false));
         match self.columns.refusal[slot] {
@@ -306,8 +304,8 @@ fn number_to_find(nodes: usize, percentage: usize) -> usize {
 
 /// Whether a place of a binary heap comes before another in pre-order: a node, its left half, its right half.
 ///
-/// Upstream makes a heap of the feasible nodes and takes its top. A child replaces its parent only if it is better, and the right one
-/// only if it is better than the left one; so of equal nodes the first in this order wins.
+/// Upstream makes a heap of the feasible nodes and takes its top. A child replaces its parent only if it is better, and the right
+/// one only if it is better than the left one; so of equal nodes the first in this order wins.
 fn is_before(one: usize, other: usize) -> bool {
     // Counted from 1, the digits of a place are the way to it from the top.
     let (one, other) = (one + 1, other + 1);

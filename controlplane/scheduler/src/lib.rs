@@ -1,13 +1,14 @@
 //! Finds nodes for pods, as kube-scheduler does.
 //!
-//! - [`Core`] decides: events go in, bindings and refusals come out. It is pure: time is given to it, and it needs no randomness.
-//! - [`Scheduler`] watches the API, sends the bindings, and tells people why a pod waits.
+//! - [`Core`] decides: events go in, bindings and reports come out. It is pure: time is given to it, and it needs no randomness.
+//! - [`Scheduler`] watches the API, writes the bindings, and reports why a pod is pending.
 //!
 //! # Invariants
 //! - The same cluster gives the same decisions as upstream's scheduler with one thread
-//!   (`controlplane/scheduler/tests/upstream.rs`).
-//! - A pod that requires what is not built yet waits, and its condition names it. **Absent on purpose:** profiles, extenders,
-//!   preemption, limits and zones of volumes, `ReadWriteOncePod`.
+//!   (`controlplane/scheduler/tests/upstream`).
+//! - A pod that requires an unsupported feature stays pending, and its condition names the feature.
+//!
+//! **Absent on purpose:** profiles, extenders, preemption, limits and zones of volumes, `ReadWriteOncePod`.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler`.
 

@@ -42,7 +42,7 @@ impl NodeTree {
         }
     }
 
-    /// Moves a node whose zone has changed; says whether it has.
+    /// Moves a node whose zone has changed; returns whether it has.
     pub(crate) fn update(&mut self, slot: Slot, old: &Node, new: &Node) -> bool {
         let is_moved = zone(&old.metadata.labels) != zone(&new.metadata.labels);
         if is_moved {

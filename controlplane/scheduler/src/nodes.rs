@@ -1,4 +1,4 @@
-//! Nodes in columns: a vector for each property, with a place for each node.
+//! The node cache, in columns: a vector for each property, with a slot for each node.
 //!
 //! # Invariants
 //! - A node keeps its slot as long as it exists or has pods.
@@ -16,7 +16,7 @@ use crate::plugins::image_locality::Images;
 use crate::plugins::node_ports::HostPort;
 use crate::requests::{Resource, Usage};
 
-/// The place of a node in every column.
+/// The index of a node in every column.
 pub(crate) type Slot = usize;
 
 /// Amounts of each node.
@@ -86,7 +86,7 @@ pub(crate) struct Nodes {
     pub(crate) changed: Vec<u64>,
     /// Names; empty for a free slot.
     pub(crate) name: Vec<Arc<str>>,
-    /// Objects. A node whose pods were told of first has none yet; one whose pods outlive it has none any more.
+    /// None for a node whose pods were observed before it, or outlive it.
     pub(crate) node: Vec<Option<Arc<Node>>>,
     /// Resources for pods.
     pub(crate) allocatable: Amounts,

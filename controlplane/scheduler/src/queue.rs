@@ -1,8 +1,9 @@
-//! Pods without a node, and when each is tried.
+//! The scheduling queue: pending pods, and when each is tried.
 //!
-//! A pod is in one place: active, backing off after a refusal or an error, unschedulable, or in flight. Invariants:
-//!
-//! - The active pod of highest priority that has waited longest is tried next. When none is active, one that backs off after a refusal is.
+//! # Invariants
+//! - A pod is in one sub-queue: active, backing off after a rejection or an error, unschedulable, or in flight.
+//! - The active pod of highest priority that has waited longest is tried next. When none is active, one that backs off after a
+//!   rejection is.
 //! - Back-off is one second after the first failure in a row and doubles up to ten; it ends with a whole second.
 //! - An unschedulable pod is tried again when its class is woken, at the latest after five minutes.
 //!
@@ -76,8 +77,7 @@ pub(crate) struct Queue {
     unschedulable: HashMap<ClassId, BTreeMap<Turn, Uid>>,
     /// Unschedulable pods by the time of their last attempt.
     leftover: BTreeMap<(Duration, u64), Uid>,
-    /// Number of pods of each class that can be tried now: active, or backing off after a refusal. Those after an error keep nobody else
-    /// waiting.
+    /// Pods per class that can be tried now: active, or backing off after a rejection. Pods in error backoff block no others.
     due: HashMap<ClassId, usize>,
     count: u64,
 }
@@ -118,7 +118,7 @@ impl Queue {
         self.pods.remove(uid)
     }
 
-    /// Takes the pod that is tried next. It is in flight until it is removed, refused or failed.
+    /// Takes the pod that is tried next. It is in flight until it is removed, rejected or failed.
     pub(crate) fn pop(&mut self, now: Duration) -> Option<Uid> {
         self.flush(now);
         let next = self.active.values().next().or_else(|| self.backoff.values().next())?.clone();
@@ -166,7 +166,7 @@ impl Queue {
         all.iter().for_each(|uid| self.activate(uid, now));
     }
 
-    /// When somebody has to look at the queue next, if nothing happens before.
+    /// When a pod is due next, if nothing happens before.
     pub(crate) fn next_turn(&self) -> Option<Duration> {
         if !self.active.is_empty() || !self.backoff.is_empty() {
             return Some(Duration::ZERO);
@@ -199,7 +199,7 @@ impl Queue {
         self.put(uid, if ready_at <= now { Place::Active } else { Place::Backoff(ready_at) });
     }
 
-    /// Puts a pod in flight to a place.
+    /// Moves a pod in flight to a sub-queue.
     fn put(&mut self, uid: &Uid, place: Place) {
         let held = self.pods.get_mut(uid).expect("the pod is in the queue");
         assert_eq!(held.place, Place::InFlight, "a pod is in one place");
@@ -222,7 +222,7 @@ impl Queue {
         *self.due.entry(class).or_default() += 1;
     }
 
-    /// Takes a pod out of its place; it is in flight then.
+    /// Takes a pod out of its sub-queue; it is in flight then.
     fn take(&mut self, uid: &Uid) {
         let Some(held) = self.pods.get_mut(uid) else { return };
         let place = std::mem::replace(&mut held.place, Place::InFlight);

@@ -1,6 +1,4 @@
-//! Resource requests of pods.
-//!
-//! Owns [`Resource`], amounts by name; [`PodRequests`] of a pending pod, and [`Usage`] of an assigned one.
+//! Resource requests of pending pods ([`PodRequests`]) and assigned ones ([`Usage`]).
 //!
 //! # Invariants
 //! - Pure functions of the pod.
@@ -185,7 +183,8 @@ fn pod_level(spec: &PodSpec) -> impl Iterator<Item = (&Arc<str>, i64)> {
     spec.resources.requests.iter().filter(move |(name, _)| is_supported(name))
 }
 
-/// Total requests of a pod. `defaults` replace missing requests of containers; `has_pod_level` lets pod-level requests replace both.
+/// Total requests of a pod. `defaults` replace missing requests of containers; `has_pod_level` lets pod-level requests replace
+/// both.
 fn sum(spec: &PodSpec, status: Option<Status<'_>>, defaults: &[(&str, i64)], has_pod_level: bool) -> Amounts {
     let desired = |container: &Container| Some(container.resources.requests.clone());
     let mut total = aggregate(spec, defaults, desired);

@@ -1,4 +1,4 @@
-//! Watches the API, writes bindings, and tells why pods wait.
+//! The scheduler's IO: watches the API, writes bindings, and reports why pods are pending.
 //!
 //! # Invariants
 //! - Of several processes one schedules, and its writes carry the version of its Lease.
@@ -30,9 +30,9 @@ const USER: &str = "system:kube-scheduler";
 const AGENT: &str = "kube-scheduler/v1.37.0";
 /// That of a real kube-scheduler, so the two never schedule at once.
 const LEASE: &str = "kube-scheduler";
-/// That of a scheduler which gives way to it.
+/// The Lease of a scheduler that yields to it.
 const OWN_LEASE: &str = "keelson-scheduler";
-/// Requests in flight that tell people something. Few, so that they do not delay bindings.
+/// Concurrent writes of Events and conditions. Few, so that they do not delay bindings.
 const TOLD_AT_ONCE: usize = 16;
 /// `Scheduled` events that wait; older ones are dropped.
 const SCHEDULED_MAX: usize = 10_000;
@@ -45,14 +45,14 @@ const LISTED_EVERY: Duration = Duration::from_secs(5);
 /// Settings of a scheduler.
 #[derive(Clone)]
 pub struct Options {
-    /// The name under which this process leads: unique, and the same after a restart.
+    /// The leader election identity: unique, and stable across restarts.
     pub identity: String,
     /// Caches shared with other parts of the process. Without them the scheduler has its own.
     pub informers: Option<Arc<Informers>>,
-    /// Whether a real kube-scheduler takes this one's place by being there. Otherwise the two share a Lease, and whoever comes second
-    /// waits.
+    /// Whether this scheduler stops while a real kube-scheduler runs. Otherwise the two compete for one Lease.
     pub gives_way: bool,
-    /// A search ends when this percentage of nodes is feasible. 100 looks at all nodes; 0 adapts to their number, as upstream's default.
+    /// A search ends when this percentage of nodes is feasible. 100 looks at all nodes; 0 adapts to their number, as upstream's
+    /// default.
     pub percentage_of_nodes_to_score: usize,
     /// Bindings in flight.
     pub bindings_max: usize,
@@ -72,7 +72,7 @@ impl Options {
     }
 }
 
-/// A pod whose condition could not be written, and the version that it was known at if it is another one by now.
+/// A pod whose condition could not be written, and after a conflict its stale resource version.
 type Unreported = (Uid, Option<u64>);
 
 pub struct Scheduler {
@@ -106,7 +106,7 @@ impl Scheduler {
         }
     }
 
-    /// Schedules pods whenever this process leads; never ends.
+    /// Schedules pods whenever this process leads; never returns.
     pub async fn run(&self) {
         let schedule = async || match &self.counterpart {
             Some(counterpart) => counterpart.unless_works(|| self.schedule()).await,
@@ -115,12 +115,12 @@ impl Scheduler {
         future::join(self.informers.run(), self.leader.run(schedule)).await;
     }
 
-    /// Gives the lead back, so that another process can take it at once. To be called when [`Self::run`] has been dropped.
+    /// Releases the leader lease, so that another process can acquire it at once. Call it after [`Self::run`] has been dropped.
     pub async fn resign(&self) {
         self.leader.resign().await;
     }
 
-    /// Schedules pods; never ends. Begins with an empty core, which learns all that exists.
+    /// Schedules pods; never returns. Begins with an empty core, which learns all that exists.
     async fn schedule(&self) {
         let core = Arc::new(Mutex::new(Core::new(self.options.percentage_of_nodes_to_score)));
         let changed = Arc::new(Notify::new());
@@ -145,7 +145,7 @@ impl Scheduler {
                 };
                 told.push(told_next);
             }
-            // While all bindings are in flight, the next to end gives the next turn.
+            // At the limit of bindings in flight, the next completion wakes the loop.
             let next = core.lock().next_turn().filter(|_| bindings.len() < self.options.bindings_max);
             let turn = async {
                 match next {
@@ -166,7 +166,7 @@ impl Scheduler {
                             scheduled.push_back(binding);
                         }
                         Err(error) => {
-                            tracing::info!(pod = %binding.pod.metadata.key(), node = &*binding.node, %error, "cannot bind");
+                            tracing::info!(pod = %binding.pod.metadata.key(), node = &*binding.node, %error, "cannot bind pod");
                             core.lock().not_bound(uid, &error.message, now);
                         }
                     }
@@ -182,10 +182,10 @@ impl Scheduler {
         }
     }
 
-    /// Tells the core of everything that exists, and from then on of each change.
+    /// Subscribes the core to its informers and waits for them to sync.
     async fn subscribe(&self, core: &Arc<Mutex<Core>>, changed: &Arc<Notify>) -> Vec<Subscription> {
         let mut subscriptions = Vec::new();
-        // Nodes first: the order of the search is that in which they are told.
+        // Nodes first: they are searched in the order of their events.
         self.subscribe_to::<Node>(core, changed, &mut subscriptions).await;
         self.subscribe_to::<PersistentVolume>(core, changed, &mut subscriptions).await;
         self.subscribe_to::<PersistentVolumeClaim>(core, changed, &mut subscriptions).await;
@@ -193,8 +193,8 @@ impl Scheduler {
         subscriptions
     }
 
-    /// Completes when every binding is known that another scheduler wrote before this one had the lead. A cache that was there before may
-    /// be behind, and the room that it shows taken.
+    /// Waits until the cache has every binding of the previous leader. A cache from before the election may be stale, and show
+    /// room that is taken.
     async fn caught_up(&self, changed: &Notify) {
         let (pods, mut backoff) = (self.informers.cache::<Pod>(), Backoff::new(Arc::clone(&self.clock)));
         loop {
@@ -206,14 +206,14 @@ impl Scheduler {
                     continue;
                 }
             };
-            // A watch tells changes in their order.
+            // A watch delivers changes in order.
             let newest = bound.iter().map(|pod| pod.resource_version).max().unwrap_or_default();
             let told = async {
                 while pods.revision() < newest {
                     changed.notified().await;
                 }
             };
-            // The newest can be gone before it is told of.
+            // The newest pod can be deleted before it is observed.
             if let Either::Left(_) = future::select(pin!(told), self.clock.sleep(LISTED_EVERY)).await {
                 return;
             }
@@ -252,7 +252,8 @@ impl Scheduler {
         (binding, result)
     }
 
-    /// Finds out whether a binding was written whose answer was lost. Until then the pod keeps its place: another pod must not have it.
+    /// Finds out whether a binding whose response was lost was written. Until then the pod stays assumed, so that no other takes
+    /// its room.
     async fn look(&self, path: &str, binding: &Binding, error: ApiError) -> Result<(), ApiError> {
         let mut backoff = Backoff::new(Arc::clone(&self.clock));
         loop {
@@ -266,13 +267,13 @@ impl Scheduler {
         }
     }
 
-    /// Tells that a pod has a node.
+    /// Records the `Scheduled` Event.
     async fn scheduled(&self, Binding { pod, node }: Binding) -> Option<Unreported> {
         self.events.scheduled(&pod, &node).await;
         None
     }
 
-    /// Tells why a pod waits, in its condition and in an event.
+    /// Reports why a pod is pending, in its condition and in an Event.
     async fn report(&self, Report { pod, reason, message, is_changed }: Report) -> Option<Unreported> {
         let unreported = if is_changed { self.write_condition(&pod, reason, &message).await } else { None };
         if unreported.is_none() {
@@ -301,7 +302,7 @@ impl Scheduler {
         });
         let result = self.client.patch(&format!("{}/status", Pod::path(namespace, name)), &patch).await;
         let error = result.err()?;
-        tracing::debug!(pod = %pod.metadata.key(), %error, "cannot update the condition");
+        tracing::debug!(pod = %pod.metadata.key(), %error, "cannot update the PodScheduled condition");
         Some((uid.clone(), error.is_conflict().then_some(*resource_version)))
     }
 }

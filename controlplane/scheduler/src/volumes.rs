@@ -25,7 +25,7 @@ pub(crate) struct Volumes {
 struct Claim {
     /// Its volume, or why nobody can use it.
     volume: Result<Arc<str>, Arc<str>>,
-    /// The pod that it was made for, if it was.
+    /// The pod that it was created for, if it was.
     owner: Option<Uid>,
 }
 
@@ -48,7 +48,7 @@ impl Claim {
 }
 
 impl Volumes {
-    /// Takes a claim as it is now; says whether pods can use it otherwise than before.
+    /// Takes a claim as it is now; returns whether pods can use it otherwise than before.
     pub(crate) fn apply_claim(&mut self, claim: &PersistentVolumeClaim) -> bool {
         let new = Claim::new(claim);
         self.claims.insert(claim.metadata.key(), new.clone()) != Some(new)
@@ -59,7 +59,7 @@ impl Volumes {
         self.claims.remove(claim);
     }
 
-    /// Takes a volume as it is now; says whether the nodes that reach it have changed.
+    /// Takes a volume as it is now; returns whether the nodes that reach it have changed.
     pub(crate) fn apply_volume(&mut self, volume: &PersistentVolume) -> bool {
         let nodes = volume.spec.node_affinity.as_ref().and_then(|affinity| affinity.required.clone());
         self.volumes.insert(Arc::clone(&volume.metadata.name), nodes.clone()) != Some(nodes)

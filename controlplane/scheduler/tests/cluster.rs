@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-/// Tells a story while a scheduler runs.
+/// Tells a scenario while a scheduler runs.
 fn tell<F: Future<Output = ()>>(story: impl FnOnce(Cluster) -> F) {
     Cluster::tell(|cluster| async move {
         make_account(&cluster).await;

@@ -1,7 +1,7 @@
 //! An API server in memory, and its administrator.
 //!
 //! # Invariants
-//! - What the administrator asks for is done, or the test fails.
+//! - A failed request of the administrator fails the test.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,17 +23,14 @@ use crate::World;
 /// An API server over a store in memory, with the roles of every cluster.
 #[derive(Clone)]
 pub struct Cluster {
-    /// Its time.
     pub world: Arc<World>,
-    /// Where its objects are.
     pub store: Memory,
-    /// Its API server.
     pub server: Arc<Server>,
-    /// What clients were told that may not do what they asked.
+    /// The messages of all 403 responses to clients.
     pub refused: Arc<Mutex<Vec<String>>>,
 }
 
-/// The API as its clients reach it, who are overheard.
+/// A transport that records 403 responses.
 struct Overheard {
     server: InProcess,
     refused: Arc<Mutex<Vec<String>>>,
@@ -44,7 +41,7 @@ impl Api for Overheard {
     async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let answer = self.server.answer(request).await?;
         if let (StatusCode::FORBIDDEN, Body::Whole(body)) = (answer.status(), answer.body()) {
-            let status: Value = serde_json::from_slice(body).expect("a refusal is JSON");
+            let status: Value = serde_json::from_slice(body).expect("a Status is JSON");
             self.refused.lock().push(status["message"].as_str().unwrap_or_default().to_owned());
         }
         Ok(answer)
@@ -52,10 +49,10 @@ impl Api for Overheard {
 }
 
 impl Cluster {
-    /// Runs a story in a new cluster.
+    /// Runs a scenario in a new cluster.
     ///
     /// # Panics
-    /// Nobody in it can do anything any more.
+    /// On a deadlock.
     pub fn tell<F: Future<Output = ()>>(story: impl FnOnce(Cluster) -> F) {
         Cluster::tell_in(World::default(), story);
     }
@@ -63,7 +60,7 @@ impl Cluster {
     /// The same in a world of the test's own.
     ///
     /// # Panics
-    /// As [`Cluster::tell`].
+    /// As [`Cluster::run`].
     pub fn tell_in<F: Future<Output = ()>>(world: World, story: impl FnOnce(Cluster) -> F) {
         let (world, store) = (Arc::new(world), Memory::default());
         let options = Options {
@@ -89,15 +86,15 @@ impl Cluster {
         Arc::new(Overheard { server, refused: Arc::clone(&self.refused) })
     }
 
-    /// Lets time pass, and everything happen that happens by then.
+    /// Advances virtual time, running everything that is due.
     pub async fn pass(&self, seconds: u64) {
         Clock::sleep(&*self.world, Duration::from_secs(seconds)).await;
     }
 
-    /// Sends a request as the administrator; gives the status and the body of the answer.
+    /// Sends a request as the administrator; returns the status and body of the response.
     ///
     /// # Panics
-    /// The path is none, or the answer no JSON; and below, where the answer is a refusal.
+    /// The path is invalid or the response is not JSON. The methods below also panic on an error status.
     pub async fn send(&self, method: &str, path: &str, body: Value) -> (u16, Value) {
         let media_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
@@ -114,7 +111,7 @@ impl Cluster {
         (status, serde_json::from_slice(&answer.into_body().collected().await).expect("an answer in JSON"))
     }
 
-    /// Makes an object; gives it as it is then.
+    /// Creates an object; returns the stored object.
     pub async fn make(&self, path: &str, object: Value) -> Value {
         let (status, made) = self.send("POST", path, object).await;
         assert_eq!(status, 201, "{path}: {made}");
@@ -142,7 +139,6 @@ impl Cluster {
         assert_eq!(status, 200, "{path}: {answer}");
     }
 
-    /// Whether there is an object.
     pub async fn has(&self, path: &str) -> bool {
         self.send("GET", path, Value::Null).await.0 == 200
     }

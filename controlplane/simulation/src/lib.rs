@@ -1,7 +1,5 @@
-//! A cluster in memory, for tests of whoever is its client.
-//!
-//! Owns [`World`], whose time passes only when nothing else is left to do, and [`Cluster`], an API server in it with the roles of
-//! every cluster.
+//! An in-memory cluster for tests of API clients: virtual time ([`World`]) and an API server with the bootstrap roles
+//! ([`Cluster`]).
 //!
 //! # Invariants
 //! - Nothing waits for real time, and the same test does the same each time.

@@ -1,7 +1,7 @@
-//! Time that passes when nobody has anything else to do.
+//! Virtual time, which advances only when all tasks are idle.
 //!
 //! # Invariants
-//! - Whoever sleeps the shortest wakes first, and those that wake at the same time do so in one order.
+//! - Timers fire in the order of their deadlines, and equal ones in a fixed order.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -19,10 +19,9 @@ use keelson_client::{Clock, Timestamp};
 use parking_lot::Mutex;
 use tokio::runtime::Builder;
 
-/// When it begins.
 const BEGINNING: &str = "2026-01-02T03:04:05Z";
 
-/// Time that stands still until nobody has anything else to do.
+/// A virtual clock and seeded randomness.
 #[derive(Default)]
 pub struct World {
     time: Arc<Time>,
@@ -36,25 +35,23 @@ struct Time {
 }
 
 impl World {
-    /// A world whose randomness is that of a seed.
     pub fn of(seed: u64) -> World {
         World { drawn: AtomicU64::new(seed << 32), ..World::default() }
     }
 
-    /// Runs a story to its end, with a runtime of tokio for what is spawned in it. Whenever nobody can do anything, time passes until
-    /// somebody can.
+    /// Runs a scenario to its end on a tokio runtime. Whenever all tasks are idle, time jumps to the next timer.
     ///
     /// # Panics
-    /// Everybody waits, and nobody for a time.
+    /// On a deadlock: all tasks are blocked and no timer is pending.
     pub fn run(&self, story: impl Future<Output = ()>) {
         let mut story = pin!(story);
         let woken = Arc::new(Woken { is_woken: AtomicBool::new(true), runtime: AtomicWaker::new() });
         let (time, is_idle) = (Arc::clone(&self.time), Arc::clone(&woken));
         let pass = move || {
-            // What woke itself has its turn when the runtime has looked at its tasks.
+            // A scenario that woke itself runs after the runtime has polled its tasks.
             if !is_idle.is_woken.load(Ordering::Acquire) {
                 time.advance();
-                // Whoever slept may not be waiting for it any more; then the runtime comes back for the next.
+                // The timer's task may not be waiting for it any more; then the runtime parks again for the next.
                 is_idle.runtime.wake();
             }
         };
@@ -62,7 +59,7 @@ impl World {
         let waker = Waker::from(Arc::clone(&woken));
         runtime.block_on(poll_fn(|context| {
             loop {
-                // Each time: who wakes it takes the waker.
+                // Registered each time, since waking consumes the waker.
                 woken.runtime.register(context.waker());
                 if !woken.is_woken.swap(false, Ordering::AcqRel) {
                     return Poll::Pending;
@@ -74,19 +71,19 @@ impl World {
         }));
     }
 
-    /// Is so many seconds later at once: whoever slept in between wakes now.
+    /// Moves the clock forward at once; timers in between fire late.
     pub fn jump(&self, seconds: u64) {
         *self.time.now.lock() += Duration::from_secs(seconds);
     }
 }
 
 impl Time {
-    /// Wakes who sleeps the shortest.
+    /// Fires the earliest timer.
     fn advance(&self) {
         let mut sleepers = self.sleepers.lock();
         sleepers.retain(|(_, sleeper)| !sleeper.is_canceled());
         let next = sleepers.iter().enumerate().min_by_key(|(_, (until, _))| *until).map(|(at, _)| at);
-        let (until, sleeper) = sleepers.remove(next.expect("nobody does anything any more"));
+        let (until, sleeper) = sleepers.remove(next.expect("deadlock: all tasks are blocked and no timer is pending"));
         let mut now = self.now.lock();
         // After a jump some should have been woken earlier.
         *now = until.max(*now);
@@ -136,7 +133,7 @@ impl Ambient for World {
     }
 }
 
-/// Whether a story was woken, and the runtime that has to ask it then.
+/// The scenario's waker: a flag, and the runtime that has to poll it.
 struct Woken {
     is_woken: AtomicBool,
     runtime: AtomicWaker,

@@ -1,4 +1,4 @@
-//! Where a pod may run, and where it would rather.
+//! Scheduling constraints of pods: affinity, tolerations and topology spread.
 //!
 //! Source: k8s.io/api `core/v1`.
 
@@ -14,22 +14,17 @@ use crate::interned::name;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Affinity {
-    /// To nodes.
     pub node_affinity: Rules<NodeSelector, PreferredSchedulingTerm>,
-    /// To the places of other pods.
     pub pod_affinity: Rules<Vec<PodAffinityTerm>, WeightedPodAffinityTerm>,
-    /// Away from the places of other pods.
     pub pod_anti_affinity: Rules<Vec<PodAffinityTerm>, WeightedPodAffinityTerm>,
 }
 
-/// What must be so while a node is looked for, and what had better be.
+/// The required and preferred terms of an affinity.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, bound(deserialize = "R: Deserialize<'de>, P: Deserialize<'de>"))]
 pub struct Rules<R, P> {
-    /// None demands nothing.
     #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
     pub required: Option<R>,
-    /// Each with its weight.
     #[serde(rename = "preferredDuringSchedulingIgnoredDuringExecution")]
     pub preferred: Vec<P>,
 }
@@ -48,7 +43,7 @@ pub struct NodeSelector {
     pub node_selector_terms: Vec<NodeSelectorTerm>,
 }
 
-/// What a node must meet at once; without any condition none does.
+/// Requirements that must all hold; an empty term matches no node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NodeSelectorTerm {
@@ -58,7 +53,6 @@ pub struct NodeSelectorTerm {
     pub match_fields: Vec<NodeSelectorRequirement>,
 }
 
-/// One condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default)]
 pub struct NodeSelectorRequirement {
@@ -68,21 +62,17 @@ pub struct NodeSelectorRequirement {
     /// `In`, `NotIn`, `Exists`, `DoesNotExist`, `Gt` or `Lt`.
     #[serde(deserialize_with = "name")]
     pub operator: Arc<str>,
-    /// What it is compared with.
     pub values: Vec<Box<str>>,
 }
 
-/// A wish about nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default)]
 pub struct PreferredSchedulingTerm {
     /// From 1 to 100.
     pub weight: i32,
-    /// Which.
     pub preference: NodeSelectorTerm,
 }
 
-/// Other pods, and what is the same place as theirs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodAffinityTerm {
@@ -94,7 +84,7 @@ pub struct PodAffinityTerm {
     /// And of those with such labels; without both, of the pod's own.
     #[serde(deserialize_with = "selector")]
     pub namespace_selector: Option<Arc<Selector>>,
-    /// Nodes with the same value of this label are one place.
+    /// Nodes with the same value of this label are one topology domain.
     #[serde(deserialize_with = "name")]
     pub topology_key: Arc<str>,
     /// Labels in whose values the others must equal the pod.
@@ -103,17 +93,14 @@ pub struct PodAffinityTerm {
     pub mismatch_label_keys: Vec<Box<str>>,
 }
 
-/// A wish about other pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct WeightedPodAffinityTerm {
     /// From 1 to 100.
     pub weight: i32,
-    /// Which, and where.
     pub pod_affinity_term: PodAffinityTerm,
 }
 
-/// Taints that a pod bears.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Toleration {
@@ -123,19 +110,16 @@ pub struct Toleration {
     /// `Exists`, or `Equal` if it is empty.
     #[serde(deserialize_with = "name")]
     pub operator: Arc<str>,
-    /// That of the taint.
     #[serde(deserialize_with = "name")]
     pub value: Arc<str>,
     /// That of the taint; empty for any.
     #[serde(deserialize_with = "name")]
     pub effect: Arc<str>,
-    /// How long it bears one with the effect `NoExecute`; none for ever.
+    /// How long a `NoExecute` taint is tolerated; none for ever.
     pub toleration_seconds: Option<i64>,
 }
 
 impl Toleration {
-    /// Whether it bears a taint.
-    ///
     /// Source: k8s.io/api `core/v1/toleration.go`.
     pub fn tolerates(&self, taint: &Taint) -> bool {
         (self.effect.is_empty() || self.effect == taint.effect)
@@ -148,13 +132,12 @@ impl Toleration {
     }
 }
 
-/// How evenly pods are to be spread.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TopologySpreadConstraint {
-    /// By how many the fullest place may exceed the emptiest.
+    /// The largest allowed difference in pods between topology domains.
     pub max_skew: i32,
-    /// Nodes with the same value of this label are one place.
+    /// Nodes with the same value of this label are one topology domain.
     #[serde(deserialize_with = "name")]
     pub topology_key: Arc<str>,
     /// `DoNotSchedule` or `ScheduleAnyway`.
@@ -163,7 +146,7 @@ pub struct TopologySpreadConstraint {
     /// Which pods count.
     #[serde(deserialize_with = "selector")]
     pub label_selector: Option<Arc<Selector>>,
-    /// As long as there are fewer places, the emptiest counts as empty.
+    /// With fewer domains, the global minimum counts as 0.
     pub min_domains: Option<i32>,
     /// `Honor` or `Ignore`; whether only nodes count that the pod's affinity allows.
     #[serde(deserialize_with = "name")]

@@ -1,10 +1,8 @@
-//! What all objects have.
-//!
-//! Owns [`Metadata`], [`OwnerReference`], [`Labels`], and what names an object: [`NamespacedName`], [`Uid`].
+//! Object metadata, owner references, labels and object keys.
 //!
 //! # Invariants
-//! - Of annotations only those of Kubernetes itself are kept, and not what `kubectl apply` writes down: no controller decides by
-//!   others, and they can be larger than the object.
+//! - Only `kubernetes.io` annotations are cached, without `last-applied-configuration`: no controller reads others, and they can
+//!   be larger than the object.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1`.
 
@@ -23,48 +21,40 @@ pub struct Metadata {
     /// Unique in its namespace.
     #[serde(deserialize_with = "own_name")]
     pub name: Arc<str>,
-    /// Empty for an object of the whole cluster.
+    /// Empty for a cluster-scoped object.
     #[serde(deserialize_with = "name")]
     pub namespace: Arc<str>,
-    /// Unique for ever.
     pub uid: Uid,
     /// The revision of its last change; 0 where the server gives none that is a number.
     #[serde(deserialize_with = "revision")]
     pub resource_version: u64,
-    /// Counts changes of what is wanted.
     pub generation: i64,
-    /// When it was made.
     pub creation_timestamp: Option<Timestamp>,
-    /// When it is to be gone; it is on its way out if there is one.
+    /// Set while the object is terminating.
     pub deletion_timestamp: Option<Timestamp>,
-    /// How many seconds it may take to go.
     pub deletion_grace_period_seconds: Option<u64>,
-    /// What people and controllers select it by.
     #[serde(deserialize_with = "shared")]
     pub labels: Arc<Labels>,
-    /// Those whose keys are of `kubernetes.io`; see the module.
+    /// Only those under `kubernetes.io`.
     #[serde(deserialize_with = "annotations")]
     pub annotations: Arc<Labels>,
-    /// What has to be done before it goes.
     #[serde(deserialize_with = "shared")]
     pub finalizers: Arc<Vec<Box<str>>>,
-    /// The objects that it depends on.
     #[serde(deserialize_with = "shared")]
     pub owner_references: Arc<Vec<OwnerReference>>,
 }
 
 impl Metadata {
-    /// Whether it is on its way out.
+    /// Whether the object is terminating.
     pub fn is_deleting(&self) -> bool {
         self.deletion_timestamp.is_some()
     }
 
-    /// Whether it has a finalizer.
     pub fn has_finalizer(&self, finalizer: &str) -> bool {
         self.finalizers.iter().any(|held| **held == *finalizer)
     }
 
-    /// The owner that manages it, if there is one.
+    /// The controller reference, if any.
     pub fn controller(&self) -> Option<&OwnerReference> {
         self.owner_references.iter().find(|owner| owner.controller == Some(true))
     }
@@ -75,22 +65,18 @@ impl Metadata {
     }
 }
 
-/// An object that another depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct OwnerReference {
     /// Group and version.
     #[serde(deserialize_with = "name")]
     pub api_version: Arc<str>,
-    /// Kind.
     #[serde(deserialize_with = "name")]
     pub kind: Arc<str>,
     /// Name; in the namespace of the dependent, if the kind has namespaces.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
-    /// The very object.
     pub uid: Uid,
-    /// Whether it manages the dependent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub controller: Option<bool>,
     /// Whether it waits for the dependent when it is deleted in the foreground.
@@ -101,14 +87,12 @@ pub struct OwnerReference {
 /// Namespace and name of an object; upstream's `types.NamespacedName`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NamespacedName {
-    /// Empty for an object of the whole cluster.
+    /// Empty for a cluster-scoped object.
     pub namespace: Arc<str>,
-    /// Unique in that.
     pub name: Arc<str>,
 }
 
 impl NamespacedName {
-    /// A key by its parts.
     pub fn new(namespace: &str, name: &str) -> NamespacedName {
         NamespacedName { namespace: intern(namespace), name: name.into() }
     }
@@ -133,7 +117,6 @@ pub enum Uid {
 }
 
 impl Uid {
-    /// The id of a text.
     pub fn new(text: &str) -> Uid {
         Uid::uuid(text).map_or_else(|| Uid::Other(text.into()), Uid::Uuid)
     }
@@ -159,7 +142,6 @@ impl Uid {
         Some(bytes)
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         matches!(self, Uid::Other(text) if text.is_empty())
     }
@@ -242,7 +224,7 @@ impl<'a> FromIterator<(&'a str, &'a str)> for Labels {
 
 interned!(Labels, Vec<Box<str>>, Vec<OwnerReference>);
 
-/// A text that few others have.
+/// Decodes a string that is too rare to intern.
 fn own_name<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
     text(from, |text| Some(text.into()))
 }
@@ -274,7 +256,7 @@ impl<'de> Visitor<'de> for Entries {
     type Value = Labels;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("a map of texts")
+        out.write_str("a map of strings")
     }
 
     fn visit_unit<E>(self) -> Result<Labels, E> {

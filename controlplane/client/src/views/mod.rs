@@ -1,12 +1,9 @@
-//! Objects as their users see them: small, read once for all, and shared.
-//!
-//! Owns [`Object`], an object of any resource that is watched, and [`View`], what the kinds have in common; a struct for each
-//! kind.
+//! Views: compact typed forms of API objects, decoded once and shared by all users of a cache.
 //!
 //! # Invariants
-//! - A view has the fields that some user decides by, under upstream's names, and no others.
-//! - Whoever changes an object reads it whole. A field that is missing here is added here, and nowhere else is there another
-//!   `Pod`.
+//! - A view has only the fields that some user reads, under upstream's names.
+//! - An update starts from the full object, never from a view.
+//! - There is one view per kind: a missing field is added here.
 //!
 //! Source: k8s.io/api.
 
@@ -43,7 +40,6 @@ pub trait View: Sized + Send + Sync + 'static {
     /// Whether its objects are in namespaces.
     const NAMESPACED: bool;
 
-    /// What all objects have.
     fn metadata(&self) -> &Metadata;
 
     /// The view in an object, if it is of this kind.
@@ -70,7 +66,6 @@ macro_rules! views {
         }
 
         impl Object {
-            /// What all objects have.
             pub fn metadata(&self) -> &Metadata {
                 match self {
                     $(Object::$view(object) => &object.metadata,)*

@@ -15,46 +15,34 @@ use crate::interned::{intern, interned, name, shared};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Node {
-    /// What all objects have.
     pub metadata: Metadata,
-    /// What others decide about it.
     pub spec: NodeSpec,
-    /// What it says of itself.
     pub status: NodeStatus,
 }
 
-/// See [`Node`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NodeSpec {
-    /// Whether it takes no new pods.
     pub unschedulable: bool,
-    /// Keep pods away that do not bear them.
     #[serde(deserialize_with = "shared")]
     pub taints: Arc<Vec<Taint>>,
-    /// The addresses of pods on it.
     #[serde(rename = "podCIDRs")]
     pub pod_cidrs: Box<[Box<str>]>,
-    /// By which name the provider of its machine knows it.
     #[serde(rename = "providerID")]
     pub provider_id: Box<str>,
 }
 
-/// See [`Node`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "WrittenStatus")]
 pub struct NodeStatus {
-    /// What pods can have of it.
     pub allocatable: Arc<ResourceList>,
     /// Whether `capacity` has extended resources that `allocatable` lacks.
     pub has_unallocatable: bool,
-    /// Whether it is ready, and under which pressure.
     pub conditions: Box<[Condition]>,
-    /// When it said last whether it is ready, by its own clock.
+    /// That of the `Ready` condition, by the node's own clock.
     pub last_heartbeat_time: Option<Timestamp>,
-    /// How it is reached.
     pub addresses: Box<[NodeAddress]>,
-    /// The images that it has, those that many nodes have alike once.
+    /// Interned, since many nodes have the same.
     pub images: Box<[Arc<ContainerImage>]>,
 }
 
@@ -88,7 +76,6 @@ impl From<WrittenStatus> for NodeStatus {
     }
 }
 
-/// One way to reach a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct NodeAddress {
@@ -99,11 +86,9 @@ pub struct NodeAddress {
     pub address: Box<str>,
 }
 
-/// Keeps pods away from a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Taint {
-    /// Its name.
     #[serde(deserialize_with = "name")]
     pub key: Arc<str>,
     /// Its value, often empty.
@@ -112,7 +97,7 @@ pub struct Taint {
     /// `NoSchedule`, `PreferNoSchedule` or `NoExecute`.
     #[serde(deserialize_with = "name")]
     pub effect: Arc<str>,
-    /// When it came, for `NoExecute`.
+    /// Set for `NoExecute`.
     pub time_added: Option<Timestamp>,
 }
 
@@ -120,10 +105,9 @@ pub struct Taint {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerImage {
-    /// All that it is called; a node may know no name of one.
+    /// May be empty.
     #[serde(deserialize_with = "made")]
     pub names: Vec<Box<str>>,
-    /// Its size.
     pub size_bytes: i64,
 }
 
@@ -135,7 +119,6 @@ impl Node {
         condition(&self.status.conditions, kind)
     }
 
-    /// Whether it runs pods.
     pub fn is_ready(&self) -> bool {
         self.condition("Ready").is_some_and(Condition::is_true)
     }

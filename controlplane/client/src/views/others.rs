@@ -1,6 +1,4 @@
-//! Kinds of which little is read.
-//!
-//! Owns [`Lease`], [`Secret`], [`ResourceQuota`], and [`Partial`], of which nothing is read but the metadata.
+//! Small views: Leases, Secrets, ResourceQuotas, and metadata-only objects.
 //!
 //! Source: k8s.io/api `coordination/v1`, `core/v1`; k8s.io/apimachinery `apis/meta/v1` (`PartialObjectMetadata`).
 
@@ -16,61 +14,47 @@ use crate::interned::name;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Partial {
-    /// What all objects have.
     pub metadata: Metadata,
 }
 
-/// Who holds something, and since when: a lead, or a node's sign of life.
+/// A leader lease or a node's heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Lease {
-    /// What all objects have.
     pub metadata: Metadata,
-    /// Who, and since when.
     pub spec: LeaseSpec,
 }
 
-/// See [`Lease`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LeaseSpec {
-    /// Who; empty for nobody.
+    /// Empty if there is no holder.
     pub holder_identity: Box<str>,
-    /// How long it is good for without being renewed.
     pub lease_duration_seconds: u32,
-    /// Since when the holder has it.
     pub acquire_time: Option<Timestamp>,
-    /// When it was renewed last.
     pub renew_time: Option<Timestamp>,
-    /// How often it went from one to another.
     pub lease_transitions: u32,
 }
 
-/// A Secret without what is secret.
+/// A Secret without its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Secret {
-    /// What all objects have.
     pub metadata: Metadata,
-    /// What it is for.
     #[serde(rename = "type", deserialize_with = "name")]
     pub kind: Arc<str>,
 }
 
-/// How much the objects of a namespace may take.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct ResourceQuota {
-    /// What all objects have.
     pub metadata: Metadata,
-    /// What is wanted.
     pub spec: ResourceQuotaSpec,
 }
 
-/// See [`ResourceQuota`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct ResourceQuotaSpec {
-    /// Quantities as they were written, by what they limit.
+    /// Unparsed quantities, by resource name.
     pub hard: Labels,
 }

@@ -1,6 +1,4 @@
-//! Parts that objects of several kinds have.
-//!
-//! Owns [`Condition`], [`ResourceList`], and how label selectors are read.
+//! Types that several views share: conditions, resource lists and label selectors.
 //!
 //! Source: k8s.io/api `core/v1`, k8s.io/apimachinery `apis/meta/v1`.
 
@@ -15,12 +13,11 @@ use serde::{Deserialize, Deserializer};
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name};
 
-/// A condition of an object's status, without its message. What thousands of objects say alike is shared.
+/// A status condition without its message. Type, status and reason are interned together.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(from = "Written")]
 pub struct Condition {
     state: Arc<State>,
-    /// Since when it is so.
     pub last_transition_time: Option<Timestamp>,
 }
 
@@ -33,7 +30,7 @@ struct State {
 
 interned!(State, Selector, ResourceList);
 
-/// A condition as it is written.
+/// A condition in its JSON form.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Written {
@@ -45,7 +42,7 @@ pub(super) struct Written {
     reason: Arc<str>,
     #[serde(default)]
     last_transition_time: Option<Timestamp>,
-    /// When a node said so last; others have none.
+    /// Only in node conditions.
     #[serde(default)]
     pub(super) last_heartbeat_time: Option<Timestamp>,
 }
@@ -67,7 +64,6 @@ impl Condition {
         &self.state.status
     }
 
-    /// Why, in one word.
     pub fn reason(&self) -> &str {
         &self.state.reason
     }
@@ -78,7 +74,7 @@ impl Condition {
     }
 }
 
-/// A list that may be null: Go writes one so that is empty, unless it leaves it out.
+/// Decodes a list that may be null, as Go writes an empty one without `omitempty`.
 pub(super) fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Box<[T]>, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }

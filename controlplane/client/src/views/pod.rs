@@ -1,8 +1,8 @@
 //! Pods.
 //!
 //! # Invariants
-//! - What the template of a controller says is shared by all pods made from it ([`PodSpec`]).
-//! - What differs between them is beside it, so a pod takes some hundred bytes.
+//! - Pods of one template share one interned [`PodSpec`].
+//! - Per-pod fields are outside it, so a pod takes some hundred bytes.
 //!
 //! Source: k8s.io/api `core/v1`.
 
@@ -23,104 +23,80 @@ use crate::interned::{intern, interned, name};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Written")]
 pub struct Pod {
-    /// What all objects have.
     pub metadata: Metadata,
     /// What does not differ between the pods of a template.
     pub spec: Arc<PodSpec>,
-    /// Where it may run and where it would rather. Beside the spec, since each pod of a DaemonSet names its node here.
+    /// Outside the spec, since each pod of a DaemonSet names its node here.
     pub affinity: Option<Arc<Affinity>>,
     /// The PersistentVolumeClaims that it mounts. Beside the spec, since each pod of a StatefulSet has its own.
     pub claims: Arc<Vec<Claim>>,
     /// Its node, once it has one.
     pub node_name: Option<Arc<str>>,
-    /// The name that it has in DNS, if it has one.
     pub hostname: Option<Arc<str>>,
-    /// What its node and others say of it.
     pub status: PodStatus,
 }
 
-/// See [`Pod`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodStatus {
-    /// How far it is.
     pub phase: PodPhase,
     /// Why, in one word, such as `Evicted`.
     pub reason: Option<Arc<str>>,
-    /// Whether it is ready, scheduled, and so on.
     pub conditions: Box<[Condition]>,
     /// Its addresses, that of the first family first.
     pub pod_ips: Box<[IpAddr]>,
     /// When its node accepted it.
     pub start_time: Option<Timestamp>,
-    /// The node on which others make room for it.
     pub nominated_node_name: Option<Arc<str>>,
-    /// How often one of its containers has begun again at most, and one of those that begin before them and stay.
+    /// The highest restart count among the regular containers, and among the sidecars.
     pub restarts: [u32; 2],
-    /// What its containers were given, by their names; differs from the spec while a resize is under way.
+    /// Allocated and actual resources; they differ from the spec during a resize.
     pub given: Arc<Vec<GivenResources>>,
 }
 
-/// How far a pod is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 pub enum PodPhase {
-    /// Some container has not begun yet, or it has no node.
     #[default]
     Pending,
-    /// All containers have begun.
     Running,
-    /// All have ended well.
     Succeeded,
-    /// All have ended, and some not well.
     Failed,
-    /// Its node is silent.
     #[serde(other)]
     Unknown,
 }
 
-/// What the template of a pod says, as far as it matters to whoever does not run it.
+/// The part of a pod's spec that controllers and the scheduler read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodSpec {
-    /// What runs.
     pub containers: Vec<Container>,
-    /// What runs before, one after the other; those that stay have the restart policy `Always`.
+    /// Sidecars have the restart policy `Always`.
     pub init_containers: Vec<Container>,
-    /// What it takes besides its containers.
     pub overhead: ResourceList,
-    /// What the pod as a whole asks for.
+    /// Pod-level resources.
     pub resources: Requirements,
     /// Labels that its node must have.
     pub node_selector: Labels,
-    /// Taints that it bears.
     pub tolerations: Vec<Toleration>,
-    /// How pods like it are to be spread.
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
-    /// Higher ones go first.
     pub priority: i32,
-    /// `Never`, or whatever means that others may have to go for it.
+    /// Anything but `Never` allows preemption.
     #[serde(deserialize_with = "name")]
     pub preemption_policy: Arc<str>,
-    /// Who is to find a node for it.
     #[serde(deserialize_with = "name")]
     pub scheduler_name: Arc<str>,
-    /// What has to happen before that is looked for.
     pub scheduling_gates: Vec<Gate>,
     /// Conditions that must hold before it is ready.
     pub readiness_gates: Vec<ReadinessGate>,
     /// `Always`, `OnFailure` or `Never`.
     #[serde(deserialize_with = "name")]
     pub restart_policy: Arc<str>,
-    /// Whom it runs as in the cluster.
     #[serde(deserialize_with = "name")]
     pub service_account_name: Arc<str>,
     /// The domain of its name in DNS: that of a headless service.
     #[serde(deserialize_with = "name")]
     pub subdomain: Arc<str>,
-    /// Whether it has its node's addresses and ports.
     pub host_network: bool,
-    /// How many seconds it may take to stop.
     pub termination_grace_period_seconds: Option<u64>,
-    /// How many seconds it may run.
     pub active_deadline_seconds: Option<i64>,
     /// Devices that it uses.
     pub resource_claims: Vec<ResourceClaim>,
@@ -129,59 +105,48 @@ pub struct PodSpec {
     pub image_volumes: Vec<Box<str>>,
 }
 
-/// One container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Container {
     /// Unique in its pod.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
-    /// What it runs.
     #[serde(deserialize_with = "name")]
     pub image: Arc<str>,
-    /// Where it listens.
     pub ports: Vec<ContainerPort>,
-    /// What it asks for.
     pub resources: Requirements,
     /// Empty for that of the pod.
     #[serde(deserialize_with = "name")]
     pub restart_policy: Arc<str>,
 }
 
-/// A port of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerPort {
-    /// Services may name it so.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
-    /// Its number.
     pub container_port: u16,
     /// `TCP`, `UDP` or `SCTP`.
     #[serde(deserialize_with = "name")]
     pub protocol: Arc<str>,
-    /// A port of the node that leads to it; 0 for none.
+    /// 0 for none.
     pub host_port: u16,
-    /// The address of the node at which it does; empty for all.
+    /// Empty for all addresses.
     #[serde(rename = "hostIP", deserialize_with = "name")]
     pub host_ip: Arc<str>,
 }
 
-/// What somebody asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default)]
 pub struct Requirements {
-    /// What there must be.
     pub requests: ResourceList,
-    /// What it may take at most.
     pub limits: ResourceList,
 }
 
-/// What a container was given.
+/// The resources in a container's status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct GivenResources {
-    /// Its name.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
     /// What its node has set aside.
@@ -190,10 +155,8 @@ pub struct GivenResources {
     pub resources: Option<Requirements>,
 }
 
-/// A reason not to look for a node yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 pub struct Gate {
-    /// Its name.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
 }
@@ -202,7 +165,6 @@ pub struct Gate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReadinessGate {
-    /// Its type.
     #[serde(deserialize_with = "name")]
     pub condition_type: Arc<str>,
 }
@@ -211,31 +173,27 @@ pub struct ReadinessGate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ResourceClaim {
-    /// What containers call it.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
-    /// The claim, if it is there already.
     pub resource_claim_name: Option<Arc<str>>,
-    /// That from which it is made.
     pub resource_claim_template_name: Option<Arc<str>>,
 }
 
 /// A PersistentVolumeClaim that a pod mounts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Claim {
-    /// Its name.
     pub name: Arc<str>,
-    /// Whether it was made for this pod, and goes with it.
+    /// Whether it belongs to a generic ephemeral volume, and is deleted with the pod.
     pub is_ephemeral: bool,
 }
 
 impl Pod {
-    /// Whether all its containers have ended for good.
+    /// Whether the phase is `Succeeded` or `Failed`.
     pub fn has_ended(&self) -> bool {
         matches!(self.status.phase, PodPhase::Succeeded | PodPhase::Failed)
     }
 
-    /// Whether it counts as one that runs or will: it has not ended and stays.
+    /// Whether the pod is neither terminal nor terminating.
     pub fn is_active(&self) -> bool {
         !self.has_ended() && !self.metadata.is_deleting()
     }
@@ -253,7 +211,6 @@ impl Pod {
         condition(&self.status.conditions, kind)
     }
 
-    /// Whether it takes requests.
     pub fn is_ready(&self) -> bool {
         self.condition("Ready").is_some_and(Condition::is_true)
     }
@@ -279,7 +236,7 @@ struct Written {
     status: Status,
 }
 
-/// A spec, apart from what differs between the pods of a template.
+/// A spec, split into per-pod and shared fields.
 #[derive(Default)]
 struct Spec {
     own: Own,
@@ -294,7 +251,7 @@ struct Own {
     hostname: Name,
 }
 
-/// A text that is shared, if it is there and not empty.
+/// An interned string; empty means absent.
 #[derive(Default, Deserialize)]
 #[serde(transparent)]
 struct Name(#[serde(deserialize_with = "name")] Arc<str>);
@@ -379,7 +336,7 @@ impl<'de> Deserialize<'de> for Spec {
     }
 }
 
-/// The entries of a map that are no one pod's own; those are read on the way.
+/// Yields the shared fields of a spec, and collects the per-pod ones on the way.
 struct Others<'a, A> {
     map: A,
     own: &'a mut Own,

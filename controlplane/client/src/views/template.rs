@@ -1,9 +1,9 @@
-//! Templates of pods, for whoever has to know whether two mean the same.
+//! Pod templates, reduced to their labels and a digest for comparison.
 //!
 //! # Invariants
-//! - A template is summed up while it is read and not kept: a Deployment has eleven of them, and whoever makes a pod reads the
-//!   whole object. Equal are those with the same fields, whatever their order, and with the same quantities, however they are
-//!   written.
+//! - A template is hashed while it is decoded, not cached: a Deployment has eleven of them, and pod creation reads the full
+//!   object.
+//! - Equality ignores the order of fields and the spelling of quantities.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/util` (`EqualIgnoreHash`).
 
@@ -24,14 +24,13 @@ const HASH_LABEL: &str = "pod-template-hash";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Written")]
 pub struct PodTemplate {
-    /// What its pods are labelled with.
     pub labels: Arc<Labels>,
-    /// Sums up everything else.
+    /// A digest of all other fields.
     rest: u64,
 }
 
 impl PodTemplate {
-    /// Whether two say the same, but for the label that a Deployment gives the pods of each of its ReplicaSets.
+    /// Whether two templates are equal apart from the label `pod-template-hash`.
     pub fn is_same_without_hash(&self, other: &PodTemplate) -> bool {
         let own = |template: &PodTemplate| -> Labels {
             template.labels.iter().filter(|(name, _)| *name != HASH_LABEL).collect()
@@ -62,7 +61,7 @@ impl From<Written> for PodTemplate {
     }
 }
 
-/// Sums up a value; 0 for one that is absent or null.
+/// The hash of a value; 0 if it is absent or null.
 #[derive(Clone, Copy, Default)]
 struct Digest(u64);
 

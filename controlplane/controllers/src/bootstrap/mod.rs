@@ -1,6 +1,4 @@
-//! Tokens with which nodes join.
-//!
-//! Owns [`BootstrapSigner`], which lets them trust what the cluster says of itself, and [`TokenCleaner`].
+//! Controllers for bootstrap tokens, with which nodes join.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/bootstrap`.
 
@@ -19,13 +17,13 @@ use crate::data;
 const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 
-/// When a token ends: never, or at a time; one whose end cannot be read has ended.
+/// A token's expiration, if it has one; a malformed one counts as expired.
 fn end(secret: &Value) -> Option<Timestamp> {
     let end = data::text(&secret["data"]["expiration"]);
     (!end.is_empty()).then(|| Timestamp::parse(&end).unwrap_or(Timestamp::from_seconds(0)))
 }
 
-/// Whether an object has such a token, by its name.
+/// Whether an object is a bootstrap token Secret, by its name.
 fn is_token(resource: &Resource, object: &Metadata) -> bool {
     resource.is("", "secrets")
         && *object.namespace == *"kube-system"

@@ -1,6 +1,4 @@
-//! Signs what the cluster says of itself with the tokens of nodes that are to join, so that they can trust it.
-//!
-//! Owns [`BootstrapSigner`], the signatures in the ConfigMap `cluster-info`.
+//! Signs the ConfigMap `cluster-info` with each bootstrap token, so that joining nodes can trust it.
 //!
 //! # Invariants
 //! - Each token that may sign has its signature there and no other has.
@@ -21,7 +19,7 @@ use super::{SECRETS, TYPE, end, is_token};
 use crate::{Context, data};
 
 const MAP: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
-/// Before the id of the token in the name of its signature.
+/// The prefix of a signature's key; the token id follows.
 const SIGNATURE: &str = "jws-kubeconfig-";
 
 pub(crate) struct BootstrapSigner {
@@ -75,7 +73,7 @@ impl BootstrapSigner {
     }
 }
 
-/// A signature (JWS, HS256) without the content.
+/// A detached JWS (HS256).
 fn signature(content: &str, id: &str, secret: &str) -> String {
     let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
     let header = encode(json!({ "alg": "HS256", "kid": id }).to_string().as_bytes());

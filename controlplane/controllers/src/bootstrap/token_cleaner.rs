@@ -1,4 +1,4 @@
-//! Deletes tokens with which nodes join, when their time is over.
+//! Deletes expired bootstrap tokens.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/bootstrap/tokencleaner.go`, k8s.io/cluster-bootstrap `util/secrets`.
 

@@ -1,8 +1,7 @@
-//! Approves the requests of nodes.
+//! Approves the CertificateSigningRequests of kubelets.
 //!
 //! # Invariants
-//! - Only a certificate with which a node's agent is a client of the API is approved, and only if the roles let who asks have
-//!   one.
+//! - Only kubelet client certificates are approved, and only if a SubjectAccessReview allows the requester.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates/approver/sarapprove.go`.
 
@@ -59,7 +58,7 @@ impl CsrApproving {
         )))
     }
 
-    /// Whether who asks for a certificate may have it without anybody's word.
+    /// Whether the requester is authorized for automatic approval.
     async fn may(&self, spec: &Value, right: &str) -> Result<bool, ApiError> {
         let mut review = json!({
             "apiVersion": "authorization.k8s.io/v1",

@@ -1,8 +1,6 @@
-//! Deletes requests for certificates that are of no use any more.
+//! Deletes old CertificateSigningRequests, once an hour.
 //!
-//! # Invariants
-//! - Once an hour.
-//! - What was decided stays for an hour, what nobody looked at for a day.
+//! Issued, denied and failed requests stay for an hour, pending ones for a day.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates/cleaner/cleaner.go`.
 
@@ -40,14 +38,13 @@ impl CsrCleaner {
             let name = request["metadata"]["name"].as_str().unwrap_or_default();
             let done = self.client.delete(&format!("{REQUESTS}/{name}"), &DeleteOptions::default()).await;
             if let Err(error) = done {
-                tracing::warn!(name, %error, "cannot delete an old request for a certificate");
+                tracing::warn!(name, %error, "cannot delete expired CertificateSigningRequest");
             }
         }
         Ok(())
     }
 }
 
-/// Whether nobody needs a request any more.
 fn is_over(request: &Value, now: Timestamp) -> bool {
     let is_older = |time: &Value, than: Duration| {
         time.as_str().and_then(Timestamp::parse).is_some_and(|since| now.since(since) > than)
@@ -82,7 +79,7 @@ impl Controller for CsrCleaner {
         Box::pin(async {
             loop {
                 if let Err(error) = self.clean().await {
-                    tracing::warn!(%error, "cannot look for old requests for certificates");
+                    tracing::warn!(%error, "cannot list CertificateSigningRequests");
                 }
                 self.clock.sleep(EVERY).await;
             }

@@ -1,9 +1,7 @@
-//! Certificates for who asks the cluster for one.
-//!
-//! Owns [`CsrApproving`] and [`CsrSigning`], which look at a request whenever it changes, and [`CsrCleaner`].
+//! Controllers that approve, sign and clean up CertificateSigningRequests.
 //!
 //! # Invariants
-//! - Nothing is signed that nobody approved.
+//! - Only approved requests are signed.
 //! - A request that has its certificate is left alone.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates`.
@@ -28,7 +26,6 @@ const WORKERS: usize = 5;
 const GROUP: &str = "certificates.k8s.io";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
-/// Requests that are to be looked at.
 struct Requests {
     client: Client,
     /// By name.
@@ -57,7 +54,6 @@ fn is_watched(resource: &Resource) -> bool {
     resource.is(GROUP, "certificatesigningrequests")
 }
 
-/// Why a request has to be looked at again.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
@@ -72,7 +68,6 @@ fn condition<'a>(request: &'a Value, kind: &str) -> Option<&'a Value> {
     conditions.find(|condition| condition["type"] == kind)
 }
 
-/// Adds a condition.
 fn note(request: &mut Value, condition: Value) {
     if !request["status"]["conditions"].is_array() {
         request["status"]["conditions"] = json!([]);
@@ -80,7 +75,6 @@ fn note(request: &mut Value, condition: Value) {
     request["status"]["conditions"].as_array_mut().expect("it was made one").push(condition);
 }
 
-/// What is asked for.
 fn asked(request: &Value) -> Result<Request, Error> {
     Request::read(&data::bytes(&request["spec"]["request"])).map_err(|why| {
         let name = request["metadata"]["name"].as_str().unwrap_or_default();

@@ -1,9 +1,7 @@
-//! Signs what was approved.
-//!
-//! Owns [`CsrSigning`], for the four signers that every cluster has.
+//! Signs approved CertificateSigningRequests for the four built-in signers.
 //!
 //! # Invariants
-//! - A request that is not what its signer is for fails for good, with upstream's reason.
+//! - A request that fails its signer's validation is marked `Failed`, with upstream's reason.
 //! - No certificate lives longer than a year.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates/signer/signer.go`.
@@ -102,7 +100,7 @@ impl Controller for CsrSigning {
     }
 }
 
-/// What is wrong with the usages of a client's certificate.
+/// The error message, if the usages do not fit a client certificate.
 fn fault_of_usages(usages: &[String]) -> Option<String> {
     let allowed = ["digital signature", "key encipherment", "client auth"];
     if let Some(other) = usages.iter().find(|usage| !allowed.contains(&usage.as_str())) {

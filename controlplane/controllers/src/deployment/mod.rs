@@ -1,11 +1,11 @@
-//! Replaces the pods of Deployments by those of a new template, ReplicaSet by ReplicaSet.
+//! The Deployment controller: rolls out a pod template through ReplicaSets.
 //!
-//! The decisions are pure: which ReplicaSet is the new one ([`sets`]), the next sizes in a rollout ([`rolling`]) and when the
-//! whole gets another size ([`scale`]), annotations and numbers ([`revision`]), what people are told ([`status`]).
+//! The decisions are pure: the new ReplicaSet ([`replica_sets`]), rolling updates ([`rolling`]), scaling ([`scale`]), annotations
+//! and revisions ([`revision`]), status and conditions ([`status`]).
 //!
 //! # Invariants
-//! - A ReplicaSet is changed only as it was seen, and only by a cache that has everything written before. One turn makes one
-//!   step; the events of what it wrote give the next.
+//! - A ReplicaSet is updated only at its cached resource version, and only once the cache has all earlier writes.
+//! - One sync makes one step; the events of its writes trigger the next.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment`.
 
@@ -50,32 +50,32 @@ pub(crate) struct DeploymentController {
     pods: Cache<Pod>,
     orphans: Orphans,
     written: ConsistencyStore<ReplicaSet>,
-    /// By ReplicaSet, the annotations of its Deployment that it is known to have, summed up.
+    /// By ReplicaSet, a hash of the Deployment's annotations that it is known to have.
     annotated: Mutex<HashMap<Uid, u64>>,
     queue: WorkQueue<NamespacedName>,
 }
 
-/// A Deployment as it was read for one turn, and what is to be written into it at the end.
+/// The Deployment as read for one sync, and the status to write at its end.
 struct Turn {
     whole: Value,
     deployment: Deployment,
     status: DeploymentStatus,
 }
 
-/// Whether a turn can go on after a step.
+/// The outcome of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// There was nothing to do.
     Nothing,
     /// Something was written.
     Done,
-    /// Something has to be seen first.
+    /// The cache has to catch up first.
     Waits,
 }
 
 impl Turn {
     fn new(whole: Value) -> Result<Turn, ApiError> {
-        let unreadable = |error| ApiError::new(format!("a Deployment cannot be read: {error}"));
+        let unreadable = |error| ApiError::new(format!("cannot decode Deployment: {error}"));
         let deployment = Deployment::deserialize(&whole).map_err(unreadable)?;
         let status = match &whole["status"] {
             Value::Null => DeploymentStatus::default(),
@@ -84,7 +84,7 @@ impl Turn {
         Ok(Turn { whole, deployment, status })
     }
 
-    /// Copies the number of the new ReplicaSet.
+    /// Copies the revision of the new ReplicaSet.
     fn number(&mut self, revision: &str) {
         self.whole["metadata"]["annotations"][REVISION] = revision.into();
     }
@@ -109,7 +109,6 @@ impl DeploymentController {
 
     async fn reconcile(&self, key: NamespacedName) -> Result<(), ApiError> {
         match self.sync(&key).await {
-            // Nothing can be made there any more, and nothing has to be.
             Err(error) if error.is_namespace_terminating() => Ok(()),
             Ok(Step::Waits) => {
                 self.queue.add_after(key, RECHECKED_AFTER);
@@ -139,12 +138,12 @@ impl DeploymentController {
         let now = self.clock.now();
         let Turn { deployment, status, .. } = &mut turn;
         status.note_pause(deployment, now);
-        // A number or an annotation first: whoever looks for the newest revision finds it before its pods.
+        // Revision and annotations first, so that clients see the newest revision before its pods.
         match self.annotate(&mut turn, &sets, &selector).await? {
             Step::Nothing => {}
             step => return Ok(step),
         }
-        // Which revision was the last is known once the newest has its number.
+        // The previous revision is known only once the new ReplicaSet has its own.
         if !turn.deployment.spec.paused && sets.new.is_some() && turn.rollback_to().is_some() {
             return self.roll_back(turn, &sets).await;
         }
@@ -208,7 +207,7 @@ impl DeploymentController {
         sets.old.iter().any(has_pods)
     }
 
-    /// Says that a Deployment which selects everything does nothing.
+    /// Warns about a Deployment that selects all pods, and does nothing else for it.
     async fn refuse(&self, mut turn: Turn) -> Result<Step, ApiError> {
         let message = "This deployment is selecting all pods. A non-empty selector is required.";
         self.events.event(&turn.whole, EventType::Warning, "SelectingAll", message).await;
@@ -216,7 +215,7 @@ impl DeploymentController {
         self.write(turn).await
     }
 
-    /// Keeps annotations and number of the new ReplicaSet up to date, and copies the number.
+    /// Syncs the new ReplicaSet's annotations and revision, and copies the revision to the Deployment.
     async fn annotate(&self, turn: &mut Turn, sets: &Sets, selector: &Selector) -> Result<Step, ApiError> {
         let Some(new) = &sets.new else { return Ok(Step::Nothing) };
         let mut hasher = DefaultHasher::new();
@@ -249,7 +248,7 @@ impl DeploymentController {
         Ok(Step::Nothing)
     }
 
-    /// Makes a ReplicaSet for the template; none if one of its name has to be seen first.
+    /// Creates the new ReplicaSet; none if the cache has to catch up first.
     async fn create(
         &self,
         turn: &mut Turn,
@@ -295,7 +294,7 @@ impl DeploymentController {
                 self.wrote(deployment, &there)?;
                 return Ok(None);
             }
-            // The next one has another name.
+            // A hash collision: the next attempt gets another name.
             *status.collision_count.get_or_insert(0) += 1;
         } else {
             let message = format!("Failed to create new replica set \"{name}\": {error}");
@@ -307,7 +306,7 @@ impl DeploymentController {
         Err(error)
     }
 
-    /// Gives ReplicaSets other sizes.
+    /// Scales ReplicaSets.
     async fn resize(&self, turn: &Turn, resizes: Vec<Resize>, selector: &Selector) -> Result<Step, ApiError> {
         if resizes.is_empty() {
             return Ok(Step::Nothing);
@@ -338,7 +337,7 @@ impl DeploymentController {
         Ok(Step::Done)
     }
 
-    /// Deletes the oldest ReplicaSets without pods, as many as are too many.
+    /// Deletes the oldest empty ReplicaSets beyond `revisionHistoryLimit`.
     async fn clean_up(&self, turn: &Turn, sets: &Sets, selector: &Selector) -> Result<(), ApiError> {
         let limit = turn.deployment.spec.revision_history_limit.filter(|limit| *limit != i32::MAX);
         let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return Ok(()) };
@@ -355,7 +354,7 @@ impl DeploymentController {
         }
         for set in unused {
             let Metadata { namespace, name, uid, resource_version, .. } = &set.metadata;
-            // Only as it was seen: somebody may be about to give it pods.
+            // With preconditions: it may be about to be scaled up.
             let options = DeleteOptions {
                 uid: Some(uid.clone()),
                 resource_version: Some(*resource_version),
@@ -407,7 +406,7 @@ impl DeploymentController {
         Ok(Step::Done)
     }
 
-    /// Writes what the ReplicaSets say, and in a rollout how it goes.
+    /// Writes the status that follows from the ReplicaSets, with the progress of a rollout.
     async fn finish(&self, mut turn: Turn, sets: &Sets, is_rollout: bool) -> Result<Step, ApiError> {
         let now = self.clock.now();
         turn.status = match is_rollout {
@@ -423,7 +422,7 @@ impl DeploymentController {
         self.write(turn).await
     }
 
-    /// Says of the whole what a ReplicaSet says of itself: that it cannot make or delete pods.
+    /// Copies a ReplicaSet's `ReplicaFailure` condition to the Deployment.
     async fn copy_failure(&self, status: &mut DeploymentStatus, sets: &Sets) -> Result<(), ApiError> {
         let failure = |set: &Arc<ReplicaSet>| {
             let failure = condition(&set.status.conditions, status::FAILURE)?;
@@ -443,7 +442,7 @@ impl DeploymentController {
         Ok(())
     }
 
-    /// Writes status and number of a Deployment, if they are other than they were read.
+    /// Writes the status and revision of a Deployment, if they changed.
     async fn write(&self, mut turn: Turn) -> Result<Step, ApiError> {
         let was = DeploymentStatus::deserialize(&turn.whole["status"]).unwrap_or_default();
         let number = turn.whole["metadata"]["annotations"][REVISION].as_str();
@@ -457,7 +456,7 @@ impl DeploymentController {
         Ok(Step::Done)
     }
 
-    /// A ReplicaSet whole, if it still is as it was seen; if not, its next event is on the way.
+    /// The full ReplicaSet, if it still has the cached resource version; if not, its next event is on the way.
     async fn whole(&self, set: &ReplicaSet) -> Result<Option<Value>, ApiError> {
         let Metadata { namespace, name, resource_version, .. } = &set.metadata;
         let found: Option<Value> = self.client.find(&ReplicaSet::path(namespace, name)).await?;
@@ -474,16 +473,16 @@ impl DeploymentController {
         Ok(updated)
     }
 
-    /// Remembers that a ReplicaSet was written; gives it as it is then.
+    /// Records a write in the consistency store; returns the decoded ReplicaSet.
     fn wrote(&self, deployment: &Deployment, set: &Value) -> Result<Arc<ReplicaSet>, ApiError> {
-        let unreadable = |error| ApiError::new(format!("a ReplicaSet cannot be read: {error}"));
+        let unreadable = |error| ApiError::new(format!("cannot decode ReplicaSet: {error}"));
         let set = ReplicaSet::deserialize(set).map_err(unreadable)?;
         let write = Write::Applied(Arc::clone(&set.metadata.name), set.metadata.resource_version);
         self.written.wrote(&deployment.metadata.uid, write);
         Ok(Arc::new(set))
     }
 
-    /// The Deployment that a reference means.
+    /// Resolves a controller reference.
     fn owner(&self, namespace: &str, owner: &OwnerReference) -> Option<Arc<Deployment>> {
         let found = self.deployments.get(namespace, &owner.name)?;
         Some(found).filter(|found| *owner.kind == *"Deployment" && found.metadata.uid == owner.uid)
@@ -515,7 +514,7 @@ impl DeploymentController {
         matched.for_each(|deployment| self.queue.add(deployment.metadata.key()));
     }
 
-    /// A pod is gone, for which a new one may have waited.
+    /// A `Recreate` rollout may have waited for this deletion.
     fn on_pod_deleted(&self, pod: &Pod) {
         let namespace = &pod.metadata.namespace;
         let Some(owner) = pod.metadata.controller().filter(|owner| *owner.kind == *"ReplicaSet") else {

@@ -1,11 +1,10 @@
-//! What a ReplicaSet has from its Deployment: name, labels, annotations and number.
-//!
-//! Owns [`replica_set`], a new one, and [`annotate`], which keeps the annotations of one up to date.
+//! Name, labels, annotations and revision of a Deployment's ReplicaSets.
 //!
 //! # Invariants
 //! - Pure.
-//! - The name follows from the template, so that a ReplicaSet is made once, however often that is tried. Its hash is not
-//!   upstream's, which is one of Go structures and another in each version; nothing compares by it.
+//! - The name follows from the template, so creation is idempotent.
+//!
+//! The hash is not upstream's, which hashes Go structs and differs between versions; nothing compares by it.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/sync.go` (`getNewReplicaSet`), `util/deployment_util.go`
 //! (`SetNewReplicaSetAnnotations`).
@@ -16,14 +15,14 @@ use serde_json::{Map, Value, json};
 use super::sets::{DESIRED_REPLICAS, Limits, MAX_REPLICAS, REVISION};
 
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
-/// The numbers that a ReplicaSet had before.
+/// The earlier revisions of a ReplicaSet.
 const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
 /// Asks for the template of an older revision, as clients of older versions do.
 pub(super) const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
-/// As long as the list of those numbers may be.
+/// The longest revision history, in bytes.
 const HISTORY_MAX: usize = 2000;
 const NAME_MAX: usize = 253;
-/// What an object and those made from it do not have in common.
+/// Annotations that are not copied between a Deployment and its ReplicaSets.
 const OWN: [&str; 6] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
@@ -38,7 +37,7 @@ pub(super) fn common(annotations: &Value) -> impl Iterator<Item = (&String, &Val
     annotations.as_object().into_iter().flatten().filter(|(name, _)| !OWN.contains(&name.as_str()))
 }
 
-/// Gives a ReplicaSet the annotations of its Deployment, and its number if that is too low; tells whether anything has changed.
+/// Copies the Deployment's annotations and raises the revision; returns whether anything changed.
 pub(super) fn annotate(set: &mut Map<String, Value>, deployment: &Value, revision: i64) -> bool {
     let mut is_changed = false;
     for (name, value) in common(deployment) {
@@ -68,7 +67,7 @@ pub(super) fn annotate(set: &mut Map<String, Value>, deployment: &Value, revisio
     true
 }
 
-/// A list of numbers with another one; the oldest are forgotten where it grows too long.
+/// Appends a revision to the history, dropping the oldest if it grows too long.
 fn remembered(history: &str, number: &str) -> Option<String> {
     if history.is_empty() {
         return Some(number.to_owned());
@@ -137,7 +136,7 @@ pub(super) fn restore(deployment: &mut Value, set: &Value) {
     deployment["metadata"]["annotations"] = own.chain(restored).collect::<Map<_, _>>().into();
 }
 
-/// A short text for a template and the number of names that were taken: FNV-1a of its JSON, whose fields are sorted.
+/// The `pod-template-hash`: FNV-1a of the template's JSON, whose fields are sorted, and the collision count.
 fn template_hash(template: &Value, collisions: Option<i32>) -> String {
     const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     let mut text = template.to_string().into_bytes();

@@ -2,8 +2,7 @@
 //!
 //! # Invariants
 //! - Pure.
-//! - The sizes together never exceed what is wanted by more than the surge, and nothing is taken that is available beyond what
-//!   may be missing.
+//! - Total replicas stay within `maxSurge`, and available pods are removed only within `maxUnavailable`.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/rolling.go`.
 
@@ -43,7 +42,7 @@ fn shrink(limits: Limits, sets: &Sets, new: &Arc<ReplicaSet>) -> Vec<Resize> {
         resizes.push(Resize { set: Arc::clone(set), from: *size, to: *size - count });
         *size -= count;
     };
-    // Pods that are not available go first: nobody misses them, and they could hold everything up.
+    // Unhealthy replicas first: that costs no availability, and they could block the rollout.
     let mut left = most;
     for (set, size) in &mut old {
         let unhealthy = *size - set.status.available_replicas;

@@ -1,10 +1,10 @@
-//! A Deployment that is to have another size while its pods are being replaced.
+//! Scaling a Deployment, proportionally during a rollout.
 //!
 //! # Invariants
 //! - Pure.
-//! - Each ReplicaSet keeps its share of the whole, so that a rollout goes on from where it was. Whatever is a scaling event is
-//!   none any more once the sizes are written: upstream leaves an old annotation where only that is wrong, and such a rollout
-//!   never goes on.
+//! - Each ReplicaSet keeps its share of the total, so that a rollout continues from where it was.
+//! - Writing the result ends the scaling event. Upstream leaves a stale annotation where only that is wrong, and such a rollout
+//!   stalls.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/sync.go` (`scale`, `isScalingEvent`).
 
@@ -24,7 +24,7 @@ fn is_behind(deployment: &Deployment, set: &ReplicaSet) -> bool {
     count(set, DESIRED_REPLICAS).is_some_and(|desired| desired != deployment.spec.replicas)
 }
 
-/// The sizes that change, and the annotations that are behind.
+/// The ReplicaSets whose replicas or size annotations must change.
 pub(super) fn scale(deployment: &Deployment, sets: &Sets) -> Vec<Resize> {
     let (limits, active) = (Limits::new(deployment), sets.active());
     let sizes: Vec<Resize> = match active[..] {

@@ -1,9 +1,4 @@
-//! The ReplicaSets of a Deployment, and how many pods each is to have.
-//!
-//! Owns [`Sets`], which of them is the new one, [`Limits`] of a rollout, and [`Resize`], what is to become of one.
-//!
-//! # Invariants
-//! - Pure.
+//! The new and old ReplicaSets of a Deployment, and the limits of a rollout. Pure.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/util`.
 
@@ -35,7 +30,6 @@ impl Sets {
         Sets { new: new.map(|at| sets.remove(at)), old: sets }
     }
 
-    /// All of them.
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<ReplicaSet>> {
         self.old.iter().chain(&self.new)
     }
@@ -45,12 +39,11 @@ impl Sets {
         self.all().filter(|set| set.spec.replicas > 0).collect()
     }
 
-    /// How many pods they are to have.
     pub(super) fn wanted(&self) -> i32 {
         self.all().map(|set| set.spec.replicas).sum()
     }
 
-    /// The number for the new one: one more than any other has.
+    /// One more than the highest old revision.
     pub(super) fn next_revision(&self) -> i64 {
         self.old.iter().filter_map(|set| revision(set)).max().unwrap_or_default().max(0) + 1
     }
@@ -61,7 +54,7 @@ pub(super) fn by_age(set: &ReplicaSet) -> impl Ord + use<'_> {
     (set.metadata.creation_timestamp, &set.metadata.name)
 }
 
-/// The number of a ReplicaSet among those of its Deployment; 0 before it has one, none if it is damaged.
+/// The revision of a ReplicaSet; 0 before it has one, none if it is malformed.
 pub(super) fn revision(set: &ReplicaSet) -> Option<i64> {
     set.metadata.annotations.get(REVISION).map_or(Some(0), |text| text.parse().ok())
 }
@@ -75,11 +68,10 @@ pub(super) fn count(set: &ReplicaSet, annotation: &str) -> Option<i32> {
 /// How many pods there may be while they are replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// How many are wanted.
     pub(super) replicas: i32,
-    /// How many there may be besides.
+    /// `maxSurge`, resolved.
     pub(super) surge: i32,
-    /// How many may be missing.
+    /// `maxUnavailable`, resolved.
     pub(super) unavailable: i32,
 }
 
@@ -93,28 +85,25 @@ impl Limits {
         let surge = update.max_surge.and_then(|surge| surge.scaled(replicas, true)).unwrap_or_default();
         let unavailable =
             update.max_unavailable.and_then(|missing| missing.scaled(replicas, false)).unwrap_or_default();
-        // A share of few pods can be none at all, and then nothing would ever move.
+        // Percentages can round to zero, and then the rollout could never move.
         let unavailable = if surge == 0 && unavailable == 0 { 1 } else { unavailable };
         Limits { replicas, surge, unavailable: unavailable.min(replicas) }
     }
 
-    /// As many as there may be at most.
     pub(super) fn most(self) -> i32 {
         self.replicas.saturating_add(self.surge)
     }
 
-    /// As many as have to be available.
     pub(super) fn least(self) -> i32 {
         self.replicas - self.unavailable
     }
 }
 
-/// Whether pods are replaced one after the other.
 pub(super) fn is_rolling(deployment: &Deployment) -> bool {
     &*deployment.spec.strategy.kind == "RollingUpdate"
 }
 
-/// A new size for a ReplicaSet. Where it is the old one, only its annotations are behind.
+/// A new size for a ReplicaSet. If it equals the old one, only the annotations are out of date.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Resize {
     pub(super) set: Arc<ReplicaSet>,

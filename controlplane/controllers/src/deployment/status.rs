@@ -1,10 +1,8 @@
-//! The status of a Deployment.
-//!
-//! Owns [`DeploymentStatus`], how it follows from the ReplicaSets, and whether a rollout makes progress.
+//! The status of a Deployment: replica counts, conditions and the progress deadline.
 //!
 //! # Invariants
 //! - Pure.
-//! - Counts are never written without the generation that they are of.
+//! - Counts are never written without their `observedGeneration`.
 //! - Reasons and texts are upstream's, and conditions stand in the order in which they changed.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/progress.go`, `sync.go` (`calculateStatus`).
@@ -24,7 +22,6 @@ const TIMED_OUT: &str = "ProgressDeadlineExceeded";
 const DONE: &str = "NewReplicaSetAvailable";
 const PAUSED: &str = "DeploymentPaused";
 
-/// The status as objects have it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct DeploymentStatus {
@@ -53,7 +50,6 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
 }
 
-/// A condition, whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Condition {
@@ -100,7 +96,7 @@ impl DeploymentStatus {
         self.conditions.retain(|condition| condition.kind != kind);
     }
 
-    /// Notes that a Deployment is paused, or is not any more: what passed meanwhile is no lack of progress.
+    /// Records a pause or a resume, so that the time between does not count towards the progress deadline.
     pub(super) fn note_pause(&mut self, deployment: &Deployment, now: Timestamp) {
         let reason = self.condition(PROGRESSING).map_or("", |held| &held.reason);
         let (is_paused, was_paused) = (deployment.spec.paused, reason == PAUSED);
@@ -114,7 +110,7 @@ impl DeploymentStatus {
         self.set(Condition::new(PROGRESSING, "Unknown", reason, message.to_owned(), now));
     }
 
-    /// Notes how a new ReplicaSet came to be, if progress is watched.
+    /// Sets `Progressing`, if the Deployment has a progress deadline.
     pub(super) fn note_progress(
         &mut self,
         deployment: &Deployment,
@@ -128,7 +124,7 @@ impl DeploymentStatus {
         }
     }
 
-    /// The same conditions with the counts of now.
+    /// The status with current counts and the `Available` condition.
     pub(super) fn counted(&self, deployment: &Deployment, sets: &Sets, now: Timestamp) -> DeploymentStatus {
         let limits = Limits::new(deployment);
         let sum = |count: fn(&ReplicaSet) -> i32| -> i32 { sets.all().map(|set| count(set)).sum() };
@@ -153,7 +149,7 @@ impl DeploymentStatus {
         status
     }
 
-    /// The same in a rollout, whose progress is judged.
+    /// Like [`Self::calculate`], with the `Progressing` condition too.
     pub(super) fn rolled_out(
         &self,
         deployment: &Deployment,
@@ -166,7 +162,7 @@ impl DeploymentStatus {
             return status;
         };
         let held = self.condition(PROGRESSING);
-        // Once it has succeeded, pods that fail later are no rollout that fails.
+        // Pods that fail after a rollout has completed do not make it fail.
         if status.replicas == status.updated_replicas && held.is_some_and(|held| held.reason == DONE) {
             return status;
         }
@@ -211,7 +207,7 @@ impl DeploymentStatus {
             || self.available_replicas > before.available_replicas
     }
 
-    /// After which time progress has to be judged again; none if nothing is waited for.
+    /// The time until the progress deadline must be checked; none if no rollout is under way.
     pub(super) fn judged_after(&self, deployment: &Deployment, now: Timestamp) -> Option<Duration> {
         let deadline = deadline(deployment)?;
         // What was complete once has no deadline any more.
@@ -219,7 +215,7 @@ impl DeploymentStatus {
         if self.is_complete(deployment) {
             return None;
         }
-        // A second more: times in objects have no parts of one.
+        // A second more, since timestamps are truncated to seconds.
         Some((held.last_update_time? + deadline).since(now) + Duration::from_secs(1))
     }
 }
@@ -243,13 +239,13 @@ impl Condition {
     }
 }
 
-/// How long a rollout may make no progress; none for as long as it likes.
+/// The progress deadline, if there is one.
 fn deadline(deployment: &Deployment) -> Option<Duration> {
     let seconds = deployment.spec.progress_deadline_seconds.filter(|seconds| *seconds != i32::MAX)?;
     Some(Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
 }
 
-/// How many pods are on their way out; none if some ReplicaSet does not tell.
+/// The number of terminating pods; none if some ReplicaSet does not report it.
 fn terminating(sets: &Sets) -> Option<i32> {
     let counted = sets
         .all()

@@ -1,10 +1,8 @@
-//! How many pods there should be.
-//!
-//! Owns [`Expected`], from the sizes of what manages the pods of a budget.
+//! The expected pod count of a PodDisruptionBudget, from the scale of its pods' controllers.
 //!
 //! # Invariants
-//! - A manager counts once, however many of its pods are there.
-//! - Where one cannot be found, nothing is known.
+//! - A controller counts once, however many of its pods match.
+//! - A missing controller is an error.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/disruption` (`getExpectedPodCount`, `getExpectedScale`).
 
@@ -18,14 +16,11 @@ use serde_json::Value;
 
 use super::Disruption;
 
-/// What a budget is computed from.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Expected {
-    /// Pods that there should be.
     pub(super) pods: i64,
-    /// Those that must be healthy.
     pub(super) healthy: i64,
-    /// Some pods belong to nobody.
+    /// Some pods have no controller.
     pub(super) has_unmanaged: bool,
 }
 
@@ -50,7 +45,7 @@ impl Disruption {
         }
     }
 
-    /// The sizes of all that manages these pods, and whether some have no manager.
+    /// The total scale of the pods' controllers, and whether some pods have none.
     async fn sizes(&self, pods: &[Arc<Pod>]) -> Result<(i64, bool), ApiError> {
         let (mut sizes, mut has_unmanaged) = (HashMap::new(), false);
         let mut seen = Vec::new();
@@ -72,7 +67,7 @@ impl Disruption {
         Ok((sizes.values().sum(), has_unmanaged))
     }
 
-    /// The id and size of a manager; that of a Deployment in the place of its ReplicaSets.
+    /// The UID and scale of a controller; for a ReplicaSet, those of its Deployment.
     async fn size(&self, owner: &OwnerReference, namespace: &str) -> Result<Option<(Uid, i64)>, ApiError> {
         let resource = self.resource(owner)?;
         let path = resource.path(namespace, &owner.name);

@@ -1,10 +1,8 @@
-//! Says how many pods may go at once.
-//!
-//! Owns [`Disruption`], the status of PodDisruptionBudgets, and conditions of pods that were to go and did not.
+//! The disruption controller: computes the status of PodDisruptionBudgets, and clears stale `DisruptionTarget` conditions.
 //!
 //! # Invariants
 //! - A budget that cannot be computed allows nothing.
-//! - What evictions have noted in a status stays until the pod goes or its time is over.
+//! - An entry of `disruptedPods` stays until the pod is deleted or the entry times out.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/disruption`.
 
@@ -27,7 +25,7 @@ use serde_json::{Value, json};
 use crate::Context;
 
 const WORKERS: usize = 5;
-/// So long a pod that is to go may stay, and count as gone; then its condition is taken back.
+/// How long an evicted pod may stay undeleted and count as disrupted; then its condition is cleared.
 const LATE_AFTER: Duration = Duration::from_secs(120);
 
 pub(crate) struct Disruption {
@@ -46,16 +44,16 @@ pub(crate) struct Disruption {
 enum Work {
     /// The status of a budget.
     Budget(NamespacedName),
-    /// The condition of a pod that was to go.
+    /// A pod's `DisruptionTarget` condition.
     Pod(NamespacedName),
-    /// A pod for which several budgets are, and the first of them.
+    /// A pod that matches several budgets, and the first of them.
     Shared(NamespacedName, Arc<str>),
 }
 
-/// Since when a pod is to go, if whoever said so should have deleted it.
+/// Since when a pod that should have been deleted has the `DisruptionTarget` condition.
 fn is_to_go_since(pod: &Pod) -> Option<Timestamp> {
     let condition = pod.condition("DisruptionTarget").filter(|condition| condition.is_true())?;
-    // Its node does that at its own pace.
+    // The kubelet terminates pods at its own pace.
     let is_by_node = condition.reason() == "TerminationByKubelet";
     condition.last_transition_time.filter(|_| pod.is_active() && !is_by_node)
 }
@@ -88,7 +86,7 @@ impl Disruption {
         let wanted = match self.status(&budget, &key).await {
             Err(error) if error.is_conflict() => return Err(error),
             Err(error) => {
-                tracing::debug!(budget = %key, %error, "cannot tell how many pods may go");
+                tracing::debug!(budget = %key, %error, "cannot sync PodDisruptionBudget");
                 status::failed(&budget, &error.message, self.clock.now())
             }
             Ok(wanted) => wanted,
@@ -144,7 +142,7 @@ impl Disruption {
         budget.spec.selector.map(|selector| self.pods.select(&key.namespace, &selector)).unwrap_or_default()
     }
 
-    /// Takes back that a pod is to go, where nobody deleted it.
+    /// Clears the `DisruptionTarget` condition of a pod that was not deleted in time.
     async fn late(&self, key: NamespacedName) -> Result<(), ApiError> {
         let (all, path) = (Pod::path(&key.namespace, ""), Pod::path(&key.namespace, &key.name));
         let Some(mut object) = self.reader.find_listed(&all, &key.name).await? else { return Ok(()) };
@@ -169,7 +167,7 @@ impl Disruption {
         self.client.update(&format!("{path}/status"), &object).await.map(drop)
     }
 
-    /// Tells that a pod has more than one budget, so that it cannot be evicted.
+    /// Warns that a pod matches several budgets and so cannot be evicted.
     async fn shared(&self, key: &NamespacedName, budget: &str) -> Result<(), ApiError> {
         let NamespacedName { namespace, name } = key;
         if let Some(pod) = self.pods.get(namespace, name) {
@@ -214,7 +212,7 @@ impl Controller for Disruption {
             }
             Event::Applied { new: Object::Pod(pod), .. } => self.on_pod(pod, false),
             Event::Deleted(Object::Pod(pod)) => self.on_pod(pod, true),
-            // Budgets may be known now that were not when their pods were told.
+            // Some pod events may have arrived before their budgets were cached.
             Event::Synced => {
                 let budgets = self.budgets.list();
                 budgets.iter().for_each(|budget| self.queue.add(Work::Budget(budget.metadata.key())));

@@ -1,6 +1,4 @@
-//! The status of a budget.
-//!
-//! Owns [`computed`], [`failed`] and [`going`], the pods that evictions have noted.
+//! The status of a PodDisruptionBudget.
 //!
 //! # Invariants
 //! - Pure.
@@ -19,14 +17,14 @@ use serde_json::{Map, Value, json};
 use super::LATE_AFTER;
 use super::expected::Expected;
 
-/// Pods that an eviction took from the budget and that are still there.
+/// Evicted pods that are not terminating yet.
 #[derive(Debug, Default)]
 pub(super) struct Going<'a> {
-    /// By name, when that was.
+    /// By pod name.
     pub(super) noted: Map<String, Value>,
-    /// Those that nobody deleted.
+    /// Pods past the deletion timeout.
     pub(super) late: Vec<&'a Arc<Pod>>,
-    /// When the next one is late.
+    /// The next timeout.
     pub(super) until: Option<Timestamp>,
 }
 
@@ -76,7 +74,7 @@ pub(super) fn computed(
     status
 }
 
-/// That nothing may go, because nobody knows.
+/// The fail-safe status after an error: no disruption is allowed.
 pub(super) fn failed(budget: &Value, why: &str, now: Timestamp) -> Value {
     let mut status = budget["status"].clone();
     let observed = status["observedGeneration"].clone();

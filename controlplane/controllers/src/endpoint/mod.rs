@@ -1,8 +1,8 @@
-//! Says where the services lead that select pods, in the older form: all addresses in one object.
+//! The Endpoints controller, for Services with a selector.
 //!
 //! # Invariants
-//! - A turn begins only when the write of the last one is seen, so a Ready that flaps is never lost.
-//! - Endpoints of services without a selector are their users'.
+//! - A sync starts only when the cache has the previous one's write, so flapping readiness is never lost.
+//! - Endpoints of Services without a selector are left alone.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/endpoint`.
 
@@ -31,7 +31,7 @@ const MANAGER: &str = "endpoint-controller";
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const HEADLESS: &str = "service.kubernetes.io/headless";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
-/// On Endpoints that stand for a lead and not for a service.
+/// Marks Endpoints that serve as a leader election lock.
 pub(crate) const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
 pub(crate) struct EndpointsController {
@@ -100,7 +100,7 @@ impl EndpointsController {
         Ok(())
     }
 
-    /// Gives the Endpoints as they are then.
+    /// Creates or updates the Endpoints; returns the stored object.
     async fn write(
         &self,
         service: &Service,
@@ -113,7 +113,7 @@ impl EndpointsController {
         let mut object = match held {
             Some(held) => {
                 let mut object: Value = self.client.get(&path).await?;
-                // What they should be was decided by what the cache shows.
+                // The decision rests on the cached version, so that is the precondition.
                 object["metadata"]["resourceVersion"] = held.metadata.resource_version.to_string().into();
                 object
             }
@@ -140,7 +140,6 @@ fn own_labels(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
     labels.iter().filter(|(name, _)| ![HEADLESS, MANAGED_BY].contains(name))
 }
 
-/// Whether Endpoints are what they should be.
 fn is_settled(held: &Endpoints, subsets: &[EndpointSubset], is_truncated: bool, service: &Service) -> bool {
     let Metadata { labels, annotations, .. } = &held.metadata;
     labels.get(MANAGED_BY) == Some(MANAGER)
@@ -214,11 +213,11 @@ impl Controller for EndpointsController {
 
     fn run(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            // What is not known yet would count as gone.
+            // Objects missing from an unsynced cache would count as deleted.
             self.services.synced().await;
             self.pods.synced().await;
             self.endpoints.synced().await;
-            // Services may have gone while no controller ran.
+            // Services may have been deleted while no controller ran.
             let left_over = self.endpoints.list();
             let left_over = left_over.iter().filter(|held| held.metadata.annotations.get(LEADER).is_none());
             left_over.for_each(|held| self.queue.add(held.metadata.key()));

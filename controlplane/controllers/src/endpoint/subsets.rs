@@ -1,6 +1,4 @@
-//! The addresses of Endpoints, by the ports that they have.
-//!
-//! Owns [`of`], the subsets that a service should have; [`repack`], which brings subsets into their one form; [`truncate`].
+//! Computes, repacks and truncates the subsets of Endpoints.
 //!
 //! # Invariants
 //! - Pure.
@@ -18,7 +16,7 @@ use keelson_client::views::{EndpointAddress, EndpointPort, EndpointSubset, Pod, 
 use crate::endpointslice::ports::{self, hash, pointer};
 use crate::endpointslice::{reconciler, services};
 
-/// So many addresses are in Endpoints; EndpointSlices have them all.
+/// The capacity of Endpoints; EndpointSlices have all addresses.
 pub(super) const ADDRESSES_MAX: usize = 1000;
 
 /// The subsets of a service with these pods.
@@ -65,10 +63,10 @@ fn address(service: &Service, pod: &Pod) -> Option<EndpointAddress> {
     })
 }
 
-/// The address and the id of what has it: nodes lend their address to several pods.
+/// The IP and the target's UID: host-network pods share their node's IP.
 type Key = (Box<str>, String);
 
-/// Puts addresses with the same ports together, and ports with the same addresses. One that is ready and not ready is not.
+/// Groups addresses with the same ports, and ports with the same addresses. Not ready wins over ready.
 pub(crate) fn repack(subsets: &[EndpointSubset]) -> Vec<EndpointSubset> {
     let mut known: BTreeMap<Key, &EndpointAddress> = BTreeMap::new();
     // None for addresses without a port.
@@ -161,7 +159,7 @@ fn dumped_address(address: &EndpointAddress) -> String {
     text
 }
 
-/// Leaves as many addresses as Endpoints may have, of each subset its share and ready ones first. Whether there were more.
+/// Truncates each subset in proportion, keeping ready addresses first; returns whether any were dropped.
 pub(super) fn truncate(subsets: &mut [EndpointSubset]) -> bool {
     let ready: usize = subsets.iter().map(|subset| subset.addresses.len()).sum();
     let not_ready: usize = subsets.iter().map(|subset| subset.not_ready_addresses.len()).sum();

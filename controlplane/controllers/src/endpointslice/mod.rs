@@ -1,11 +1,10 @@
-//! Says where the services lead that select pods.
+//! The EndpointSlice controller, for Services with a selector, and helpers shared with the Endpoints controller.
 //!
-//! Owns [`EndpointSliceController`], the EndpointSlices of services with a selector; and what it has in common with the
-//! controller of Endpoints. Absent on purpose: hints by the annotation `topology-mode`, which `trafficDistribution` replaces.
+//! Absent on purpose: hints by the annotation `topology-mode`, which `trafficDistribution` replaces.
 //!
 //! # Invariants
-//! - A turn begins only when the writes of the last one are seen, so a Ready that flaps is never lost.
-//! - Slices of others are left alone.
+//! - A sync starts only when the cache has the previous one's writes, so flapping readiness is never lost.
+//! - Slices of other managers are left alone.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/endpointslice`; k8s.io/endpointslice.
 
@@ -36,7 +35,7 @@ use tracker::{TriggerTimeTracker, WriteTracker};
 
 const WORKERS: usize = 5;
 const ZONE: &str = "topology.kubernetes.io/zone";
-/// When what had changed for which an object was written; latencies are measured from it.
+/// The time of the change that triggered a write; latencies are measured from it.
 pub(crate) const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
 pub(crate) struct EndpointSliceController {
@@ -82,7 +81,7 @@ impl EndpointSliceController {
         }
         let pods = self.pods.select(&key.namespace, selector);
         let mut slices = self.slices.controlled_by(&service.metadata.uid);
-        // Those that a backup brought back lead to pods of then.
+        // Ownerless slices restored from a backup point at stale pods.
         slices.extend(self.orphans.of(&key.namespace, &self.slices));
         slices.retain(|slice| {
             !slice.metadata.is_deleting() && service_of(slice, MANAGER).as_ref() == Some(&key)
@@ -131,7 +130,7 @@ impl EndpointSliceController {
         }
     }
 
-    /// Gives the slice as it is then.
+    /// Creates or updates a slice; returns the stored object.
     async fn write_slice(
         &self,
         service: &Service,
@@ -144,7 +143,7 @@ impl EndpointSliceController {
             Origin::Changed(held) => {
                 let path = EndpointSlice::path(namespace, &held.metadata.name);
                 let mut object: Value = self.client.get(&path).await?;
-                // Its endpoints were decided by what the cache shows.
+                // The decision rests on the cached version, so that is the precondition.
                 object["metadata"]["resourceVersion"] = held.metadata.resource_version.to_string().into();
                 object["metadata"]["labels"] = labels;
                 object["endpoints"] = endpoints.into();
@@ -170,7 +169,7 @@ impl EndpointSliceController {
         }
     }
 
-    /// Notes the services of pods whose node has come or is in another zone.
+    /// Enqueues the Services of the pods on a node that is new or changed its zone.
     fn on_node(&self, old: Option<&Node>, new: &Node) {
         let zone = |node: &Node| node.metadata.labels.get(ZONE).map(str::to_owned);
         if old.is_some_and(|old| zone(old) == zone(new)) {
@@ -182,7 +181,7 @@ impl EndpointSliceController {
     }
 }
 
-/// What selects the pods of a service; none if others say where it leads.
+/// A Service's selector; none if its endpoints are not ours to manage.
 pub(crate) fn selected_by(service: &Service) -> Option<&Selector> {
     service.spec.selector.as_deref().filter(|_| &*service.spec.kind != "ExternalName")
 }
@@ -211,7 +210,7 @@ pub(crate) fn new_slice((kind, name, uid): (&str, &str, &Value), address_type: &
     })
 }
 
-/// Puts a new slice in the place of one that is there, whose name it takes; gives its path.
+/// Makes a new slice replace an existing one; returns its path.
 pub(crate) fn rename(object: &mut Value, held: &EndpointSlice) -> String {
     let metadata = object["metadata"].as_object_mut().expect("a slice has metadata");
     metadata.insert("name".to_owned(), json!(held.metadata.name));

@@ -1,4 +1,4 @@
-//! Ports behind those of services, and their order.
+//! Resolves the target ports of Services, and orders them.
 //!
 //! # Invariants
 //! - Ports are written in the order in which kube-controller-manager writes them, which is that of the hashes of Go's structs, so
@@ -24,7 +24,7 @@ pub(crate) fn find(pod: &Pod, port: &ServicePort) -> Option<u16> {
     found.map(|found| found.container_port)
 }
 
-/// Where a service's ports lead at a pod, in the order of the service; none for those that the pod does not have.
+/// The target ports at a pod, in the Service's order; none for those that the pod lacks.
 pub(crate) fn resolve(service: &Service, pod: &Pod) -> Vec<Option<u16>> {
     service.spec.ports.iter().map(|port| find(pod, port)).collect()
 }
@@ -46,7 +46,7 @@ fn protocol(named: &str) -> &str {
     if named.is_empty() { "TCP" } else { named }
 }
 
-/// A text of Go that may be absent.
+/// A `*string` as Go prints it.
 pub(crate) fn pointer(text: &str) -> &str {
     if text.is_empty() { "<nil>" } else { text }
 }

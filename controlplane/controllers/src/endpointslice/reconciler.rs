@@ -1,8 +1,9 @@
 //! Which EndpointSlices a service should have, and the fewest writes that lead there.
 //!
 //! # Invariants
-//! - Pure. A slice has at most [`ENDPOINTS_MAX`] endpoints, all of one address family and with the same ports; endpoints never
-//!   move between slices, since each slice that changes is sent to every node.
+//! - Pure.
+//! - A slice has at most [`ENDPOINTS_MAX`] endpoints, all of one address family and with the same ports.
+//! - Endpoints never move between slices, since each changed slice is sent to every node.
 //!
 //! Source: k8s.io/endpointslice `reconciler.go`, `trafficdist`.
 
@@ -75,7 +76,7 @@ pub(super) fn plan(
 
 /// The endpoints with the same ports.
 struct Group {
-    /// Where the service's ports are.
+    /// The resolved target ports.
     numbers: Vec<Option<u16>>,
     ports: Vec<EndpointPort>,
     endpoints: Vec<Endpoint>,
@@ -146,7 +147,7 @@ fn groups(
             groups.len() - 1
         });
         let node = pod.node_name.as_ref().and_then(|name| node(name));
-        // The pod will be deleted, too; until then nobody knows where it is.
+        // The pod will be deleted too; until then its topology is unknown.
         if node.is_none() && !service.spec.publish_not_ready_addresses {
             skipped.push(Arc::clone(pod));
             continue;
@@ -193,7 +194,7 @@ pub(crate) fn reference(pod: &Pod) -> ObjectReference {
     }
 }
 
-/// Who should use an endpoint, by the service's `trafficDistribution`.
+/// An endpoint's topology hints, by the Service's `trafficDistribution`.
 fn hints(service: &Service, pod: &Pod, zone: Option<&Arc<str>>) -> Option<EndpointHints> {
     let with_nodes = match &*service.spec.traffic_distribution {
         "PreferClose" | "PreferSameZone" => false,
@@ -206,7 +207,7 @@ fn hints(service: &Service, pod: &Pod, zone: Option<&Arc<str>>) -> Option<Endpoi
     (hints != EndpointHints::default()).then_some(hints)
 }
 
-/// By what an endpoint is the one that it was: all else changes in place.
+/// The identity of an endpoint; all else is updated in place.
 #[derive(PartialEq, Eq, Hash)]
 struct Key<'a> {
     addresses: &'a [Box<str>],
@@ -237,7 +238,7 @@ fn pack(
         wanted.iter().enumerate().map(|(at, endpoint)| (Key::of(endpoint), at)).collect();
     let slice = |origin, endpoints| Slice { origin, address_type, ports: group.ports.clone(), endpoints };
 
-    // What is there stays where it is.
+    // Existing endpoints stay in their slices.
     let (mut changed, mut unchanged) = (Vec::new(), Vec::new());
     for held in &existing {
         let kept: Vec<usize> =
@@ -257,7 +258,7 @@ fn pack(
     left.sort_unstable();
     let mut left = left.into_iter().map(|at| wanted[at].clone());
 
-    // What is new goes where something is written anyway, to the fullest first.
+    // New endpoints fill slices that are written anyway, the fullest first.
     changed.sort_by_key(|slice: &Slice| std::cmp::Reverse(slice.endpoints.len()));
     for slice in &mut changed {
         let room = ENDPOINTS_MAX.saturating_sub(slice.endpoints.len());

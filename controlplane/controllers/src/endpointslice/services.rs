@@ -1,4 +1,4 @@
-//! Which services lead to a pod, and which of them a change of a pod concerns.
+//! Maps pods and pod events to the Services that select them.
 //!
 //! # Invariants
 //! - Selectors are compared with each set of labels once, until a service of the namespace changes.
@@ -30,7 +30,7 @@ impl ServicesOfPods {
     /// The services whose selector matches a pod.
     pub(crate) fn of(&self, pod: &Pod) -> Arc<[NamespacedName]> {
         let (namespace, labels) = (&pod.metadata.namespace, &pod.metadata.labels);
-        // Held until the answer is noted, so that a service that changes meanwhile removes it again.
+        // Locked until the result is cached, so that a concurrent Service change invalidates it.
         let mut known = self.known.lock();
         let known = known.entry(Arc::clone(namespace)).or_default();
         if let Some(services) = known.get(labels) {
@@ -82,7 +82,7 @@ pub(crate) fn is_endpoint(pod: &Pod) -> bool {
     !pod.has_ended() && !pod.status.pod_ips.is_empty()
 }
 
-/// The name of a pod below that of a service, if it has one there.
+/// A pod's hostname, if its subdomain is the Service.
 pub(crate) fn hostname<'a>(pod: &'a Pod, service: &Service) -> Option<&'a Arc<str>> {
     pod.hostname.as_ref().filter(|_| pod.spec.subdomain == service.metadata.name)
 }

@@ -1,7 +1,4 @@
-//! What is remembered of a service between two turns.
-//!
-//! Owns [`WriteTracker`], by which a controller sees its own writes before it decides again, and [`TriggerTimeTracker`], which
-//! finds the change that a write is for.
+//! Per-Service state between syncs: the controller's unobserved writes, and trigger times.
 //!
 //! Source: k8s.io/endpointslice `util/endpointslice_tracker.go`, `util/trigger_time_tracker.go`.
 
@@ -15,13 +12,13 @@ use serde_json::Value;
 
 /// The revision of the last write for each key.
 ///
-/// Ready can change faster than a watch tells what was written for it. A controller that compares pods with an older object than
-/// its own last one finds nothing to do, and leaves a ready pod out for hours.
+/// Readiness can change faster than a watch delivers the resulting write. A controller that compares pods with an object older
+/// than its own last write finds nothing to do, and leaves a ready pod out for hours.
 #[derive(Default)]
 pub(crate) struct WriteTracker(Mutex<HashMap<NamespacedName, u64>>);
 
 impl WriteTracker {
-    /// An object was written for a key; `written` is the answer.
+    /// Records a write; `written` is the response.
     pub(crate) fn note(&self, key: &NamespacedName, written: &Value) {
         let revision =
             written["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse::<u64>().ok());
@@ -32,8 +29,7 @@ impl WriteTracker {
         }
     }
 
-    /// Whether a cache that is at `revision` shows all that was written for a key. If not, the event of the write gives the next
-    /// turn.
+    /// Whether a cache at `revision` has all writes for a key. If not, the write's event requeues the key.
     pub(crate) fn is_seen(&self, key: &NamespacedName, revision: u64) -> bool {
         let mut writes = self.0.lock();
         let is_seen = writes.get(key).is_none_or(|last| *last <= revision);
@@ -43,8 +39,7 @@ impl WriteTracker {
         is_seen
     }
 
-    /// Gives the keys whose writes were not seen and forgets them, after everything was listed: an object that was deleted before
-    /// that has no event any more.
+    /// Drains the keys with unobserved writes after a relist: an object deleted before it produces no event.
     pub(crate) fn take_unseen(&self) -> Vec<NamespacedName> {
         let mut unseen: Vec<_> = self.0.lock().drain().map(|(key, _)| key).collect();
         unseen.sort_unstable();
@@ -52,7 +47,7 @@ impl WriteTracker {
     }
 }
 
-/// When pods and services changed that were seen last.
+/// The last observed change times of Services and their pods.
 #[derive(Default)]
 pub(crate) struct TriggerTimeTracker(Mutex<HashMap<NamespacedName, Seen>>);
 

@@ -1,9 +1,10 @@
-//! Says in EndpointSlices where the services lead whose Endpoints users write.
+//! Mirrors user-managed Endpoints into EndpointSlices.
 //!
 //! # Invariants
 //! - Only Endpoints of services without a selector are mirrored.
-//! - Slices of others are left alone. Whole objects are read for each turn: there are few such services, and their annotations
-//!   are mirrored, too.
+//! - Slices of other managers are left alone.
+//!
+//! Each sync reads full objects: there are few such Services, and annotations are mirrored too.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/endpointslicemirroring`.
 
@@ -85,7 +86,7 @@ impl EndpointSliceMirroringController {
         self.write(&key, plan, &slices, !endpoints["metadata"]["deletionTimestamp"].is_null()).await
     }
 
-    /// The slices that this controller has made for some Endpoints.
+    /// The slices that this controller has created for some Endpoints.
     fn mirrored(&self, key: &NamespacedName) -> Vec<Arc<EndpointSlice>> {
         let equals = |name: &str, value: &str| {
             Requirement::new(name.to_owned(), Operator::Equals, vec![value.to_owned()])
@@ -158,7 +159,7 @@ impl Controller for EndpointSliceMirroringController {
         match (event, event.object()) {
             (_, Some(Object::Service(service))) => {
                 let is_mirrored = service.spec.selector.is_none();
-                // What is mirrored looks up its service itself, so a change counts only where it begins or ends that.
+                // Only a change that starts or ends mirroring matters.
                 let is_news = match event {
                     Event::Applied { old: Some(Object::Service(old)), .. } => {
                         old.spec.selector.is_none() != is_mirrored
@@ -189,7 +190,7 @@ impl Controller for EndpointSliceMirroringController {
 
     fn run(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            // What is not known yet would count as gone.
+            // Objects missing from an unsynced cache would count as deleted.
             self.services.synced().await;
             self.endpoints.synced().await;
             self.slices.synced().await;

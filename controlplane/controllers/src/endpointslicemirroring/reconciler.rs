@@ -1,4 +1,4 @@
-//! Which EndpointSlices say what Endpoints say that a user has written.
+//! Computes the EndpointSlices that mirror an Endpoints object.
 //!
 //! # Invariants
 //! - Pure.
@@ -28,9 +28,9 @@ pub(super) struct Plan {
     pub(super) create: Vec<Value>,
     pub(super) update: Vec<Value>,
     pub(super) delete: Vec<Value>,
-    /// How many addresses are none.
+    /// The number of invalid addresses.
     pub(super) invalid: usize,
-    /// How many are left out, those among them.
+    /// The number of skipped addresses, invalid ones included.
     pub(super) skipped: usize,
 }
 

@@ -1,12 +1,11 @@
-//! Who depends on whom, in the whole cluster.
-//!
-//! Owns [`Graph`]: every object that was told of, and the dependents of each id, be its object known or not.
+//! The ownership graph of the cluster: every observed object, and the dependents of each UID, observed or not.
 //!
 //! # Invariants
 //! - Pure.
-//! - An object costs a few words here, since all that is said of it is shared with the caches. Whatever changes gives the ids of
-//!   the objects to look at again; what the graph cannot tell for sure (an owner it does not know, or knows by another name) is
-//!   to be asked of the server, and nothing is deleted on the graph's word alone.
+//! - Each change returns the UIDs to requeue.
+//! - Nothing is deleted on the graph's word alone: an unknown or mismatched owner is checked with the API server.
+//!
+//! An object costs a few words, since its data is shared with the caches.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/garbagecollector/graph_builder.go`; there an owner that is not known has a "virtual"
 //! node, here its dependents are known without one.
@@ -15,17 +14,16 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use keelson_client::views::{Metadata, NamespacedName, Object, OwnerReference, Uid};
 
-/// Marks an object whose dependents go before it.
+/// The finalizer of foreground deletion.
 pub(super) const FOREGROUND: &str = "foregroundDeletion";
-/// Marks an object whose dependents stay.
+/// The finalizer of a deletion that orphans dependents.
 pub(super) const ORPHAN: &str = "orphan";
-/// Ids of owners that left dependents behind, which are remembered for dependents that are told of later.
+/// How many orphaning owners are remembered, for dependents that are observed late.
 const ORPHANED_MAX: usize = 4096;
 
-/// Where an object is, and of what kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// Which of the resources that are watched.
+    /// An index into the watched resources.
     pub(super) resource: usize,
     pub(super) key: NamespacedName,
 }
@@ -47,27 +45,24 @@ impl Node {
     }
 }
 
-/// What becomes of an object.
+/// The deletion state of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Stays,
-    /// It goes, and nobody here has to do anything for that.
+    /// Terminating, without a finalizer of the garbage collector.
     Leaves,
-    /// Its dependents go first.
     Foreground,
-    /// Its dependents are to forget it first.
     Orphans,
 }
 
-/// What there is to do about an object.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Duty {
     Nothing,
-    /// Some of its owners may not be there: ask.
+    /// Some owners may be missing: check with the API server.
     CheckOwners(Place),
-    /// Take it out of the owners of these, then let it go.
+    /// Remove its owner reference from these dependents, then its finalizer.
     Orphan(Place, Vec<(Uid, Place)>),
-    /// It can go: nothing holds it up.
+    /// No dependent blocks its foreground deletion any more.
     Finish(Place),
 }
 
@@ -85,7 +80,7 @@ impl Graph {
         Graph { kinds, ..Graph::default() }
     }
 
-    /// An object is as told.
+    /// An object was added or updated.
     pub(super) fn applied(&mut self, resource: usize, object: &Object) -> Vec<Uid> {
         let metadata = object.metadata();
         let (uid, state) = (metadata.uid.clone(), State::of(metadata));
@@ -107,7 +102,7 @@ impl Graph {
             affected.push(uid.clone());
         }
         if old.is_none() {
-            // Those who named it, and meant another.
+            // Dependents whose reference has this UID but does not match the object.
             let wrong = self.dependents_of(&uid).filter(|dependent| !self.has_solid_owners(dependent));
             affected.extend(wrong.cloned().collect::<Vec<_>>());
         }
@@ -121,7 +116,6 @@ impl Graph {
         affected
     }
 
-    /// An object is gone.
     pub(super) fn deleted(&mut self, uid: &Uid) -> Vec<Uid> {
         let mut affected: Vec<Uid> = self.dependents_of(uid).cloned().collect();
         for owner in self.nodes.remove(uid).iter().flat_map(Node::owners) {
@@ -131,14 +125,12 @@ impl Graph {
         affected
     }
 
-    /// All objects of a resource have been told: an owner that came and went while nobody listened is known by its dependents
-    /// alone.
+    /// After a list, the dependents of unknown owners: an owner created and deleted while the watch was down left no event.
     pub(super) fn synced(&self) -> Vec<Uid> {
         let unknown = self.dependents.iter().filter(|(owner, _)| !self.nodes.contains_key(*owner));
         unknown.flat_map(|(_, dependents)| dependents).cloned().collect()
     }
 
-    /// What there is to do about an object.
     pub(super) fn duty(&self, uid: &Uid) -> Duty {
         let Some(node) = self.nodes.get(uid) else { return Duty::Nothing };
         let place = node.place();
@@ -153,14 +145,14 @@ impl Graph {
             State::Foreground => {
                 let blocks =
                     |owner: &OwnerReference| owner.uid == *uid && owner.block_owner_deletion == Some(true);
-                // Those who have to go before have been looked at, and each that goes makes this one be looked at again.
+                // Blocking dependents were enqueued already, and each deletion requeues this owner.
                 let is_held_up = dependents().any(|(_, node)| node.owners().iter().any(blocks));
                 if is_held_up { Duty::Nothing } else { Duty::Finish(place) }
             }
         }
     }
 
-    /// Whether an object went, and left what it owned.
+    /// Whether an owner was deleted with the `Orphan` policy.
     pub(super) fn has_left_orphans(&self, owner: &Uid) -> bool {
         self.orphaned.contains(owner)
     }
@@ -169,19 +161,19 @@ impl Graph {
         self.dependents.contains_key(uid)
     }
 
-    /// Whether something that depends on an object waits for its own dependents, perhaps for that very object.
+    /// Whether a dependent is in foreground deletion itself, perhaps waiting for this very object.
     pub(super) fn may_be_in_circle(&self, uid: &Uid) -> bool {
         let waits = |uid: &Uid| self.nodes.get(uid).is_some_and(|node| node.state == State::Foreground);
         self.dependents_of(uid).any(waits)
     }
 
-    /// The namespace of an object that is known, if an object of another one cannot have it as its owner.
+    /// Whether the owner is in another namespace, which makes the reference invalid.
     pub(super) fn is_elsewhere(&self, dependent: &Uid, owner: &Uid) -> bool {
         let place = |uid| self.nodes.get(uid).map(|node| &node.object.metadata().namespace);
         matches!((place(dependent), place(owner)), (Some(own), Some(other)) if !other.is_empty() && own != other)
     }
 
-    /// Dependents that are told of only when their owner is gone must not be taken for garbage.
+    /// Dependents observed only after their owner's deletion must not be taken for garbage.
     fn remember_orphans(&mut self, owner: &Uid) {
         self.orphaned.push_back(owner.clone());
         if self.orphaned.len() > ORPHANED_MAX {
@@ -198,7 +190,7 @@ impl Graph {
         (self.nodes.get(owner)?.state == State::Foreground).then(|| owner.clone())
     }
 
-    /// An object does not name an owner any more, unless it still does in `others`.
+    /// Removes the edge to an owner, unless `others` still reference it.
     fn part(&mut self, uid: &Uid, owner: &OwnerReference, others: &[OwnerReference]) {
         if others.iter().any(|other| other.uid == owner.uid) {
             return;
@@ -215,7 +207,7 @@ impl Graph {
         self.nodes.get(uid).is_none_or(|node| node.owners().iter().all(|owner| self.is_solid(uid, owner)))
     }
 
-    /// Whether an owner is known to be there, by all its names, and to wait for nobody.
+    /// Whether the owner exists, matches the reference, and is not in foreground deletion.
     fn is_solid(&self, dependent: &Uid, owner: &OwnerReference) -> bool {
         let Some(node) = self.nodes.get(&owner.uid) else { return false };
         let (api_version, kind) = &self.kinds[node.resource];

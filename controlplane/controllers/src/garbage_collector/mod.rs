@@ -1,10 +1,10 @@
-//! Deletes what depends on objects that are gone.
+//! The garbage collector: deletes objects whose owners are gone.
 //!
 //! # Invariants
-//! - An object is deleted only if the server, asked just then, has none of its owners, or has them waiting for it.
-//! - And only as the very object with the very owners that were looked at. A deletion in the foreground waits for dependents that
-//!   say so; one that orphans takes the owner out of its dependents first. An object of the whole cluster cannot depend on one in
-//!   a namespace, so nothing follows from that.
+//! - An object is deleted only if live reads find each of its owners missing or in foreground deletion.
+//! - The deletion applies only to the UID and owner references that were checked.
+//! - Foreground deletion waits for dependents with `blockOwnerDeletion`; orphaning removes the owner references first.
+//! - A cluster-scoped object with a namespaced owner is invalid and is never collected.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/garbagecollector`.
 
@@ -24,7 +24,7 @@ use serde_json::json;
 use crate::Context;
 use graph::{Duty, FOREGROUND, Graph, ORPHAN, Place};
 
-/// Objects that are looked at at the same time, as upstream.
+/// As upstream.
 const WORKERS: usize = 20;
 
 pub(crate) struct GarbageCollector {
@@ -35,27 +35,26 @@ pub(crate) struct GarbageCollector {
     queue: WorkQueue<Uid>,
 }
 
-/// Why an object has to be looked at again.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
     Refused(#[from] ApiError),
     #[error("no resource of kind {0} is served")]
     UnknownKind(String),
-    #[error("the server of {0} does not answer, so its objects cannot be left without an owner")]
+    #[error("cannot orphan dependents: the APIService of {0} is unavailable")]
     Away(String),
 }
 
-/// What the server says of the owners of an object.
+/// An object's owner references, classified by live reads.
 #[derive(Default)]
 struct Owners {
-    /// They are there.
+    /// Owners that exist and are not waiting.
     solid: usize,
-    /// They are not, or the object must not hold them up.
+    /// Owners that are missing or in foreground deletion.
     passed: Vec<Uid>,
-    /// Some wait for the object to go.
+    /// Some owner is in foreground deletion.
     is_awaited: bool,
-    /// Some went and left it behind.
+    /// Some owner orphaned the object.
     is_orphan: bool,
 }
 
@@ -81,7 +80,7 @@ impl GarbageCollector {
             Duty::Nothing => Ok(()),
             Duty::Finish(place) => self.finish(&uid, &place, FOREGROUND).await,
             Duty::Orphan(place, dependents) => {
-                // What it has there would be found without its owner later, and deleted.
+                // Dependents on an unavailable extension server would later be found without their owner, and deleted.
                 let is_away = |resource: &&Resource| resource.is_away && resource.takes("delete");
                 if let Some(away) = self.resources.iter().find(is_away) {
                     return Err(Error::Away(format!("{}, Kind={}", away.api_version(), away.kind)));
@@ -100,7 +99,6 @@ impl GarbageCollector {
         Ok(found.filter(|found| found.uid == *uid))
     }
 
-    /// Takes a finalizer away that was ours to wait for.
     async fn finish(&self, uid: &Uid, place: &Place, finalizer: &str) -> Result<(), Error> {
         let path = self.path(place);
         let Some(object) = self.latest(&path, uid).await? else { return Ok(()) };
@@ -112,7 +110,6 @@ impl GarbageCollector {
         Ok(self.client.patch_metadata(&path, change(&object, "finalizers", json!(others))).await?)
     }
 
-    /// Takes an owner out of an object.
     async fn forget(&self, uid: Uid, place: Place, owner: &Uid) -> Result<(), Error> {
         let path = self.path(&place);
         match self.latest(&path, &uid).await? {
@@ -164,7 +161,7 @@ impl GarbageCollector {
         self.delete(&path, &object, policy, true).await
     }
 
-    /// Asks for the owners of an object; none if they say nothing about it.
+    /// Looks up an object's owners; none for a cluster-scoped object with a namespaced owner.
     async fn owners(&self, uid: &Uid, place: &Place, object: &Metadata) -> Result<Option<Owners>, Error> {
         let mut found = Owners::default();
         for reference in object.owner_references.iter() {
@@ -199,7 +196,7 @@ impl GarbageCollector {
         Ok(Some(found))
     }
 
-    /// Says that nobody has to wait for an object.
+    /// Clears `blockOwnerDeletion` in an object's owner references.
     async fn unblock(&self, path: &str, object: &Metadata) -> Result<(), Error> {
         let mut owners = Vec::clone(&object.owner_references);
         owners
@@ -208,7 +205,7 @@ impl GarbageCollector {
         Ok(self.client.patch_metadata(path, change(object, "ownerReferences", json!(owners))).await?)
     }
 
-    /// Deletes an object if it still has the owners that were asked for.
+    /// Deletes an object if it still has the owners that were checked.
     async fn delete(
         &self,
         path: &str,
@@ -221,7 +218,7 @@ impl GarbageCollector {
             options.resource_version = Some(object.resource_version).filter(|version| *version != 0);
         }
         let Err(error) = self.client.delete(path, &options).await.ignore_not_found() else { return Ok(()) };
-        // Something else may change it all the time, and must not keep it.
+        // Frequent unrelated updates must not keep it alive.
         let is_same = |latest: &Metadata| latest.owner_references == object.owner_references;
         if exactly
             && error.is_conflict()
@@ -233,19 +230,19 @@ impl GarbageCollector {
     }
 }
 
-/// Whether an object goes, and somebody has to do something before.
+/// Whether an object is terminating and has a finalizer.
 fn waits_for(object: &Metadata, finalizer: &str) -> bool {
     object.is_deleting() && object.has_finalizer(finalizer)
 }
 
-/// Another value for a field of the metadata, if the object is still as it was read.
+/// A patch of one metadata field, conditional on the resource version.
 fn change(object: &Metadata, field: &str, value: serde_json::Value) -> serde_json::Value {
     json!({ "resourceVersion": object.resource_version.to_string(), field: value })
 }
 
 impl Controller for GarbageCollector {
     fn watches(&self, resource: &Resource) -> bool {
-        // Events go by themselves, and there are many.
+        // Events expire by themselves, and there are many.
         !(resource.is("", "events") || resource.is("events.k8s.io", "events"))
     }
 

@@ -1,6 +1,4 @@
-//! Tells people of an owner that an object cannot have.
-//!
-//! Owns [`send`], which makes the Event `OwnerRefInvalidNamespace`.
+//! The Event `OwnerRefInvalidNamespace`.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/garbagecollector/graph_builder.go` (`reportInvalidNamespaceOwnerRef`).
 

@@ -1,8 +1,8 @@
-//! What the status of a namespace says of its end.
+//! The status conditions of a terminating namespace.
 //!
 //! # Invariants
 //! - Pure.
-//! - Every condition is there, with what went well too.
+//! - All conditions are present, also those without a failure.
 //! - The words are upstream's, since people search for them.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/namespace/deletion/status_condition_utils.go`.
@@ -31,7 +31,7 @@ const WELL: [[&str; 3]; 5] = [
     ["NamespaceFinalizersRemaining", "ContentHasNoFinalizers", "All content-preserving finalizers finished"],
 ];
 
-/// Writes into a status what was found; tells whether that is news.
+/// Updates the conditions; returns whether they changed.
 pub(super) fn update(status: &mut Value, found: &Found, now: Timestamp) -> bool {
     if !status["conditions"].is_array() {
         status["conditions"] = json!([]);
@@ -66,7 +66,7 @@ pub(super) fn update(status: &mut Value, found: &Found, now: Timestamp) -> bool 
     is_news
 }
 
-/// Reason and message where something is not well.
+/// Reason and message of a condition that reports a failure.
 fn trouble(kind: &str, found: &Found) -> Option<(&'static str, String)> {
     let listed = |counts: &BTreeMap<String, usize>, verb: &str| {
         let mut each: Vec<String> =

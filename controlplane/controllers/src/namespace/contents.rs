@@ -1,9 +1,7 @@
-//! What is in a namespace, and how it is deleted.
-//!
-//! Owns [`Contents`] and [`Found`], what is left afterwards and why.
+//! Deletes the content of a namespace, and reports what remains.
 //!
 //! # Invariants
-//! - One resource that cannot be emptied keeps no other from it.
+//! - A failure with one resource does not stop the others.
 //! - The texts are upstream's.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/namespace/deletion/namespaced_resources_deleter.go`.
@@ -19,24 +17,23 @@ use serde_json::Value;
 const BACKGROUND: DeleteOptions =
     DeleteOptions { policy: "Background", uid: None, resource_version: None, grace_seconds: None };
 
-/// A namespace that is to be emptied.
 pub(super) struct Contents<'a> {
     client: &'a Client,
     resources: Vec<Resource>,
     name: String,
-    /// For how long it has been on its way out.
+    /// How long the namespace has been terminating.
     age: Duration,
     pub(super) found: Found,
 }
 
-/// What was found in a namespace after everything in it was deleted.
+/// The content left after a deletion pass.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     /// How many objects are left, by resource.
     pub(super) left: BTreeMap<String, usize>,
     /// How many wait for each finalizer.
     pub(super) finalizers: BTreeMap<String, usize>,
-    /// Versions of extension servers that do not answer, and may have something in it.
+    /// Group versions of unavailable extension servers, which may still have content.
     pub(super) unknown: Vec<String>,
     /// What could not be deleted or read.
     pub(super) errors: Vec<String>,
@@ -66,7 +63,7 @@ impl<'a> Contents<'a> {
         }
     }
 
-    /// Deletes everything, pods first: nothing else goes while there are any.
+    /// Deletes all content; other resources only once the pods are gone.
     pub(super) async fn delete(&mut self) {
         let own =
             |resource: &&Resource| resource.namespaced && resource.preferred && resource.takes("delete");
@@ -132,7 +129,7 @@ impl<'a> Contents<'a> {
         self.client.list_metadata(&resource.path(&self.name, "")).await
     }
 
-    /// Whether some pod may still take its time to stop.
+    /// Whether some pod's termination grace period is still running.
     async fn has_time(&self, pods: &str) -> Result<bool, ApiError> {
         let pods: Vec<Pod> = self.client.list(pods).await?;
         let runs = pods.iter().filter(|pod| !pod.has_ended());

@@ -1,10 +1,10 @@
-//! Empties namespaces that are on their way out, and lets them go.
+//! The namespace controller: empties terminating namespaces and removes their finalizer.
 //!
 //! # Invariants
-//! - Pods go before anything they may still need.
-//! - A namespace goes only when a look at every resource has found nothing in it, and by then nothing new can be made, since the
-//!   server compares the namespace in the transaction that makes an object. So there is no need for the five seconds that
-//!   upstream waits first. What keeps a namespace stands in its status; it is looked at again as soon as something in it is gone.
+//! - Pods are deleted before anything they may still need.
+//! - A namespace is finalized only when every resource is found empty. Nothing can be created by then, since the server compares
+//!   the namespace in the transaction of each create; so upstream's initial wait of five seconds is not needed.
+//! - The status names the remaining content, and each deletion in the namespace requeues it.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/namespace`.
 
@@ -26,23 +26,20 @@ use contents::Contents;
 
 /// Namespaces that are emptied at the same time, as upstream.
 const WORKERS: usize = 10;
-/// Who keeps a namespace until it is empty.
 const FINALIZER: &str = "kubernetes";
 
 pub(crate) struct NamespaceController {
     client: Client,
     clock: Arc<dyn Clock>,
     queue: WorkQueue<Arc<str>>,
-    /// Those on their way out.
     leaving: Mutex<HashSet<Arc<str>>>,
 }
 
-/// Why a namespace stays for now.
 #[derive(Debug, thiserror::Error)]
 enum Stays {
     #[error(transparent)]
     Refused(#[from] ApiError),
-    #[error("something is left in it")]
+    #[error("some content remains in the namespace")]
     Full,
 }
 
@@ -70,7 +67,7 @@ impl NamespaceController {
         if finalizers(&namespace).is_empty() {
             return Ok(());
         }
-        // Users may have defined a kind a moment ago.
+        // A CRD may have been created a moment ago.
         let discovered = discovery::discover(&self.client).await?;
         let mut contents = Contents::new(&self.client, discovered, &namespace, self.clock.now());
         contents.delete().await;

@@ -1,8 +1,8 @@
-//! Equal parts of a range of addresses, and who has which.
+//! Allocates subnets of equal size from a cluster CIDR.
 //!
 //! # Invariants
 //! - Pure.
-//! - A part has one owner, and one that is reserved has none.
+//! - A subnet that is in use or reserved is never allocated.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodeipam/ipam/cidrset`.
 
@@ -10,24 +10,22 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
-/// The longest prefix of parts of an IPv6 range is longer than that of the range by no more than this.
+/// The largest difference between the node's and the cluster's mask size in IPv6.
 const BITS_MAX: u8 = 16;
 
 #[derive(Debug)]
 pub(super) struct CidrSet {
     range: Cidr,
-    /// Prefix length of a part.
     part: u8,
-    /// How often each part is in use; people can give the same one to two nodes.
+    /// A use count per subnet; users can assign the same one to two nodes.
     used: BTreeMap<usize, usize>,
     reserved: Vec<RangeInclusive<usize>>,
     next: usize,
 }
 
-/// A range of addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cidr {
-    /// The first address, at the upper end.
+    /// The first address, left-aligned.
     first: u128,
     prefix: u8,
     is_v6: bool,
@@ -62,7 +60,7 @@ fn mask(prefix: u8) -> u128 {
 }
 
 impl CidrSet {
-    /// The parts of a range that have a prefix length.
+    /// Divides a range into subnets of a prefix length.
     ///
     /// # Errors
     /// Upstream's words for a range that cannot be divided so.
@@ -80,7 +78,7 @@ impl CidrSet {
         1 << (self.part - self.range.prefix)
     }
 
-    /// The parts that share addresses with a range.
+    /// The indexes of the subnets that overlap a range.
     pub(super) fn parts(&self, range: Cidr) -> Option<RangeInclusive<usize>> {
         let common = mask(range.prefix.min(self.range.prefix));
         if range.is_v6 != self.range.is_v6 || (range.first ^ self.range.first) & common != 0 {
@@ -96,17 +94,15 @@ impl CidrSet {
         Some(index(range.first)..=index(range.first | !mask(range.prefix)))
     }
 
-    /// Gives no part that shares addresses with one of these ranges.
+    /// Excludes the subnets that overlap these ranges.
     pub(super) fn reserve(&mut self, ranges: &[Cidr]) {
         self.reserved = ranges.iter().filter_map(|range| self.parts(*range)).collect();
     }
 
-    /// Somebody has these parts.
     pub(super) fn occupy(&mut self, parts: RangeInclusive<usize>) {
         parts.for_each(|part| *self.used.entry(part).or_default() += 1);
     }
 
-    /// Nobody has them any more.
     pub(super) fn release(&mut self, parts: RangeInclusive<usize>) {
         for part in parts {
             if let Some(count) = self.used.get_mut(&part) {
@@ -118,7 +114,7 @@ impl CidrSet {
         }
     }
 
-    /// A free part, which is none any more; none if all are in use. The one that was given last is taken again last.
+    /// Allocates the next free subnet, round-robin; none if all are in use.
     pub(super) fn allocate(&mut self) -> Option<Cidr> {
         let all = self.len();
         let is_free = |part: &usize| {

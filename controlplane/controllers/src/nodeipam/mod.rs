@@ -1,10 +1,9 @@
-//! Gives each node the addresses of its pods.
+//! Allocates pod CIDRs to nodes.
 //!
 //! # Invariants
-//! - A node's ranges are written once.
-//! - No two nodes have the same. What a leader gives follows from a list of all nodes that it has read since it leads, and what
-//!   another still writes is refused for its Lease. A range is free again when its node is gone, and one that services use is
-//!   never given.
+//! - A node's CIDRs are written once, and released when it is deleted.
+//! - No CIDR is allocated twice: a new leader first lists all nodes, and late writes of the old leader are fenced.
+//! - Subnets that overlap a ServiceCIDR are never allocated.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodeipam`.
 
@@ -32,7 +31,6 @@ const WORKERS: usize = 30;
 const PART_V4: u8 = 24;
 /// The same for IPv6.
 const PART_V6: u8 = 64;
-/// The ranges from which services have their addresses.
 const SERVICES: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 
 pub(crate) struct NodeIpam {
@@ -48,13 +46,12 @@ pub(crate) struct NodeIpam {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Work {
-    /// A node without addresses.
+    /// A node without pod CIDRs.
     Node(Arc<str>),
     /// The ranges of services.
     Services,
 }
 
-/// Who has which part of the cluster's ranges.
 #[derive(Debug, Default)]
 struct Allocator {
     /// One for each family.
@@ -62,29 +59,29 @@ struct Allocator {
     nodes: HashMap<Uid, Held>,
 }
 
-/// What a node has, or will have once it is written.
+/// A node's CIDRs, perhaps not written yet.
 #[derive(Debug, Default)]
 struct Held {
     cidrs: Vec<String>,
-    /// The place of a set, and parts of it.
+    /// The index of a set, and subnets in it.
     parts: Vec<(usize, RangeInclusive<usize>)>,
 }
 
 impl Allocator {
-    /// Those of some ranges.
+    /// An allocator for the cluster CIDRs.
     ///
     /// # Errors
-    /// One is none, or too small or large to be divided.
+    /// A CIDR is malformed, or too small or large to be divided.
     fn new(ranges: &[String]) -> Result<Allocator, String> {
         let set = |text: &String| {
-            let range = Cidr::parse(text).ok_or_else(|| format!("{text} is no range of addresses"))?;
+            let range = Cidr::parse(text).ok_or_else(|| format!("{text} is not a valid CIDR"))?;
             let part = if text.contains(':') { PART_V6 } else { PART_V4 };
             CidrSet::new(range, part).map_err(|error| format!("{text}: {error}"))
         };
         Ok(Allocator { sets: ranges.iter().map(set).collect::<Result<_, _>>()?, nodes: HashMap::new() })
     }
 
-    /// A node has ranges.
+    /// Marks a node's existing CIDRs as used.
     fn occupy(&mut self, node: &Uid, cidrs: &[Box<str>]) {
         let cidrs: Vec<String> = cidrs.iter().map(|cidr| cidr.to_string()).collect();
         if self.nodes.get(node).is_some_and(|held| held.cidrs == cidrs) {
@@ -122,7 +119,6 @@ impl Allocator {
         Some(cidrs)
     }
 
-    /// A node is gone.
     fn release(&mut self, node: &Uid) {
         let held = self.nodes.remove(node).unwrap_or_default();
         held.parts.into_iter().for_each(|(at, parts)| self.sets[at].release(parts));
@@ -132,7 +128,7 @@ impl Allocator {
 impl NodeIpam {
     pub(crate) fn new(context: &Context) -> NodeIpam {
         let allocator = Allocator::new(&context.cluster_cidrs).unwrap_or_else(|error| {
-            tracing::error!(%error, "nodes get no addresses for their pods");
+            tracing::error!(%error, "invalid cluster CIDR; nodes get no pod CIDRs");
             Allocator::default()
         });
         NodeIpam {
@@ -153,7 +149,7 @@ impl NodeIpam {
         }
     }
 
-    /// Gives a node its addresses, unless it has some.
+    /// Allocates and writes a node's pod CIDRs, unless it has some.
     async fn give(&self, name: &str) -> Result<(), ApiError> {
         let Some(node) = self.nodes.get("", name).filter(|node| !node.metadata.is_deleting()) else {
             return Ok(());
@@ -169,7 +165,7 @@ impl NodeIpam {
         };
         let spec = json!({ "podCIDR": cidrs[0], "podCIDRs": cidrs });
         let change = json!({ "metadata": { "uid": uid }, "spec": spec });
-        // Should the answer be lost, the next attempt writes the same.
+        // If the response is lost, the retry writes the same CIDRs.
         let written = self.client.patch(&Node::path("", name), &change).await.ignore_not_found();
         if written.is_err() {
             self.tell(&node, "CIDRAssignmentFailed").await;
@@ -182,7 +178,7 @@ impl NodeIpam {
         self.events.event(node, EventType::Normal, status, &message).await;
     }
 
-    /// Keeps the ranges of services from nodes.
+    /// Excludes the ServiceCIDRs from allocation.
     async fn reserve(&self) -> Result<(), ApiError> {
         let ranges: Vec<Value> = self.reader.list(SERVICES).await?;
         let cidrs = ranges.iter().filter_map(|range| range["spec"]["cidrs"].as_array()).flatten();
@@ -193,7 +189,7 @@ impl NodeIpam {
         Ok(())
     }
 
-    /// Takes note of what all nodes have, by the API itself: a cache may lack what the last leader has written.
+    /// Marks all nodes' CIDRs as used, from a live list: the cache may lack the previous leader's writes.
     async fn occupy(&self) -> Result<(), ApiError> {
         self.reserve().await?;
         let nodes: Vec<Node> = self.client.list(&Node::path("", "")).await?;
@@ -239,7 +235,7 @@ impl Controller for NodeIpam {
                 backoff.wait().await;
                 match self.occupy().await {
                     Ok(()) => break,
-                    Err(error) => tracing::warn!(%error, "cannot find out which addresses nodes have"),
+                    Err(error) => tracing::warn!(%error, "cannot list nodes and ServiceCIDRs to allocate pod CIDRs; retrying"),
                 }
             }
             self.queue.run(WORKERS, |work| self.reconcile(work)).await;

@@ -1,9 +1,9 @@
-//! How long a node has been silent.
+//! The time since a node's last heartbeat.
 //!
 //! # Invariants
 //! - Pure.
-//! - A node gives a sign of life when this process sees its Lease or its heartbeat change, whatever time they say, so clocks that
-//!   differ do no harm, and after a change of leader every node has its whole grace period.
+//! - A heartbeat is a locally observed change of the node's Lease or status, whatever time it carries. So clock skew does no
+//!   harm, and after a leader change every node has its whole grace period.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`tryUpdateNodeHealth`).
 
@@ -12,23 +12,22 @@ use std::time::Duration;
 use keelson_client::Timestamp;
 use keelson_client::views::{Lease, Node, Uid};
 
-/// After this time without a sign of life a node counts as silent; the default of `--node-monitor-grace-period`.
+/// A node is unresponsive after this time without a heartbeat; the default of `--node-monitor-grace-period`.
 const MONITOR_GRACE: Duration = Duration::from_secs(50);
-/// The same for one that has never said how it is; the default of `--node-startup-grace-period`.
+/// The same for a node that never posted its status; the default of `--node-startup-grace-period`.
 pub(super) const STARTUP_GRACE: Duration = Duration::from_secs(60);
 
-/// Times are those since some moment in the past, unless they are [`Timestamp`]s.
+/// Durations are uptimes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Health {
     pub(super) uid: Uid,
-    /// When the last sign of life was seen.
+    /// When the last heartbeat was observed.
     seen: Duration,
     /// How long it had been silent then.
     before: Duration,
     signs: Signs,
 }
 
-/// What changes while a node lives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Signs {
     renewed: Option<Timestamp>,
@@ -56,10 +55,9 @@ impl Health {
         Health { uid: node.metadata.uid.clone(), seen: now, before, signs }
     }
 
-    /// Looks at a node again.
     pub(super) fn observe(&mut self, node: &Node, lease: Option<&Lease>, now: Duration) {
         let signs = Signs::of(node, lease);
-        // A Lease that is gone is no sign of life.
+        // A deleted Lease is no heartbeat.
         let is_renewed = signs.renewed.is_some() && signs.renewed != self.signs.renewed;
         let is_told =
             (signs.heartbeat, signs.has_condition) != (self.signs.heartbeat, self.signs.has_condition);

@@ -1,8 +1,7 @@
-//! Looks after nodes: says which are silent, keeps new pods from those that are not well, and sends pods away from those that are not
-//! ready.
+//! The node lifecycle controller: marks unresponsive nodes `Unknown`, and taints nodes by their conditions.
 //!
 //! # Invariants
-//! - Everything follows from the nodes as they are, so a change of leader forgets nothing but how long each was silent.
+//! - All state follows from the Node objects, so a leader change loses only the time since each heartbeat.
 //! - A taint with the effect `NoExecute`, by which [`crate::tainteviction`] deletes pods, comes at the pace that [`zones`] allow.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle`.
@@ -33,18 +32,18 @@ use health::{Health, STARTUP_GRACE};
 use taints::Swap;
 use zones::{Observed, Turn, Zones};
 
-/// Between two looks at all nodes; the default of `--node-monitor-period`.
+/// The default of `--node-monitor-period`.
 const EVERY: Duration = Duration::from_secs(5);
 const WORKERS: usize = 8;
 /// Where nodes have their Leases.
 const LEASES: &str = "kube-node-lease";
-/// What a silent node does not say any more. `NetworkUnavailable` is not its own to say.
+/// The conditions set to `Unknown`. `NetworkUnavailable` is not the kubelet's.
 const CONDITIONS: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 /// The reason of a condition that was known before.
 const SILENT: &str = "NodeStatusUnknown";
-/// Nodes with this label say nothing about their zone.
+/// Nodes with this label do not count towards their zone's state.
 const UNCOUNTED: &str = "node.kubernetes.io/exclude-disruption";
-/// Labels whose value an older one has, too.
+/// Stable labels and the beta labels that mirror them.
 const LABELS: [(&str, &str); 2] =
     [("kubernetes.io/os", "beta.kubernetes.io/os"), ("kubernetes.io/arch", "beta.kubernetes.io/arch")];
 
@@ -56,7 +55,7 @@ pub(crate) struct NodeLifecycle {
     pods: Cache<Pod>,
     leases: Cache<Lease>,
     state: Mutex<State>,
-    /// Something was observed of the zones.
+    /// Notified when the zones are updated.
     is_observed: Notify,
     /// Nodes whose taints or labels do not fit their conditions.
     queue: WorkQueue<Arc<str>>,
@@ -70,20 +69,19 @@ struct State {
     zones: Zones,
 }
 
-/// What a look at all nodes has shown.
 struct Seen {
     new: Vec<Arc<Node>>,
     gone: Vec<Node>,
     silent: Vec<Arc<Node>>,
 }
 
-/// What became of a node that seemed silent.
+/// The result of rechecking a node that seemed unresponsive.
 enum Found {
-    /// It is, and its status says so.
+    /// Its conditions are `Unknown` now.
     Silent,
     /// It has just changed, or is gone.
     Alive,
-    /// Its Lease is newer than the one that was watched.
+    /// Its Lease is newer than the cached one.
     Renewed,
 }
 
@@ -103,7 +101,6 @@ impl NodeLifecycle {
         }
     }
 
-    /// Looks at all nodes again and again.
     async fn monitor(&self) {
         loop {
             self.look().await;
@@ -117,10 +114,11 @@ impl NodeLifecycle {
         at_once(gone.iter().map(|node| self.tell(node, "RemovingNode", "Removing", "from"))).await;
         at_once(new.iter().map(|node| self.tell(node, "RegisteredNode", "Registered", "in"))).await;
         let Some(lost) = self.lose(&silent).await else {
-            tracing::warn!("the watch of Leases is behind; no node counts as silent until it is not");
+            tracing::warn!("the cache of node leases is stale; skipping the rest of this node health check");
             return;
         };
-        // Again in each turn: whoever led before may not have come to all of them. On a node that never said anything nothing was ready.
+        // Repeated in each pass, since the previous leader may not have finished. A node that never posted its status had no
+        // ready pods.
         let fell_silent = nodes.iter().filter(|node| match lost.contains(&node.metadata.name) {
             true => node.condition("Ready").is_some(),
             false => is_lost(node) && node.condition("Ready").is_some_and(|ready| ready.reason() == SILENT),
@@ -129,7 +127,7 @@ impl NodeLifecycle {
         self.taint_all(&nodes, &lost).await;
     }
 
-    /// Takes note of signs of life.
+    /// Records heartbeats.
     fn observe(&self, nodes: &[Arc<Node>]) -> Seen {
         let (now, today) = (self.clock.uptime(), self.clock.now());
         let (mut new, mut silent) = (Vec::new(), Vec::new());
@@ -144,7 +142,7 @@ impl NodeLifecycle {
                         &*health
                     }
                     None => {
-                        // Nobody wants to read of each node whenever another process leads.
+                        // A leader change must not produce an Event for every node.
                         let is_young = metadata
                             .creation_timestamp
                             .is_none_or(|created| today.since(created) < STARTUP_GRACE);
@@ -179,8 +177,8 @@ impl NodeLifecycle {
         self.events.event(&about(node), EventType::Normal, reason, &message).await;
     }
 
-    /// Says of silent nodes that nobody knows how they are. Gives those of which it is said now; none if the watch of Leases is
-    /// behind, since then nothing is known of any node.
+    /// Sets the conditions of unresponsive nodes to `Unknown`, and returns their names; none if the Lease cache is stale, since
+    /// then no node's health is known.
     async fn lose(&self, silent: &[Arc<Node>]) -> Option<HashSet<Arc<str>>> {
         let mut lost = HashSet::new();
         for (node, found) in silent.iter().zip(at_once(silent.iter().map(|node| self.lose_one(node))).await) {
@@ -191,7 +189,7 @@ impl NodeLifecycle {
                 Ok(Found::Alive) => {}
                 Ok(Found::Renewed) => return None,
                 Err(error) => {
-                    tracing::warn!(node = &*node.metadata.name, %error, "cannot say that the node is silent");
+                    tracing::warn!(node = &*node.metadata.name, %error, "cannot set the node's conditions to Unknown");
                 }
             }
         }
@@ -213,7 +211,7 @@ impl NodeLifecycle {
         }
         self.say_unknown(&mut whole);
         match self.client.update(&format!("{path}/status"), &whole).await {
-            // Who changed it may have been the node.
+            // The concurrent update may have been a heartbeat.
             Err(error) if error.is_conflict() || error.is_not_found() => return Ok(Found::Alive),
             written => drop(written?),
         }
@@ -251,7 +249,6 @@ impl NodeLifecycle {
         }
     }
 
-    /// Says of the pods of a node of which nothing is known that they are not ready.
     async fn mark_pods(&self, node: &Node) {
         for pod in self.pods.on_node(&node.metadata.name).iter().filter(|pod| pod.is_ready()) {
             let ready = json!({ "type": "Ready", "status": "False", "lastTransitionTime": self.clock.now() });
@@ -270,7 +267,7 @@ impl NodeLifecycle {
         }
     }
 
-    /// Taints nodes with the effect `NoExecute`, or has them wait for that.
+    /// Updates `NoExecute` taints, and queues the nodes that need a new one.
     async fn taint_all(&self, nodes: &[Arc<Node>], lost: &HashSet<Arc<str>>) {
         let now = self.clock.uptime();
         let status = |node: &Node| match lost.contains(&node.metadata.name) {
@@ -310,7 +307,7 @@ impl NodeLifecycle {
                 }
             }
             if state.zones.observe(zones, now) {
-                tracing::info!("some nodes are ready again; pods are evicted from the others");
+                tracing::info!("some nodes are ready again; resuming evictions");
                 state.health.values_mut().for_each(|health| health.reset(now));
             }
             if state.zones.is_stopped() {
@@ -326,7 +323,7 @@ impl NodeLifecycle {
         .await;
     }
 
-    /// Taints nodes whose turn it is.
+    /// Taints queued nodes at their zones' rates.
     async fn evict(&self) {
         loop {
             let now = self.clock.uptime();
@@ -337,7 +334,7 @@ impl NodeLifecycle {
                     let status = node.condition("Ready").map_or("Unknown", |ready| ready.status());
                     let Some(swap) = Swap::of_ready(&node, status) else { continue };
                     if let Err(error) = self.swap(&node, &swap).await {
-                        tracing::warn!(node = &*name, %error, "cannot taint the node; it waits for another turn");
+                        tracing::warn!(node = &*name, %error, "cannot taint the node; will retry");
                     }
                 }
                 Turn::At(at) => {
@@ -349,7 +346,6 @@ impl NodeLifecycle {
         }
     }
 
-    /// Changes the taints of a node.
     async fn swap(&self, node: &Node, swap: &Swap) -> Result<(), ApiError> {
         let path = Node::path("", &node.metadata.name);
         let Some(whole) = self.client.find::<Value>(&path).await? else { return Ok(()) };
@@ -358,13 +354,13 @@ impl NodeLifecycle {
         if new == *old || metadata["uid"] != json!(node.metadata.uid) {
             return Ok(());
         }
-        // The list is replaced as a whole, so nobody may have changed it meanwhile.
+        // The list is replaced as a whole, so the patch needs a precondition.
         let metadata = json!({ "resourceVersion": metadata["resourceVersion"] });
         let taints = if new == json!([]) { Value::Null } else { new };
         self.client.patch(&path, &json!({ "metadata": metadata, "spec": { "taints": taints } })).await
     }
 
-    /// Brings what follows from a node's conditions and labels in line with them.
+    /// Reconciles a node's `NoSchedule` taints and beta labels.
     async fn reconcile(&self, name: Arc<str>) -> Result<(), ApiError> {
         let Some(node) = self.nodes.get("", &name) else { return Ok(()) };
         if let Some(swap) = Swap::of_conditions(&node) {
@@ -378,19 +374,17 @@ impl NodeLifecycle {
     }
 }
 
-/// Does some things side by side, a few at a time; gives the results in their order.
+/// Runs futures with bounded concurrency; returns the results in order.
 async fn at_once<F: Future>(all: impl Iterator<Item = F>) -> Vec<F::Output> {
     let all: Vec<F> = all.collect();
     stream::iter(all).buffered(WORKERS).collect().await
 }
 
-/// A node as events name it.
 fn about(node: &Node) -> Value {
     let Metadata { name, uid, .. } = &node.metadata;
     json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "uid": uid } })
 }
 
-/// Whether it is said of a node already that nobody knows how it is.
 fn is_lost(node: &Node) -> bool {
     node.condition("Ready").is_some_and(|ready| ready.status() == "Unknown")
 }
@@ -408,7 +402,7 @@ fn zone(node: &Node) -> Arc<str> {
     if region.is_empty() && zone.is_empty() { "".into() } else { format!("{region}:\0:{zone}").into() }
 }
 
-/// Older labels whose value is not that of the newer one.
+/// The beta labels that differ from their stable ones.
 fn labels(node: &Node) -> Value {
     let labels = &node.metadata.labels;
     let differs = |(name, older): &(&str, &str)| {

@@ -1,10 +1,8 @@
-//! The taints that say how a node is.
-//!
-//! Owns [`Swap`], a change of taints, and which one a node needs.
+//! The taints that follow from a node's conditions.
 //!
 //! # Invariants
 //! - Pure.
-//! - Taints of others are left alone, and one that is there keeps the time at which it came, by which pods are evicted.
+//! - Other taints are left alone, and an existing one keeps its `timeAdded`, from which evictions are timed.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`doNoScheduleTaintingPass`), `pkg/util/taints`.
 
@@ -37,7 +35,7 @@ pub(super) struct Swap {
 }
 
 impl Swap {
-    /// What keeps new pods away from a node because of its conditions; none if it has that already.
+    /// The change of `NoSchedule` taints that the conditions need, if any.
     pub(super) fn of_conditions(node: &Node) -> Option<Swap> {
         let conditions = node.status.conditions.iter();
         let taint = |kind: &str, status: &str| {
@@ -53,7 +51,7 @@ impl Swap {
         Swap { effect: NO_SCHEDULE, add: wanted, remove }.some()
     }
 
-    /// What sends pods away from a node that is not ready, by the status of its condition `Ready`; none if it has that already.
+    /// The change of `NoExecute` taints that a status of `Ready` needs, if any.
     pub(super) fn of_ready(node: &Node, status: &str) -> Option<Swap> {
         let (add, remove) = match status {
             "True" => (vec![], vec![UNREACHABLE, NOT_READY]),
@@ -69,7 +67,7 @@ impl Swap {
         Some(self).filter(|swap| !swap.add.is_empty() || !swap.remove.is_empty())
     }
 
-    /// Whether it only takes the place of another taint, so that pods are sent away already.
+    /// Whether it removes a taint, so that the node's pods are being evicted already.
     pub(super) fn is_replacement(&self) -> bool {
         !self.remove.is_empty()
     }

@@ -1,8 +1,9 @@
 //! In which order and how fast pods are evicted from nodes that are not ready.
 //!
 //! # Invariants
-//! - Pure. A zone in which most nodes are not ready is slower, since it may be the network; while no zone has a ready node none
-//!   is evicted from, since it is probably the control plane that is cut off.
+//! - Pure.
+//! - A zone in which most nodes are not ready evicts more slowly, since the network may be at fault.
+//! - While no zone has a ready node, evictions stop, since the control plane is probably cut off.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`handleDisruption`, `ComputeZoneState`),
 //! `scheduler/rate_limited_queue.go`.
@@ -33,7 +34,6 @@ struct Zone {
     waiting: VecDeque<Arc<str>>,
 }
 
-/// How a zone is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Initial,
@@ -51,14 +51,13 @@ pub(super) struct Observed {
     pub(super) waiting: VecDeque<Arc<str>>,
 }
 
-/// Whose turn it is.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// This node's.
+    /// This node, now.
     Node(Arc<str>),
-    /// Somebody's, at this time.
+    /// Some node, at this time.
     At(Duration),
-    /// Nobody's, until more is observed.
+    /// None until the zones are updated.
     Never,
 }
 
@@ -84,7 +83,7 @@ impl Observed {
 }
 
 impl Zones {
-    /// Takes note of all zones. Whether evictions go on that had stopped: then every node has its whole grace period again.
+    /// Updates all zones. Returns whether evictions resume: then every node gets its whole grace period again.
     pub(super) fn observe(&mut self, observed: BTreeMap<Arc<str>, Observed>, now: Duration) -> bool {
         self.zones.retain(|name, _| observed.contains_key(name));
         // Nodes that are not counted say nothing about their zone.
@@ -117,7 +116,7 @@ impl Zones {
         self.is_stopped
     }
 
-    /// Takes the node whose turn it is.
+    /// Pops the next node to taint.
     pub(super) fn next(&mut self, now: Duration) -> Turn {
         let mut next = Turn::Never;
         for zone in self.zones.values_mut().filter(|zone| !zone.waiting.is_empty()) {
@@ -142,9 +141,9 @@ impl Zones {
 /// Lets one pass at a time: a token bucket for a single token.
 #[derive(Debug)]
 struct Limiter {
-    /// None if nobody passes.
+    /// None for a rate of zero.
     every: Option<Duration>,
-    /// When the next one may.
+    /// When the next token is available.
     due: Duration,
 }
 
@@ -161,7 +160,7 @@ impl Limiter {
         self.due = now + self.every.unwrap_or_default();
     }
 
-    /// Changes the pace. Who had to wait has to wait for the new one.
+    /// Changes the rate. An empty bucket stays empty for one new interval.
     fn change(&mut self, every: Option<Duration>, now: Duration) {
         if every == self.every {
             return;

@@ -1,10 +1,10 @@
-//! Keeps as many pods as ReplicaSets and ReplicationControllers want.
+//! The controller of ReplicaSets and ReplicationControllers.
 //!
-//! Owns [`ReplicaSetController`], which works for both kinds. Invariants:
-//!
-//! - There are never more active pods than wanted by its doing: it decides only by a cache that has everything it has written, and
-//!   everything that another leader wrote before it ([`ConsistencyStore`]).
-//! - Pods are made in batches that double, so that what fails for all is tried by few; what nodes reject is tried ever later.
+//! # Invariants
+//! - It never creates more active pods than desired: it acts only on a cache that has its own writes and those of the previous
+//!   leader ([`ConsistencyStore`]).
+//! - Slow start: pods are created in batches that double, so that a general failure costs few requests.
+//! - Pods that nodes reject are replaced with backoff.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/replicaset`, `pkg/controller/replication`.
 
@@ -33,29 +33,26 @@ use crate::controller_ref::{Orphans, claim, reference};
 use status::Status;
 
 const WORKERS: usize = 5;
-/// As many pods are made or deleted in one turn; the next one begins when they are seen.
+/// The most pods created or deleted in one sync; the next starts when the cache has them.
 const BURST_REPLICAS: usize = 500;
-/// A turn looks at all pods of a set, so what happens to them waits the longer for more to happen, the more there are.
+/// A sync scans all pods of a set, so pod events are batched the longer, the more pods there are.
 const MERGED_PER_POD: Duration = Duration::from_micros(50);
 /// The longest name that an object can have.
 const NAME_MAX: usize = 253;
 
-/// A kind that keeps as many pods as it wants.
+/// A ReplicaSet or a ReplicationController.
 pub(crate) trait Replicated: View {
-    /// The name under which its controller tells people what it does.
+    /// The source component of its controller's Events.
     const COMPONENT: &'static str;
-    /// Whether its status counts pods on their way out.
+    /// Whether its status has `terminatingReplicas`.
     const COUNTS_TERMINATING: bool;
 
-    /// How many pods are wanted.
     fn replicas(&self) -> i32;
-    /// Which are its own; none if that cannot be told.
+    /// None if the selector is absent or invalid.
     fn selector(&self) -> Option<&Arc<Selector>>;
     /// How long a pod is ready before it is available.
     fn min_ready_seconds(&self) -> u32;
-    /// What its pods are made from.
     fn template(&self) -> &PodTemplate;
-    /// What it says of them.
     fn status(&self) -> &Replicas;
 }
 
@@ -142,7 +139,7 @@ impl<T: Replicated> ReplicaSetController<T> {
         let mut pods = self.pods.controlled_by(&set.metadata().uid);
         pods.extend(self.orphans.of(&key.namespace, &self.pods));
         let (active, mut others): (Vec<_>, Vec<_>) = pods.into_iter().partition(|pod| pod.is_active());
-        // Nobody claims what ends.
+        // Inactive pods are neither adopted nor released.
         others.retain(|pod| {
             let metadata = &pod.metadata;
             metadata.controller().is_some() && selector.matches(|name| metadata.labels.get(name))
@@ -169,7 +166,7 @@ impl<T: Replicated> ReplicaSetController<T> {
         managed.unwrap_or(Ok(()))
     }
 
-    /// Makes or deletes pods; none if that has to wait for what was written before.
+    /// Creates or deletes pods; none if the cache has to catch up first.
     async fn manage(
         &self,
         set: &Arc<T>,
@@ -182,7 +179,7 @@ impl<T: Replicated> ReplicaSetController<T> {
             return Ok(Some(Ok(())));
         }
         if let (Step::Create(_), Some(next)) = (step, rejected::next_attempt(pods, ended, now)) {
-            self.tell(set, EventType::Warning, "BackOff", "Back-off making pods that nodes reject").await;
+            self.tell(set, EventType::Warning, "BackOff", "Back-off creating pods that nodes reject").await;
             self.queue.add_after(set.metadata().key(), next.since(now));
             return Ok(Some(Ok(())));
         }
@@ -227,7 +224,6 @@ impl<T: Replicated> ReplicaSetController<T> {
                 self.tell(set, EventType::Normal, "SuccessfulCreate", &format!("Created pod: {name}")).await;
                 Ok(())
             }
-            // Nothing can be made there any more, and nothing has to be.
             Err(error) if error.is_namespace_terminating() => Ok(()),
             Err(error) => {
                 if may_be_done(&error) {
@@ -250,7 +246,7 @@ impl<T: Replicated> ReplicaSetController<T> {
                 self.tell(set, EventType::Normal, "SuccessfulDelete", &format!("Deleted pod: {name}")).await;
                 Ok(())
             }
-            // Somebody else was faster; another of its name may be there.
+            // Deleted already, and perhaps recreated.
             Err(error) if error.is_not_found() || error.is_conflict() => {
                 gone();
                 Ok(())
@@ -297,7 +293,6 @@ impl<T: Replicated> ReplicaSetController<T> {
         pods.into_values().collect()
     }
 
-    /// Gives a turn to the set that a reference means.
     fn wake(&self, namespace: &str, owner: &OwnerReference) {
         if *owner.kind == *T::RESOURCE[3]
             && let Some(set) = self.sets.get(namespace, &owner.name)
@@ -336,7 +331,7 @@ fn may_be_done(error: &ApiError) -> bool {
     error.code == 0 || error.code >= 500
 }
 
-/// Makes `count` of something in batches of 1, 2, 4, ..., up to the first that fails.
+/// Calls `create` `count` times in batches of 1, 2, 4, ..., and stops after the first batch with a failure.
 async fn slow_start<F>(count: usize, create: impl Fn() -> F) -> Result<(), ApiError>
 where
     F: Future<Output = Result<(), ApiError>>,

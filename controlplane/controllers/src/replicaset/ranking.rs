@@ -1,8 +1,8 @@
-//! Which pods go first when there are too many.
+//! The order in which pods are deleted on scale-down.
 //!
 //! # Invariants
 //! - Pure.
-//! - Those that are of least use go first, in upstream's order.
+//! - The least useful pods are deleted first, in upstream's order.
 //! - The order is total, which upstream's is not where some pods became ready at the same time and others nearly so.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/controller_utils.go` (`ActivePodsWithRanks`).
@@ -16,8 +16,8 @@ use keelson_client::views::{Pod, PodPhase, Uid};
 
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// Takes `count` pods out of `pods`. `related` are those of all sets of the same owner: where several share a node, one of them can
-/// be spared first.
+/// Takes `count` pods out of `pods`. `related` are those of all sets of the same owner: where several share a node, one of them
+/// can be spared first.
 pub(super) fn pods_to_delete(
     mut pods: Vec<Arc<Pod>>,
     related: &[Arc<Pod>],
@@ -36,10 +36,10 @@ pub(super) fn pods_to_delete(
     pods
 }
 
-/// How long something lasts: the logarithm of its nanoseconds to the base of 2. What never began comes first.
+/// The binary logarithm of a duration in nanoseconds. `None` sorts first.
 type Age = Option<i64>;
 
-/// Pods with a lower one go first.
+/// Lower ranks are deleted first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     has_node: bool,
@@ -92,7 +92,7 @@ fn age(since: Option<Timestamp>, now: Timestamp) -> Age {
     since.map(|since| now.since(since).as_nanos().checked_ilog2().map_or(-1, i64::from))
 }
 
-/// What its users say that it costs to lose a pod; 0 where they say nothing, or no number as upstream wants it.
+/// The `pod-deletion-cost` annotation; 0 if it is absent or invalid by upstream's rules.
 fn deletion_cost(pod: &Pod) -> i32 {
     let cost = pod.metadata.annotations.get(DELETION_COST).unwrap_or_default();
     let is_plain =

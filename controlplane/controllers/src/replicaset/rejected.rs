@@ -1,10 +1,11 @@
-//! Pods that their nodes reject, again and again.
+//! Backoff for replacing pods that kubelet admission keeps rejecting.
 //!
 //! # Invariants
 //! - Pure.
-//! - What nodes reject once or twice is replaced at once, as upstream does, and what they go on rejecting after a time that
-//!   doubles. Without it a template that no node can run (a port that is taken, a node named by hand) leaves thousands of failed
-//!   pods in a minute.
+//! - The first rejected pods are replaced at once, as upstream does, later ones after a delay that doubles.
+//!
+//! Without it a template that no node can run (a host port in use, a fixed `nodeName`) leaves thousands of failed pods in a
+//! minute.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,16 +16,16 @@ use keelson_client::views::{Pod, PodPhase};
 
 /// So many rounds are replaced at once.
 const ROUNDS_FREE: u32 = 3;
-/// What was rejected longer ago is forgotten.
+/// Older rejections do not count.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// When new pods are worth an attempt, by the pods of a set, those that have ended apart; none for at once.
+/// When to create pods next, by a set's active and inactive pods; none for at once.
 pub(super) fn next_attempt(active: &[Arc<Pod>], ended: &[Arc<Pod>], now: Timestamp) -> Option<Timestamp> {
     let made = |pod: &Arc<Pod>| pod.metadata.creation_timestamp;
-    // Where a node has taken one since, another may be taken, too.
+    // A pod admitted since resets the backoff.
     let taken = active.iter().filter(|pod| pod.condition("Initialized").is_some()).filter_map(made).max();
-    // Pods of one round are made in one second, however many they are.
+    // Pods of one round are created in one second, however many they are.
     let rounds: BTreeSet<Timestamp> = ended
         .iter()
         .filter(|pod| is_rejected(pod))
@@ -36,7 +37,7 @@ pub(super) fn next_attempt(active: &[Arc<Pod>], ended: &[Arc<Pod>], now: Timesta
     Some(*rounds.last()? + wait).filter(|next| *next > now)
 }
 
-/// Whether a node has refused a pod before anything of it began.
+/// Whether a pod failed kubelet admission.
 fn is_rejected(pod: &Pod) -> bool {
     pod.status.phase == PodPhase::Failed
         && pod.status.reason.is_some()

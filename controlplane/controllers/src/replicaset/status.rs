@@ -1,6 +1,4 @@
-//! The status of a ReplicaSet.
-//!
-//! Owns [`Status`], what it should say, and how that is written into the object.
+//! The status of a ReplicaSet or ReplicationController.
 //!
 //! # Invariants
 //! - Pure.
@@ -25,16 +23,16 @@ pub(super) struct Status {
     fully_labeled: i32,
     ready: i32,
     available: i32,
-    /// None for a kind that does not tell.
+    /// None for a ReplicationController.
     terminating: Option<i32>,
     generation: i64,
     failure: Failure,
 }
 
-/// What becomes of the condition that pods could not be made or deleted.
+/// The change of the `ReplicaFailure` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Failure {
-    /// It stays as it is: nothing was tried, or it says so already.
+    /// Nothing was tried, or the condition is right already.
     Kept,
     Gone,
     New {
@@ -44,7 +42,7 @@ enum Failure {
 }
 
 impl Status {
-    /// The status by the active pods and the number of those on their way out. `managed` is what came of making and deleting pods;
+    /// The status by the active pods and the number of terminating ones. `managed` is the result of creating and deleting pods;
     /// none if that has to wait.
     pub(super) fn new<T: Replicated>(
         set: &T,
@@ -81,7 +79,6 @@ impl Status {
         }
     }
 
-    /// Whether the object says all that.
     pub(super) fn is_told(&self, set: &impl Replicated) -> bool {
         let status = set.status();
         status.replicas == self.replicas

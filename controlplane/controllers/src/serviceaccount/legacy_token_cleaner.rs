@@ -1,9 +1,8 @@
-//! Ends tokens that clusters before 1.24 made for each service account, and that nobody has used for a year.
+//! Cleans up, once a day, auto-generated service account tokens (from before 1.24) that were unused for a year.
 //!
 //! # Invariants
-//! - Once a day.
-//! - Such a token is first marked, which the API server takes back when it is used after all, and deleted a year later.
-//! - One that a pod mounts, or that somebody made by hand, stays.
+//! - A token is first marked invalid, which the API server reverts if it is used after all, and deleted a year later.
+//! - Tokens that are mounted by a pod or were created manually stay.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go`, `pkg/api/v1/pod`.
 
@@ -23,7 +22,7 @@ const EVERY: Duration = Duration::from_secs(DAY as u64);
 const UNUSED_FOR: i64 = 365 * DAY;
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
-/// Since when the cluster notes the use of such tokens.
+/// The ConfigMap with the date on which usage tracking began.
 const TRACKED: &str =
     "/api/v1/namespaces/kube-system/configmaps/kube-apiserver-legacy-service-account-token-tracking";
 
@@ -74,7 +73,7 @@ impl LegacyTokenCleaner {
         Ok(())
     }
 
-    /// Whether it was made with its account, and not by hand.
+    /// Whether the Secret's service account references it.
     async fn is_of_account(&self, secret: &Value, namespace: &str, name: &str) -> Result<bool, ApiError> {
         let said = |what: &str| {
             let annotation = format!("kubernetes.io/service-account.{what}");
@@ -117,7 +116,7 @@ impl LegacyTokenCleaner {
             }
         };
         if let Err(error) = done {
-            tracing::warn!(path, %error, "cannot end a token that nobody uses");
+            tracing::warn!(path, %error, "cannot invalidate or delete unused legacy service account token");
         }
     }
 }
@@ -177,7 +176,7 @@ impl Controller for LegacyTokenCleaner {
         Box::pin(async {
             loop {
                 if let Err(error) = self.clean().await {
-                    tracing::warn!(%error, "cannot look for tokens that nobody uses");
+                    tracing::warn!(%error, "cannot clean up legacy service account tokens");
                 }
                 self.clock.sleep(EVERY).await;
             }

@@ -1,6 +1,4 @@
-//! Tokens of service accounts that stand in Secrets.
-//!
-//! Owns [`Tokens`], which writes them, and [`LegacyTokenCleaner`], which ends those that nobody uses.
+//! Controllers for service account token Secrets.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount`.
 

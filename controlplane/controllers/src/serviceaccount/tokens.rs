@@ -1,9 +1,9 @@
-//! Writes the token of a service account into each Secret that is made for one.
+//! Populates Secrets of the type `kubernetes.io/service-account-token`.
 //!
 //! # Invariants
-//! - A Secret whose account is gone goes, too.
-//! - One that goes is no longer named by its account.
-//! - What is there is not signed again.
+//! - A Secret is deleted when its service account is gone.
+//! - A deleted Secret is removed from the account's `secrets`.
+//! - An existing token is never replaced.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount/tokens_controller.go`, `pkg/serviceaccount/legacy.go`.
 
@@ -87,7 +87,7 @@ impl Tokens {
         }
     }
 
-    /// Writes into a Secret what it lacks.
+    /// Fills in the missing token, namespace and CA bundle.
     async fn complete(&self, path: &str, mut secret: Value, account: &Value) -> Result<(), Error> {
         let metadata = &secret["metadata"];
         let (namespace, name) = (metadata["namespace"].clone(), metadata["name"].clone());
@@ -121,13 +121,12 @@ impl Tokens {
             secret["metadata"]["annotations"][annotation] = value.clone();
         }
         match self.client.update(path, &secret).await {
-            // Whoever changed it has it looked at again.
+            // The concurrent update's event requeues it.
             Err(error) if !error.is_not_found() && !error.is_conflict() => Err(error.into()),
             _ => Ok(()),
         }
     }
 
-    /// Takes a Secret that is gone out of its account.
     async fn forget(&self, path: &str, mut account: Value, name: &str) -> Result<(), ApiError> {
         let named = account["secrets"].as_array().cloned().unwrap_or_default();
         let others: Vec<Value> = named.iter().filter(|secret| secret["name"] != name).cloned().collect();
@@ -165,7 +164,7 @@ impl Controller for Tokens {
                     .filter(|token| token.account.name == account.name)
                     .for_each(|token| self.queue.add(token));
             }
-            // Some accounts may have gone while nobody listened.
+            // Accounts may have been deleted while the watch was down.
             Event::Synced => {
                 let tokens = self.secrets.list();
                 tokens.iter().filter_map(|secret| token(secret)).for_each(|token| self.queue.add(token));

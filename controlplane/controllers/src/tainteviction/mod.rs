@@ -1,9 +1,9 @@
-//! Deletes pods that do not tolerate a taint of their node with the effect `NoExecute`, at once or when their time is over.
+//! Evicts pods that do not tolerate a `NoExecute` taint of their node, at once or after `tolerationSeconds`.
 //!
 //! # Invariants
-//! - When a pod has to go follows from its tolerations and from when the taint came, so a change of leader gives no pod more
-//!   time, but for a minute in which nodes can show that they work.
-//! - Only the timers are kept.
+//! - The eviction time follows from the tolerations and the taint's `timeAdded`. So a leader change gives no pod more time, apart
+//!   from a minute in which recovered nodes can lose their taints.
+//! - The timers are the only state.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/tainteviction`.
 
@@ -33,7 +33,7 @@ pub(crate) struct TaintEviction {
     pods: Cache<Pod>,
     /// By node.
     taints: Mutex<HashMap<Arc<str>, Arc<[Since]>>>,
-    /// Pods whose time runs.
+    /// Pods with a pending eviction.
     scheduled: Mutex<HashSet<NamespacedName>>,
     queue: WorkQueue<NamespacedName>,
 }
@@ -43,10 +43,10 @@ type Since = (Taint, Timestamp);
 
 /// The taints of a node that does not work.
 const DOWN: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-/// A node that works again shows it within this time after controllers have begun: while none ran, nobody took its taint away.
+/// The time after startup in which a recovered node loses its taint: nothing removed it while no controller ran.
 const SHOWN_WITHIN: Duration = Duration::from_secs(60);
 
-/// When a pod has to go.
+/// When a pod is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Eviction {
     Now,
@@ -55,7 +55,7 @@ enum Eviction {
 }
 
 impl Eviction {
-    /// That of a pod on a node with such taints, by who has `began` to look after them then.
+    /// The eviction of a pod on a node with these taints; `began` is the controller's start time.
     fn of(pod: &Pod, taints: &[Since], began: Timestamp) -> Eviction {
         // A pod that came after the taint has its whole time.
         let since = pod.condition("PodScheduled").and_then(|scheduled| scheduled.last_transition_time);
@@ -127,7 +127,7 @@ impl TaintEviction {
 
     async fn evict(&self, pod: &Pod) -> Result<(), ApiError> {
         let metadata = &pod.metadata;
-        tracing::info!(pod = %metadata.key(), "deleting the pod: it does not tolerate a taint of its node");
+        tracing::info!(pod = %metadata.key(), "deleting pod: it does not tolerate a NoExecute taint of its node");
         self.tell(&metadata.key(), "Marking for deletion").await;
         let held = pod.condition("DisruptionTarget").filter(|held| held.is_true());
         let condition = json!({
@@ -155,14 +155,14 @@ impl TaintEviction {
         self.events.event(&about, EventType::Normal, "TaintManagerEviction", &message).await;
     }
 
-    /// Takes note of a node's taints. Whether they are others than before.
+    /// Records a node's taints; returns whether they changed.
     fn note(&self, node: &Node) -> bool {
         let mut all = self.taints.lock();
         let known = all.get(&node.metadata.name).cloned().unwrap_or_default();
-        // A node that was not ready and falls silent is down since the first of both.
+        // A node that was not ready and becomes unreachable is down since the earlier of the two.
         let is_down = |taint: &Taint| DOWN.contains(&&*taint.key);
         let down = known.iter().filter(|(held, _)| is_down(held)).map(|(_, since)| *since).min();
-        // Who taints a node by hand does not say when.
+        // A manually added taint has no `timeAdded`.
         let since = |taint: &Taint| {
             let held = known.iter().find(|(held, _)| held == taint);
             let since =
@@ -224,7 +224,8 @@ mod tests {
 
     use super::*;
 
-    /// When a pod that has its node since second 10 has to go, by its tolerations (key and seconds) and by taints since some second.
+    /// When a pod that has its node since second 10 has to go, by its tolerations (key and seconds) and by taints since some
+    /// second.
     fn check(tolerations: &[(&str, Option<i64>)], taints: &[(&str, i64)], expected: Eviction) {
         let toleration = |(key, seconds): &(&str, Option<i64>)| json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds });
         let tolerations: Value = tolerations.iter().map(toleration).collect();

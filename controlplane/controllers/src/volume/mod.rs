@@ -1,10 +1,7 @@
-//! Keeps storage that is in use.
-//!
-//! Owns [`Guard`], which puts a finalizer on an object and takes it away when the object goes and nobody uses it;
-//! [`PvcProtection`], [`PvProtection`] and [`VacProtection`] say when that is.
+//! Storage protection: finalizers that keep claims, volumes and attributes classes from deletion while they are in use.
 //!
 //! # Invariants
-//! - An object that goes gets no finalizer any more.
+//! - A terminating object never gets the finalizer.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/volume` (`protectionutil`, `pvcprotection`, `pvprotection`, `vacprotection`).
 
@@ -25,7 +22,7 @@ struct Guard {
 }
 
 impl Guard {
-    /// Whether an object waits for this guard alone to say that nobody uses it.
+    /// Whether an object is terminating and has the finalizer.
     fn is_asked(&self, object: &Value) -> bool {
         !object["metadata"]["deletionTimestamp"].is_null() && self.holds(object)
     }
@@ -34,7 +31,7 @@ impl Guard {
         finalizers(object).contains(&self.finalizer.into())
     }
 
-    /// Protects an object that nothing protects yet.
+    /// Adds the finalizer, if it is needed.
     async fn protect(&self, path: &str, object: Value) -> Result<(), ApiError> {
         if !object["metadata"]["deletionTimestamp"].is_null() || self.holds(&object) {
             return Ok(());
@@ -44,7 +41,7 @@ impl Guard {
         self.write(path, object, wanted).await
     }
 
-    /// Lets an object go.
+    /// Removes the finalizer.
     async fn release(&self, path: &str, object: Value) -> Result<(), ApiError> {
         let mut wanted = finalizers(&object);
         wanted.retain(|held| held != self.finalizer);

@@ -1,4 +1,4 @@
-//! Keeps PersistentVolumes that are bound.
+//! Protects bound PersistentVolumes from deletion.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/volume/pvprotection`.
 

@@ -1,8 +1,8 @@
-//! Keeps PersistentVolumeClaims that pods use, and says since when none does.
+//! Protects PersistentVolumeClaims in use from deletion, and maintains their `Unused` condition.
 //!
 //! # Invariants
-//! - A claim goes only when the server, asked just then, has no pod on a node that uses it.
-//! - Where a pod is known that does, nobody is asked.
+//! - The finalizer is removed only when a live list has no scheduled pod that uses the claim.
+//! - If the cache has such a pod, no list is needed.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/volume/pvcprotection`.
 
@@ -24,15 +24,14 @@ pub(crate) struct PvcProtection {
     queue: WorkQueue<NamespacedName>,
 }
 
-/// Whether a pod names a claim; one that was made for a pod only if it was made for this one, and only `with_own`.
+/// Whether a pod references a claim. An ephemeral volume's claim counts only if this pod owns it, and only `with_own`.
 fn names(pod: &Pod, claim: &Metadata, with_own: bool) -> bool {
     let is_its = claim.controller().is_some_and(|owner| owner.uid == pod.metadata.uid);
     pod.claims.iter().any(|held| held.name == claim.name && (!held.is_ephemeral || (is_its && with_own)))
 }
 
-/// Whether a pod keeps a claim from going.
 fn holds(pod: &Pod, claim: &Metadata) -> bool {
-    // Its containers have stopped, and it goes as soon as what it owns has gone.
+    // Its containers have stopped, and its deletion only waits for its dependents.
     let is_shut_down = pod.metadata.is_deleting() && pod.metadata.deletion_grace_period_seconds == Some(0);
     pod.node_name.is_some() && names(pod, claim, !is_shut_down)
 }
@@ -79,7 +78,7 @@ struct Pods<'a> {
     client: &'a Client,
     namespace: &'a str,
     known: Vec<Arc<Pod>>,
-    /// All of the namespace, once the server was asked.
+    /// The live list of the namespace, once fetched.
     found: Option<Vec<Pod>>,
 }
 
@@ -89,7 +88,7 @@ impl<'a> Pods<'a> {
         Pods { client: &controller.guard.client, namespace: &key.namespace, known, found: None }
     }
 
-    /// Whether this is so of one of them.
+    /// Whether any pod matches; tries the cache first.
     async fn any(&mut self, is_so: impl Fn(&Pod) -> bool) -> Result<bool, ApiError> {
         if self.known.iter().any(|pod| is_so(pod)) {
             return Ok(true);
@@ -101,7 +100,7 @@ impl<'a> Pods<'a> {
     }
 }
 
-/// Writes into a status whether a claim is used; tells whether that is news.
+/// Returns whether the condition changed.
 fn note(status: &mut Value, is_used: bool, now: Timestamp) -> bool {
     let (state, reason, message) = if is_used {
         ("False", "PodUsingPVC", "A pod is currently referencing this PVC")

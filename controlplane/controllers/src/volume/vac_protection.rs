@@ -1,4 +1,4 @@
-//! Keeps VolumeAttributesClasses that some volume or claim has, or is to have.
+//! Protects VolumeAttributesClasses from deletion while a volume or claim references them.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/volume/vacprotection`.
 
@@ -18,7 +18,6 @@ const CLASSES: &str = "volumeattributesclasses";
 
 pub(crate) struct VacProtection {
     guard: Guard,
-    /// Those that go and are still used.
     leaving: Mutex<BTreeSet<Arc<str>>>,
     queue: WorkQueue<Arc<str>>,
 }

@@ -1,4 +1,4 @@
-//! When controllers begin: as soon as they know everything that they watch.
+//! Controllers start when their caches have synced.
 
 use std::pin::pin;
 use std::sync::Arc;

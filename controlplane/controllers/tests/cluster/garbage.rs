@@ -1,4 +1,4 @@
-//! What becomes of objects whose owners go.
+//! The garbage collector.
 
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};

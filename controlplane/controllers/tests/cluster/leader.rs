@@ -1,4 +1,4 @@
-//! Who runs the controllers, where several servers could; and what collects the rules of others.
+//! Leader election of the controllers, and ClusterRole aggregation.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ async fn holder(cluster: &Cluster) -> Value {
     cluster.get(LEASE).await["spec"]["holderIdentity"].clone()
 }
 
-/// Runs `work` beside a story, which ends it.
+/// Runs `work` beside a scenario, which ends it.
 async fn beside(work: impl Future<Output = ()>, story: impl Future<Output = ()>) {
     if let Either::Left(_) = select(pin!(work), pin!(story)).await {
         panic!("controllers never end");
@@ -67,7 +67,7 @@ fn another_who_takes_the_lease_ends_the_work_here() {
     tell(|cluster| async move {
         let spec = json!({ "holderIdentity": "real", "leaseDurationSeconds": 15 });
         cluster.change(LEASE, json!({ "spec": spec })).await;
-        // It has not noticed yet, and what it writes is refused.
+        // It has not noticed yet, and what it writes is rejected.
         cluster.make("/api/v1/namespaces", object("v1", "Namespace", "late")).await;
         cluster.pass(6).await;
         assert!(!cluster.has("/api/v1/namespaces/late/serviceaccounts/default").await);

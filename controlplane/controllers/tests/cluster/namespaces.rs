@@ -1,4 +1,4 @@
-//! What every namespace has, and how it goes.
+//! Default objects of namespaces, and namespace deletion.
 
 use keelson_apiserver::definitions::settle;
 use keelson_simulation::{Cluster, object};

@@ -1,4 +1,4 @@
-//! Nodes that fall silent and come back, in one zone and in all, and the addresses of their pods.
+//! Node lifecycle, taint eviction, pod garbage collection and pod CIDRs.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -78,7 +78,7 @@ impl Kubelets<'_> {
     }
 }
 
-/// Runs a story in which nodes have kubelets.
+/// Runs a scenario in which nodes have kubelets.
 fn with_kubelets(story: impl AsyncFnOnce(&Kubelets<'_>)) {
     tell(async |cluster| {
         cluster.make("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
@@ -330,8 +330,8 @@ fn pods_are_evicted_at_the_pace_of_their_zone_and_not_while_all_are_silent() {
     });
 }
 
-/// Both rates, and the size of a zone from which the second counts, are those of `--node-eviction-rate`, `--secondary-node-eviction-rate`
-/// and `--large-cluster-size-threshold`.
+/// Both rates, and the size of a zone from which the second counts, are those of `--node-eviction-rate`,
+/// `--secondary-node-eviction-rate` and `--large-cluster-size-threshold`.
 #[test]
 fn a_zone_of_which_most_is_silent_is_emptied_slowly_if_large_and_not_at_all_if_small() {
     /// How many nodes pods are sent away from after so many further seconds.
@@ -366,7 +366,8 @@ fn a_zone_of_which_most_is_silent_is_emptied_slowly_if_large_and_not_at_all_if_s
     });
 }
 
-/// kubernetes/kubernetes#133650, #50067: a third of the nodes falls silent, then all, then they are back, and the leader changes in between.
+/// kubernetes/kubernetes#133650, #50067: a third of the nodes falls silent, then all, then they are back, and the leader changes
+/// in between.
 #[test]
 fn evictions_go_on_and_end_as_they_must_whoever_leads() {
     /// How many pods are on their way out.

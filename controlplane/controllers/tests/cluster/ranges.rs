@@ -1,4 +1,4 @@
-//! Ranges of service addresses, and when they may go.
+//! Deletion of ServiceCIDRs.
 
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};

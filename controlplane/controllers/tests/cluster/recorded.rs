@@ -1,7 +1,7 @@
-//! What has become of objects when controllers are done with them, compared with a real kube-controller-manager.
+//! The settled state of objects, compared with a real kube-controller-manager's.
 //!
-//! `tests/fixtures/kubernetes/states` holds stories that were told to a real cluster. The same requests go to a cluster with our
-//! controllers, and each state in which its objects settle is compared field by field.
+//! `tests/fixtures/kubernetes/states` holds scenarios recorded on a real cluster. The same requests go to a cluster with our
+//! controllers, and each settled state is compared field by field.
 
 mod settled;
 
@@ -16,12 +16,12 @@ use crate::ranges::with_range;
 use crate::world::{tell_only, tell_without};
 use settled::settled;
 
-/// The time from one request of a story to the next, in which others hear of what it did; no recording is faster.
+/// The time from one request of a scenario to the next, in which others hear of what it did; no recording is faster.
 const ROUND_TRIP: Duration = Duration::from_millis(5);
 /// How many seconds a recording waits without a write until a state counts as settled.
 const QUIET: u64 = 2;
 
-/// The story, the list in which something is, the object that it is about, and why it is another.
+/// The scenario, the list in which something is, the object that it is about, and why it is another.
 type Other = (&'static str, &'static str, &'static str, &'static str);
 
 /// What differs from upstream and stays so.

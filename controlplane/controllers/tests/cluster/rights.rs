@@ -1,5 +1,4 @@
-//! A controller can do what its role says, and nothing else: for each one a right is taken away, it is refused, and its work is
-//! done as soon as it has the right again.
+//! RBAC of the controllers: each loses one permission, is forbidden, and finishes its work once the permission is back.
 
 mod needs;
 
@@ -14,7 +13,7 @@ use needs::{Need, with};
 
 const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1";
 
-/// Takes a right from a role; gives the rules as they were.
+/// Takes a right from a role; returns the rules as they were.
 async fn take(cluster: &Cluster, role: &str, (resource, verb): (&str, &str)) -> Value {
     let before = cluster.get(role).await["rules"].clone();
     let names = |list: &Value, name: &str| {

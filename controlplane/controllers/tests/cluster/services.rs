@@ -1,4 +1,4 @@
-//! Where services lead: EndpointSlices and Endpoints, and those that a user writes.
+//! EndpointSlices, Endpoints and mirroring.
 
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};

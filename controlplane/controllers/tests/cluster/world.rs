@@ -10,7 +10,7 @@ use keelson_controllers::{Controllers, Options, client};
 use keelson_simulation::Cluster;
 use serde_json::Value;
 
-/// Some certificate: the API keeps nothing else in the place of one.
+/// An arbitrary certificate: validation accepts nothing else.
 const CERTIFICATE: &str = "\
 -----BEGIN CERTIFICATE-----\n\
 MIIBdjCCARugAwIBAgIUONP/WqhDL4edyLz/upBqjtBHWhkwCgYIKoZIzj0EAwIw\n\
@@ -44,7 +44,7 @@ impl Authority for Stamp {
 /// Every controller there is.
 const ALL: [&str; 3] = ["*", "bootstrapsigner", "tokencleaner"];
 
-/// Runs a story in a new cluster, in which one server has controllers.
+/// Runs a scenario in a new cluster, in which one server has controllers.
 pub(crate) fn tell<F: Future<Output = ()>>(story: impl FnOnce(Cluster) -> F) {
     tell_without(&[], story);
 }
@@ -69,7 +69,7 @@ pub(crate) fn tell_only<F: Future<Output = ()>>(enabled: &[&str], story: impl Fn
     });
 }
 
-/// Tells a story as soon as some controllers run.
+/// Runs a scenario once the controllers have started.
 async fn beside<F: Future<Output = ()>>(
     controllers: &Controllers,
     cluster: &Cluster,

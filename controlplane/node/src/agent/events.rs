@@ -1,9 +1,10 @@
-//! What nodes tell people of their pods and of themselves.
+//! The kubelet's Events about its node and pods.
+//!
+//! Separate from the client's `EventRecorder`, since each Event is written by its node, names it, and may be about one container.
 //!
 //! # Invariants
-//! - What is told again is counted in the Event that told it first.
-//! - What cannot be told keeps nothing from being done. It is not client's `EventRecorder`, since here each Event is written by
-//!   the node that it comes from, names it, and may be about one container.
+//! - A repeated Event increments the count of the first.
+//! - Best effort: a failure to record never fails the caller.
 //!
 //! Source: client-go `tools/record`.
 
@@ -14,18 +15,17 @@ use keelson_client::{Client, Clock, EventType};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-/// As many Events are remembered; then all are forgotten.
+/// The cache is cleared at this size.
 const REMEMBERED_MAX: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct Events {
-    /// By all that was said: the end of the Event's name, and how often.
+    /// The name suffix and count of each Event, by the hash of its content.
     told: Mutex<HashMap<u64, (u64, u32)>>,
 }
 
-/// What is said.
 pub(super) struct Said<'a> {
-    /// The `ObjectReference` of what it is about.
+    /// An `ObjectReference`.
     pub(super) about: Value,
     pub(super) kind: EventType,
     pub(super) reason: &'a str,
@@ -33,7 +33,7 @@ pub(super) struct Said<'a> {
 }
 
 impl Events {
-    /// Tells something as a node.
+    /// Records an Event as a node.
     pub(super) async fn tell(&self, client: &Client, node: &str, clock: &dyn Clock, said: Said<'_>) {
         let Said { about, kind, reason, message } = said;
         let mut hasher = DefaultHasher::new();
@@ -50,7 +50,7 @@ impl Events {
         if let Some((end, count)) = again {
             let change = json!({ "count": count, "lastTimestamp": now });
             match client.patch(&format!("{all}/{}", name(end)), &change).await {
-                // It has expired, and is told anew.
+                // The Event has expired; create a new one.
                 Err(error) if error.is_not_found() => {}
                 _ => return,
             }

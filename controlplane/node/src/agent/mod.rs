@@ -1,9 +1,8 @@
-//! The agents of this process: the hands of the machines in [`crate::core`].
+//! The node agents of this process: the IO around the state machines of [`crate::core`].
 //!
 //! # Invariants
-//! - All pods are watched once and given out by node.
-//! - One queue knows when each pod and each node has its next turn, so a pod to which nothing happens costs its state and nothing
-//!   else.
+//! - Pods are watched once for all nodes.
+//! - Shared queues schedule every sync of a pod or node, so an idle pod costs only its state.
 
 mod events;
 mod nodes;
@@ -24,19 +23,19 @@ use events::Events;
 use nodes::Registration;
 use pods::Known;
 
-/// Name and version of the program that each node takes itself for.
+/// The user agent of each node.
 const AGENT: &str = "kubelet/v1.37.0";
-/// As many requests are under way at once for all pods.
+/// Concurrent pod syncs, over all nodes.
 const WORKERS: usize = 64;
-/// The same for the nodes themselves: that they live is said in time however much their pods have to do.
+/// Heartbeats have their own workers, so that busy pods cannot delay them.
 const NODE_WORKERS: usize = 16;
 
 pub(crate) struct Agents {
-    /// For what the runtime tells later.
+    /// For the runtime's asynchronous reports.
     own: Weak<Agents>,
     api: Arc<dyn Api>,
     clock: Arc<dyn Clock>,
-    /// For what no node may do itself: to remove one.
+    /// Deletes Nodes, which a node may not.
     admin: Client,
     pods: Cache<Pod>,
     nodes: Cache<Node>,
@@ -99,7 +98,7 @@ impl Agents {
         self.lives.add(Life::Node(name));
     }
 
-    /// Takes a node away, with its object. What is bound to it goes as when a machine is lost.
+    /// Removes a node and its Node object. Its pods are cleaned up as after the loss of a machine.
     pub(crate) fn remove(&self, name: &Arc<str>) {
         self.agents.write().remove(name);
         let pods = self.pods.on_node(name);
@@ -109,12 +108,12 @@ impl Agents {
         self.lives.add(Life::Node(Arc::clone(name)));
     }
 
-    /// Runs all nodes; never ends.
+    /// Runs all nodes; never returns.
     pub(crate) async fn run(self: &Arc<Agents>) {
         let _subscription = self.subscribe();
         let lives = self.lives.run(NODE_WORKERS, |life| self.show(life));
         let pods = async {
-            // Whoever knows some pods alone gives their addresses and ports to others.
+            // With a partial cache, IPs and host ports in use would be allocated again.
             self.pods.synced().await;
             self.queue.run(WORKERS, async |pod| self.sync_pod(&pod).await).await;
         };

@@ -12,13 +12,12 @@ use super::{Agent, Agents, Life};
 use crate::core::node::{Heartbeat, PERIOD, lease};
 use crate::core::patch;
 
-/// How soon something is tried again that did not work. A Lease must not wait for long.
+/// The retry delay; short, so that the Lease does not expire.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What the API has of a node.
 #[derive(Default)]
 pub(super) struct Registration {
-    /// The id of its object; none before it has one.
+    /// The Node's UID; none before registration.
     uid: Option<Box<str>>,
     heartbeat: Heartbeat,
     /// The Lease as it was written last. As text, which is small.
@@ -26,7 +25,7 @@ pub(super) struct Registration {
 }
 
 impl Agents {
-    /// Registers a node, or shows how it is; removes the object of one that is no more.
+    /// Registers a node or reports its status; deletes the Node of a removed one.
     pub(super) async fn sync_node(&self, name: &Arc<str>) -> Result<(), ApiError> {
         let Some(agent) = self.agent(name) else {
             return self
@@ -58,7 +57,7 @@ impl Agents {
                         .patch(&Node::path("", name), &json!({ "metadata": { "labels": labels } }))
                         .await?;
                 }
-                // It was there before this process, which shows at once that it lives.
+                // The Node predates this process: report its status at once.
                 self.show_whole_node(agent, &node).await?;
                 node
             }
@@ -78,7 +77,7 @@ impl Agents {
 
     async fn show_node(&self, agent: &Agent) -> Result<(), ApiError> {
         let name = &agent.description.name;
-        // Whoever deletes a Node wants it to be gone, until its agent begins anew.
+        // A deleted Node is not registered again until its agent restarts.
         let Some(node) = self.nodes.get("", name) else { return Ok(()) };
         let images = self.runtime.images(name).len();
         let is_due = agent.registration.lock().heartbeat.is_due(&node, images, self.clock.now());
@@ -129,7 +128,7 @@ impl Agents {
         let is_there = last.is_some();
         let uid = match is_there {
             true => uid,
-            // A Lease goes with its Node. Who deletes that has the Lease deleted, and another Node may be there since.
+            // A Lease is garbage collected with its Node, which may have been recreated with another UID.
             false => match client.find::<Value>(&Node::path("", name)).await? {
                 Some(node) => node["metadata"]["uid"].as_str().unwrap_or_default().into(),
                 None => return Ok(()),
@@ -153,7 +152,7 @@ impl Agents {
 fn changed_labels(node: &Value, wanted: &Value) -> Option<Value> {
     patch::between(&node["metadata"]["labels"], &wanted["metadata"]["labels"]).and_then(|mut labels| {
         let fields = labels.as_object_mut()?;
-        // Others have theirs.
+        // Labels set by others stay.
         fields.retain(|_, value| !value.is_null());
         (!fields.is_empty()).then_some(labels)
     })

@@ -1,4 +1,4 @@
-//! Pods in the API: a turn reads the pod, asks its machine, has the runtime do what is to be done, and shows what has changed.
+//! The pod sync: reads the pod, steps its state machine, passes the actions to the runtime, and patches the status.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,36 +17,36 @@ use crate::core::patch;
 use crate::core::pod::{Pod, PodEvent};
 use crate::runtime::{Report, Reports};
 
-/// After such a time a status is written anew that somebody else has changed.
+/// A status changed by another client is rewritten after this time.
 const RECONCILE_PERIOD: Duration = Duration::from_secs(10);
 
-/// What is kept of a pod.
+/// The state of a pod between syncs.
 pub(super) struct Known {
     uid: Uid,
     machine: Machine,
-    /// What the runtime tells, and when it happens (uptime).
+    /// The runtime's reports, with their due times (uptime).
     inbox: Vec<(Duration, Report)>,
-    /// When the machine wants a turn.
+    /// When the state machine wants its next sync.
     next: Option<Duration>,
-    /// What the API should show: the phase, and whether the pod is ready.
+    /// The last reported phase and readiness.
     shown: (PodPhase, bool),
-    /// How often the pod has changed, and how many of these changes have had their turn. What changes while it is read has another.
+    /// Changes of the pod, and how many of them were synced. A change during a sync causes another.
     changes: u32,
     seen: u32,
-    /// The API was told that it can go.
+    /// The final delete was sent.
     is_deleted: bool,
 }
 
-/// Where the machine of a pod is.
+/// The slot of a pod's state machine.
 enum Machine {
-    /// Nobody has looked at the pod yet.
+    /// The pod has not been synced yet.
     Absent,
-    /// It has a turn.
+    /// A sync has taken it.
     Busy,
     Idle(Box<Pod>),
 }
 
-/// A pod in its turn.
+/// One sync of a pod.
 struct Turn<'a> {
     agents: &'a Agents,
     agent: &'a Agent,
@@ -57,7 +57,6 @@ struct Turn<'a> {
 }
 
 impl Agents {
-    /// Notes that a pod has changed.
     pub(super) fn on_pod(&self, event: &Event) {
         let (old, new) = match event {
             Event::Applied { old, new: Object::Pod(new) } => (old.as_ref().and_then(PodView::of), new),
@@ -89,7 +88,6 @@ impl Agents {
         self.queue.add(key);
     }
 
-    /// A turn of a pod.
     pub(super) async fn sync_pod(&self, key: &NamespacedName) -> Result<(), ApiError> {
         let view = self.pods.get(&key.namespace, &key.name);
         let agent = view.as_ref().and_then(|view| self.agent(view.node_name.as_ref()?));
@@ -99,13 +97,13 @@ impl Agents {
         };
         let Some(changes) = self.work(key, &view) else { return Ok(()) };
         let path = PodView::path(&key.namespace, &key.name);
-        // What is gone or another one by now has an event that is still on its way.
+        // If the pod was deleted or recreated, its event is on the way.
         let Some(object): Option<Value> = agent.client.find(&path).await? else { return Ok(()) };
         if object["metadata"]["uid"] != view.metadata.uid.to_string() {
             return Ok(());
         }
         let pod = Manifest::deserialize(&object)
-            .map_err(|error| ApiError::new(format!("the pod {key} cannot be read: {error}")))?;
+            .map_err(|error| ApiError::new(format!("cannot decode pod {key}: {error}")))?;
         let mut turn = Turn { agents: self, agent: &agent, key, object, pod, events: Vec::new() };
         let mut machine = self.begin(&view, &mut turn)?;
         let done = turn.run(&mut machine).await;
@@ -116,7 +114,7 @@ impl Agents {
                 known.seen = changes;
                 known.is_deleted |= has_ended && turn.pod.is_deleting();
             } else {
-                // What happened is noted in the machine, and only this still calls for a turn.
+                // The reports are consumed already, so only this makes the retry sync.
                 known.seen = changes.wrapping_sub(1);
             }
             self.wake(key, known);
@@ -134,12 +132,12 @@ impl Agents {
         done
     }
 
-    /// Whether there is anything to do for a pod now, and after how many changes; if not, it has its next turn when there is.
+    /// The change count, if the pod needs a sync now; otherwise schedules the next one.
     fn work(&self, key: &NamespacedName, view: &PodView) -> Option<u32> {
         let now = self.clock.uptime();
         let mut all = self.known.lock();
         if all.get(key).is_none_or(|known| known.uid != view.metadata.uid) {
-            // What has ended before this process began is left as it is.
+            // A pod that terminated before this process started is left alone.
             if !view.is_active() && !view.metadata.is_deleting() {
                 all.remove(key);
                 return None;
@@ -167,14 +165,13 @@ impl Agents {
         Some(known.changes)
     }
 
-    /// Gives a pod its next turn.
     fn wake(&self, key: &NamespacedName, known: &Known) {
         if let Some(at) = known.next_turn() {
             self.queue.add_after(key.clone(), at.saturating_sub(self.clock.uptime()));
         }
     }
 
-    /// The machine of a pod. One that is new is accepted or rejected, one that an earlier process ran goes on.
+    /// Takes a pod's state machine. A new pod is admitted or rejected; one from an earlier process is restored.
     fn begin(&self, view: &PodView, turn: &mut Turn<'_>) -> Result<Box<Pod>, ApiError> {
         let mut all = self.known.lock();
         let gone = || ApiError::new("the pod is not on this node any more");
@@ -189,7 +186,7 @@ impl Agents {
         let name = &turn.agent.description.name;
         let Some(node) = self.nodes.get("", name) else {
             known.machine = Machine::Absent;
-            return Err(ApiError::new("the node is not there yet"));
+            return Err(ApiError::new("the node is not registered yet"));
         };
         let mut others = self.pods.on_node(name);
         others.retain(|other| {
@@ -213,7 +210,7 @@ impl Agents {
         Ok(Box::new(pod))
     }
 
-    /// What has happened to a pod by now, in its order.
+    /// Takes the reports that are due, in order.
     fn due(&self, key: &NamespacedName) -> Vec<Report> {
         let now = self.clock.uptime();
         let mut all = self.known.lock();
@@ -230,7 +227,7 @@ impl Known {
     }
 }
 
-/// Whether a node has to look at a pod again. What it has written itself is none of that.
+/// Whether an update needs a sync. The node's own status writes do not.
 fn is_changed(old: &PodView, new: &PodView) -> bool {
     let gates = |pod: &PodView| {
         let gates = new.spec.readiness_gates.iter();
@@ -256,7 +253,7 @@ fn reference(object: &Value) -> Value {
     })
 }
 
-/// Where the runtime tells of a pod.
+/// Receives the runtime's reports about a pod.
 struct Inbox {
     agents: Weak<Agents>,
     key: NamespacedName,
@@ -271,7 +268,7 @@ impl Reports for Inbox {
         // Another pod may have the name by now.
         let Some(known) = all.get_mut(&self.key).filter(|known| known.uid == self.uid) else { return };
         known.inbox.push((at, report));
-        // A turn looks for more before it ends.
+        // A running sync checks the inbox before it ends.
         if let Machine::Idle(_) = known.machine {
             agents.queue.add_after(self.key.clone(), after);
         }
@@ -279,7 +276,7 @@ impl Reports for Inbox {
 }
 
 impl Turn<'_> {
-    /// Asks the machine until it has nothing more to do now.
+    /// Steps the state machine until nothing more is due.
     async fn run(&mut self, machine: &mut Pod) -> Result<(), ApiError> {
         let Turn { agents, agent, key, .. } = *self;
         let uid = Uid::new(&self.pod.metadata.uid);
@@ -317,13 +314,12 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Has the API show the pod as it is.
     async fn show(&mut self, machine: &Pod) -> Result<(), ApiError> {
         let old = &self.object["status"];
         let (agents, agent) = (self.agents, self.agent);
         let is_final = matches!(old["phase"].as_str(), Some("Succeeded" | "Failed"));
         let host_ips = [agent.description.address];
-        // A final phase is the last word, whoever has said it.
+        // A terminal phase is final, also if another client set it.
         let status = if is_final {
             old.clone()
         } else {
@@ -343,7 +339,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Lets the API forget the pod.
+    /// Deletes the terminated pod without a grace period.
     async fn delete(&self) -> Result<(), ApiError> {
         let uid = Some(Uid::new(&self.pod.metadata.uid));
         let options = DeleteOptions { grace_seconds: Some(0), uid, ..DeleteOptions::default() };

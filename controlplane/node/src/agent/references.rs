@@ -17,12 +17,12 @@ use crate::runtime::{Action, Report};
 
 /// The time until a missing object is looked for again.
 const ABSENT: Duration = Duration::from_secs(10);
-/// The same after another failure: a node may be known to have the pod a moment later.
+/// The same after another failure: the node authorizer may learn of the pod a moment later.
 const FAILED: Duration = Duration::from_secs(1);
 /// Each namespace has it, each pod mounts it, and nobody reads it on a simulated node.
 const ROOT_CA: &str = "kube-root-ca.crt";
 
-/// A kind of object that holds settings, as the paths of the API, its messages about objects and those about keys have it.
+/// A kind's spelling in API paths, in messages about objects, and in messages about keys.
 type Kind = [&'static str; 3];
 const SECRET: Kind = ["secrets", "secret", "Secret"];
 const CONFIG_MAP: Kind = ["configmaps", "configmap", "ConfigMap"];

@@ -1,4 +1,4 @@
-//! Addresses that nobody can reach, for nodes and pods that are simulated.
+//! Unroutable IP addresses for simulated nodes and pods.
 //!
 //! # Invariants
 //! - Nodes have those of 198.18.0.0/15, which are set aside for measuring networks (RFC 2544).
@@ -13,7 +13,7 @@ const PODS_LEN: u32 = 1 << 22;
 
 /// The address of the node with a number.
 pub fn node_address(number: u32) -> IpAddr {
-    // Neither the first nor the last address of a range is anybody's.
+    // The network and broadcast addresses are skipped.
     Ipv4Addr::from_bits(NODES + 1 + number % (NODES_LEN - 2)).into()
 }
 
@@ -23,11 +23,11 @@ pub fn pod_range(number: u32) -> Range {
     Range { first: Ipv4Addr::from_bits(first).into(), bits: 8 }
 }
 
-/// Addresses in a row.
+/// A CIDR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     first: IpAddr,
-    /// How many bits differ between them.
+    /// The number of host bits.
     bits: u32,
 }
 

@@ -1,8 +1,8 @@
-//! Whether a pod that was bound to a node fits on it.
+//! Kubelet admission: whether a bound pod fits its node.
 //!
 //! # Invariants
-//! - A node looks for itself, whoever bound the pod.
-//! - What it says first is what the kubelet says first.
+//! - The node checks every pod, however it was bound.
+//! - The checks run in the kubelet's order, so the first failure is the same.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/lifecycle/predicate.go`, `pkg/scheduler/eventhandlers.go` (`AdmissionCheck`);
 //! k8s.io/component-helpers `scheduling/corev1`.
@@ -22,11 +22,10 @@ use super::manifest::Manifest;
 pub struct Rejection {
     /// In one word: `OutOfcpu`, `NodePorts`, ...
     pub reason: String,
-    /// In words.
     pub message: String,
 }
 
-/// Looks at a pod; `others` are those that the node has accepted and that have not ended.
+/// Admits a pod; `others` are the node's admitted pods that have not terminated.
 ///
 /// # Errors
 /// It does not fit.
@@ -63,7 +62,6 @@ pub fn admit(node: &Node, manifest: &Manifest, pod: &Pod, others: &[Arc<Pod>]) -
     Ok(())
 }
 
-/// A resource of which there is too little.
 struct Lack {
     name: Arc<str>,
     requested: i64,
@@ -92,7 +90,7 @@ fn lack(node: &Node, pod: &Pod, others: &[Arc<Pod>]) -> Option<Lack> {
     wanted.into_iter().find_map(|(name, requested)| {
         let capacity = match capacity(&name) {
             Some(capacity) => capacity,
-            // Resources of the cluster that no node has are not for a node to judge.
+            // Extended resources that the node lacks are cluster-level, and not checked here.
             None if name.contains('/') && !name.contains("kubernetes.io/") => return None,
             None => 0,
         };
@@ -101,7 +99,7 @@ fn lack(node: &Node, pod: &Pod, others: &[Arc<Pod>]) -> Option<Lack> {
     })
 }
 
-/// What a pod takes of its node: the sum of what runs at once, or the most that one container needs while the pod begins.
+/// A pod's effective requests: the sum of its containers and sidecars, or the peak during initialization.
 fn requests(pod: &Pod) -> Requests {
     let of = |list: &ResourceList| -> Requests {
         list.iter().map(|(name, amount)| (Arc::clone(name), amount)).collect()
@@ -142,7 +140,6 @@ fn is_sidecar(container: &Container) -> bool {
     &*container.restart_policy == "Always"
 }
 
-/// Whether the pod may be on such a node.
 fn is_wanted(node: &Node, pod: &Pod) -> bool {
     let label = |key: &str| node.metadata.labels.get(key);
     let selected = pod.spec.node_selector.iter().all(|(key, value)| label(key) == Some(value));

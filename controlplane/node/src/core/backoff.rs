@@ -1,4 +1,4 @@
-//! How long a container that keeps failing waits.
+//! The backoff of container restarts and image pulls.
 //!
 //! # Invariants
 //! - The first failure costs no time, the next 10 s, then twice as much each time up to 300 s.
@@ -18,7 +18,7 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 pub(crate) struct Backoff(Option<(Duration, Timestamp)>);
 
 impl Backoff {
-    /// Until when, after a failure at `failed`, and how long that is in all; none if nothing keeps the next attempt.
+    /// The end and the length of the backoff after a failure at `failed`; none if it is over.
     pub(crate) fn until(self, failed: Timestamp, now: Timestamp) -> Option<(Timestamp, Duration)> {
         let (time, updated) = self.0?;
         let is_over = failed.since(updated) > FORGOTTEN_AFTER || now.since(failed) >= time;

@@ -1,8 +1,8 @@
-//! What is known of a container.
+//! The state of a container.
 //!
 //! # Invariants
-//! - A restart keeps the end of the run before, and how many there were. What the API shows of a container is enough to go on
-//!   with it ([`Container::restore`]).
+//! - A restart keeps the last termination and the restart count.
+//! - The container's status in the API is enough to restore it ([`Container::restore`]).
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/container/runtime.go`.
 
@@ -76,20 +76,19 @@ impl fmt::Display for ContainerId {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Container {
     pub(super) state: State,
-    /// The end of the run before.
+    /// The previous termination.
     pub(super) last: Option<Box<Exit>>,
     /// Why it does not run, if that is not to be seen from its state.
     pub(super) waiting: Option<Box<Waiting>>,
     pub(super) restart_count: u32,
     /// The runtime has been asked to start it.
     pub(super) is_starting: bool,
-    /// Its last run ended because the pod has another image for it by now: it starts again, whatever else is said.
+    /// It was stopped because its image changed, and restarts regardless of the restart policy.
     pub(super) is_replaced: bool,
     pub(super) crashes: Backoff,
     pub(super) pulls: Backoff,
 }
 
-/// What a container does.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum State {
     /// It has never run.
@@ -99,7 +98,6 @@ pub(super) enum State {
     Exited(Box<Exit>),
 }
 
-/// A container that runs.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Running {
     pub(super) id: ContainerId,
@@ -117,17 +115,13 @@ pub(super) struct Running {
 pub struct Exit {
     /// Which run; none if no runtime knows it.
     pub id: Option<ContainerId>,
-    /// What ran.
     pub image: Arc<Image>,
     /// 0 for success.
     pub code: i32,
     /// `Completed`, `Error`, ...
     pub reason: Box<str>,
-    /// More about it, mostly nothing.
     pub message: Box<str>,
-    /// When it began.
     pub started_at: Option<Timestamp>,
-    /// When it ended.
     pub finished_at: Option<Timestamp>,
 }
 

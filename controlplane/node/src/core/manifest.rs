@@ -1,7 +1,7 @@
-//! A pod as its machine reads it.
+//! The fields of a pod that its state machine reads.
 //!
 //! # Invariants
-//! - It is read from the whole object for each turn and never kept, so an idle pod costs no memory for it.
+//! - It is decoded for each sync and never cached, so an idle pod costs no memory for it.
 //!
 //! Source: k8s.io/api `core/v1`; k8s.io/kubernetes `pkg/api/v1/pod/util.go`.
 
@@ -16,9 +16,7 @@ use serde_json::Value;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Manifest {
-    /// What all objects have.
     pub metadata: Metadata,
-    /// What is to run.
     pub spec: PodSpec,
 }
 
@@ -26,37 +24,29 @@ pub struct Manifest {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Metadata {
-    /// Name.
     pub name: String,
-    /// Namespace.
     pub namespace: String,
-    /// The very object.
     pub uid: String,
-    /// Counts changes of the spec.
     pub generation: i64,
-    /// When the pod is to be gone; it is being deleted if there is one.
+    /// Set while the pod is terminating.
     pub deletion_timestamp: Option<Timestamp>,
-    /// Seconds from the request to that.
     pub deletion_grace_period_seconds: Option<u64>,
     /// Annotations; the simulated runtime has some of its own.
     pub annotations: BTreeMap<String, String>,
 }
 
-/// What is to run.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodSpec {
     /// Run before the others, one after the other; sidecars go on beside them.
     pub init_containers: Vec<ContainerSpec>,
-    /// What the pod is for.
     pub containers: Vec<ContainerSpec>,
-    /// Added to a pod that runs, by whoever looks for a fault. They never start again, and the pod is as if they were not there.
+    /// Debug containers. They never restart and do not affect the pod's phase or readiness.
     pub ephemeral_containers: Vec<ContainerSpec>,
     /// `Always`, `OnFailure` or `Never`.
     pub restart_policy: RestartPolicy,
     /// The pod has the addresses of its node.
     pub host_network: bool,
-    /// What can be mounted.
     pub volumes: Vec<Volume>,
     /// Conditions of others that must hold before the pod is ready.
     pub readiness_gates: Vec<ReadinessGate>,
@@ -68,7 +58,6 @@ pub struct PodSpec {
     pub os: Option<Os>,
 }
 
-/// An operating system.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Os {
@@ -76,7 +65,6 @@ pub struct Os {
     pub name: String,
 }
 
-/// A container.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerSpec {
@@ -92,17 +80,13 @@ pub struct ContainerSpec {
     pub restart_policy_rules: Vec<RestartRule>,
     /// In the place of the image's entrypoint.
     pub command: Vec<String>,
-    /// Arguments of that.
     pub args: Vec<String>,
-    /// Variables of its environment.
     pub env: Vec<Variable>,
-    /// The same, all that an object has.
     pub env_from: Vec<VariablesSource>,
     /// Until this succeeds the container counts as not started.
     pub startup_probe: Option<Probe>,
     /// Until this succeeds the container is not ready.
     pub readiness_probe: Option<Probe>,
-    /// What is mounted.
     pub volume_mounts: Vec<VolumeMount>,
     /// `requests` and `limits`, as written.
     pub resources: Value,
@@ -112,11 +96,9 @@ pub struct ContainerSpec {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Variable {
-    /// From where.
     pub value_from: Option<ValueSource>,
 }
 
-/// Where a value comes from.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ValueSource {
@@ -126,7 +108,6 @@ pub struct ValueSource {
     pub config_map_key_ref: Option<Reference>,
 }
 
-/// Where several variables come from.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VariablesSource {
@@ -140,7 +121,6 @@ pub struct VariablesSource {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Reference {
-    /// Its name.
     #[serde(alias = "secretName")]
     pub name: String,
     /// The key that is meant; empty for all of it.
@@ -163,15 +143,12 @@ pub struct Volume {
     pub projected: Option<Projected>,
 }
 
-/// See [`Volume`].
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Projected {
-    /// What is in it.
     pub sources: Vec<Projection>,
 }
 
-/// See [`Volume`].
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Projection {
@@ -184,12 +161,10 @@ pub struct Projection {
 /// When a container that has ended starts again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum RestartPolicy {
-    /// Each time.
     #[default]
     Always,
     /// Unless it exits with 0.
     OnFailure,
-    /// Not at all.
     Never,
 }
 
@@ -203,13 +178,11 @@ pub struct RestartRule {
     pub exit_codes: Option<ExitCodes>,
 }
 
-/// Exit codes.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ExitCodes {
     /// `In` or `NotIn`.
     pub operator: String,
-    /// These.
     pub values: Vec<i32>,
 }
 
@@ -229,7 +202,6 @@ pub struct Probe {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ReadinessGate {
-    /// Its type.
     pub condition_type: String,
 }
 
@@ -248,20 +220,19 @@ pub struct VolumeMount {
 }
 
 impl Manifest {
-    /// All containers: those that run before the others, what the pod is for, and ephemeral ones. Everywhere here a container is named by
-    /// its place in this order.
+    /// Init, regular and ephemeral containers. Throughout this crate a container is identified by its index in this order.
     pub fn containers(&self) -> impl DoubleEndedIterator<Item = &ContainerSpec> + Clone {
         let PodSpec { init_containers, containers, ephemeral_containers, .. } = &self.spec;
         init_containers.iter().chain(containers).chain(ephemeral_containers)
     }
 
-    /// The places of the containers that the pod is for.
+    /// The indexes of the regular containers.
     pub fn main(&self) -> Range<usize> {
         let init = self.init_len();
         init..init + self.spec.containers.len()
     }
 
-    /// The list in which the container at a place is, as the specification calls it.
+    /// The field of the spec that lists the container at an index.
     pub fn list(&self, at: usize) -> &'static str {
         let main = self.main();
         if at < main.start {
@@ -273,23 +244,20 @@ impl Manifest {
         }
     }
 
-    /// The container at a place.
     pub fn container(&self, at: usize) -> Option<&ContainerSpec> {
         self.containers().nth(at)
     }
 
-    /// How many containers run before the others.
     pub fn init_len(&self) -> usize {
         self.spec.init_containers.len()
     }
 
-    /// Whether the container at a place runs before the others and stays.
+    /// Whether the container at an index is a restartable init container.
     pub fn is_sidecar(&self, at: usize) -> bool {
         let init = self.spec.init_containers.get(at);
         init.is_some_and(|container| container.restart_policy == Some(RestartPolicy::Always))
     }
 
-    /// Whether the pod is being deleted.
     pub fn is_deleting(&self) -> bool {
         self.metadata.deletion_timestamp.is_some()
     }
@@ -306,7 +274,7 @@ impl Manifest {
         format!("{name}_{namespace}({uid})")
     }
 
-    /// Whether the container at a place starts again after it has ended with a code, as long as the pod is not deleted.
+    /// Whether the container at an index restarts after an exit code, unless the pod is terminating.
     pub fn restarts(&self, at: usize, code: i32) -> bool {
         let Some(container) = self.container(at).filter(|_| at < self.main().end) else { return false };
         if code == 0 && at < self.init_len() && !self.is_sidecar(at) {

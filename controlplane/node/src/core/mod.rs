@@ -1,8 +1,8 @@
-//! What an agent decides: pure machines of a pod and of a node.
+//! The pure state machines of a pod and a node.
 //!
 //! # Invariants
-//! - Nothing here waits, reads a clock or asks anybody. What happened goes in, with the time; what is to be done and what is to
-//!   be shown comes out, so a run can be replayed, and the tests compare exact patches.
+//! - No IO and no clock. Reports and the time go in, actions and statuses come out, so a run can be replayed, and the tests
+//!   compare exact patches.
 
 pub mod addresses;
 pub mod admission;

@@ -1,8 +1,8 @@
-//! The machine of a node: what it registers as, what it shows, and its Lease.
+//! A node's registration, status and Lease.
 //!
 //! # Invariants
-//! - A node shows itself when it has changed and every 5 minutes.
-//! - That it lives is said by its Lease, every 10 seconds.
+//! - The status is reported on change and every 5 minutes.
+//! - The Lease is renewed every 10 seconds.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_node_status.go`, `pkg/kubelet/nodestatus/setters.go`; k8s.io/component-helpers
 //! `apimachinery/lease`.
@@ -20,19 +20,17 @@ use super::container::Image;
 
 /// How often a node looks whether it has changed, and renews its Lease.
 pub const PERIOD: Duration = Duration::from_secs(10);
-/// How often it shows itself although it has not changed.
+/// How often an unchanged status is reported.
 const REPORT_PERIOD: Duration = Duration::from_secs(300);
-/// As many images are shown, the largest ones.
+/// The status lists at most this many images, the largest ones.
 const IMAGES_MAX: usize = 50;
 /// Memory that is set aside, below which a kubelet evicts.
 const MEMORY_RESERVED_KIB: u64 = 100 * 1024;
 
-/// What a node is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// Its name, which is its host name, too.
     pub name: Arc<str>,
-    /// Its address.
     pub address: IpAddr,
     /// Labels besides those that each node has.
     pub labels: Vec<(String, String)>,
@@ -44,7 +42,7 @@ pub struct Description {
     pub pods: u32,
 }
 
-/// The conditions of a node that is well: type, status, reason and message.
+/// The conditions of a healthy node: type, status, reason and message.
 const CONDITIONS: [[&str; 4]; 4] = [
     ["MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"],
     ["DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"],
@@ -92,7 +90,7 @@ impl Description {
         // 100 GiB, of which a kubelet keeps a tenth free.
         status["capacity"] = amounts(memory, "104857600Ki".to_owned());
         status["allocatable"] = amounts(memory.saturating_sub(MEMORY_RESERVED_KIB), "96636764160".to_owned());
-        // What others say that it has, such as devices, and pods can have all of it.
+        // Extended resources advertised by others, such as devices, are fully allocatable.
         let others = old["capacity"].as_object().into_iter().flatten().filter(|(name, _)| name.contains('/'));
         for (name, amount) in others {
             for list in ["capacity", "allocatable"] {
@@ -137,7 +135,7 @@ impl Description {
     }
 }
 
-/// The conditions, those of others first where they stood.
+/// The kubelet's conditions, merged into the existing ones in place.
 fn conditions(old: &Value, now: Timestamp) -> Vec<Value> {
     let mut all = old.as_array().cloned().unwrap_or_default();
     for [kind, status, reason, message] in CONDITIONS {
@@ -159,7 +157,7 @@ fn conditions(old: &Value, now: Timestamp) -> Vec<Value> {
     all
 }
 
-/// When a node showed itself last, and what.
+/// The last status report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     /// When, and how many images it had.
@@ -167,7 +165,7 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Whether the node has to show itself; `node` is what the API shows of it.
+    /// Whether the status must be reported; `node` is the cached Node.
     pub fn is_due(self, node: &Node, images: usize, now: Timestamp) -> bool {
         let is_so =
             |[kind, status, ..]: &[&str; 4]| node.condition(kind).map(Condition::status) == Some(*status);
@@ -176,7 +174,6 @@ impl Heartbeat {
             || node.status.has_unallocatable
     }
 
-    /// Notes that it has.
     pub fn is_shown(&mut self, images: usize, now: Timestamp) {
         self.shown = Some((now, images));
     }

@@ -1,17 +1,15 @@
-//! What changes from one status to another.
-//!
-//! Owns [`between`], a strategic merge patch.
+//! The strategic merge patch between two statuses.
 //!
 //! # Invariants
 //! - Applied to the old status it gives the new one.
-//! - What is equal is not in it.
-//! - Whoever else writes entries of the same lists meanwhile is not undone.
+//! - Unchanged fields are left out.
+//! - Concurrent writes to other entries of the same lists survive.
 //!
 //! Source: k8s.io/apimachinery `pkg/util/strategicpatch/patch.go` (`CreateTwoWayMergePatch`).
 
 use serde_json::{Map, Value, json};
 
-/// Lists whose entries have an identity, and the field that is it. All others are replaced as a whole.
+/// Lists and their merge keys. All others are replaced as a whole.
 const KEYS: [(&str, &str); 3] = [("conditions", "type"), ("podIPs", "ip"), ("hostIPs", "ip")];
 
 /// The patch from an old object to a new one; none if nothing changes.
@@ -40,7 +38,7 @@ pub fn between(old: &Value, new: &Value) -> Option<Value> {
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-/// The same for lists of entries with an identity.
+/// The patch of a list with a merge key.
 fn list(name: &str, key: &str, old: &[Value], new: &[Value], patch: &mut Map<String, Value>) {
     let find = |all: &[Value], wanted: &Value| all.iter().find(|entry| entry[key] == wanted[key]).cloned();
     let changed = new.iter().filter_map(|entry| match find(old, entry) {

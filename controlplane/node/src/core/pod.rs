@@ -1,9 +1,9 @@
-//! The machine of a pod: what happened and the time go in, what is to be done comes out.
+//! The state machine of a pod: the runtime's reports and the time go in, actions come out.
 //!
 //! # Invariants
-//! - Each turn decides by the whole state, so whoever loses an action or a report loses no more than time.
+//! - Each sync decides by the whole state, so a lost action or report only costs time.
 //! - A phase never goes back.
-//! - A pod that is deleted ends first and shows that, then it goes.
+//! - A terminating pod stops and reports its final status before it is deleted.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/kuberuntime/kuberuntime_manager.go` (`computePodActions`), `pkg/kubelet/kubelet.go`
 //! (`SyncPod`, `SyncTerminatingPod`, `SyncTerminatedPod`).
@@ -20,7 +20,7 @@ use super::container::{Container, Exit, Image, Running, State, Waiting};
 use super::manifest::Manifest;
 use crate::runtime::{Action, Addresses, Report};
 
-/// Even whoever has no time left gets so much to stop.
+/// The minimum grace period.
 const GRACE_PERIOD_MIN: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -31,16 +31,15 @@ pub struct Pod {
     pub(super) stage: Stage,
     /// When the node accepted or rejected it.
     pub(super) started_at: Timestamp,
-    /// An earlier process has started it, and the runtime has not been told yet.
+    /// Restored from an earlier process; the runtime does not watch its containers yet.
     is_restored: bool,
 }
 
-/// What holds the containers of a pod together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Sandbox {
     #[default]
     Absent,
-    /// The same until a time: something is missing that is to be mounted.
+    /// Absent, with a retry at this time: a volume cannot be mounted.
     Waiting(Timestamp),
     Starting,
     Running(Addresses),
@@ -48,7 +47,7 @@ pub(super) enum Sandbox {
     Stopped(Addresses),
 }
 
-/// How far a pod is on its node.
+/// The lifecycle stage of a pod on its node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum Stage {
     /// It has just been accepted.
@@ -70,34 +69,28 @@ pub(super) type Failure = (&'static str, &'static str);
 const DEADLINE_EXCEEDED: Failure =
     ("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
 
-/// What follows from a turn.
 #[derive(Debug, Default, PartialEq)]
 pub struct Turn {
     /// To be done in this order.
     pub actions: Vec<Action>,
-    /// What people are told.
     pub events: Vec<PodEvent>,
-    /// Whether the API has to show the pod as it is now: the next turn changes it.
+    /// Whether the status must be reported now, since the next sync changes it.
     pub is_shown: bool,
-    /// When the next turn is, if nothing happens before.
+    /// The time of the next sync, if nothing happens before.
     pub next: Option<Timestamp>,
 }
 
 /// An Event about a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodEvent {
-    /// Whether something is wrong.
     pub is_warning: bool,
-    /// In one word.
     pub reason: String,
-    /// In words.
     pub message: String,
     /// The container that it is about.
     pub container: Option<usize>,
 }
 
 impl PodEvent {
-    /// How bad it is.
     pub fn kind(&self) -> EventType {
         if self.is_warning { EventType::Warning } else { EventType::Normal }
     }
@@ -160,16 +153,16 @@ impl Pod {
         }
     }
 
-    /// Whether nothing of it runs any more, so that it can go once the API shows that.
+    /// Whether nothing runs any more, so that the pod can be deleted once its status is reported.
     pub fn has_ended(&self) -> bool {
         matches!(self.stage, Stage::Terminated { .. } | Stage::Rejected(_))
     }
 
-    /// Takes reports, and says what is to be done.
+    /// Applies the reports and computes the next actions.
     pub fn turn(&mut self, pod: &Manifest, reports: Vec<Report>, now: Timestamp) -> Turn {
         let mut turn = Turn::default();
         let count = pod.containers().count();
-        // But for ephemeral ones, the containers of a pod never change: what has others is not the pod that was accepted.
+        // Only ephemeral containers can be added: a pod with other containers is not the one that was admitted.
         if self.has_ended() || !(pod.main().end..=count).contains(&self.containers.len()) {
             return turn;
         }
@@ -196,7 +189,7 @@ impl Pod {
         turn
     }
 
-    /// The runtime is to tell of containers that it runs already.
+    /// Actions that make the runtime watch the running containers.
     fn watched(&self) -> Vec<Action> {
         let running =
             self.containers.iter().enumerate().filter_map(|(at, held)| Some((at, held, held.running()?)));
@@ -348,7 +341,7 @@ impl Pod {
             }
         }
         let init = pod.init_len();
-        // Once another container has begun they are over, but for sidecars, which begin again by themselves.
+        // Init containers are over once a regular container has started; only sidecars restart.
         let is_initialized =
             self.containers[pod.main()].iter().any(|held| held.has_run() || held.is_starting);
         for at in 0..init {
@@ -377,7 +370,7 @@ impl Pod {
         }
     }
 
-    /// Ends containers for which the pod has another image by now.
+    /// Stops containers whose image has changed.
     fn replace(&mut self, pod: &Manifest, turn: &mut Turn) {
         for (at, spec) in pod.containers().enumerate().take(pod.main().end) {
             let is_main = at >= pod.init_len();
@@ -453,7 +446,7 @@ impl Pod {
     /// Stops what runs: sidecars after all others, in the opposite order of their start.
     fn stop(&mut self, pod: &Manifest, now: Timestamp, turn: &mut Turn) {
         let Stage::Terminating { until, failure } = &mut self.stage else { return };
-        // Less time than before holds at once, more never does.
+        // A grace period can be shortened, never extended.
         let is_shorter = pod.metadata.deletion_timestamp.is_some_and(|asked| asked < *until);
         if let Some(asked) = pod.metadata.deletion_timestamp.filter(|_| is_shorter) {
             *until = asked;
@@ -527,7 +520,7 @@ impl Turn {
         self.events.push(PodEvent { is_warning, reason: reason.to_owned(), message, container: Some(at) });
     }
 
-    /// There is something to do at a time.
+    /// Requests a sync no later than `time`.
     fn at(&mut self, time: Option<Timestamp>) {
         self.next = self.next.into_iter().chain(time).min();
     }

@@ -1,4 +1,4 @@
-//! What the API is told of a pod, patch by patch.
+//! The status patches of a pod, one by one.
 
 use serde::Deserialize;
 use serde_json::json;
@@ -458,8 +458,8 @@ fn another_process_goes_on_with_a_pod_as_it_is_shown() {
     assert_eq!(story.turn(Vec::new()), Turn::default());
 }
 
-/// `computePodActions` starts them whenever there is a sandbox, and never again; `getPhase` and the conditions do not look at them; only other
-/// containers are asked whether they have started and are ready.
+/// `computePodActions` starts them whenever there is a sandbox, and never again; `getPhase` and the conditions do not look at
+/// them; only other containers are asked whether they have started and are ready.
 #[test]
 fn an_ephemeral_container_runs_beside_a_pod_that_does_not_care() {
     let mut story = Story::started(one("Always"));

@@ -1,10 +1,10 @@
-//! What the API shows of a pod.
+//! Generates the API status of a pod.
 //!
 //! # Invariants
 //! - The order of conditions and containers, and each reason and message, are the kubelet's.
-//! - A time of transition moves with its status alone.
-//! - What others write stays.
-//! - A final phase stays.
+//! - `lastTransitionTime` changes only with a condition's status.
+//! - Conditions and fields of other writers are preserved.
+//! - A terminal phase is final.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_pods.go` (`generateAPIPodStatus`, `getPhase`), `pkg/kubelet/status`.
 
@@ -37,7 +37,7 @@ const OWN_CONDITIONS: [&str; 8] = [
 const OTHERS_FIELDS: [&str; 3] =
     ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"];
 
-/// How a container looks from outside.
+/// A container's state as the API reports it.
 enum Seen<'a> {
     /// It does not run; with the end of its last run, if there was one.
     Waiting(Cow<'a, str>, &'a str, Option<&'a Exit>),
@@ -56,7 +56,6 @@ impl Seen<'_> {
     }
 }
 
-/// What is said of a pod in one status.
 struct View<'a> {
     machine: &'a Pod,
     pod: &'a Manifest,
@@ -133,7 +132,7 @@ impl Pod {
     }
 }
 
-/// What every status has.
+/// Adds the fields that every status has.
 fn complete(mut status: Value, pod: &Manifest, old: &Value) -> Value {
     for field in OTHERS_FIELDS.into_iter().chain(["qosClass"]) {
         status[field] = old[field].clone();
@@ -152,7 +151,7 @@ fn others_conditions(old: &Value) -> Vec<Value> {
     conditions.filter(|condition| !is_own(condition)).cloned().collect()
 }
 
-/// What the pod as a whole has been given.
+/// Sets the pod-level resources of the status.
 fn resources(object: &Value, is_running: bool, status: &mut Value) {
     let spec = json!({ "spec": object["spec"] }).to_string();
     let Ok(pod) = tree::decode_any(&spec.into()) else { return };
@@ -163,7 +162,7 @@ fn resources(object: &Value, is_running: bool, status: &mut Value) {
     let (requests, mut limits) = (footprint::requests(pod), footprint::limits(pod));
     let mut given = requests.clone();
     if is_running {
-        // What the control groups of the pod say: they have no limit where one container has none.
+        // As the pod's cgroup would report: no limit if one container has none.
         let containers = object["spec"]["containers"].as_array();
         let is_limited = |name: &str| {
             let mut containers = containers.into_iter().flatten();
@@ -221,7 +220,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Nobody knows how containers ended that should have run and did not.
+    /// Marks containers that should have run and did not as `ContainerStatusUnknown`.
     fn end_all(&mut self) {
         let (init, main) = (self.pod.init_len(), self.pod.main());
         let has_begun = |seen: &Seen<'_>| !matches!(seen, Seen::Waiting(_, _, None));
@@ -367,7 +366,7 @@ impl<'a> View<'a> {
         condition
     }
 
-    /// Conditions of others that the pod waits for.
+    /// Reason and message, if some readiness gates are not met.
     fn closed_gates(&self, others: &[Value]) -> Option<(&'static str, String)> {
         let fault = |kind: &str| match others.iter().find(|condition| condition["type"] == kind) {
             None => Some(format!(
@@ -386,7 +385,7 @@ impl<'a> View<'a> {
         (!faults.is_empty()).then(|| ("ReadinessGatesNotReady", faults.join(", ")))
     }
 
-    /// Whether what runs before the others is done, or has started if it stays.
+    /// Whether an init container has succeeded, or a sidecar has started.
     fn is_complete(&self, at: usize) -> bool {
         if self.is_init(at) { self.is_ready(at) } else { self.is_started(at) }
     }
@@ -437,7 +436,7 @@ impl<'a> View<'a> {
             "restartCount": held.restart_count,
             "ready": false,
         });
-        // Nobody asks ephemeral containers how they are.
+        // Ephemeral containers have no probes.
         if at < self.pod.main().end {
             (status["ready"], status["started"]) = (self.is_ready(at).into(), self.is_started(at).into());
         }

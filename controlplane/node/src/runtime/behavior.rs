@@ -1,8 +1,8 @@
 //! What simulated containers do.
 //!
-//! A container does what its command says, as far as that is `sleep N`, `exit N`, `true`, `false` or `echo`, alone or in a row in a
-//! shell (`sh -c "sleep 5; exit 3"`). Every other one runs until it is deleted. Annotations of the pod say otherwise, for all its
-//! containers or, with the name of one in front (`web.simulation.keelson.dev/exit-code`), for that one:
+//! A container does what its command says, as far as that is `sleep N`, `exit N`, `true`, `false` or `echo`, alone or in a row in
+//! a shell (`sh -c "sleep 5; exit 3"`). Every other one runs until it is deleted. Annotations of the pod say otherwise, for all
+//! its containers or, with the name of one in front (`web.simulation.keelson.dev/exit-code`), for that one:
 //!
 //! | `simulation.keelson.dev/` | value | meaning |
 //! |---|---|---|
@@ -15,7 +15,7 @@
 //! | `ready` | `false` | its readiness probe never succeeds; a container without one is ready as soon as it runs |
 //!
 //! # Invariants
-//! - It follows from the pod alone, so whoever looks again, after a restart too, finds the same.
+//! - The behavior follows from the pod alone, so it is the same after a restart.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ impl Behavior {
     }
 }
 
-/// When a command ends, and with which code; none if nobody knows.
+/// A command's duration and exit code; none if it is not understood.
 fn of_command(container: &ContainerSpec) -> Option<(Duration, i32)> {
     let words: Vec<&str> = container.command.iter().chain(&container.args).map(String::as_str).collect();
     let (program, arguments) = words.split_first()?;

@@ -1,11 +1,9 @@
-//! What runs containers, as the agent sees it.
-//!
-//! Owns [`Runtime`], a port, with what it is asked to do ([`Action`]) and what it tells ([`Report`]).
+//! The container runtime interface: a [`Runtime`] takes [`Action`]s and sends [`Report`]s.
 //!
 //! # Invariants
-//! - Asking never waits.
-//! - What comes of it is reported, in the order in which it happens for one pod. Containers are named by their places in
-//!   [`Manifest::containers`].
+//! - Starting an action never blocks.
+//! - The reports about a pod are in the order of the events.
+//! - Containers are identified by their index (`at`) in [`Manifest::containers`].
 //!
 //! Source: k8s.io/cri-api `runtime/v1`.
 
@@ -36,7 +34,7 @@ pub trait Runtime: Send + Sync {
     fn images(&self, node: &str) -> Vec<(Arc<Image>, u64)>;
 }
 
-/// Takes what is told of one pod.
+/// The receiver of one pod's reports.
 pub trait Reports: Send + Sync {
     /// Takes a report of something that happens after a time.
     fn send(&self, after: Duration, report: Report);
@@ -45,33 +43,26 @@ pub trait Reports: Send + Sync {
 /// What is to be done for a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make its sandbox, with addresses.
+    /// Create the sandbox and allocate its IPs.
     RunPodSandbox,
     /// Fetch the image of a container and start it.
     StartContainer {
-        /// Which.
         at: usize,
         /// How often it has been started before.
         attempt: u32,
     },
-    /// Tell what becomes of a container that an earlier process has started.
+    /// Report on a container that an earlier process started.
     WatchContainer {
-        /// Which.
         at: usize,
-        /// Its run.
         id: ContainerId,
-        /// When that began.
         started_at: Timestamp,
         /// How often it has been started before.
         attempt: u32,
     },
     /// End a container: ask it to, and kill it after the grace period.
     StopContainer {
-        /// Which.
         at: usize,
-        /// Its run.
         id: ContainerId,
-        /// How long it has.
         grace_period: Duration,
     },
     /// Take the sandbox and its addresses away.
@@ -81,59 +72,44 @@ pub enum Action {
 /// What has happened to a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// Its sandbox is there.
     SandboxRunning(Addresses),
-    /// It is gone.
     SandboxStopped,
     /// A volume of the pod cannot be mounted, so it has no sandbox yet.
     NotMounted {
-        /// Why.
         message: String,
-        /// When it is worth another attempt.
+        /// The retry delay.
         again: Duration,
     },
-    /// Something is missing of what a container is to be told.
+    /// A Secret, ConfigMap or key of a container's environment is missing.
     NotConfigured {
-        /// Which.
         at: usize,
-        /// What.
         message: String,
-        /// When it is worth another attempt.
+        /// The retry delay.
         again: Duration,
     },
     /// The image of a container is being fetched.
     Pulling {
-        /// Of which.
         at: usize,
     },
     /// The image is there.
     Pulled {
-        /// Of which container.
         at: usize,
         /// How long it took, and its size in bytes; none if it was there before.
         pull: Option<(Duration, u64)>,
     },
-    /// The image cannot be had.
     PullFailed {
-        /// Of which container.
         at: usize,
-        /// Why.
         message: String,
     },
     /// A container runs.
     Started {
-        /// Which.
         at: usize,
-        /// This run.
         id: ContainerId,
-        /// What runs.
         image: Arc<Image>,
     },
     /// A probe has another result than before.
     Probed {
-        /// Of which container.
         at: usize,
-        /// Of which run.
         id: ContainerId,
         /// Whether it is the startup probe; else it is the readiness probe.
         is_startup: bool,
@@ -142,11 +118,8 @@ pub enum Report {
     },
     /// A container has ended.
     Exited {
-        /// Which.
         at: usize,
-        /// Which run.
         id: ContainerId,
-        /// Its exit code.
         code: i32,
         /// `Completed`, `Error`, `OOMKilled`, ...
         reason: &'static str,

@@ -1,9 +1,9 @@
-//! A runtime that runs nothing: it tells what containers would do.
+//! A runtime that runs nothing and reports what containers would do.
 //!
 //! # Invariants
-//! - Nothing is kept of a container, so an idle one costs nothing.
-//! - What ends by itself has a report that lies ready for its time. Addresses, images and ids look like those of containerd and
-//!   its network.
+//! - There is no state per container, so an idle one costs nothing.
+//! - A container's own exit is a delayed report, sent at its start.
+//! - Addresses, images and ids look like those of containerd and its network.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -34,7 +34,7 @@ pub struct Simulated {
 struct Machine {
     /// Its number, by which it has addresses for pods.
     number: u32,
-    /// The places of the addresses that were given last, by family.
+    /// The offset of the last allocated address, by IP family.
     cursors: [u32; 2],
     images: Vec<Arc<Image>>,
 }
@@ -84,7 +84,7 @@ impl Simulated {
         image
     }
 
-    /// Notes that a machine has an image; says whether it is new there.
+    /// Notes that a machine has an image; returns whether it is new there.
     fn fetch(&self, node: &str, image: &Arc<Image>) -> bool {
         let mut machines = self.machines.lock();
         let Some(machine) = machines.get_mut(node) else { return false };

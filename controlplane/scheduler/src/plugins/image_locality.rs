@@ -1,6 +1,6 @@
 //! ImageLocality: prefers nodes that have the pod's images, large ones above all.
 //!
-//! Owns [`Images`], the nodes of each image. An image that few nodes have counts for less, so that pods do not gather there.
+//! An image that few nodes have counts for less, so that pods do not gather there.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -28,7 +28,7 @@ pub(crate) struct Images {
 
 #[derive(Debug)]
 struct Image {
-    /// In bytes, as the first node told it.
+    /// In bytes, as the first node reported it.
     size: i64,
     /// Sorted.
     nodes: Vec<Slot>,

@@ -23,7 +23,7 @@ use std::fmt;
 /// The highest score of a node.
 pub(crate) const SCORE_MAX: i64 = 100;
 
-/// A plugin that refuses or scores nodes.
+/// A plugin that rejects or scores nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Plugin {
     /// `spec.nodeName`.

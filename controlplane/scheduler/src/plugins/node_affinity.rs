@@ -1,7 +1,5 @@
 //! NodeAffinity: `nodeSelector`, required and preferred node affinity.
 //!
-//! Owns [`NodeAffinity`], the terms of a pod as they are matched, and [`NodeSelectorTerms`].
-//!
 //! Source: also k8s.io/component-helpers `scheduling/corev1/nodeaffinity`.
 
 use std::collections::BTreeSet;
@@ -13,7 +11,7 @@ use keelson_client::views::{
 };
 use keelson_kinds::selector::labels::{Operator, Requirement};
 
-/// Reason of a refusal.
+/// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) didn't match Pod's node affinity/selector";
 /// Reason where the terms of a pod exclude each other.
 pub(crate) const CONFLICT: &str = "pod affinity terms conflict";

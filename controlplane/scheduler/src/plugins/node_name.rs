@@ -2,7 +2,7 @@
 //!
 //! A pending pod names none. Those that do are explained (`Core::explain`), never scheduled.
 
-/// Reason of a refusal.
+/// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) didn't match the requested node name";
 
 /// Whether a pod may run on a node.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use keelson_client::views::{Container, PodSpec};
 
-/// Reason of a refusal.
+/// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) didn't have free ports for the requested pod ports";
 
 const ALL_ADDRESSES: &str = "0.0.0.0";
@@ -20,7 +20,7 @@ pub(crate) struct HostPort {
 }
 
 impl HostPort {
-    /// Whether both can be in use at once.
+    /// Whether the two cannot be in use at once.
     fn conflicts(&self, other: &HostPort) -> bool {
         let is_same_address =
             self.address == other.address || [self, other].iter().any(|one| &*one.address == ALL_ADDRESSES);

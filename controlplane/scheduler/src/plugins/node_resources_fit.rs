@@ -1,4 +1,4 @@
-//! NodeResourcesFit: refuses nodes without room, and prefers those with the most (LeastAllocated).
+//! NodeResourcesFit: rejects nodes without room, and prefers those with the most (LeastAllocated).
 
 use std::borrow::Cow;
 

@@ -6,7 +6,7 @@ use keelson_client::views::{Node, Taint, Toleration};
 
 use super::taint_toleration::tolerates;
 
-/// Reason of a refusal.
+/// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) were unschedulable";
 
 /// Whether a pod may run on a node.

@@ -3,10 +3,9 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// The place of a pod in a queue: priority, time of its last attempt or arrival, and a number that tells equal ones apart.
+/// Priority, time of the last attempt or arrival, and a sequence number for ties.
 pub(crate) type Turn = (Reverse<i32>, Duration, u64);
 
-/// The turn of a pod.
 pub(crate) fn turn(priority: i32, since: Duration, number: u64) -> Turn {
     (Reverse(priority), since, number)
 }

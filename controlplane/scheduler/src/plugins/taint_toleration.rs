@@ -1,8 +1,8 @@
-//! TaintToleration: refuses nodes with taints that the pod does not tolerate, and prefers nodes with fewer soft ones.
+//! TaintToleration: rejects nodes with taints that the pod does not tolerate, and prefers nodes with fewer soft ones.
 
 use keelson_client::views::{Taint, Toleration};
 
-/// Reason of a refusal.
+/// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) had untolerated taint(s)";
 /// Its share in the sum of scores.
 pub(crate) const WEIGHT: i64 = 3;

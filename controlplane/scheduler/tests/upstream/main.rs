@@ -1,8 +1,8 @@
 //! Decisions of upstream's scheduler, and ours on the same clusters.
 //!
-//! `tests/fixtures/kubernetes/scheduling.jsonl.zst` holds generated clusters with the answers of `tests/peers/scheduler`, which links the
-//! plugins of the pinned Kubernetes release. Compared are, for every pending pod: the chosen node or the message, and for every node the
-//! refusing plugin with its reasons, or the normalised score of each plugin.
+//! `tests/fixtures/kubernetes/scheduling.jsonl.zst` holds generated clusters with the answers of `tests/peers/scheduler`, which
+//! links the plugins of the pinned Kubernetes release. Compared are, for every pending pod: the chosen node or the message, and
+//! for every node the rejecting plugin with its reasons, or the normalised score of each plugin.
 //!
 //! ```text
 //! cargo test -p keelson-scheduler --test upstream
@@ -141,7 +141,7 @@ fn decide(cluster: &Value) -> Vec<Decision> {
                 made.message = report.message.to_string();
             }
         }
-        // Upstream says nothing of nodes if its prefilter refuses the pod, or if it does not search them all.
+        // Upstream says nothing of nodes if its prefilter rejects the pod, or if it does not search them all.
         if percentage == 100 && !made.message.contains("pod affinity terms conflict") {
             made.nodes = nodes.iter().map(|node| format!("{}{}", node.name, text(&node.verdict))).collect();
         }

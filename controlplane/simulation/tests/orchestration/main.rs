@@ -1,8 +1,8 @@
 //! API server, controllers, scheduler and a hundred nodes in one process, from one seed.
 //!
-//! A user asks for this and that while requests are lost, watches break, and processes and nodes die (`network.rs`, `processes.rs`,
-//! `user.rs`). What holds at every revision of the store is in `invariants/`, what has to be so in the end in `settled.rs`. For each there is
-//! a bug that breaks it (`planted.rs`). A seed that fails is printed with the command that runs it again.
+//! A user makes random changes while requests are lost, watches break, and processes and nodes die (`network.rs`, `processes.rs`,
+//! `user.rs`). `invariants/` is checked at every revision of the store, `settled.rs` at the end. For each check there is a
+//! planted bug that breaks it (`planted.rs`). A failing seed is printed with the command that replays it.
 
 mod invariants;
 mod network;
@@ -52,9 +52,10 @@ fn whatever_fails_the_cluster_becomes_what_was_asked_for() {
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-/// A bug is found, and by the invariant that it breaks. Not every seed has what it takes, such as a ReplicaSet that goes before its pods.
+/// A bug is found, and by the invariant that it breaks. Not every seed has what it takes, such as a ReplicaSet that goes before
+/// its pods.
 fn finds(bug: Bug, invariant: &'static str) {
-    // What shows only in peace does not need much before.
+    // Bugs that show only after the faults end need few actions.
     let actions = if ["settles", "is quiet"].contains(&invariant) { 6 } else { ACTIONS };
     let found: Vec<_> = (1..=SEEDS_PLANTED)
         .map(|seed| run(seed, Some(Planted { bug, invariant, actions })))

@@ -1,10 +1,8 @@
-//! The way to an API server, on which requests and answers are lost, late or refused.
-//!
-//! Owns [`Faults`], which are drawn from the seed and end at some time, and [`Network`], a client's way to the API.
+//! A faulty network to the API server: requests and responses are lost, delayed or rejected, as drawn from the seed.
 //!
 //! # Invariants
-//! - What is sent arrives even if its sender is gone by then.
-//! - A watch tells everything in its order until it breaks.
+//! - A delayed request arrives even if its sender is gone by then.
+//! - A watch delivers all events in order until it breaks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +40,7 @@ struct State {
     are_over: bool,
     /// The newest revision of the store.
     revision: u64,
-    /// Whoever reaches nobody, by the name of a process or user, and until when.
+    /// Partitioned processes and users, and until when.
     cut_off: BTreeMap<String, Duration>,
     /// Requests by user agent, method and resource.
     asked: BTreeMap<String, u64>,
@@ -65,9 +63,9 @@ enum Fate {
     Arrives,
     /// It never arrives.
     Lost,
-    /// It is done, and nobody hears of it.
+    /// It is executed, and the response is lost.
     Unanswered,
-    /// A server that is overloaded or on its way out refuses it.
+    /// An overloaded or stopping server rejects it.
     Refused(u16),
     /// It is done later.
     Late(Duration),
@@ -100,7 +98,7 @@ impl Faults {
         self.state.lock().revision = revision;
     }
 
-    /// Lets a process or user reach nobody for a time.
+    /// Partitions a process or user for a time.
     pub(crate) fn cut_off(&self, name: &str, time: Duration) {
         let until = self.world.uptime() + time;
         self.state.lock().cut_off.insert(name.to_owned(), until);
@@ -133,7 +131,7 @@ impl Faults {
         }
     }
 
-    /// Waits as long as a process or user reaches nobody; tells whether that was so.
+    /// Waits while a process or user is partitioned; returns whether it was.
     async fn silence(&self, process: &str, user: &str) -> bool {
         let is_cut_off = || {
             let (state, now) = (self.state.lock(), self.world.uptime());
@@ -150,7 +148,7 @@ impl Faults {
 pub(crate) struct Network {
     pub(crate) faults: Arc<Faults>,
     pub(crate) api: Arc<dyn Api>,
-    /// The process whose way it is.
+    /// The client's process.
     pub(crate) process: String,
 }
 
@@ -238,7 +236,7 @@ impl Network {
     }
 }
 
-/// Has a request answered, and notes what only a leader may do.
+/// Delivers a request, and records it if it is a leader's write.
 async fn arrive(
     api: &Arc<dyn Api>,
     faults: &Faults,
@@ -258,7 +256,7 @@ async fn arrive(
     Ok(Response::from_parts(parts, Body::Whole(body)))
 }
 
-/// The Lease that a write needs; none for reads, for the Leases themselves and for Events, which anybody may tell.
+/// The Lease that a write needs; none for reads, Leases and Events.
 fn led(request: &Request<Bytes>) -> Option<&'static str> {
     let path = request.uri().path();
     if request.method() == Method::GET || path.contains("/leases") || path.contains("/events") {

@@ -1,7 +1,5 @@
 //! The cluster as its store has it, at each revision.
 //!
-//! Owns [`Observed`], and what invariants need of each kind.
-//!
 //! # Invariants
 //! - It is read from the store itself, with none of the product's caches or views in between.
 

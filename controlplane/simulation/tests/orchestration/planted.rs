@@ -88,7 +88,7 @@ impl Bug {
         }
     }
 
-    /// What goes on beside the cluster; never ends.
+    /// What goes on beside the cluster; never returns.
     pub(crate) async fn run(self, cluster: Cluster) {
         for count in 0.. {
             cluster.world.sleep(Duration::from_secs(20)).await;
@@ -105,7 +105,7 @@ impl Bug {
         self == Bug::Twice && request.method() == Method::POST && request.uri().path().ends_with("/pods")
     }
 
-    /// Changes what is stored; gives whether there was something to change.
+    /// Changes what is stored; returns whether there was something to change.
     pub(crate) async fn on_store(self, cluster: &Cluster) -> bool {
         match self {
             Bug::Moves => {

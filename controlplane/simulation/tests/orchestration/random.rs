@@ -1,6 +1,4 @@
-//! Choices that follow from a seed.
-//!
-//! Owns [`Random`] (splitmix64).
+//! Seeded randomness (splitmix64).
 //!
 //! # Invariants
 //! - The same seed gives the same choices.

@@ -1,4 +1,4 @@
-//! One run: faults and a user's wishes first, then peace, in which the cluster has to become what was asked for.
+//! One run: user actions under faults, then a phase without faults in which the cluster must converge.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +29,8 @@ pub(crate) const ACTIONS: u32 = 30;
 const SETTLED_BY: Duration = Duration::from_secs(1800);
 /// For so long nothing happens then.
 const QUIET: Duration = Duration::from_secs(60);
-/// Requests in that time: each node renews its Lease six times, and may show its status, which it reads first; two leaders and two others
-/// look at their Leases every five seconds.
+/// Requests in that time: each node renews its Lease six times, and may show its status, which it reads first; two leaders and
+/// two others look at their Leases every five seconds.
 fn requests_max(nodes: u32) -> u64 {
     u64::from(nodes) * (6 + 2) + 4 * 12 * 2
 }
@@ -89,7 +89,7 @@ async fn story(cluster: Cluster, seed: u64, planted: Option<Planted>) -> Result<
     }
 }
 
-/// Looks at the cluster at each revision; ends when something is wrong.
+/// Checks the invariants at each revision; returns at the first violation.
 async fn judge(
     cluster: Cluster,
     faults: Arc<Faults>,
@@ -122,7 +122,7 @@ async fn judge(
     "the store has ended".to_owned()
 }
 
-/// Asks for this and that, and then for nothing any more.
+/// Performs the user's actions, then stops.
 async fn ask(mut user: User, planted: Option<Planted>) -> Result<(), String> {
     let world = Arc::clone(&user.cluster.world);
     world.sleep(Duration::from_secs(5)).await;
@@ -149,7 +149,7 @@ async fn ask(mut user: User, planted: Option<Planted>) -> Result<(), String> {
 
 /// Nothing moves any more.
 async fn quiet(user: &User) -> Result<(), String> {
-    // The last Events are told, and statuses written.
+    // The last Events and statuses are written.
     user.cluster.world.sleep(Duration::from_secs(30)).await;
     let before = user.observed.lock().writes;
     user.faults.take_asked();

@@ -1,4 +1,4 @@
-//! Whether the cluster is as the user wants it.
+//! Checks that the cluster has converged to the desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ fn nodes(observed: &Observed, count: u32) -> Option<String> {
     Some(format!("{} is still on {:?}", pod.name, pod.node))
 }
 
-/// Whoever has an owner has one that is there.
+/// No owner reference dangles.
 fn owners(observed: &Observed) -> Option<String> {
     let is_gone =
         |pod: &&Pod| pod.owner.as_ref().is_some_and(|(_, owner)| !observed.sets.contains_key(owner));

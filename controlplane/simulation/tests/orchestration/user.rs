@@ -1,6 +1,4 @@
-//! A user who asks for this and that.
-//!
-//! Owns [`User`], and [`Wishes`], what they asked for last.
+//! A user who makes random changes and remembers the desired state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +17,12 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const IMAGES: [&str; 4] = ["one", "two", "three", "four"];
 
-/// What is wanted of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wish {
     pub(crate) replicas: u64,
     pub(crate) image: String,
 }
 
-/// What is wanted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wishes {
     /// How many nodes there are.
@@ -257,7 +253,7 @@ impl User {
         }
     }
 
-    /// A node whose machine goes on, and that reaches nobody.
+    /// Partitions a running node.
     fn silence_node(&self) {
         let random = &self.faults.random;
         let node = format!("system:node:simulated-{}", random.below(self.wishes.nodes.into()) + 1);
@@ -270,7 +266,7 @@ impl User {
         self.faults.cut_off(random.one_of(&["one", "two"]).unwrap(), random.seconds(1, 40));
     }
 
-    /// The store forgets its past, and watches that were behind begin anew.
+    /// Compacts the store, so that lagging watches relist.
     fn compact(&self) {
         self.cluster.store.compact(self.observed.lock().revision);
     }

@@ -1,7 +1,4 @@
-//! What two runs of the same story have in common.
-//!
-//! # Invariants
-//! - A state of a recording and one of ours are changed alike.
+//! Normalizes states, so that two runs of a scenario compare equal. Recorded states and ours are treated alike.
 
 use std::collections::BTreeSet;
 
@@ -63,8 +60,8 @@ fn of_endpoints(state: &mut Value) {
     sort(state);
 }
 
-/// Sorts what upstream has in the order of its maps, and what it sorts by the ids of pods: the subsets of Endpoints, by a hash, and
-/// addresses that several pods have.
+/// Sorts what upstream has in the order of its maps, and what it sorts by the ids of pods: the subsets of Endpoints, by a hash,
+/// and addresses that several pods have.
 fn sort_addresses(object: &mut Value) {
     for subset in object.get_mut("subsets").and_then(Value::as_array_mut).into_iter().flatten() {
         for list in ["addresses", "notReadyAddresses"] {
@@ -82,8 +79,8 @@ fn sort(list: &mut Value) {
     }
 }
 
-/// A text in which `<uid>` stands for each id, and `<any>` for each part of a name that nobody has chosen: its end where the server
-/// makes it, and the hash of a template, which is another in each version of Kubernetes.
+/// A text in which `<uid>` stands for each id, and `<any>` for each part of a name that nobody has chosen: its end where the
+/// server makes it, and the hash of a template, which is another in each version of Kubernetes.
 fn without_ids(text: &str) -> String {
     let is_made = |part: &str| {
         part.len() >= 5 && part.bytes().all(|byte| b"bcdfghjklmnpqrstvwxz2456789".contains(&byte))

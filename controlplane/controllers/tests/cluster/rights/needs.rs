@@ -1,5 +1,4 @@
-//! A right for each controller, what gives the controller something to do for which it needs that right, and where its work
-//! shows.
+//! For each controller: a permission, objects whose reconciliation needs it, and the expected result.
 
 use keelson_simulation::object;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Whoever leads next goes on where the one before stopped, wherever that was.
+//! A new leader continues wherever the previous one stopped.
 
 use std::sync::Arc;
 

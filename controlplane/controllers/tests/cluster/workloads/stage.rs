@@ -1,4 +1,4 @@
-//! A cluster whose pods run: somebody does to them what a scheduler and kubelets do.
+//! A test cluster with a fake scheduler and kubelet.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(super) struct Stage {
     client: Client,
 }
 
-/// Tells a story beside controllers of workloads.
+/// Runs a scenario with the workload controllers.
 pub(super) fn play<F: Future<Output = ()>>(story: impl FnOnce(Arc<Stage>) -> F) {
     stage(async |stage| {
         let controllers = stage.controllers(stage.cluster.api(), "one");
@@ -52,7 +52,7 @@ pub(super) fn play<F: Future<Output = ()>>(story: impl FnOnce(Arc<Stage>) -> F) 
     });
 }
 
-/// Tells a story in which nobody controls anything yet.
+/// Runs a scenario without controllers.
 pub(super) fn stage<F: Future<Output = ()>>(story: impl FnOnce(Arc<Stage>) -> F) {
     Cluster::tell(|cluster| async move {
         let client =
@@ -69,7 +69,7 @@ pub(super) fn stage<F: Future<Output = ()>>(story: impl FnOnce(Arc<Stage>) -> F)
     });
 }
 
-/// Does work that never ends beside a story, which ends it.
+/// Runs endless `work` until the scenario finishes.
 pub(super) async fn beside(work: impl Future<Output = ()>, story: impl Future<Output = ()>) {
     if let Either::Left(_) = future::select(pin!(work), pin!(story)).await {
         panic!("the work never ends");
@@ -81,7 +81,7 @@ impl Stage {
         controllers_at(&self.cluster, api, identity, &ENABLED)
     }
 
-    /// Judges the cluster at each revision of pods and of ReplicaSets.
+    /// Checks the cluster at each revision of pods and ReplicaSets.
     pub(super) fn at_every_revision(
         self: &Arc<Stage>,
         judge: impl Fn(&Stage) + Send + Sync + 'static,
@@ -110,7 +110,7 @@ impl Stage {
         (made, subscription)
     }
 
-    /// Waits for a moment at which something is so.
+    /// Waits until a condition holds.
     pub(super) async fn until(&self, is_so: impl Fn(&Stage) -> bool) {
         for _ in 0..1000 {
             if is_so(self) {
@@ -138,7 +138,7 @@ impl Stage {
         self.sets.list().into_iter().find(is_it)
     }
 
-    /// Makes the pods' lives go on; never ends.
+    /// Binds, starts and terminates pods; never returns.
     async fn run_pods(&self) {
         let queue = Arc::new(WorkQueue::new(self.cluster.world.clone() as Arc<dyn Clock>));
         let added = Arc::clone(&queue);
@@ -197,7 +197,7 @@ impl Stage {
         self.cluster.get(&format!("{SETS}/{name}")).await
     }
 
-    /// What people are told, by reason.
+    /// The messages of the Events with a reason.
     pub(super) async fn told(&self, reason: &str) -> Vec<String> {
         let events = self.cluster.get("/api/v1/namespaces/default/events").await;
         let events = events["items"].as_array().cloned().unwrap_or_default();
@@ -206,7 +206,7 @@ impl Stage {
     }
 }
 
-/// What makes pods of an image with the label `app=NAME`.
+/// A workload with an image and the label `app=NAME`.
 pub(super) fn workload(api_version: &str, kind: &str, name: &str, replicas: i32, image: &str) -> Value {
     let labels = json!({ "app": name });
     let selector =

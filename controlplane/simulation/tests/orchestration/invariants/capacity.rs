@@ -3,7 +3,7 @@
 use super::Invariant;
 use crate::observed::{Change, Object, Observed};
 
-/// Judged when a pod gets its node; a node may shrink later.
+/// Checked when a pod is bound; a node may shrink later.
 pub(super) struct WithinCapacity;
 
 impl Invariant for WithinCapacity {

@@ -1,4 +1,4 @@
-//! Only the holder of a Lease does what its holder may do.
+//! Only the holder of a leader lease performs the leader's writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

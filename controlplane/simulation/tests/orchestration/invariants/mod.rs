@@ -1,6 +1,6 @@
-//! What holds at every revision of the store, whatever fails.
+//! Invariants that hold at every revision of the store, under any fault.
 //!
-//! Owns [`Invariant`], and [`Recent`], what was so a while ago. Who acts by a cache may act by what was so; nobody by more.
+//! A controller may act on a stale cache, so some accept any [`Recent`] value.
 
 mod addresses;
 mod binding;
@@ -19,14 +19,14 @@ use std::time::Duration;
 use crate::network::{Faults, LATE_MAX};
 use crate::observed::{Change, Observed};
 
-/// Nobody acts by anything older: a watch can be late, and then the request, and some time passes between the two.
+/// The maximum staleness of a decision: a late watch, a late request, and some time between the two.
 const OLD: Duration = Duration::from_secs(2 * LATE_MAX.as_secs() + 30);
 
 pub(crate) trait Invariant: Send {
     /// What a test calls it.
     fn name(&self) -> &'static str;
 
-    /// Looks at the cluster after a change; tells what is wrong.
+    /// Checks the cluster after a change.
     fn check(&mut self, observed: &Observed, change: &Change) -> Result<(), String>;
 }
 

@@ -1,4 +1,4 @@
-//! A ReplicaSet gets no pod that it does not want, whoever leads and however late they hear.
+//! A ReplicaSet never gets a surplus pod, despite leader changes and late watches.
 
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Invariant, OLD, Recent};
 use crate::observed::{Change, Deployment, Object, Observed, Pod, Set};
 
-/// What others take away, such as a node that dies, counts as if it were still there: only what the controller decides is judged.
+/// Only the controller's decisions are checked: pods lost otherwise, as with a dying node, count as still there.
 #[derive(Default)]
 pub(super) struct RolloutWithinLimits {
     /// As each Deployment was lately, by uid.
