@@ -6,52 +6,7 @@
 
 use std::time::Duration;
 
-const UNITS_NS: &[(&str, f64)] = &[
-    ("ns", 1.0),
-    ("us", 1e3),
-    ("µs", 1e3),
-    ("μs", 1e3),
-    ("ms", 1e6),
-    ("s", 1e9),
-    ("m", 60e9),
-    ("h", 3600e9),
-];
-
-/// The duration that a text gives, or `None` if it is not one.
-pub(crate) fn parse(text: &str) -> Option<Duration> {
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    if rest == "0" {
-        return Some(Duration::ZERO);
-    }
-    if rest.is_empty() {
-        return None;
-    }
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let number_end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, after) = rest.split_at(number_end);
-        let unit_end = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
-        let (unit, next) = after.split_at(unit_end);
-        let (_, unit_ns) = UNITS_NS.iter().find(|(name, _)| *name == unit)?;
-        total = total.checked_add(part(number, *unit_ns)?)?;
-        rest = next;
-    }
-    // Go keeps nanoseconds in a signed 64-bit number; longer ones are an error there.
-    (total.as_nanos() <= i64::MAX as u128).then_some(total)
-}
-
-/// A number with a unit. Whole parts are exact, only the fraction goes through floating point.
-fn part(number: &str, unit_ns: f64) -> Option<Duration> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() {
-        return None;
-    }
-    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let whole_ns = whole.checked_mul(unit_ns as u64)?;
-    let fraction_ns =
-        if fraction.is_empty() { 0.0 } else { format!("0.{fraction}").parse::<f64>().ok()? * unit_ns };
-    Some(Duration::from_nanos(whole_ns.checked_add(fraction_ns as u64)?))
-}
+pub(crate) use keelson_go::duration::parse_unsigned as parse;
 
 /// A text that `parse` reads back, with the largest units that fit: `1h30m`, `100ms`, `0s`.
 pub(super) fn format(duration: Duration) -> String {

@@ -78,6 +78,14 @@ pub fn parse_unsigned(text: &str) -> Option<Duration> {
     parse(text).ok().and_then(|nanoseconds| u64::try_from(nanoseconds).ok()).map(Duration::from_nanos)
 }
 
+/// Parses a timeout: a negative duration is zero.
+///
+/// # Errors
+/// The text of Go's error.
+pub fn parse_clamped(text: &str) -> Result<Duration, String> {
+    parse(text).map(|nanoseconds| Duration::from_nanos(nanoseconds.try_into().unwrap_or(0)))
+}
+
 fn leading_integer(digits: &[u8]) -> Option<u64> {
     digits.iter().try_fold(0u64, |sum, digit| {
         let sum = sum.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
@@ -153,6 +161,12 @@ mod tests {
         assert_eq!(parse(""), Err(r#"time: invalid duration """#.to_owned()));
         assert_eq!(parse_unsigned("1.5s").map(format_unsigned).as_deref(), Some("1.5s"));
         assert_eq!(parse_unsigned("-1s"), None);
+        for (text, milliseconds) in [("0", 0), ("1h15m30.5s", 4_530_500), (".5s", 500), ("1.s", 1000), ("-2s", 0)] {
+            assert_eq!(parse_clamped(text), Ok(Duration::from_millis(milliseconds)), "{text}");
+        }
+        for text in ["soon", ".s", "9999999h"] {
+            assert_eq!(parse(text), Err(format!("time: invalid duration \"{text}\"")));
+        }
     }
 
     proptest! {

@@ -1,7 +1,5 @@
 //! Texts, durations, numbers and addresses as programs in Go print and read them.
 //!
-//! Owns these spellings.
-//!
 //! # Invariants
 //! - Pure functions.
 //! - What is printed is Go's to the byte.

@@ -1,6 +1,5 @@
 //! Request parsing: path and method ([`info`]), query options ([`options`]) and media types ([`negotiation`]).
 
-pub mod duration;
 pub mod info;
 pub mod media;
 pub mod options;

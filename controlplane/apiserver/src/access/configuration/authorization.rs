@@ -16,7 +16,6 @@ use crate::access::authorize::{Authorizer, Conditions, Mode, Policies, Webhook, 
 use crate::field::{Fault, FieldError};
 use crate::names;
 use crate::outgoing::Credentials;
-use crate::request::duration;
 
 const MODES: [&str; 6] = ["ABAC", "AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"];
 /// Upper limit of a webhook's timeout.
@@ -224,7 +223,7 @@ fn time(faults: &mut Faults, path: &str, text: &str, usual: Option<u64>) -> Dura
             faults.required(path, "");
             return Duration::ZERO;
         }
-        (text, _) => duration::parse(text),
+        (text, _) => keelson_schema::go::duration::parse_clamped(text),
     };
     match found {
         Ok(time) if !time.is_zero() => return time,

@@ -15,7 +15,6 @@ use serde::Deserialize;
 
 use crate::field::{Fault, FieldError, aggregate};
 use crate::files::or_default;
-use crate::request::duration;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -98,7 +97,7 @@ pub(super) struct Service {
 impl Service {
     /// How long a call may take.
     pub(super) fn timeout(&self) -> std::time::Duration {
-        let given = self.timeout.as_deref().and_then(|text| duration::parse(text).ok());
+        let given = self.timeout.as_deref().and_then(|text| keelson_schema::go::duration::parse_clamped(text).ok());
         given.unwrap_or(std::time::Duration::from_secs(3))
     }
 }
@@ -292,7 +291,7 @@ impl Faults {
             let why = format!("duplicate KMS provider name {name}, names must be unique");
             self.invalid(&field("name"), name, why);
         }
-        if timeout.as_deref().is_some_and(|text| duration::parse(text).is_ok_and(|time| time.is_zero())) {
+        if timeout.as_deref().is_some_and(|text| keelson_schema::go::duration::parse_clamped(text).is_ok_and(|time| time.is_zero())) {
             let why = "timeout should be a positive value";
             self.0.push(FieldError::of(Fault::Invalid, field("timeout"), "\"0s\"", why));
         }
