@@ -29,7 +29,7 @@ const TOLERANCES: [(&str, &str); 2] = [
 /// A field of a metric: its source, its old name, its new path.
 type Field = (&'static str, &'static str, &'static [&'static str]);
 
-const WANTED: [Field; 15] = [
+static WANTED: [Field; 15] = [
     ("resource", "targetAverageUtilization", &["target", "averageUtilization"]),
     ("resource", "targetAverageValue", &["target", "averageValue"]),
     ("containerResource", "targetAverageUtilization", &["target", "averageUtilization"]),
