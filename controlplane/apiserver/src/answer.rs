@@ -1,9 +1,7 @@
-//! Answers as bytes: objects and refusals in the form the client accepts.
-//!
-//! Owns [`Answer`], [`Wanted`] and the ways to write one.
+//! HTTP responses: objects and errors, encoded in the negotiated format.
 //!
 //! # Invariants
-//! - An error is written as JSON with lines where the form that was asked for cannot be written.
+//! - An error is written as indented JSON if negotiation fails.
 //! - Nothing may be cached unless a handler says otherwise.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers/responsewriters`.
@@ -24,24 +22,22 @@ use crate::request::Query;
 use crate::request::media::{self, Accepted, Choice, Shape};
 use keelson_schema::go::quoted;
 
-/// An answer.
 pub type Answer = Response<Payload>;
 
-/// What an answer carries.
+/// A response body.
 pub enum Payload {
-    /// All of it.
     Whole(Bytes),
-    /// Events, one after the other.
+    /// Watch events.
     Events(BoxStream<'static, Bytes>),
-    /// An answer that is too long to be held, part by part.
+    /// The chunks of a body that is too long to hold in memory.
     Parts(BoxStream<'static, Result<Bytes, BrokenOff>>),
-    /// What somebody else answers, as it comes.
+    /// Another server's body, as it arrives.
     Passed(BoxStream<'static, Result<Bytes, BrokenOff>>),
-    /// Parts that others get as well.
+    /// Cached chunks that other responses also use.
     Shared(Vec<Arc<Shared>>),
 }
 
-/// A part of several answers, packed once for all who take it so.
+/// A chunk of several responses, compressed at most once.
 #[derive(Debug)]
 pub struct Shared {
     plain: Bytes,
@@ -49,30 +45,29 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// A part that nobody has packed yet.
     pub fn new(plain: Bytes) -> Shared {
         Shared { plain, packed: OnceLock::new() }
     }
 
-    /// As it is.
+    /// The uncompressed bytes.
     pub fn plain(&self) -> &Bytes {
         &self.plain
     }
 
-    /// Packed by whoever needs it first.
+    /// The compressed bytes, computed on first use.
     pub fn packed(&self, pack: impl FnOnce(&Bytes) -> Bytes) -> &Bytes {
         self.packed.get_or_init(|| pack(&self.plain))
     }
 }
 
-/// What keeps an answer that has begun from its end. The connection must end too: a client is not to take a part for the
-/// whole.
+/// An error after the response has begun. The connection must be closed, so that the client does not mistake the truncated body
+/// for a complete one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the answer breaks off: {0}")]
+#[error("response aborted: {0}")]
 pub struct BrokenOff(pub String);
 
 impl Payload {
-    /// All bytes, once there are no more; of an answer that breaks off those before.
+    /// Collects the body; of an aborted response, the bytes before the error.
     pub async fn collected(self) -> Bytes {
         match self {
             Payload::Whole(bytes) => bytes,
@@ -88,10 +83,10 @@ impl Payload {
     }
 }
 
-/// What an answer is to look like.
+/// The result of content negotiation.
 #[derive(Clone, Debug)]
 pub struct Wanted {
-    /// Form and shape.
+    /// The format, and the representation requested with `as=`.
     pub accepted: Accepted,
     /// Whether JSON has lines and indents.
     pub pretty: bool,
@@ -121,12 +116,12 @@ impl Wanted {
         Ok(Wanted { accepted, pretty })
     }
 
-    /// JSON for people: what a client gets that accepts nothing we write.
+    /// Indented JSON, for a client that accepts no supported format.
     pub fn fallback() -> Wanted {
         Wanted { accepted: Accepted { format: Format::Json, shape: None, pretty: true }, pretty: true }
     }
 
-    /// The shape that is wanted instead of the objects.
+    /// The representation requested instead of the objects, such as a table.
     pub fn shape(&self) -> Option<Shape> {
         self.accepted.shape.as_ref().map(|(shape, _)| *shape)
     }
@@ -137,7 +132,7 @@ pub fn word<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// By the parameter `pretty`, or by the name of a program that people look at.
+/// From the `pretty` parameter, or else from the user agent.
 fn is_for_people(headers: &HeaderMap, query: Query<'_>) -> bool {
     match query.first("pretty") {
         Some(value) if !value.is_empty() => matches!(value, "1" | "t" | "T" | "true" | "TRUE" | "True"),
@@ -170,7 +165,7 @@ pub(crate) fn of_json(wanted: &Wanted, code: StatusCode, json: Vec<u8>) -> Answe
     bytes(code, format.media_type(), body)
 }
 
-/// A refusal.
+/// An error response.
 pub fn refusal(schema: Schema, wanted: &Wanted, refusal: &Refusal) -> Answer {
     let code = StatusCode::from_u16(refusal.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     if let Some(Instead::Words(words)) = refusal.instead.as_deref() {
@@ -195,10 +190,10 @@ pub fn bytes(code: StatusCode, media_type: &str, body: impl Into<Bytes>) -> Answ
         .expect("headers are plain text")
 }
 
-/// Adds a `Warning` header for each thing that was noticed and not refused.
+/// Adds a `Warning` header for each warning.
 pub fn with_warnings(mut answer: Answer, warnings: &[String]) -> Answer {
     for warning in warnings {
-        // What no header may hold is left out rather than the whole warning.
+        // Control characters are dropped rather than the whole warning.
         let plain: String = warning.chars().filter(|character| !character.is_control()).collect();
         if let Ok(value) = header::HeaderValue::from_str(&format!("299 - {}", quoted(&plain))) {
             answer.headers_mut().append(header::WARNING, value);
@@ -207,7 +202,7 @@ pub fn with_warnings(mut answer: Answer, warnings: &[String]) -> Answer {
     answer
 }
 
-/// The same for what was noticed before anything else.
+/// Adds a warning before all others.
 pub fn with_first_warning(mut answer: Answer, warning: Option<&str>) -> Answer {
     let Some(warning) = warning else { return answer };
     let others: Vec<_> = answer.headers().get_all(header::WARNING).iter().cloned().collect();
@@ -219,24 +214,24 @@ pub fn with_first_warning(mut answer: Answer, warning: Option<&str>) -> Answer {
     answer
 }
 
-/// A few words.
+/// A plain text response.
 pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Answer {
     let mut answer = bytes(code, "text/plain; charset=utf-8", body);
     forbid_sniffing(&mut answer);
     answer
 }
 
-/// Tells browsers to take the media type as it is said.
+/// Forbids browsers to guess the media type.
 pub fn forbid_sniffing(answer: &mut Answer) {
     answer.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, header::HeaderValue::from_static("nosniff"));
 }
 
-/// What Go's server says where there is nothing.
+/// The 404 page of Go's HTTP server.
 pub fn no_page() -> Answer {
     text(StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
-/// The Status object of a refusal.
+/// The Status object of an error.
 pub(crate) fn status(refusal: &Refusal) -> Object {
     if let Some(Instead::Status(status)) = refusal.instead.as_deref() {
         return status.clone();
@@ -257,7 +252,7 @@ pub(crate) fn status(refusal: &Refusal) -> Object {
     object
 }
 
-/// A Status as Go writes it where nothing gives it a kind, in one line.
+/// A Status without kind and version, as one line of JSON.
 pub(crate) fn bare_status(schema: Schema, refusal: &Refusal) -> Vec<u8> {
     let mut status = status(refusal);
     status.remove("kind");

@@ -1,4 +1,4 @@
-//! What a request asks for, as far as its head says.
+//! The parsed head of a request: path, query and `RequestInfo`.
 //!
 //! # Invariants
 //! - Read once per request, before anything is decided.
@@ -13,12 +13,12 @@ use keelson_schema::go::quoted;
 use percent_encoding::percent_decode_str;
 
 use crate::Refusal;
-use crate::request::{Query, RequestInfo, duration};
+use crate::request::{Query, RequestInfo};
 use crate::streams;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
-    /// As it was sent; a copy shares the text.
+    /// The URI as sent; cheap to clone.
     pub(crate) target: Uri,
     /// Decoded.
     pub(crate) path: String,
@@ -30,18 +30,18 @@ impl Asked {
     /// Reads the head of a request.
     ///
     /// # Errors
-    /// A path that upstream cannot make sense of: the page that says so.
+    /// The error page for a path that upstream cannot parse.
     pub(crate) fn new<B>(request: &Request<B>) -> Result<Asked, String> {
         let query = request.uri().query().unwrap_or_default().as_bytes();
         let query: Vec<(String, String)> = form_urlencoded::parse(query).into_owned().collect();
-        // Whole, before it is cut: a slash in disguise is a slash, as upstream.
+        // Decoded before it is split: `%2F` is a slash, as upstream.
         let path = percent_decode_str(request.uri().path()).decode_utf8_lossy().into_owned();
         match RequestInfo::new(request.method(), &path, Query(&query)) {
             Ok(info) => Ok(Asked { target: request.uri().clone(), path, query, info }),
             Err(why) => {
                 let asked = quoted(&request.uri().to_string());
                 let text = format!("Internal Server Error: {asked}: failed to create RequestInfo: {why}\n");
-                // For browsers that take everything for a page.
+                // Escaped for browsers that treat everything as HTML.
                 Err(text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
             }
         }
@@ -59,13 +59,13 @@ impl Asked {
         }
     }
 
-    /// Whether the answer goes on as long as the client wants.
+    /// Whether the response lasts as long as the client wants.
     pub(crate) fn is_long_running(&self) -> bool {
         matches!(self.info.verb.as_str(), "watch" | "proxy")
             || (self.info.is_resource && streams::is_stream(&self.info.subresource))
     }
 
-    /// Whether somebody else answers, to whom it is passed on as it comes.
+    /// Whether the request is streamed to another server.
     pub(crate) fn is_answered_elsewhere(&self) -> bool {
         self.info.is_resource && streams::is_stream(&self.info.subresource)
     }
@@ -75,14 +75,14 @@ impl Asked {
         matches!(self.info.verb.as_str(), "get" | "list" | "watch")
     }
 
-    /// The time the client gives the request; none for no limit of its own.
+    /// The `timeout` parameter; none if the client sets no limit.
     ///
     /// # Errors
-    /// A time that cannot be read, whatever becomes of the request.
+    /// A malformed duration.
     pub(crate) fn timeout(&self) -> Result<Option<Duration>, Refusal> {
         let text = self.query().first("timeout").filter(|text| !text.is_empty());
         let Some(text) = text.filter(|_| !self.is_long_running()) else { return Ok(None) };
-        match duration::parse(text) {
+        match keelson_schema::go::duration::parse_clamped(text) {
             Ok(time) => Ok(Some(time).filter(|time| !time.is_zero())),
             Err(why) => {
                 Err(Refusal::bad_request(format!("invalid timeout specified in the request URL - {why}")))

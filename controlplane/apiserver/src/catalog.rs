@@ -1,4 +1,4 @@
-//! What this server serves: groups, versions, resources, and where the objects of each are kept.
+//! The served groups, versions and resources, and their storage locations.
 //!
 //! # Invariants
 //! - Built once from the schema's data, immutable.
@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use keelson_kinds::convert;
-use keelson_kinds::strategy::Strategy;
+use keelson_kinds::strategy::{Strategy, internal_types};
 use keelson_schema::table::{Resource, TypeId, groups};
 use keelson_schema::{Object, Schema};
 
@@ -43,17 +43,17 @@ impl From<Kind> for convert::Version<'static> {
     }
 }
 
-/// Where and as what the objects of a resource are kept.
+/// The key prefix and storage version of a resource.
 #[derive(Clone, Copy, Debug)]
 pub struct Stored {
     /// Folder below `/registry/`.
     pub path: &'static str,
-    /// The kind in the version that is kept.
+    /// The kind in the storage version.
     pub kind: Kind,
 }
 
 impl Stored {
-    /// The key of an object, or, without a name, what the keys of all objects (of a namespace) begin with.
+    /// The key of an object; without a name, the key prefix of all objects (of a namespace).
     pub fn key(&self, namespace: &str, name: &str) -> String {
         match (namespace, name) {
             ("", name) => format!("/registry/{}/{name}", self.path),
@@ -71,24 +71,22 @@ pub struct Served {
     pub kind: Kind,
     /// The type of its objects; none where the schema has no such type.
     pub id: Option<TypeId>,
-    /// Where its objects are kept; none for what is only computed.
+    /// None for a resource that is not stored.
     pub stored: Option<Stored>,
-    /// What a user has said of it, if it is a custom one.
+    /// Set for a custom resource.
     pub custom: Option<Arc<Custom>>,
 }
 
 impl Served {
-    /// What errors call it.
+    /// Group and resource, for errors.
     pub fn qualified(&self) -> Qualified<'static> {
         let name = self.resource.name.split('/').next().unwrap_or_default();
         Qualified { group: self.resource.group, name }
     }
 
-    /// What errors about its kind call it.
+    /// Group and kind, for errors.
     pub fn qualified_kind(&self) -> Qualified<'static> {
-        // Upstream has one type for the events of both groups, and names that.
-        let group = if self.kind.kind == "Event" { "" } else { self.kind.group };
-        Qualified { group, name: self.kind.kind }
+        Qualified { group: internal_types::group(self.kind.group, self.kind.kind), name: self.kind.kind }
     }
 
     /// A schema that has the kind.
@@ -96,7 +94,7 @@ impl Served {
         if self.custom.is_some() { schema.with_custom(self.resource.group) } else { schema }
     }
 
-    /// By which fields its objects can be selected.
+    /// The selectable fields.
     pub(crate) fn selectable(&self) -> Selectable {
         match &self.custom {
             Some(custom) => Selectable::of_custom(self.kind, custom.fields),
@@ -104,7 +102,7 @@ impl Served {
         }
     }
 
-    /// The verbs it has, in the order in which discovery tells them.
+    /// The verbs, in the order of discovery.
     pub fn verbs(&self) -> impl Iterator<Item = &'static str> + use<> {
         self.resource.word("verbs").unwrap_or_default().split(',')
     }
@@ -117,7 +115,7 @@ pub struct Version {
     pub name: &'static str,
     /// Sorted by name, subresources behind their resource.
     pub resources: Vec<Served>,
-    /// What another server says that it serves, as the aggregated documents have it; none of what is served here.
+    /// An extension server's aggregated discovery entry; none for a local version.
     pub elsewhere: Option<Arc<Object>>,
 }
 
@@ -144,7 +142,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// What a schema offers.
+    /// The served resources of a schema.
     pub fn new(schema: Schema, offer: &Offer) -> Catalog {
         let mut found: Vec<Group> = Vec::new();
         for resource in schema.resources().filter(|resource| offer.has(resource)) {
@@ -177,7 +175,7 @@ impl Catalog {
         Catalog { schema, groups: found }
     }
 
-    /// The same with groups that users have defined; where there is a group already, with their versions of it.
+    /// A copy with the groups of CRDs; an existing group gets their versions.
     pub(crate) fn with(&self, defined: Vec<Group>) -> Catalog {
         let mut groups = self.groups.clone();
         for group in defined {
@@ -224,7 +222,7 @@ impl Catalog {
         self.version(group, version)?.find(name)
     }
 
-    /// Other resources that show the same objects, or the same below them.
+    /// Other resources or subresources with the same stored objects.
     pub fn equivalents<'a>(&'a self, served: &Served) -> impl Iterator<Item = &'a Served> {
         let whole = |served: &Served| {
             let (name, below) = served.resource.name.split_once('/').unwrap_or((served.resource.name, ""));
@@ -238,15 +236,15 @@ impl Catalog {
         })
     }
 
-    /// How objects of a resource come to be and change.
+    /// The strategy of a resource's kind.
     pub fn strategy(&self, served: &Served) -> &'static Strategy {
         if let Some(custom) = &served.custom {
-            return Strategy::extension(custom.has_status);
+            return Strategy::extension(served.kind.kind, custom.has_status);
         }
         Strategy::of(served.kind.group, served.kind.kind).unwrap_or_else(|| {
             let status = format!("{}/status", served.resource.name);
             let found = self.find(served.resource.group, served.resource.version, &status);
-            Strategy::extension(found.is_some())
+            Strategy::extension(served.kind.kind, found.is_some())
         })
     }
 }
@@ -258,7 +256,7 @@ fn position<T>(found: &mut Vec<T>, is: impl Fn(&T) -> bool, make: impl FnOnce() 
     })
 }
 
-/// What a line of the data, or a definition in its place, says of a resource.
+/// A resource from a line of the schema's data, or from the equivalent of a CRD.
 pub(crate) fn served(schema: Schema, resource: &'static Resource) -> Served {
     let kind = match resource.kind.rsplit_once('.') {
         Some((group_version, kind)) => {

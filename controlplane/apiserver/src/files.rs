@@ -1,11 +1,8 @@
-//! What configuration files have in common: they are read as Go reads them.
+//! Helpers to read configuration files as Go does.
 
 use serde::{Deserialize, Deserializer};
 
-/// A field that is null is as one that is missing.
-///
-/// # Errors
-/// Those of the value.
+/// Treats a null field as missing.
 pub(crate) fn or_default<'de, D, T>(from: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,

@@ -1,10 +1,8 @@
-//! Whether the server is well: `/healthz`, `/livez`, `/readyz`.
-//!
-//! Owns [`Check`], the checks every server has, and the pages.
+//! Health checks: `/healthz`, `/livez`, `/readyz`.
 //!
 //! # Invariants
-//! - A check asks what it is about and assumes nothing.
-//! - Why one failed is told to the log and to who may ask for that very check, not on the page that everybody reads.
+//! - A check probes its subject and assumes nothing.
+//! - The reason of a failure goes to the log and to the check's own path, not to the public summary.
 //!
 //! Source: k8s.io/apiserver `server/healthz/healthz.go`, `server/healthz.go`, `server/options/etcd.go`.
 
@@ -25,15 +23,15 @@ use crate::store::Store;
 /// How long the store may take to answer a check.
 const STORE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// What a check finds: nothing wrong, or what.
+/// The result of a check: success, or the reason of its failure.
 pub type Finding = BoxFuture<'static, Result<(), String>>;
 
-/// A condition of being well.
+/// A named health check.
 pub struct Check {
     name: String,
-    /// Further name under which it can be left out, together with others.
+    /// A second name, by which `exclude` covers several checks.
     group: &'static str,
-    /// Whether it says only that the server can be used, not that it should be started anew.
+    /// Whether it affects only readiness, not liveness.
     of_readiness: bool,
     find: Box<dyn Fn() -> Finding + Send + Sync>,
 }
@@ -67,7 +65,7 @@ impl fmt::Debug for Check {
     }
 }
 
-/// The checks of a server, in the order in which they are told.
+/// The checks of a server, in the order of the output.
 #[derive(Debug)]
 pub(crate) struct Health {
     checks: Vec<Check>,
@@ -76,7 +74,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// The checks every server has: it answers, and its store does.
+    /// The default checks: ping, the store, shutdown.
     pub(crate) fn new(
         store: &Arc<dyn Store>,
         ambient: &Arc<dyn Ambient>,
@@ -106,7 +104,7 @@ impl Health {
         self.checks.iter().chain([&self.shutdown]).filter(move |check| check.concerns(page))
     }
 
-    /// The paths below which there is something.
+    /// All health paths.
     pub(crate) fn paths(&self) -> Vec<String> {
         let below = |page| self.of(page).map(move |check| format!("/{page}/{}", check.name));
         ["healthz", "livez", "readyz"]

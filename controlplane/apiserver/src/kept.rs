@@ -1,21 +1,18 @@
-//! Objects as they are kept.
-//!
-//! Owns the way from a stored value to an object and back, and [`Readings`].
+//! Encoding and decoding of stored objects.
 //!
 //! # Invariants
-//! - An object is kept in its storage version, as protobuf in upstream's envelope or, if users have defined its kind, as JSON,
-//!   without its resource version, which is the revision of its key.
-//! - Both protobuf and JSON are read, in any version the schema knows, and what is read has its defaults and is of the version
-//!   asked for.
+//! - An object is stored in its storage version, as protobuf in upstream's envelope or, for a custom resource, as JSON. Its
+//!   resource version is not stored: it is the revision of its key.
+//! - Protobuf and JSON are read in any version of the schema; the result is defaulted and in the requested version.
 //!
-//! Source: k8s.io/apiserver `storage/etcd3`; design D16.
+//! Source: k8s.io/apiserver `storage/etcd3`.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 use keelson_kinds::convert::{self, Version};
 use keelson_kinds::defaults::Defaults;
-use keelson_kinds::strategy::addresses;
+use keelson_kinds::strategy::Strategy;
 use keelson_schema::codec::{self, Decoded, Format};
 use keelson_schema::{Object, Schema, Value, proto};
 use parking_lot::Mutex;
@@ -24,7 +21,7 @@ use crate::Refusal;
 use crate::catalog::{Kind, Stored};
 use crate::store::Kept;
 
-/// What stored values say, remembered for as long as their keys have the same revision.
+/// Parsed stored values, cached for as long as their keys have the same revision.
 #[derive(Debug)]
 pub(crate) struct Readings<T> {
     most: usize,
@@ -32,20 +29,16 @@ pub(crate) struct Readings<T> {
 }
 
 impl<T: Clone> Readings<T> {
-    /// Remembers at most so many.
     pub(crate) fn new(most: usize) -> Readings<T> {
         Readings { most, known: Mutex::default() }
     }
 
-    /// What a key said when it was last read.
+    /// The last parsed value of a key, of whichever revision.
     pub(crate) fn last(&self, key: &[u8]) -> Option<T> {
         self.known.lock().get(key).map(|(_, said)| said.clone())
     }
 
-    /// What a value says, as it was read before or is read now.
-    ///
-    /// # Errors
-    /// Those of `read`, which are not remembered.
+    /// The cached result, or that of `read`. Errors are not cached.
     pub(crate) fn get<E>(&self, kept: &Kept, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         if let Some((revision, said)) = self.known.lock().get(&kept.key)
             && *revision == kept.revision
@@ -57,7 +50,7 @@ impl<T: Clone> Readings<T> {
         if known.len() >= self.most {
             known.clear();
         }
-        // A key may be a piece of a long answer, which must not stay for it.
+        // The key may be a slice of a large buffer, which it must not keep alive.
         known.insert(Bytes::copy_from_slice(&kept.key), (kept.revision, said.clone()));
         Ok(said)
     }
@@ -76,11 +69,8 @@ pub(crate) fn open(schema: Schema, kept: &Kept, kind: Kind) -> Result<Object, Re
     Ok(object)
 }
 
-/// The object of a value that was [`seal`]ed here, as a `kind`, without a resource version, and whether the value says all that
-/// is read of it, so that it can be served as it is.
-///
-/// # Errors
-/// As for [`open`].
+/// Decodes a value that `encode` produced, without a resource version. Also returns whether the value is canonical, so that it
+/// can be served without decoding.
 pub(crate) fn open_sealed(schema: Schema, value: &Bytes, kind: Kind) -> Result<(Object, bool), Refusal> {
     let refused = |error: String| Refusal::internal(&error);
     if format(value) == Format::Json {
@@ -92,7 +82,7 @@ pub(crate) fn open_sealed(schema: Schema, value: &Bytes, kind: Kind) -> Result<(
     let is_version = decoded.meta.version == kind.version && decoded.meta.group == kind.group;
     dress(&mut said, kind);
     let mut object = completed(schema, decoded, kind, "").map_err(refused)?;
-    show(&mut object, kind);
+    Strategy::default_on_read(kind.group, kind.kind, &mut object);
     let is_whole = is_version && said == object;
     debug_assert!(!is_whole || codec::encode(schema, Format::Protobuf, id, &object) == *value);
     Ok((object, is_whole))
@@ -105,36 +95,20 @@ pub(crate) fn open_sealed(schema: Schema, value: &Bytes, kind: Kind) -> Result<(
 pub(crate) fn read(schema: Schema, value: &Bytes, kind: Kind) -> Result<Object, String> {
     let decoded =
         codec::decode(schema, format(value), value, None, false).map_err(|error| error.to_string())?;
-    // What is kept had the time it was made at, if its kind has one.
+    // No time is needed: defaults that depend on it were set before the object was stored.
     let mut object = completed(schema, decoded, kind, "")?;
-    show(&mut object, kind);
+    Strategy::default_on_read(kind.group, kind.kind, &mut object);
     Ok(object)
 }
 
-/// What is told of an object differs from what is kept of it for two kinds: a new claim has a phase once it is read. Source:
-/// k8s.io/kubernetes `pkg/registry/core/service/storage` (`defaultOnRead`), `pkg/apis/core/v1/defaults.go`.
-pub(crate) fn show(object: &mut Object, kind: Kind) {
-    match kind {
-        Kind { group: "", kind: "Service", .. } => addresses::read(object),
-        Kind { group: "", kind: "PersistentVolumeClaim", .. } => {
-            let status = object.child("status");
-            if status.str("phase").unwrap_or_default().is_empty() {
-                status.set("phase", Value::from("Pending"));
-            }
-        }
-        _ => {}
-    }
-}
-
-/// The form in which a value is stored.
 pub(crate) fn format(value: &[u8]) -> Format {
     if value.starts_with(proto::PREFIX) { Format::Protobuf } else { Format::Json }
 }
 
-/// An object as it was written, with the defaults of the version it is written in, as a `kind`.
+/// Applies the defaults of the object's own version, then converts it to `kind`.
 ///
 /// # Errors
-/// What its version keeps in an annotation cannot be read.
+/// An annotation that holds fields of another version is malformed.
 pub(crate) fn completed(schema: Schema, decoded: Decoded, kind: Kind, now: &str) -> Result<Object, String> {
     let mut object = decoded.object;
     Defaults::of(schema).apply(decoded.id, &mut object, now);
@@ -159,7 +133,7 @@ pub(crate) fn seal(schema: Schema, stored: &Stored, object: &Object) -> Vec<u8> 
 /// An object as another version of its kind.
 ///
 /// # Panics
-/// Never for an object that was read by this module: what can fail was read then.
+/// Never for an object decoded by this module: the fallible steps ran then.
 pub(crate) fn turned(schema: Schema, object: &Object, kind: Kind) -> Object {
     let mut object = object.clone();
     let api_version = object.api_version().to_owned();
@@ -170,7 +144,7 @@ pub(crate) fn turned(schema: Schema, object: &Object, kind: Kind) -> Object {
     object
 }
 
-/// Makes an object say that it is of a kind.
+/// Sets `kind` and `apiVersion`.
 pub(crate) fn dress(object: &mut Object, kind: Kind) {
     object.set("kind", Value::from(kind.kind));
     object.set("apiVersion", Value::from(kind.api_version().as_str()));

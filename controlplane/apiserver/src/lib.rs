@@ -1,12 +1,10 @@
 //! The API server of Kubernetes, straight on the store.
 //!
-//! Owns the request pipeline ([`server`]): the meaning of a request ([`request`], [`selector`]), what is served ([`catalog`],
-//! [`discovery`]), what a cluster wants of objects ([`admission`]), the store behind it ([`store`]), answers and refusals
-//! ([`answer`], [`refusal`]), and HTTP around it all ([`edge`]).
+//! Start at [`server`], the handler chain. [`request`] and [`selector`] parse requests, [`catalog`] and [`discovery`] list the
+//! served resources, `rest` handles them with [`admission`] and the [`store`], and [`edge`] speaks HTTP.
 //!
 //! # Invariants
-//! - What a client sees is upstream's to the letter.
-//! - `tests/recorded` holds what upstream says.
+//! - Responses equal upstream's to the letter; `tests/recorded` has its recordings.
 //!
 //! Source: k8s.io/apiserver.
 

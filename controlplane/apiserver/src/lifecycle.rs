@@ -1,4 +1,4 @@
-//! What a client is told of a version that goes.
+//! Warnings for deprecated API versions.
 //!
 //! Source: k8s.io/apiserver `endpoints/deprecation`.
 

@@ -1,12 +1,12 @@
-//! Long lists as they were sent, for whoever asks for them again.
+//! The memory of the list cache: long lists in encoded chunks.
 //!
-//! When a server or a network comes back, every client lists all that it watches, and many list the same. What has not
-//! changed since need not be read and written for each of them.
+//! After a server or network outage every client relists, and many list the same. Unchanged objects need not be read and encoded
+//! for each of them.
 //!
 //! # Invariants
-//! - A list is kept only if it was asked for again within a minute, and goes a minute after nobody does.
+//! - A list is cached only if it is requested again within a minute, and expires a minute after its last request.
 //! - All together hold at most [`BYTES_MAX`].
-//! - One request makes a list, and who comes meanwhile takes what it has made.
+//! - One request builds a list; concurrent requests wait and use the result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -17,48 +17,45 @@ use parking_lot::Mutex;
 
 use crate::answer::Shared;
 
-/// What all of them may hold: 10,000 Pods as clients get them.
+/// The total size: about 10,000 encoded Pods.
 const BYTES_MAX: usize = 64 << 20;
-/// Lists that are remembered, whether they are kept or not.
+/// Maximum number of registered lists, cached or not.
 const LISTS_MAX: usize = 16;
-/// What nobody asked for between two looks goes.
+/// A list that was not requested between two sweeps is evicted.
 const LOOK: Duration = Duration::from_secs(30);
 
-/// `F` says which list it is, and in which form.
+/// `F` is the cache key.
 pub(crate) struct Lists<F> {
     asked: Mutex<Asked<F>>,
 }
 
 struct Asked<F> {
-    /// What was asked for last comes last.
+    /// The most recently requested comes last.
     known: Vec<Arc<Known<F>>>,
-    /// Whether somebody looks after them.
+    /// Whether a sweeper task is running.
     is_tended: bool,
 }
 
-/// A list that was asked for.
 pub(crate) struct Known<F> {
     form: F,
     was_asked: AtomicBool,
     bytes: AtomicUsize,
-    /// Held by who makes it.
+    /// Locked by the request that builds it.
     pub(crate) list: tokio::sync::Mutex<List>,
 }
 
-/// A list in pieces.
 #[derive(Clone, Default)]
 pub(crate) struct List {
     /// The revision it shows.
     pub(crate) revision: u64,
-    /// In the order of their keys; none if nothing is kept.
+    /// In key order; empty if nothing is cached.
     pub(crate) pieces: Vec<Piece>,
 }
 
-/// Some neighbours.
+/// Objects with adjacent keys.
 #[derive(Clone)]
 pub(crate) struct Piece {
-    /// The first key. Everything up to the first one of the next piece belongs here, and everything before the first piece
-    /// to that one.
+    /// The first key. A chunk covers all keys up to the next chunk's first; the first chunk also covers all earlier keys.
     pub(crate) first: Bytes,
     /// The encoded objects.
     pub(crate) items: Arc<Shared>,
@@ -71,7 +68,7 @@ impl<F> Default for Lists<F> {
 }
 
 impl<F: PartialEq + Send + Sync + 'static> Lists<F> {
-    /// A list that was asked for not long ago.
+    /// The entry of a recently requested list.
     pub(crate) fn find(&self, form: &F) -> Option<Arc<Known<F>>> {
         let mut asked = self.asked.lock();
         let at = asked.known.iter().position(|known| known.form == *form)?;
@@ -81,7 +78,7 @@ impl<F: PartialEq + Send + Sync + 'static> Lists<F> {
         Some(known)
     }
 
-    /// Remembers that a list was asked for. True if somebody has to call [`Lists::look`] from now on.
+    /// Records a request for a list. True if the caller must start calling `sweep`.
     pub(crate) fn note(&self, form: F) -> bool {
         let mut asked = self.asked.lock();
         if asked.known.iter().any(|known| known.form == form) {
@@ -95,7 +92,7 @@ impl<F: PartialEq + Send + Sync + 'static> Lists<F> {
         !std::mem::replace(&mut asked.is_tended, true)
     }
 
-    /// Drops what nobody asked for since the last look; the time until the next one, if there is anything left.
+    /// Evicts lists not requested since the last sweep; returns the time until the next one, unless the cache is empty.
     pub(crate) fn look(&self) -> Option<Duration> {
         let mut asked = self.asked.lock();
         asked.known.retain(|known| known.was_asked.swap(false, Ordering::Relaxed));
@@ -103,7 +100,7 @@ impl<F: PartialEq + Send + Sync + 'static> Lists<F> {
         asked.is_tended.then_some(LOOK)
     }
 
-    /// Says how much a list holds while it is made. Others go for it; false if there is no room even so.
+    /// Sets the size of a list being built, evicting others as needed; false if it still does not fit.
     pub(crate) fn has_room(&self, list: &Arc<Known<F>>, bytes: usize) -> bool {
         list.bytes.store(bytes, Ordering::Relaxed);
         let mut asked = self.asked.lock();
@@ -117,7 +114,7 @@ impl<F: PartialEq + Send + Sync + 'static> Lists<F> {
 }
 
 impl List {
-    /// The runs of pieces in which a key changed; `changed` ascends.
+    /// The runs of chunks in which a key changed; `changed` is sorted.
     pub(crate) fn stale(&self, changed: &[Bytes]) -> Vec<std::ops::Range<usize>> {
         let mut runs: Vec<std::ops::Range<usize>> = Vec::new();
         for key in changed {
@@ -131,7 +128,7 @@ impl List {
         runs
     }
 
-    /// What it holds.
+    /// The encoded size.
     pub(crate) fn bytes(&self) -> usize {
         self.pieces.iter().map(|piece| piece.items.plain().len()).sum()
     }

@@ -1,14 +1,12 @@
-//! Which stored values can be served as they are.
+//! The set of stored values that are canonical, and so can be served without decoding.
 //!
-//! A stored object may lack what is a default today, or be of another version. One that, decoded, completed and encoded again,
-//! gave the very bytes that are stored needs none of that the next time.
+//! A stored object may lack a current default, or be of another version. It is canonical if decoding, defaulting and encoding it
+//! gives exactly the stored bytes.
 //!
 //! # Invariants
-//! - Of this server alone, never stored.
-//! - A mark that is overwritten by another costs one more decoding.
-//! - Two values have the same mark once in 2^64 pairs.
-//!
-//! Source: design D16.
+//! - Local to this server, never stored.
+//! - An evicted entry costs one more decoding.
+//! - Entries are hashes: two values collide once in 2^64 pairs.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
@@ -17,10 +15,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::store::Kept;
 
-/// Values that can be marked at a time; 2 MiB, which are taken as they fill.
+/// The capacity; 2 MiB when full.
 const SLOTS: usize = 1 << 18;
-/// A mark can be in any slot of its bucket, which is what a processor reads at once: with one place each, a list of ten
-/// thousand objects found hundreds of marks overwritten every time.
+/// Slots per bucket: one cache line. With one slot per hash, a list of ten thousand objects found hundreds evicted every time.
 const BUCKET: usize = 8;
 
 #[repr(align(64))]
@@ -33,12 +30,12 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
-    /// Notes that a value can be served as it is.
+    /// Records a value as canonical.
     pub(crate) fn add(&self, kept: &Kept) {
         self.keep(mark(kept));
     }
 
-    /// Notes the same of a value that is about to be written: who watches may read it before its writer knows its revision.
+    /// The same for a value about to be written: a watch may read it before the writer knows its revision.
     pub(crate) fn expect(&self, key: &[u8], value: &[u8]) {
         self.keep(expected(key, value));
     }
@@ -53,7 +50,6 @@ impl Marks {
         free.unwrap_or(&slots[(mark >> 61) as usize]).store(mark, Ordering::Relaxed);
     }
 
-    /// Whether that was noted.
     pub(crate) fn has(&self, kept: &Kept) -> bool {
         let Some(buckets) = self.buckets.get() else { return false };
         let has = |mark| buckets[bucket(mark)].0.iter().any(|slot| slot.load(Ordering::Relaxed) == mark);

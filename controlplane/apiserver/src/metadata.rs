@@ -1,9 +1,7 @@
-//! The metadata that every object has: what is made for it, what is taken from it.
-//!
-//! Owns the rules that hold for all kinds.
+//! `ObjectMeta` rules common to all kinds: system fields, namespace, generated names, UIDs.
 //!
 //! # Invariants
-//! - What only the system may say is never taken from a client.
+//! - System-managed fields are never taken from a client.
 //!
 //! Source: k8s.io/apimachinery `api/validation/objectmeta.go`; k8s.io/apiserver `registry/rest/meta.go`.
 
@@ -12,13 +10,12 @@ use keelson_schema::{Object, Text, Value};
 use crate::Refusal;
 use crate::server::Ambient;
 
-/// What a generated name ends with: no vowels, so no words; nothing that looks alike.
+/// The alphabet of name suffixes: no vowels, so no words, and no look-alikes.
 const SUFFIX_LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_BYTES: usize = 5;
 /// Bytes of a generated name at most.
 const GENERATED_BYTES_MAX: usize = 63;
 
-/// Removes what only the system may say.
 pub(crate) fn wipe(metadata: &mut Object) {
     for name in ["creationTimestamp", "uid", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
         metadata.remove(name);
@@ -47,7 +44,7 @@ pub(crate) fn settle_namespace(metadata: &mut Object, namespace: &str) -> Result
     }
 }
 
-/// A name that begins with `base`; `random` are as many numbers as its end has letters.
+/// `base` plus a suffix with one letter for each byte of `random`.
 pub(crate) fn generated_name(base: &str, random: [u8; SUFFIX_BYTES]) -> String {
     let mut bytes = base.len().min(GENERATED_BYTES_MAX - SUFFIX_BYTES);
     while !base.is_char_boundary(bytes) {
@@ -76,12 +73,11 @@ pub fn new_uid(ambient: &dyn Ambient) -> String {
     uid(random)
 }
 
-/// The metadata of an object, made if there is none.
+/// The metadata of an object, created if missing.
 pub(crate) fn of(object: &mut Object) -> &mut Object {
     object.child("metadata")
 }
 
-/// An object as it is kept at a revision.
 pub(crate) fn at(mut object: Object, revision: u64) -> Object {
     of(&mut object).set("resourceVersion", Value::from(revision.to_string().as_str()));
     object

@@ -1,10 +1,8 @@
-//! Numbers for operators, under upstream's names.
-//!
-//! Owns the families `apiserver_*` and `aggregator_*`, and which request counts in which series.
+//! The `apiserver_*` and `aggregator_*` metrics, under upstream's names.
 //!
 //! # Invariants
 //! - Labels come from the catalog and from fixed words, never from a client, so their number is bounded.
-//! - A request for what is not served is in no series, as upstream.
+//! - A request for a resource that is not served is not counted, as upstream.
 //!
 //! Source: k8s.io/apiserver `endpoints/metrics/metrics.go`, `storage/etcd3/metrics`.
 
@@ -36,7 +34,7 @@ const ANSWER_BYTES: [f64; 7] = [1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
 /// How old the count of objects may be.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// In which series a request counts.
+/// The label values of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Series {
     verb: &'static str,
@@ -46,7 +44,7 @@ pub(crate) struct Series {
     resource: &'static str,
     subresource: &'static str,
     scope: &'static str,
-    /// Set if the version goes: in which release, if that is known.
+    /// Set for a deprecated version: the release that removes it, if known.
     removed: Option<&'static str>,
 }
 
@@ -69,7 +67,7 @@ impl Series {
                 removed: None,
             });
         }
-        // Of a custom resource only what is known already: a look at the store for a label would cost more than the request.
+        // Only cached CRDs: reading the store for a label would cost more than the request.
         let own = server.catalog.find(&info.group, &info.version, &asked.resource()).cloned();
         let defined =
             || server.definitions.known(info)?.version(&info.version)?.find(&asked.resource()).cloned();
@@ -99,7 +97,7 @@ fn scope(asked: &Asked) -> &'static str {
     }
 }
 
-/// The method, or what it is more exactly.
+/// The `verb` label: the method, or a more specific verb.
 fn verb(asked: &Asked, method: &Method, headers: &HeaderMap) -> &'static str {
     let applies = || word(headers, header::CONTENT_TYPE.as_str()) == "application/apply-patch+yaml";
     match asked.info.verb.as_str() {
@@ -142,15 +140,14 @@ pub struct Metrics {
     event_bytes: Arc<Labeled<Histogram>>,
     objects: Arc<Labeled<Gauge>>,
     objects_by_one_name: Arc<Labeled<Gauge>>,
-    /// APIServices that cannot be used: by name.
+    /// Unavailable APIServices, by name.
     pub(crate) unavailable: Arc<Labeled<Gauge>>,
-    /// How often that began: by name and reason.
+    /// Transitions to unavailable, by name and reason.
     pub(crate) unavailable_total: Arc<Labeled<Counter>>,
     /// When objects were counted last.
     counted: Mutex<Option<Duration>>,
-    /// Those of custom resources.
     pub(crate) definitions: Arc<definitions::Numbers>,
-    /// Those of whose turn it is.
+    /// API Priority and Fairness.
     pub(crate) flows: flow::Numbers,
 }
 
@@ -165,7 +162,7 @@ impl Default for Metrics {
         Metrics {
             requests: registry.counters(
                 "apiserver_request_total",
-                "Requests by what was asked and what was answered.",
+                "Requests by verb, resource, scope and response code.",
                 &[
                     "code",
                     "component",
@@ -180,30 +177,30 @@ impl Default for Metrics {
             ),
             durations: registry.histograms(
                 "apiserver_request_duration_seconds",
-                "Time from the head of a request to the end of its answer.",
+                "Seconds from the request headers to the end of the response.",
                 &["component", "dry_run", "group", "resource", "scope", "subresource", "verb", "version"],
                 seconds,
             ),
             own_durations: registry.histograms(
                 "apiserver_request_sli_duration_seconds",
-                "The same without what others took.",
+                "Request latency in seconds, excluding dry runs.",
                 SERIES,
                 own,
             ),
             answer_bytes: registry.histograms(
                 "apiserver_response_sizes",
-                "Bytes of answers to reads.",
+                "Response sizes of GET and LIST requests in bytes.",
                 SERIES,
                 Box::from(ANSWER_BYTES),
             ),
             long_running: registry.gauges(
                 "apiserver_longrunning_requests",
-                "Requests under way whose answers go on, such as watches.",
+                "Active long-running requests, such as watches.",
                 SERIES,
             ),
             in_flight: registry.gauges(
                 "apiserver_current_inflight_requests",
-                "Other requests under way, by whether they may change something.",
+                "In-flight requests that are not long-running, by kind: mutating or readOnly.",
                 &["request_kind"],
             ),
             terminations: registry.counters(
@@ -213,7 +210,7 @@ impl Default for Metrics {
             ),
             deprecated: registry.gauges(
                 "apiserver_requested_deprecated_apis",
-                "Deprecated versions that somebody asked for.",
+                "Deprecated APIs that have been requested.",
                 &["group", "removed_release", "resource", "subresource", "version"],
             ),
             events: registry.counters("apiserver_watch_events_total", "Events sent to watches.", resource),
@@ -230,17 +227,17 @@ impl Default for Metrics {
             ),
             objects_by_one_name: registry.gauges(
                 "apiserver_storage_objects",
-                "The same under an older name.",
+                "Stored objects at the last count; the older name of apiserver_resource_objects.",
                 &["resource"],
             ),
             unavailable: registry.gauges(
                 "aggregator_unavailable_apiservice",
-                "1 for an APIService that cannot be used, 0 for others.",
+                "1 for an unavailable APIService, 0 for others.",
                 &["name"],
             ),
             unavailable_total: registry.counters(
                 "aggregator_unavailable_apiservice_total",
-                "How often an APIService stopped being usable.",
+                "Number of times an APIService became unavailable.",
                 &["name", "reason"],
             ),
             counted: Mutex::default(),
@@ -251,7 +248,7 @@ impl Default for Metrics {
     }
 }
 
-/// What is counted of the events of one resource.
+/// The watch event metrics of one resource.
 #[derive(Clone, Debug)]
 pub(crate) struct EventCounts {
     events: Arc<Counter>,
@@ -266,12 +263,12 @@ impl EventCounts {
 }
 
 impl Metrics {
-    /// For families of others.
+    /// The registry, for the metrics of other components.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// Counts a request that is answered: with which code, how many bytes, after which time.
+    /// Records a completed request.
     pub(crate) fn count(&self, series: &Series, code: u16, bytes: u64, time: Duration) {
         let Series { verb, dry_run, group, version, resource, subresource, scope, removed } = *series;
         let code = code.to_string();
@@ -300,7 +297,7 @@ impl Metrics {
         self.terminations.with(&[&code, COMPONENT, group, resource, scope, subresource, verb, version]).inc();
     }
 
-    /// The number of requests of a series whose answers go on.
+    /// The gauge of long-running requests.
     pub(crate) fn long_running(&self, series: &Series) -> Arc<Gauge> {
         let Series { verb, group, version, resource, subresource, scope, .. } = *series;
         self.long_running.with(&[COMPONENT, group, resource, scope, subresource, verb, version])
@@ -326,7 +323,7 @@ impl Server {
         self.metrics.registry.text()
     }
 
-    /// Whether it is time to count objects; true for one of several who ask at once.
+    /// Whether the object counts are due; true for only one of several concurrent callers.
     fn is_count_old(&self) -> bool {
         let now = self.ambient.uptime();
         let mut counted = self.metrics.counted.lock();
@@ -343,7 +340,7 @@ impl Server {
         let versions = versions.chain(defined.iter().filter_map(|definition| definition.kept.as_ref()));
         let (mut seen, mut counted) = (Vec::new(), Vec::new());
         for served in versions.flat_map(|version| &version.resources) {
-            // Several versions, and events of two groups, are kept in one place.
+            // Several versions, and the events of both groups, share one key prefix.
             let Some(stored) = served.stored.filter(|stored| !seen.contains(&stored.path)) else { continue };
             if served.resource.name.contains('/') {
                 continue;
@@ -356,7 +353,7 @@ impl Server {
             };
             counted.push((served.qualified(), count));
         }
-        // Definitions go.
+        // Drops the series of deleted CRDs.
         self.metrics.objects.clear();
         self.metrics.objects_by_one_name.clear();
         for (name, count) in counted {

@@ -1,11 +1,9 @@
-//! Which of the known versions and resources are served.
-//!
-//! Owns [`Offer`], read from the words of kube-apiserver's `--runtime-config`.
+//! The served API versions and resources, in the syntax of kube-apiserver's `--runtime-config`.
 //!
 //! # Invariants
-//! - What nothing is said of is as upstream has it by default.
-//! - Of several words the most particular counts.
-//! - What upstream no longer has is served only if it is named.
+//! - Anything not listed has upstream's default.
+//! - The most specific entry wins.
+//! - Versions that upstream has removed are served only on request.
 //!
 //! Source: k8s.io/apiserver `server/resourceconfig/helpers.go`.
 
@@ -15,11 +13,11 @@ use std::str::FromStr;
 use keelson_schema::Schema;
 use keelson_schema::table::Resource;
 
-/// See the module; the default is upstream's.
+/// A parsed `--runtime-config`; the default is upstream's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offer(Vec<(Which, bool)>);
 
-/// What something is said of, from the general to the particular.
+/// The key of an entry, ordered from general to specific.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Which {
     All,
@@ -88,7 +86,7 @@ impl Offer {
 impl FromStr for Offer {
     type Err = String;
 
-    /// Says what the list looks like, or which versions there are, if it means nothing.
+    /// An error shows the syntax, or the known versions.
     fn from_str(text: &str) -> Result<Offer, String> {
         let mut said = Vec::new();
         for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
@@ -105,14 +103,14 @@ impl FromStr for Offer {
                     none if none.is_empty() => "; see kubectl api-versions for the groups".to_owned(),
                     versions => format!("; of {group} there are {versions}"),
                 };
-                return Err(format!("a list of what is known ({name} is not{known})"));
+                return Err(format!("a list of known API versions or resources ({name} is unknown{known})"));
             }
             said.push((which, served));
         }
         if said == [(Which::All, false)] {
             return Err("a list that leaves something to serve".to_owned());
         }
-        // Of two words for the same the later one counts.
+        // A stable sort: of two entries with the same key the later one wins.
         said.sort_by(|(one, _), (other, _)| one.cmp(other));
         Ok(Offer(said))
     }

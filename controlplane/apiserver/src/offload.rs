@@ -1,10 +1,10 @@
-//! Long computations, on threads that answer nobody.
+//! Runs long computations on low-priority threads, away from those that serve requests.
 //!
 //! # Invariants
-//! - Whoever sends much waits for others that do, and nobody else waits for them, not even for the processor.
-//! - A request that is given up leaves its place only when its computation has ended.
+//! - Large bodies wait for each other; other requests never wait for them, not even for the CPU.
+//! - A cancelled request releases its permit only when its computation has ended.
 //!
-//! Source: CVE-2019-11253; upstream has Go's scheduler, which interrupts what takes long.
+//! Source: CVE-2019-11253; upstream relies on Go's preemptive scheduler.
 
 use std::future;
 use std::panic::{self, AssertUnwindSafe};
@@ -16,22 +16,22 @@ use keelson_schema::codec::Format;
 use memchr::memchr;
 use tokio::sync::Semaphore;
 
-/// What is read at once where it arrived: about half a millisecond of JSON.
+/// The largest body decoded inline: about half a millisecond of JSON.
 const AT_ONCE_BYTES: usize = 64 << 10;
-/// YAML takes as long as so much more JSON.
+/// The cost of YAML relative to JSON.
 const YAML_FACTOR: usize = 8;
 
-/// How much JSON a body is worth.
+/// The cost of decoding a body, in bytes of JSON.
 pub(crate) fn length(format: Format, body: &[u8]) -> usize {
     match format {
-        // With aliases a short text may be a long one.
+        // Aliases can expand a short document into a huge one.
         Format::Yaml if memchr(b'&', body).is_some() && memchr(b'*', body).is_some() => usize::MAX,
         Format::Yaml => body.len().saturating_mul(YAML_FACTOR),
         Format::Json | Format::Protobuf => body.len(),
     }
 }
 
-/// Half of what the kernel knows: such a thread gets a tenth of what one that answers gets.
+/// Half of the kernel's range: such a thread gets a tenth of the CPU time of a serving thread.
 const BEHIND_OTHERS: i32 = 10;
 
 pub(crate) struct Offload {
@@ -39,7 +39,7 @@ pub(crate) struct Offload {
 }
 
 impl Default for Offload {
-    /// Half of the processors, so that the other half answers.
+    /// Half of the CPUs, so that the other half serves requests.
     fn default() -> Offload {
         let processors = thread::available_parallelism().map_or(1, usize::from);
         Offload { turns: Arc::new(Semaphore::new((processors / 2).max(1))) }
@@ -47,7 +47,7 @@ impl Default for Offload {
 }
 
 impl Offload {
-    /// Does `work` on something of that length: at once if it is short.
+    /// Runs `work` on an input of this length; inline if it is short.
     pub(crate) async fn run<T>(&self, length: usize, work: impl FnOnce() -> T + Send + 'static) -> T
     where
         T: Send + 'static,
@@ -58,11 +58,11 @@ impl Offload {
         let turn = Arc::clone(&self.turns).acquire_owned().await.expect("it is never closed");
         let (tell, told) = oneshot::channel();
         let compute = move || {
-            // A thread of its own, since it cannot take this back. Where it is forbidden, all are equal.
+            // A new thread, since niceness cannot be lowered again. If the call is forbidden, the priority stays equal.
             let _ = rustix::process::nice(BEHIND_OTHERS);
             let done = panic::catch_unwind(AssertUnwindSafe(work));
             drop(turn);
-            // Nobody listens if the request was given up.
+            // The receiver is gone if the request was cancelled.
             let _ = tell.send(done);
         };
         let begun = thread::Builder::new().name("keelson-long".to_owned()).spawn(compute);

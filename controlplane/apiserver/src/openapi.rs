@@ -1,8 +1,8 @@
-//! The paths of the OpenAPI documents: which form a client gets, and what it has already.
+//! The `/openapi` handlers: content negotiation and caching.
 //!
 //! # Invariants
-//! - An address with a hash stands for one text for ever.
-//! - Without one, a client asks again and is told if nothing changed.
+//! - The content of a URL with a hash never changes.
+//! - Without a hash, a client revalidates by ETag.
 //!
 //! Source: kube-openapi `pkg/handler`, `pkg/handler3`; kube-aggregator `pkg/controllers/openapiv3`.
 
@@ -18,24 +18,23 @@ use crate::catalog::{Catalog, Served};
 use crate::request::{Query, media};
 use crate::server::Server;
 
-/// The forms of a document behind `application/`. The signs between the parts of protobuf's name were changed once.
+/// Media subtypes under `application/`. The protobuf one has an old and a new spelling.
 const FORMS: [(&str, Form); 3] = [
     ("json", Form::Json),
     ("com.github.proto-openapi.spec.v{}.v1.0+protobuf", Form::Protobuf),
     ("com.github.proto-openapi.spec.v{}@v1.0+protobuf", Form::Protobuf),
 ];
 
-/// The documents of what is served. `version` is that of `/version`.
+/// The publisher of the served resources. `version` is the body of `/version`.
 pub(crate) fn publisher(catalog: &Catalog, version: &Bytes) -> Publisher {
     let version: serde_json::Value = serde_json::from_slice(version).unwrap_or_default();
     let version = version["gitVersion"].as_str().unwrap_or("unversioned").to_owned();
     let groups = catalog.groups().iter().map(|group| {
         let versions = group.versions.iter().map(|version| {
-            let resources = version.resources.iter().filter_map(|served| {
-                // Upstream's namespaces do not announce it.
-                let is_returned = catalog.strategy(served).is_returned && served.kind.kind != "Namespace";
-                resource(served, is_returned)
-            });
+            let resources = version
+                .resources
+                .iter()
+                .filter_map(|served| resource(served, catalog.strategy(served).publishes_returned_object));
             Version { group: group.name, name: version.name, resources: resources.collect() }
         });
         Group { name: group.name, versions: versions.collect() }
@@ -43,7 +42,7 @@ pub(crate) fn publisher(catalog: &Catalog, version: &Bytes) -> Publisher {
     Publisher::new(catalog.schema(), version, groups.collect())
 }
 
-/// What the documents say of a resource. `is_returned`: whether a deletion gives the object.
+/// The OpenAPI description of a resource. `is_returned`: whether a deletion responds with the object.
 pub(crate) fn resource(served: &Served, is_returned: bool) -> Option<Resource> {
     Some(Resource {
         name: served.resource.name,
@@ -55,7 +54,7 @@ pub(crate) fn resource(served: &Served, is_returned: bool) -> Option<Resource> {
     })
 }
 
-/// Answers below `/openapi`; `path` is what follows.
+/// `path` is the part after `/openapi`.
 pub(crate) async fn answer(
     server: &Server,
     path: &[&str],
@@ -96,7 +95,7 @@ pub(crate) async fn answer(
     })
 }
 
-/// The document of version 2, which is about everything: what is served here, and what extension servers serve.
+/// The v2 document, which covers local resources and those of extension servers.
 async fn whole(server: &Server, form: Form) -> Result<Document, Refusal> {
     let elsewhere = if server.aggregation.is_used() { server.aggregation.described() } else { Vec::new() };
     if elsewhere.is_empty() {
@@ -131,20 +130,19 @@ async fn index(server: &Server) -> Result<Bytes, Refusal> {
     Ok(index.to_string().into())
 }
 
-/// The form in which a client gets a document.
 struct Chosen {
     form: Form,
     media_type: String,
 }
 
-/// The form that a client prefers for a version of OpenAPI, if there is one that it takes.
+/// The client's preferred format for a version of OpenAPI; none if it accepts neither.
 fn chosen(headers: &HeaderMap, version: &str) -> Option<Chosen> {
     let names = FORMS.map(|(name, _)| name.replace("{}", version));
     let at = media::chosen(word(headers, header::ACCEPT.as_str()), &names)?;
     Some(Chosen { form: FORMS[at].1, media_type: format!("application/{}", names[at.min(1)]) })
 }
 
-/// A document, unless the client has it.
+/// A document, or 304 if the client's ETag matches.
 fn with_form(headers: &HeaderMap, chosen: &Chosen, document: Option<Document>) -> Answer {
     let Some(document) = document else { return empty(StatusCode::NOT_FOUND) };
     let tag = format!("\"{}\"", document.tag);
@@ -183,7 +181,7 @@ fn empty(code: StatusCode) -> Answer {
     answer
 }
 
-/// Tells where the text is now whose hash is another.
+/// Redirects a stale hash to the current one.
 fn moved(address: &str) -> Answer {
     let page = format!("<a href=\"{address}\">Moved Permanently</a>.\n\n");
     let mut answer = answer::bytes(StatusCode::MOVED_PERMANENTLY, "text/html; charset=utf-8", page);

@@ -1,7 +1,4 @@
-//! Requests that the server makes of itself: through its pipeline, like everybody's, under its own name.
-//!
-//! # Invariants
-//! - A refusal tells what the answer was.
+//! Loopback requests: the server calls its own handler chain as `system:apiserver`.
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
@@ -11,7 +8,7 @@ use crate::access::{Identity, MASTERS};
 use crate::catalog::Kind;
 use crate::server::Server;
 
-/// What the server was told instead of "done".
+/// The status and body of an unsuccessful response.
 #[derive(Debug, thiserror::Error)]
 #[error("{status}: {answer}")]
 pub(crate) struct Refused {
@@ -20,7 +17,7 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
-    /// Whether somebody else was faster, so that the next look decides.
+    /// Whether the object was changed or deleted concurrently, so that the next reconciliation decides.
     pub(crate) fn is_overtaken(&self) -> bool {
         matches!(self.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT)
     }
@@ -29,7 +26,7 @@ impl Refused {
 /// Writes an object of a kind that the schema has.
 ///
 /// # Errors
-/// Whatever was answered but success.
+/// Any response but a success.
 pub(crate) async fn write(
     server: &Server,
     method: Method,

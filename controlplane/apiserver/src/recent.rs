@@ -1,9 +1,9 @@
-//! Changes with everything that was made of them, for all who watch them.
+//! A cache of recent changes with their decoded objects and encoded events, shared between watches.
 //!
 //! # Invariants
-//! - An object is encoded once for each form in which it is read, and decoded once if at all, however many watch it.
-//! - What is kept is bounded by [`BYTES_MAX`], the oldest changes go first, and what nobody shares any more goes at once. A watch
-//!   that comes later than that encodes for itself.
+//! - An object is encoded once per encoding and decoded at most once, however many watches see it.
+//! - Memory is bounded by [`BYTES_MAX`]; the oldest changes are evicted first, and a slower watch encodes for itself.
+//! - The changes of a resource are dropped as soon as it has only one watch.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,18 +15,17 @@ use parking_lot::Mutex;
 
 use crate::store::{Change, Kept};
 
-/// Memory of what is shared: several times what the store hands to a watch at once, so that each of them finds what the
-/// first has made of a burst.
+/// Several times the batch that the store hands to a watch, so that in a burst every watch finds the first one's results.
 const BYTES_MAX: usize = 16 << 20;
-/// What a change costs beside its values.
+/// The overhead of a change besides its values.
 const CHANGE_BYTES: usize = 512;
 /// How much larger an object is once it is decoded, about.
 const DECODED: usize = 8;
 
-/// The changes that were told last. `F` is what decides about the bytes of an event.
+/// `F` identifies the encoding of an event.
 pub(crate) struct Recent<F> {
     changes: Mutex<Changes<F>>,
-    /// How many there are of each folder of objects: the controllers watch every one, and most of them alone.
+    /// The number of watches per resource: the controllers watch every resource, and most have no other watch.
     watches: Mutex<HashMap<&'static str, Arc<AtomicUsize>>>,
 }
 
@@ -41,7 +40,7 @@ struct Entry<F> {
     bytes: usize,
 }
 
-/// A change and what was made of it.
+/// A change with its decoded objects and encoded events.
 pub(crate) struct Shared<F> {
     pub(crate) change: Change,
     now: OnceLock<Option<Object>>,
@@ -49,11 +48,11 @@ pub(crate) struct Shared<F> {
     events: Mutex<Vec<(F, Bytes)>>,
 }
 
-/// A watch that takes part. What is shared goes when one is left.
+/// A watch's handle on the cache.
 pub(crate) struct Watching<F> {
     recent: Arc<Recent<F>>,
     folder: &'static str,
-    /// All that watch the same folder.
+    /// The number of watches of the same resource.
     watches: Arc<AtomicUsize>,
 }
 
@@ -72,7 +71,7 @@ impl<F> Recent<F> {
         Watching { recent: self.clone(), folder, watches }
     }
 
-    /// Counts what was made of a change, and lets go of the oldest ones where that is too much.
+    /// Adds to a change's size, evicting the oldest changes if needed.
     fn charge(&self, folder: &'static str, change: &Change, bytes: usize) {
         let mut changes = self.changes.lock();
         let Some(entry) = changes.shared.get_mut(&(change.revision, change.key().clone(), folder)) else {
@@ -100,7 +99,7 @@ impl<F> Changes<F> {
 }
 
 impl<F: PartialEq> Watching<F> {
-    /// A change as all others have it.
+    /// The shared entry of a change.
     pub(crate) fn share(&self, change: Change) -> Arc<Shared<F>> {
         let shared = |change| {
             let (now, before, events) = (OnceLock::new(), OnceLock::new(), Mutex::default());
@@ -124,14 +123,14 @@ impl<F: PartialEq> Watching<F> {
         shared
     }
 
-    /// The event of a change in a form, which `encode` writes if nobody has yet.
+    /// The encoded event of a change; calls `encode` on a miss.
     pub(crate) fn event<E>(
         &self,
         shared: &Shared<F>,
         form: F,
         encode: impl FnOnce() -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
-        // Held while encoding: who comes at the same time waits rather than doing it too.
+        // Held while encoding, so that concurrent watches wait instead of encoding too.
         let mut events = shared.events.lock();
         if let Some((_, event)) = events.iter().find(|(known, _)| *known == form) {
             return Ok(event.clone());
@@ -143,7 +142,7 @@ impl<F: PartialEq> Watching<F> {
         Ok(event)
     }
 
-    /// One of the two objects of a change, which `decode` reads if nobody has yet.
+    /// The old or new object of a change; calls `decode` on a miss.
     pub(crate) fn object<'a>(
         &self,
         shared: &'a Shared<F>,

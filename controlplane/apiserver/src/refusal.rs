@@ -1,6 +1,4 @@
-//! Answers that refuse: the Status object of every error.
-//!
-//! Owns [`Refusal`] and one constructor per reason.
+//! API errors, sent as Status objects, with one constructor per reason.
 //!
 //! # Invariants
 //! - Code, reason, message, details and causes are upstream's, since clients decide by the reason and print the message.
@@ -30,35 +28,34 @@ impl fmt::Display for Qualified<'_> {
     }
 }
 
-/// An answer that refuses.
+/// An API error.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Refusal {
     /// HTTP status.
     pub code: u16,
-    /// A word that programs decide by; empty where upstream knows none.
+    /// The machine-readable reason; empty where upstream has none.
     pub reason: &'static str,
-    /// A sentence for people.
+    /// The human-readable message.
     pub message: String,
-    /// What it is about.
     pub details: Option<Box<Details>>,
-    /// With which token a list that broke off can go on; empty for none.
+    /// The token with which an expired list can continue; empty for none.
     pub continue_token: String,
-    /// What else its client is told.
+    /// Sent as `Warning` headers.
     pub warnings: Vec<String>,
-    /// What goes to the client in the place of all this.
+    /// Sent instead of the Status that the other fields describe.
     pub instead: Option<Box<Instead>>,
 }
 
-/// An answer that is not made of a refusal's parts.
+/// A response body that replaces the error's own Status.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Instead {
-    /// The Status of somebody else who refused.
+    /// The Status of another server.
     Status(Object),
-    /// A few words: where upstream fails before it knows what its client reads.
+    /// Plain text, where upstream fails before content negotiation.
     Words(String),
 }
 
-/// What a refusal is about.
+/// The `details` of a Status.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Details {
     /// Name of the object, or of the operation.
@@ -69,20 +66,19 @@ pub struct Details {
     pub kind: String,
     /// Uid of the object.
     pub uid: String,
-    /// Each single thing that is wrong.
     pub causes: Vec<Cause>,
-    /// After how many seconds to try again; 0 for nothing to say.
+    /// Seconds until a retry; 0 if unspecified.
     pub retry_after_seconds: i32,
 }
 
-/// A single thing that is wrong.
+/// One entry of `details.causes`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cause {
-    /// A word that programs decide by.
+    /// The machine-readable reason.
     pub reason: &'static str,
-    /// A sentence for people.
+    /// The human-readable message.
     pub message: String,
-    /// Which field.
+    /// The path of the field.
     pub field: String,
 }
 
@@ -98,21 +94,21 @@ impl Refusal {
         self
     }
 
-    /// Says when to ask again; clients do so by themselves.
+    /// Sets `Retry-After`, on which clients retry by themselves.
     pub(crate) fn retry_after(mut self, seconds: i32) -> Refusal {
         self.details.get_or_insert_default().retry_after_seconds = seconds;
         self
     }
 
-    /// Somebody else refuses, with a Status of their own.
+    /// Passes on another server's Status.
     pub(crate) fn of_status(code: u16, message: String, status: Object) -> Refusal {
         Refusal { instead: Some(Box::new(Instead::Status(status))), ..Refusal::plain(code, "", message) }
     }
 
-    /// The server fails while it finds out whether somebody may send a request to `target`.
+    /// An internal error while authorizing a request to `target`.
     pub(crate) fn unjudged(target: &str, why: &str) -> Refusal {
         let words = format!("Internal Server Error: {}: {why}\n", quoted(target));
-        // For browsers that take everything for a page.
+        // Escaped for browsers that treat everything as HTML.
         let words = words.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
         Refusal { instead: Some(Box::new(Instead::Words(words))), ..Refusal::internal(why) }
     }
@@ -142,12 +138,12 @@ impl Refusal {
         Refusal::plain(409, "AlreadyExists", message).about(resource, name).retry_after(seconds)
     }
 
-    /// Nobody knows who asks.
+    /// The caller is not authenticated.
     pub fn unauthorized(why: &str) -> Refusal {
         Refusal::plain(401, "Unauthorized", if why.is_empty() { "not authorized" } else { why })
     }
 
-    /// Who asks may not.
+    /// The caller is not allowed to do this.
     pub fn forbidden(resource: Qualified<'_>, name: &str, why: &str) -> Refusal {
         let message = match (resource.name.is_empty() && resource.group.is_empty(), name) {
             (true, _) => format!("forbidden: {why}"),
@@ -157,13 +153,13 @@ impl Refusal {
         Refusal::plain(403, "Forbidden", message).about(resource, name)
     }
 
-    /// The object is another by now.
+    /// The object has changed.
     pub fn conflict(resource: Qualified<'_>, name: &str, why: &str) -> Refusal {
         let message = format!("Operation cannot be fulfilled on {resource} {}: {why}", quoted(name));
         Refusal::plain(409, "Conflict", message).about(resource, name)
     }
 
-    /// Others own what is applied.
+    /// Applied fields belong to other field managers.
     pub fn apply_conflict(conflicts: &Conflicts) -> Refusal {
         let mut refusal = Refusal::plain(409, "Conflict", conflicts.to_string());
         let cause = |found: keelson_merge::apply::Cause| Cause {
@@ -175,7 +171,7 @@ impl Refusal {
         refusal
     }
 
-    /// What was asked for is gone.
+    /// The requested content is no longer available.
     pub fn gone(message: impl Into<String>) -> Refusal {
         Refusal::plain(410, "Gone", message)
     }
@@ -204,12 +200,12 @@ impl Refusal {
         Refusal::plain(400, "BadRequest", why)
     }
 
-    /// The client asks too much; it says for itself when to come back.
+    /// The client should retry after `seconds`.
     pub fn too_many_requests(message: impl Into<String>, seconds: i32) -> Refusal {
         Refusal::plain(429, "TooManyRequests", message).retry_after(seconds)
     }
 
-    /// Not now.
+    /// The service is temporarily unavailable.
     pub fn unavailable(why: impl Into<String>) -> Refusal {
         Refusal::plain(503, "ServiceUnavailable", why)
     }
@@ -221,18 +217,18 @@ impl Refusal {
         Refusal::plain(405, "MethodNotAllowed", message).about(resource, "")
     }
 
-    /// Nothing here takes the method.
+    /// The path does not support the method.
     pub fn method_not_allowed() -> Refusal {
         let message = "the server does not allow this method on the requested resource";
         Refusal::plain(405, "MethodNotAllowed", message).about(Qualified::default(), "")
     }
 
-    /// The body has a form that nobody reads.
+    /// The body's media type is not supported.
     pub fn unsupported_media_type(message: impl Into<String>) -> Refusal {
         Refusal::plain(415, "UnsupportedMediaType", message)
     }
 
-    /// The body is a patch of no known form; in the words of upstream's router.
+    /// An unknown patch type, in the words of upstream's router.
     pub fn unsupported_patch() -> Refusal {
         let message = "415: Unsupported Media Type";
         Refusal::plain(415, "UnsupportedMediaType", message).about(Qualified::default(), "")
@@ -244,7 +240,7 @@ impl Refusal {
         Refusal::plain(422, "Invalid", message).about(Qualified::default(), "")
     }
 
-    /// No form of answer is wanted that anybody writes.
+    /// The client accepts no supported media type.
     pub fn not_acceptable(message: impl Into<String>) -> Refusal {
         Refusal::plain(406, "NotAcceptable", message)
     }
@@ -257,7 +253,7 @@ impl Refusal {
         Refusal::plain(500, "ServerTimeout", message).about(resource, operation).retry_after(seconds)
     }
 
-    /// The time for the request is over; it may have been done nevertheless.
+    /// The request timed out; it may have taken effect nevertheless.
     pub fn timeout(message: &str, seconds: i32) -> Refusal {
         Refusal::plain(504, "Timeout", format!("Timeout: {message}")).retry_after(seconds)
     }

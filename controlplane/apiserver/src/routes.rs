@@ -1,4 +1,4 @@
-//! Paths that lead to no object: discovery, version, health, numbers.
+//! Non-resource paths: discovery, version, health, metrics.
 //!
 //! # Invariants
 //! - Which methods a path takes is upstream's, accidents included: `/apis` takes all, `/api` only GET.
@@ -21,10 +21,7 @@ use crate::request::Query;
 use crate::request::media::{self, Choice};
 use crate::server::Server;
 
-/// Answers a request by its path.
-///
-/// # Errors
-/// What the path or the method does not allow.
+/// Handles a non-resource request.
 pub(crate) async fn answer(
     server: &Server,
     method: &Method,
@@ -142,7 +139,7 @@ fn aggregated_answer(catalog: &Catalog, core: bool, headers: &HeaderMap) -> Opti
     Some(found)
 }
 
-/// What there is to ask for.
+/// The list of paths at `/`.
 fn index(server: &Server, catalog: &Catalog) -> Answer {
     let mut paths = vec!["/api".to_owned(), "/apis".to_owned(), "/apis/".to_owned()];
     for group in catalog.groups() {

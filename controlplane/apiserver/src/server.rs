@@ -1,11 +1,9 @@
-//! The server: a request in, an answer out.
-//!
-//! Owns [`Server`] and the order of the steps.
+//! The API server and its handler chain.
 //!
 //! # Invariants
 //! - No IO of its own.
-//! - The steps are those of upstream's handler chain in its order: what is asked, who asks, may they, do it.
-//! - No body is looked at before it is known that its sender may send one.
+//! - The steps are upstream's, in its order: request info, authentication, authorization, handler.
+//! - No body is decoded before the request is authorized.
 //!
 //! Source: k8s.io/apiserver `server/config.go` (`DefaultBuildHandlerChain`).
 
@@ -54,7 +52,7 @@ use crate::selector::terms::Terms;
 use crate::store::{Leases, Store};
 use crate::streams::{self, Streams};
 
-/// How a server presents itself.
+/// The served versions and advertised identity of a server.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Which versions are served.
@@ -68,7 +66,7 @@ pub struct Options {
 /// Completes when a time is over.
 pub type Sleep = BoxFuture<'static, ()>;
 
-/// What a server takes from the world: time and randomness.
+/// The server's clock and source of randomness.
 pub trait Ambient: Send + Sync {
     /// The time, as RFC 3339 in UTC and whole seconds.
     fn now(&self) -> String;
@@ -76,7 +74,7 @@ pub trait Ambient: Send + Sync {
     fn now_exactly(&self) -> String {
         self.now().replace('Z', ".000000Z")
     }
-    /// The time since some moment in the past; never goes back. To measure with.
+    /// A monotonic clock, for measuring durations.
     fn uptime(&self) -> Duration;
     /// Waits.
     fn sleep(&self, time: Duration) -> Sleep;
@@ -88,43 +86,38 @@ pub struct Server {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) ambient: Arc<dyn Ambient>,
     pub(crate) catalog: Catalog,
-    /// What users have added to it.
     pub(crate) definitions: Definitions,
-    /// Which groups extension servers serve.
+    /// The groups that extension servers serve.
     pub(crate) aggregation: Aggregation,
-    /// What the store may find objects by.
+    /// The index terms for selectors.
     pub(crate) terms: Arc<Terms>,
-    /// Which stored values are served as they are.
+    /// Stored values that can be served without decoding.
     pub(crate) marks: Arc<Marks>,
-    /// Leases of what goes by itself.
+    /// Store leases for objects with a TTL.
     pub(crate) leases: Leases,
-    /// What watches share.
     pub(crate) recent: Arc<Recent<Form>>,
-    /// Watches that want the same.
     pub(crate) wishes: Arc<Wishes>,
-    /// Long lists that are asked for again.
     pub(crate) lists: Arc<Lists<LongList>>,
     pub(crate) address: String,
     pub(crate) version: Bytes,
     pub(crate) openapi: Arc<Publisher>,
-    /// Where long bodies are read.
+    /// The threads that decode large bodies.
     pub(crate) offload: Offload,
     pub(crate) health: Health,
     pub(crate) metrics: Metrics,
     pub(crate) access: Access,
     pub(crate) audit: Option<Arc<Audit>>,
-    /// The way to those who answer in its place.
+    /// Connections to kubelets, pods and services.
     pub(crate) streams: Streams,
-    /// The way to webhooks and to those who issue tokens.
+    /// The client for webhooks and token issuers.
     pub(crate) outgoing: Arc<Outgoing>,
-    /// Which nodes nobody can reach.
+    /// Recognizes simulated nodes, which cannot be dialed.
     pub(crate) is_simulated: IsSimulated,
     pub(crate) admission: Admission,
-    /// Which ports of nodes services get.
+    /// The node port range of services.
     pub(crate) node_ports: PortRange,
-    /// Who this server says it is to admission webhooks.
+    /// Client credentials for admission webhooks.
     pub(crate) credentials: Arc<Credentials>,
-    /// Whether the server is on its way out.
     leaving: watch::Sender<bool>,
 }
 
@@ -176,85 +169,85 @@ impl Server {
         }
     }
 
-    /// Says who is recognised, and how.
+    /// Configures authentication.
     #[must_use]
     pub fn with_authentication(mut self, settings: Settings) -> Server {
         self.access.tokens = Tokens::new(settings);
         self
     }
 
-    /// Writes down who asks for what.
+    /// Enables audit logging.
     #[must_use]
     pub fn with_audit(mut self, audit: Arc<Audit>) -> Server {
         self.audit = Some(audit);
         self
     }
 
-    /// Says how kubelets, pods and services are reached.
+    /// Configures connections to kubelets, pods and services.
     #[must_use]
     pub fn with_streams(mut self, streams: Streams) -> Server {
         self.streams = streams;
         self
     }
 
-    /// Says who judges requests, in this order.
+    /// Sets the authorizers, which are consulted in this order.
     #[must_use]
     pub fn with_authorization(self, authorizers: Vec<Authorizer>) -> Server {
         self.judge_by(authorizers);
         self
     }
 
-    /// Has others judge from now on.
+    /// Replaces the authorizers at run time.
     pub fn judge_by(&self, authorizers: Vec<Authorizer>) {
         *self.access.authorizers.write() = authorizers.into();
     }
 
-    /// Takes the tokens of these others from now on, and of no others.
+    /// Replaces the accepted JWT issuers at run time.
     pub fn accept_issuers(&self, issuers: Vec<Arc<Issuer>>) {
         self.access.tokens.accept(issuers);
     }
 
-    /// What a file said of those who show nothing, if one did.
+    /// The anonymous access setting of the authentication configuration file, if it has one.
     pub fn anonymous_by_file(&self) -> Option<(bool, Vec<String>)> {
         self.access.tokens.settings.anonymous_by_file.clone()
     }
 
-    /// Gives the server a way to others: webhooks, and those who issue tokens.
+    /// Sets the network for calls to webhooks and token issuers.
     #[must_use]
     pub fn with_network(mut self, network: Arc<dyn Network>) -> Server {
         self.outgoing = Arc::new(Outgoing::new(network));
         self
     }
 
-    /// Says which nodes only play their pods.
+    /// Sets the test for simulated nodes.
     #[must_use]
     pub fn with_simulated_nodes(mut self, is_simulated: IsSimulated) -> Server {
         self.is_simulated = is_simulated;
         self
     }
 
-    /// Says who this server is to admission webhooks.
+    /// Sets the client credentials for admission webhooks.
     #[must_use]
     pub fn with_credentials(mut self, credentials: Credentials) -> Server {
         self.credentials = Arc::new(credentials);
         self
     }
 
-    /// Says which admission plugins are on.
+    /// Configures the admission plugins.
     #[must_use]
     pub fn with_admission(mut self, settings: &admission::Settings) -> Server {
         self.admission = Admission::new(settings);
         self
     }
 
-    /// Says which ports of nodes services get.
+    /// Sets the node port range of services.
     #[must_use]
     pub fn with_node_ports(mut self, range: PortRange) -> Server {
         self.node_ports = range;
         self
     }
 
-    /// Adds a condition without which the server is not ready, or not alive.
+    /// Adds a health check.
     #[must_use]
     pub fn with_check(mut self, check: Check) -> Server {
         self.health.add(check);
@@ -266,12 +259,12 @@ impl Server {
         self.catalog.version(group, version).is_some()
     }
 
-    /// What the server counts; whoever composes the program may add families of its own.
+    /// The server's metrics, to which other components may add theirs.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }
 
-    /// Says that the server goes: it is not ready any more, watches end, connections end with their last request.
+    /// Begins a graceful shutdown: readiness fails, watches end, connections close after their last request.
     pub fn leave(&self) {
         self.leaving.send_replace(true);
     }
@@ -280,18 +273,18 @@ impl Server {
         *self.leaving.borrow()
     }
 
-    /// Completes once the server goes.
+    /// Completes when shutdown begins.
     pub(crate) fn left(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut leaving = self.leaving.subscribe();
         async move {
-            // The error is that the server is gone altogether.
+            // An error means that the server was dropped.
             leaving.wait_for(|leaving| *leaving).await.ok();
         }
     }
 
-    /// Answers a request. Who asks stands in its extensions ([`Identity`]); who does not is nobody known.
+    /// Handles a request. The caller's [`Identity`] is in its extensions; without one the caller is unauthenticated.
     ///
-    /// A box, because the compiler would make all that is behind it again in each crate that asks.
+    /// Boxed, or the compiler would generate the whole future again in each calling crate.
     #[inline(never)]
     pub fn answer<'a>(&'a self, request: &'a Request<Bytes>) -> BoxFuture<'a, Answer> {
         Box::pin(self.answer_seen(request))
@@ -330,7 +323,7 @@ impl Server {
         self.act(&asked, &request).await
     }
 
-    /// Who a request is done for, or what somebody is told who is not known.
+    /// The effective user of a request, or the error response.
     pub(crate) async fn known(
         &self,
         asked: &Asked,
@@ -349,7 +342,7 @@ impl Server {
         }
     }
 
-    /// What somebody is told who may not do what they ask.
+    /// The error response if the request is not authorized.
     pub(crate) async fn permitted(
         &self,
         who: &Identity,
@@ -369,7 +362,7 @@ impl Server {
         answer
     }
 
-    /// Does what is asked, for somebody who may: the [`Identity`] in the extensions.
+    /// Routes an authorized request; the [`Identity`] is in its extensions.
     pub(crate) async fn act(&self, asked: &Asked, request: &Request<Bytes>) -> Answer {
         if let Some(remote) = self.aggregation.find(asked) {
             return aggregation::pass(self, &remote, asked, request).await;
@@ -397,17 +390,17 @@ impl Server {
         };
         let served = version.find(&asked.resource()).filter(|served| leads_to(info, served));
         let served = served.ok_or_else(|| match version.resources.first() {
-            // Of a custom resource the object is missed, not what is below it.
+            // For a custom resource, upstream reports the object as missing, not the subresource.
             Some(whole) if whole.custom.is_some() => Refusal::not_found(whole.qualified(), &info.name),
             _ => Refusal::no_resource(),
         })?;
         let warning = match &served.custom {
             Some(custom) => {
-                // A definition from before schemas had to be structural may say what nobody can read.
+                // A CRD from before schemas had to be structural may have an unreadable one.
                 if custom.structure().is_none() {
                     return Err(Refusal::internal("error resolving resource"));
                 }
-                rest::is_custom_routed(served, info, request)?;
+                rest::check_custom_route(served, info, request)?;
                 custom.warning.clone()
             }
             None => {
@@ -428,10 +421,10 @@ impl Server {
         Ok(answer::with_first_warning(answer, warning.as_deref()))
     }
 
-    /// Everything that is served now, with what users have defined, and what extension servers serve.
+    /// The catalog with the groups of CRDs and extension servers.
     pub(crate) async fn offered(&self) -> Result<Cow<'_, Catalog>, Refusal> {
         let defined = self.definitions.groups().await?;
-        // The catalog is large: it is copied only where users have defined something, or others serve something.
+        // The catalog is large: it is copied only if there are CRDs or extension servers.
         let here = match defined.is_empty() {
             true => Cow::Borrowed(&self.catalog),
             false => Cow::Owned(self.catalog.with(defined)),
@@ -439,13 +432,12 @@ impl Server {
         Ok(if self.aggregation.is_used() { Cow::Owned(self.aggregation.joined(&here)) } else { here })
     }
 
-    /// A refusal in the form the client accepts.
+    /// An error in the negotiated format.
     pub(crate) fn refused(&self, refusal: &Refusal, headers: &HeaderMap, query: Query<'_>) -> Answer {
         let wanted = Wanted::new(headers, query, Choice::Plain).unwrap_or_else(|_| Wanted::fallback());
         answer::refusal(self.catalog.schema(), &wanted, refusal)
     }
 
-    /// Answers a request for a resource that is served.
     async fn of_resource(
         &self,
         versions: &[Version],
@@ -464,7 +456,7 @@ impl Server {
     }
 }
 
-/// What upstream's router looks at before any handler: the method, and media types.
+/// The checks of upstream's router, before any handler: the method and media types.
 fn is_routed(served: &Served, info: &RequestInfo, request: &Request<Bytes>) -> Result<(), Refusal> {
     if streams::is_stream(&info.subresource) {
         let is_taken = info.parts.len() >= 3 && streams::takes(&info.subresource, request.method());
@@ -478,19 +470,18 @@ fn is_routed(served: &Served, info: &RequestInfo, request: &Request<Bytes>) -> R
     if info.verb == "patch" { rest::is_patch(request.headers()) } else { Ok(()) }
 }
 
-/// Whether a watch is asked for of what can only be listed.
+/// Whether this is a watch of a resource that can only be listed.
 fn is_unwatched(served: &Served, info: &RequestInfo) -> bool {
     let has = |verb| served.verbs().any(|known| known == verb);
     info.verb == "watch" && has("list") && !has("watch")
 }
 
-/// Whether there is such a path. Rights were judged in the namespace it names, so nothing that is in none may be reached
-/// through one.
+/// The request was authorized in the namespace of its path, so a cluster-scoped object must not be reachable through a namespace.
 fn leads_to(info: &RequestInfo, served: &Served) -> bool {
     let is_collection = info.parts.len() == 1;
     let in_scope =
         if served.resource.namespaced { info.namespaced || is_collection } else { !info.namespaced };
-    // Behind a proxy is a path of somebody else's.
+    // The path after `proxy` belongs to the backend.
     let ends = info.parts.len() <= 3 || info.subresource == "proxy";
     let has_verb = match info.verb.as_str() {
         "watch" => info.subresource.is_empty(),

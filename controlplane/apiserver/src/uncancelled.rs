@@ -31,7 +31,7 @@ impl<T: Send + 'static> Future for Uncancelled<T> {
 
 impl<T: Send + 'static> Drop for Uncancelled<T> {
     fn drop(&mut self) {
-        // What panicked cannot go on.
+        // A future that panicked must not be polled again.
         let rest = self.0.take().filter(|_| !thread::panicking());
         if let (Some(rest), Ok(runtime)) = (rest, Handle::try_current()) {
             runtime.spawn(rest);

@@ -1,10 +1,8 @@
-//! What is particular to a kind, where the schema's data does not say it.
-//!
-//! Owns a folder per aspect, a file per kind or small family of kinds.
+//! The behaviour of each kind that the schema's data does not describe: a folder per aspect, a file per kind or small family.
 //!
 //! # Invariants
 //! - Pure functions of objects.
-//! - No requests, no store, no time but what is handed in.
+//! - No requests, no store, no clock: the time is a parameter.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis`, `pkg/registry`, `pkg/printers`.
 

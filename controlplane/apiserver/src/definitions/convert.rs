@@ -1,7 +1,7 @@
-//! Objects of one version as another, by the webhook that a definition names.
+//! The client of a CRD's conversion webhook.
 //!
 //! # Invariants
-//! - A webhook may change what it likes but what identifies an object.
+//! - A webhook may change anything except an object's identity.
 //! - Of its metadata only labels and annotations are taken.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/conversion/webhook_converter.go`.
@@ -16,24 +16,24 @@ use super::names::fixed;
 use crate::metadata;
 use crate::outgoing::{Caller, Form, Target};
 
-/// How long a webhook may take; definitions do not say it.
+/// CRDs have no field for the timeout.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
-/// What was wrong with a conversion.
+/// The class of a failed conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// The webhook did not answer.
     Call,
-    /// It said no, or something else.
+    /// It reported a failure, or its response was malformed.
     Response,
     /// It gave too few objects, or too many.
     Number,
-    /// It gave an object that is none of what was asked for.
+    /// It returned an invalid object.
     Object,
 }
 
 impl Failure {
-    /// What upstream's numbers call it.
+    /// The `failure_type` label in upstream's metrics.
     pub(super) fn name(self) -> &'static str {
         match self {
             Failure::Call => "conversion_webhook_call_failure",
@@ -48,12 +48,12 @@ impl Failure {
 pub(super) struct Conversion {
     target: Target,
     authorities: Bytes,
-    /// The version of reviews that it takes and we know.
+    /// The first ConversionReview version that both sides support.
     reviews: Option<&'static str>,
 }
 
 impl Conversion {
-    /// The webhook of a definition, if it has one.
+    /// The webhook of a CRD, if it has one.
     pub(super) fn read(definition: &Object) -> Option<Conversion> {
         let said = definition.at(&["spec", "conversion"])?.as_object()?;
         let webhook = said.object("webhook").filter(|_| said.str("strategy") == Some("Webhook"))?;
@@ -63,10 +63,10 @@ impl Conversion {
         Some(Conversion { target, authorities, reviews })
     }
 
-    /// Objects as they are in another version, in the same order. `schema` knows their kind.
+    /// Converts objects to another version, keeping their order. `schema` must have their kind.
     ///
     /// # Errors
-    /// Nobody answers, or with something else.
+    /// The call fails, or the response is invalid.
     pub(super) async fn convert(
         &self,
         caller: &Caller,
@@ -95,7 +95,7 @@ impl Conversion {
         metadata::set(request, "uid", &uid);
         metadata::set(request, "desiredAPIVersion", api_version);
         request.set(Text::fixed("objects"), Value::List(objects.iter().map(text).collect()));
-        // Upstream sends an empty answer along.
+        // Upstream sends an empty `response` along.
         question.child("response");
         let form = Form { group: "apiextensions.k8s.io", version, kind: "ConversionReview" };
         let within = format!("?timeout={}s", ANSWER_TIME.as_secs());
@@ -123,11 +123,10 @@ impl Conversion {
     }
 }
 
-/// The objects of an answer.
 fn read(review: &Object, version: &str, uid: &str) -> Result<Vec<Bytes>, String> {
     let response = review.object("response").ok_or("no response provided")?;
     let said = response.str("uid").unwrap_or_default();
-    // Older reviews were not checked for it.
+    // Upstream does not check the UID in v1beta1.
     if version == "v1" && said != uid {
         return Err(format!("expected response.uid={}, got {}", quoted(uid), quoted(said)));
     }
@@ -145,10 +144,10 @@ fn read(review: &Object, version: &str, uid: &str) -> Result<Vec<Bytes>, String>
     Ok(response.list("convertedObjects").iter().map(text).collect())
 }
 
-/// An object as a webhook turned it, with the metadata it had before but for labels and annotations.
+/// Validates a converted object and restores its metadata, except labels and annotations.
 ///
 /// # Errors
-/// What is wrong with it, behind the word `object`. Who asks about several asks again about each, so that each is the first.
+/// The rest of the message after `invalid object`. The index is always 0, since a failed batch is retried object by object.
 fn take(object: &Object, mut turned: Object, api_version: &str) -> Result<Object, String> {
     if turned.api_version() != api_version {
         let found = turned.api_version();

@@ -1,6 +1,4 @@
-//! What a definition says of the objects of one version.
-//!
-//! Owns [`Custom`], which every resource of that version has.
+//! The serving information of one CRD version, shared by its resource and subresources.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`getOrCreateServingInfoFor`).
 
@@ -22,7 +20,7 @@ use crate::selector::selectable::Field;
 use crate::server::Server;
 use crate::store::{Kept, Store};
 
-/// The names that a definition was granted.
+/// A CRD's `status.acceptedNames`.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     pub(super) plural: &'static str,
@@ -33,27 +31,26 @@ pub(super) struct Names {
     pub(super) categories: Vec<&'static str>,
 }
 
-/// What all versions of a definition have in common.
+/// The information common to all versions of a CRD.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) schema: Schema,
-    /// Which definition this is, and which revision of it.
+    /// The CRD's name and resource version.
     pub(super) id: String,
     pub(super) revision: u64,
-    /// Who turns objects of one version into those of another, if that takes more than another name.
+    /// None if conversion only changes `apiVersion`.
     pub(super) conversion: Option<Conversion>,
-    /// What it says of itself and of its names.
     said: [Option<Value>; 2],
     pub(super) group: &'static str,
     pub(super) names: Names,
     pub(super) namespaced: bool,
     /// The folder of the objects below `/registry/`.
     pub(super) path: &'static str,
-    /// The kind in the version that is kept.
+    /// The kind in the storage version.
     pub(super) storage: Kind,
-    /// What each version says of its objects; none for one whose schema cannot be read.
+    /// The structural schema of each version; a version with an unreadable schema is missing.
     pub(super) structures: Vec<(&'static str, Structure)>,
-    /// Where each version says how many replicas are wanted.
+    /// The `specReplicasPath` of each version.
     replicas: Vec<Replicas>,
 }
 
@@ -87,13 +84,13 @@ impl Shared {
         }
     }
 
-    /// Whether a stored definition says the same as this one did.
+    /// Whether a stored CRD has the same spec and accepted names.
     pub(super) fn is_said_by(&self, kept: &Kept) -> bool {
         let schema = self.schema.with_custom("");
         kept::open(schema, kept, super::KIND).is_ok_and(|definition| said(&definition) == self.said)
     }
 
-    /// What a version says of its objects.
+    /// The structural schema of a version.
     pub(super) fn structure(&self, version: &str) -> Option<&Structure> {
         self.structures.iter().find(|(name, _)| *name == version).map(|(_, structure)| structure)
     }
@@ -122,21 +119,21 @@ pub struct Custom {
     pub(super) shared: Arc<Shared>,
     /// The kind in this version.
     pub(super) kind: Kind,
-    /// The objects in this version, as those who watch them know them.
+    /// The key of this version in the event cache.
     pub(crate) folder: &'static str,
-    /// Whether the status is written by itself.
+    /// Whether the status subresource is enabled.
     pub(crate) has_status: bool,
-    /// Where replicas are counted, if they are.
+    /// The paths of the scale subresource, if it is enabled.
     pub(crate) scale: Option<Scale>,
-    /// The same, step by step: how many are wanted, how many there are, and by what they are known.
+    /// The same as segments: spec replicas, status replicas, label selector.
     pub(crate) replicas: [&'static [&'static str]; 3],
-    /// What people see of objects.
+    /// The printer columns.
     pub(crate) columns: Arc<Printed>,
-    /// By what objects can be selected.
+    /// The selectable fields.
     pub(crate) fields: &'static [Field],
-    /// Whether the definition goes, so that nothing new is made.
+    /// Whether the CRD is being deleted, which forbids creates.
     pub(crate) is_terminating: bool,
-    /// What who uses a version is told that is deprecated.
+    /// The deprecation warning.
     pub(crate) warning: Option<String>,
 }
 
@@ -175,34 +172,34 @@ impl Custom {
         self.shared.names.list
     }
 
-    /// All versions of the definition, each with the path to its replicas.
+    /// All versions of the CRD, each with the path to its replicas.
     pub(crate) fn all_replicas(&self) -> &[Replicas] {
         &self.shared.replicas
     }
 
-    /// Whether only a webhook knows how objects look in other versions.
+    /// Whether versions are converted by a webhook.
     pub(crate) fn has_webhook(&self) -> bool {
         self.shared.conversion.is_some()
     }
 
-    /// How objects merge in one of these versions, if the definition has it.
+    /// The server-side apply schema of one of the CRD's versions.
     pub(crate) fn form(&self, api_version: &str) -> Option<Arc<Form>> {
         let (group, version) = api_version.split_once('/')?;
         let structure = self.shared.structure(version).filter(|_| group == self.shared.group);
         structure.map(Structure::form)
     }
 
-    /// The store, whose objects are of this version.
+    /// A store that converts objects to and from this version.
     pub(crate) fn store(self: &Arc<Self>, server: &Server) -> Arc<dyn Store> {
         Arc::new(Shown::new(Arc::clone(self), server))
     }
 
-    /// What this version says of its objects.
+    /// The structural schema of this version.
     pub(crate) fn structure(&self) -> Option<&Structure> {
         self.shared.structure(self.kind.version)
     }
 
-    /// Everything that is wrong with an object, or with its change, and what its author may want to know.
+    /// The errors and warnings for a new or updated object.
     pub(crate) fn judge(
         &self,
         server: &Server,
@@ -236,7 +233,7 @@ impl fmt::Debug for Custom {
     }
 }
 
-/// A version, and where its objects say how many replicas are wanted.
+/// A version with its `specReplicasPath`.
 fn replicas(group: &str, version: &Object) -> Replicas {
     let path = version.at(&["subresources", "scale", "specReplicasPath"]).and_then(Value::as_str);
     (format!("{group}/{}", version.str("name").unwrap_or_default()), path.map(steps).unwrap_or_default())
@@ -247,7 +244,7 @@ fn paths(scale: &Scale) -> [&'static [&'static str]; 3] {
     [steps(&scale.spec_replicas), steps(&scale.status_replicas), selector.map(steps).unwrap_or_default()]
 }
 
-/// What is told of a deprecated version that has no words of its own.
+/// The warning for a deprecated version: its own, or the default.
 fn deprecation(definition: &Object, version: &Object, shared: &Shared) -> String {
     if let Some(said) = version.str("deprecationWarning") {
         return said.to_owned();

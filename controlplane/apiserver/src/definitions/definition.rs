@@ -1,7 +1,7 @@
-//! What a definition says, read once for each of its revisions.
+//! A CRD, parsed once per revision.
 //!
 //! # Invariants
-//! - Names are the accepted ones, not the wished ones.
+//! - Names are the accepted ones, not those of the spec.
 //! - Only versions that are served have resources.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_discovery_controller.go`.
@@ -17,26 +17,26 @@ use crate::catalog::{Served, Version, served};
 use crate::request::RequestInfo;
 
 const VERBS: &str = "delete,deletecollection,get,list,patch,create,update,watch";
-/// What can still be done while all objects go.
+/// The verbs of a terminating CRD.
 const VERBS_AT_THE_END: &str = "delete,deletecollection,get,list,watch";
 
 #[derive(Debug)]
 pub(crate) struct Definition {
     pub(crate) group: &'static str,
-    /// Whether discovery tells of it.
+    /// Whether discovery lists it.
     pub(crate) is_established: bool,
-    /// Whether its names are its own, so that objects can be asked for.
+    /// Whether its names are accepted, so that requests are served.
     is_accepted: bool,
     namespaced: bool,
-    /// The names of the versions that are to be served, whether it may have its names or not.
+    /// The versions marked as served, whether or not the names are accepted.
     pub(crate) served: Vec<&'static str>,
-    /// The versions that are served, in the order of the definition.
+    /// The versions that are served, in the order of the CRD.
     pub(crate) versions: Vec<Version>,
-    /// The version in which objects are kept, whether it is served or not.
+    /// The storage version, whether it is served or not.
     pub(crate) kept: Option<Version>,
 }
 
-/// Whether a condition of a definition, or of any object, is true.
+/// Whether a condition of a CRD, or of any object, is true.
 pub(crate) fn is_true(definition: &Object, condition: &str) -> bool {
     let conditions = definition.object("status").map_or(&[][..], |status| status.list("conditions"));
     let held =
@@ -44,23 +44,23 @@ pub(crate) fn is_true(definition: &Object, condition: &str) -> bool {
     held.is_some_and(|held| held.str("status") == Some("True"))
 }
 
-/// The versions of a definition.
+/// The versions of a CRD.
 pub(super) fn versions(definition: &Object) -> impl Iterator<Item = &Object> {
     let spec = definition.object("spec");
     spec.map_or(&[][..], |spec| spec.list("versions")).iter().filter_map(Value::as_object)
 }
 
-/// Whether a version says that something is so.
+/// Whether a boolean field of a version is true.
 pub(super) fn says(version: &Object, what: &str) -> bool {
     version.get(what).and_then(Value::as_bool) == Some(true)
 }
 
 impl Definition {
-    /// Reads a definition of version v1.
+    /// Reads a CRD of version v1.
     pub(crate) fn read(schema: Schema, object: &Object) -> Definition {
         let is_established = is_true(object, "Established");
         let shared = Arc::new(Shared::read(schema, object));
-        // Before names are accepted there is nothing.
+        // No resource exists before the names are accepted.
         let has_names = !shared.names.plural.is_empty();
         let said = |what| versions(object).filter(move |version| has_names && says(version, what));
         let resources = |version| resources(schema, object, version, &shared);
@@ -78,7 +78,7 @@ impl Definition {
         }
     }
 
-    /// Whether it has what a request is for.
+    /// Whether it serves the request's version and scope.
     pub(super) fn serves(&self, info: &RequestInfo) -> bool {
         let in_scope = match (self.namespaced, info.namespaced && !info.namespace.is_empty()) {
             (true, false) => matches!(info.verb.as_str(), "list" | "watch"),
@@ -93,7 +93,7 @@ impl Definition {
     }
 }
 
-/// The resource of a version, and what stands below it.
+/// The resource of a version and its subresources.
 fn resources(schema: Schema, definition: &Object, version: &Object, shared: &Arc<Shared>) -> Version {
     let name = fixed(version.str("name").unwrap_or_default());
     let names = &shared.names;

@@ -1,11 +1,9 @@
-//! The OpenAPI documents of what users define.
-//!
-//! Owns the list of these documents, each of them, and the document of version 2, which is about everything.
+//! The OpenAPI documents of custom resources: the v3 index and documents, and their part of the v2 document.
 //!
 //! # Invariants
-//! - A document follows from the definitions as they are when it is asked for.
-//! - The list costs no document, since a tag follows from the revisions of the definitions.
-//! - Where nothing is defined, nothing is made.
+//! - A document reflects the CRDs at the time of the request.
+//! - The index builds no document, since an ETag is a hash of the CRDs' revisions.
+//! - Without CRDs nothing is built.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller/openapi`, `pkg/controller/openapiv3`.
 
@@ -25,11 +23,11 @@ use crate::kept;
 use crate::openapi;
 use crate::store::Kept;
 
-/// A document: its name, `apis/example.com/v1`, and its tag.
+/// A document's name (`apis/example.com/v1`) and ETag.
 pub(crate) type Named = (String, String);
 
 impl Definitions {
-    /// The documents that there are.
+    /// The entries of the v3 index.
     pub(crate) async fn documents(&self) -> Result<Vec<Named>, Refusal> {
         Ok(tags(&self.established().await?))
     }
@@ -42,7 +40,7 @@ impl Definitions {
         Ok(Some(custom(self.schema, &defined, form, &tag)))
     }
 
-    /// The document of version 2. `own` has what is served without definitions.
+    /// `own` publishes the built-in resources.
     pub(crate) async fn whole(&self, own: &Publisher, form: Form) -> Result<Document, Refusal> {
         let all = self.established().await?;
         if all.is_empty() {
@@ -52,7 +50,7 @@ impl Definitions {
         Ok(own.v2_with(form, &state, || self.defined(&all, |_| true)))
     }
 
-    /// The definitions that discovery tells of, as they are stored and as they read.
+    /// The established CRDs, stored and parsed.
     async fn established(&self) -> Result<Vec<(Kept, Arc<Definition>)>, Refusal> {
         let read = |kept| {
             let definition = self.reading(&kept).filter(|definition| definition.is_established)?;
@@ -61,7 +59,7 @@ impl Definitions {
         Ok(self.kept().await?.into_iter().filter_map(read).collect())
     }
 
-    /// What is said in the documents that `wanted` names.
+    /// The CRD versions in the documents that `wanted` selects.
     fn defined(&self, all: &[(Kept, Arc<Definition>)], wanted: impl Fn(&str) -> bool) -> Vec<Defined> {
         let mut found = Vec::new();
         for (kept, definition) in all {
@@ -77,7 +75,6 @@ impl Definitions {
         found
     }
 
-    /// What a definition says of the objects of a version.
     fn said(&self, object: &Object, definition: &Definition, version: &Version) -> Option<Defined> {
         let said = versions(object).find(|said| said.str("name") == Some(version.name))?;
         let whole = version.resources.first()?;
@@ -112,7 +109,7 @@ fn name(definition: &Definition, version: &Version) -> String {
     format!("apis/{}/{}", definition.group, version.name)
 }
 
-/// The documents of definitions, each with a hash of the revisions that it is made from.
+/// The documents of CRDs, each with a hash of the revisions that it is made from.
 fn tags(all: &[(Kept, Arc<Definition>)]) -> Vec<Named> {
     let mut tags: BTreeMap<String, Sha256> = BTreeMap::new();
     for (kept, definition) in all {

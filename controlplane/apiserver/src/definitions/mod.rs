@@ -1,22 +1,21 @@
-//! Custom resources: what users define, and how it is served.
+//! CustomResourceDefinitions (CRDs): finds the custom resources to serve, for requests and for discovery.
 //!
-//! Owns [`Definitions`], which finds what is served for a request and for discovery.
-//!
-//! | file | what |
+//! | file | content |
 //! |---|---|
-//! | `definition.rs` | reads one definition: versions, resources, names |
-//! | `custom.rs` | what it says of the objects of one version |
-//! | `convert.rs` | webhooks that turn objects of one version into those of another |
-//! | `turn.rs` | objects in other versions, whoever knows them |
-//! | `shown.rs` | the store, as a version shows its objects |
-//! | `documents.rs` | its OpenAPI documents |
-//! | `numbers.rs` | what is counted of them |
-//! | `settle/` | conditions, names, and the end of a definition |
+//! | `definition.rs` | one parsed CRD: versions, resources, names |
+//! | `serving_info.rs` | schema, subresources and columns of one version |
+//! | `conversion_webhook.rs` | the client of conversion webhooks |
+//! | `converter.rs` | batching and retries of conversions |
+//! | `versioned_store.rs` | the store, converting to and from one version |
+//! | `openapi_documents.rs` | OpenAPI documents |
+//! | `interner.rs` | `'static` copies of names |
+//! | `metrics.rs` | metrics |
+//! | `controller/` | conditions, accepted names, the finalizer |
 //!
 //! # Invariants
-//! - An answer follows from the definition as it is in the store when the request comes, so every server serves a resource as
-//!   soon as one has established it, and none serves it any longer than it is defined.
-//! - What is remembered is only how a definition reads, for as long as its key has the same revision.
+//! - A response follows from the CRD as stored when the request arrives, so every server serves a resource as soon as one has
+//!   established it, and none serves it after its deletion.
+//! - Only the parsed form of a CRD is cached, for as long as its key has the same revision.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go`.
 
@@ -50,11 +49,10 @@ use crate::request::RequestInfo;
 use crate::rest::from_store;
 use crate::store::{At, Kept, Keys, Range, Store};
 
-/// Where definitions are kept.
 pub(crate) const FOLDER: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
-/// Definitions whose reading is remembered at most.
+/// Maximum number of cached parsed CRDs.
 const READ_MAX: usize = 20_000;
-/// Kinds whose resource is remembered at most: policies have few kinds of parameters.
+/// Maximum number of cached kind-to-resource mappings: admission policies have few parameter kinds.
 const KINDS_MAX: usize = 50;
 
 const KIND: Kind = Kind { group: "apiextensions.k8s.io", version: "v1", kind: "CustomResourceDefinition" };
@@ -63,20 +61,19 @@ pub(crate) struct Definitions {
     schema: Schema,
     store: Arc<dyn Store>,
     read: Readings<Arc<Definition>>,
-    /// Groups, kinds and the resources that they had when they were last asked for, the newest first.
+    /// Group, kind and resource of recent lookups, newest first.
     kinds: Mutex<Vec<(&'static str, &'static str, &'static str)>>,
-    /// Definitions whose schemas were looked at, and in which generation.
+    /// The generation at which each CRD's schemas were last checked.
     judged: Mutex<HashMap<String, i64>>,
 }
 
 impl Definitions {
-    /// The definitions of a store.
     pub(crate) fn new(schema: Schema, store: Arc<dyn Store>) -> Definitions {
         let read = Readings::new(READ_MAX);
         Definitions { schema, store, read, kinds: Mutex::default(), judged: Mutex::default() }
     }
 
-    /// The definition whose resource a request is for, if it is served in the version and the scope of the request.
+    /// The CRD whose resource a request is for, if it is served in the version and the scope of the request.
     pub(crate) async fn find(&self, info: &RequestInfo) -> Result<Option<Arc<Definition>>, Refusal> {
         if info.group.is_empty() {
             return Ok(None);
@@ -87,8 +84,7 @@ impl Definitions {
         Ok(definition.serves(info).then_some(definition))
     }
 
-    /// The definition that gives a group a kind, if discovery tells of it. No key has the name of a kind: all are looked at, and what was
-    /// found is looked for first the next time.
+    /// The established CRD of a kind. Keys do not contain the kind, so all CRDs are scanned; the result is tried first next time.
     pub(crate) async fn of_kind(&self, group: &str, kind: &str) -> Result<Option<Arc<Definition>>, Refusal> {
         let is_it = |definition: &Arc<Definition>| {
             let has = |version: &Version| version.resources.iter().any(|served| served.kind.kind == kind);
@@ -113,28 +109,27 @@ impl Definitions {
         Ok(found)
     }
 
-    /// All definitions that are served, in the order of their names.
+    /// All CRDs that are served, in the order of their names.
     pub(crate) async fn all(&self) -> Result<Vec<Arc<Definition>>, Refusal> {
         Ok(self.kept().await?.iter().filter_map(|kept| self.reading(kept)).collect())
     }
 
-    /// All definitions as they are stored.
     async fn kept(&self) -> Result<Vec<Kept>, Refusal> {
         let range = Range::of(Keys::Under(FOLDER.to_owned()));
         Ok(self.store.list(range).await.map_err(|error| from_store(&error))?.found.kept)
     }
 
-    /// The groups that users have defined, as discovery tells them.
+    /// The groups of CRDs, for discovery.
     pub(crate) async fn groups(&self) -> Result<Vec<Group>, Refusal> {
         Ok(groups(&self.all().await?))
     }
 
-    /// What was last known of the resource of a request, without a look at the store.
+    /// The last parsed CRD of a request's resource, without reading the store.
     pub(crate) fn known(&self, info: &RequestInfo) -> Option<Arc<Definition>> {
         self.read.last(format!("{FOLDER}{}.{}", info.resource, info.group).as_bytes())
     }
 
-    /// Whether the schemas of a definition were looked at in this generation: that takes time, and is said once.
+    /// The structural check is slow, so it runs once per generation.
     fn is_judged(&self, id: &str, generation: i64) -> bool {
         self.judged.lock().get(id) == Some(&generation)
     }
@@ -147,7 +142,7 @@ impl Definitions {
         judged.insert(id, generation);
     }
 
-    /// What a stored definition says; none if it cannot be read: who asks for the definition itself is told why.
+    /// None for an undecodable CRD; a get of the CRD itself reports the error.
     fn reading(&self, kept: &Kept) -> Option<Arc<Definition>> {
         let read = || {
             kept::open(self.schema, kept, KIND).map(|object| Arc::new(Definition::read(self.schema, &object)))
@@ -156,7 +151,7 @@ impl Definitions {
     }
 }
 
-/// The groups of established definitions: groups by name, versions as clients prefer them.
+/// The groups of established CRDs: groups by name, versions as clients prefer them.
 fn groups(all: &[Arc<Definition>]) -> Vec<Group> {
     let mut found: BTreeMap<&'static str, Vec<Version>> = BTreeMap::new();
     for definition in all.iter().filter(|definition| definition.is_established) {

@@ -1,7 +1,7 @@
-//! Names that users give to groups, versions and kinds, kept for as long as the program runs.
+//! Interns the group, version and kind names of CRDs for the life of the process.
 //!
-//! What the API server serves is named by texts that never go, since nearly all of them are in the program; the few that users
-//! add are kept the same way, each once, however often their definitions come and go.
+//! The catalog uses `&'static str`, since nearly all its names are compiled in. The few that CRDs add are leaked, each once,
+//! however often the CRD is created and deleted.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,28 +11,26 @@ use parking_lot::Mutex;
 
 use crate::selector::selectable::{self, Field};
 
-/// Things that are kept for ever, by what they say.
+/// Leaked values by key.
 type Known<K, T> = Mutex<Option<HashMap<K, &'static T>>>;
 
-/// What is known under a key, made if it is new.
 fn known<K: Eq + Hash, T: ?Sized>(all: &Known<K, T>, key: K, make: impl FnOnce() -> Box<T>) -> &'static T {
     all.lock().get_or_insert_default().entry(key).or_insert_with(|| Box::leak(make()))
 }
 
-/// The same text for ever.
 pub(crate) fn fixed(text: &str) -> &'static str {
     static TEXTS: Known<Box<str>, str> = Mutex::new(None);
     known(&TEXTS, text.into(), || text.into())
 }
 
-/// The same resource for ever.
+/// Interns a resource.
 pub(super) fn resource(resource: Resource) -> &'static Resource {
     static RESOURCES: Known<([&str; 5], bool), Resource> = Mutex::new(None);
     let Resource { group, version, name, kind, words, namespaced, .. } = resource;
     known(&RESOURCES, ([group, version, name, kind, words], namespaced), || Box::new(resource))
 }
 
-/// A path as a definition writes it, `.spec.replicas`, step by step.
+/// The interned segments of a path such as `.spec.replicas`.
 pub(super) fn steps(path: &str) -> &'static [&'static str] {
     static PATHS: Known<&str, [&str]> = Mutex::new(None);
     let path = fixed(path.strip_prefix('.').unwrap_or(path));

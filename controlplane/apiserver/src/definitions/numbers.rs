@@ -1,10 +1,9 @@
-//! What is counted of custom resources.
+//! Metrics of CRD conversion and validation ratcheting.
 //!
-//! Owns [`Numbers`], the families of conversions and of the comparisons by which unchanged faults are forgiven. Absent on
-//! purpose: `apiextensions_openapi_v2_regeneration_count` and its like of version 3, which upstream never counts up.
+//! Absent on purpose: `apiextensions_openapi_v2_regeneration_count` and its v3 counterpart, which upstream never increments.
 //!
 //! # Invariants
-//! - Labels are names and versions of definitions, and fixed words.
+//! - Labels are names and versions of CRDs, and fixed words.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/conversion/metrics.go`, `pkg/apiserver/validation/metrics.go`.
 
@@ -16,10 +15,10 @@ use keelson_metrics::{Counter, Histogram, Labeled, Registry};
 
 use super::convert::Failure;
 
-/// Upstream's buckets for the answers of webhooks, in seconds.
+/// Upstream's buckets for webhook latency, in seconds.
 const SECONDS: [f64; 15] =
     [0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 45.0, 60.0];
-/// The same for comparisons: each is four times the one before.
+/// The same for ratcheting: each is four times the one before.
 const COMPARED_SECONDS: [f64; 10] =
     [0.00001, 0.00004, 0.00016, 0.00064, 0.00256, 0.01024, 0.04096, 0.16384, 0.65536, 2.62144];
 
@@ -27,11 +26,10 @@ pub(crate) struct Numbers {
     asked: Arc<Labeled<Counter>>,
     answered: Arc<Labeled<Histogram>>,
     turned: Arc<Labeled<Histogram>>,
-    /// Time for the comparison of an object with the one that it follows.
+    /// Time spent comparing an object with its old state.
     pub(super) compared: Arc<Histogram>,
 }
 
-/// A conversion: of which definition, and between which versions.
 pub(super) struct Turn<'a> {
     pub(super) definition: &'a str,
     pub(super) from: &'a str,
@@ -44,30 +42,30 @@ impl Numbers {
         Numbers {
             asked: registry.counters(
                 "apiserver_conversion_webhook_request_total",
-                "Questions to conversion webhooks, by what became of them.",
+                "Conversion webhook requests, by result and failure type.",
                 outcome,
             ),
             answered: registry.histograms(
                 "apiserver_conversion_webhook_duration_seconds",
-                "Time that conversion webhooks took, by what became of the question.",
+                "Conversion webhook latency in seconds, by result and failure type.",
                 outcome,
                 Box::from(SECONDS),
             ),
             turned: registry.histograms(
                 "apiserver_crd_conversion_webhook_duration_seconds",
-                "Time that conversions by webhooks took, by definition and versions.",
+                "Webhook conversion latency in seconds, by CRD and versions.",
                 &["crd_name", "from_version", "succeeded", "to_version"],
                 doubling(0.001, 15),
             ),
             compared: registry.histogram(
                 "apiextensions_apiserver_validation_ratcheting_seconds",
-                "Time for comparisons of new custom objects with old ones, which forgive what was wrong before.",
+                "Seconds spent comparing old and new custom resources for validation ratcheting.",
                 Box::from(COMPARED_SECONDS),
             ),
         }
     }
 
-    /// Counts a question to a webhook.
+    /// Records one webhook call.
     pub(super) fn converted(&self, turn: &Turn<'_>, failure: Option<Failure>, time: Duration) {
         let outcome = match failure {
             None => ["", "success"],

@@ -1,9 +1,9 @@
-//! The store as one version of a custom resource shows its objects.
+//! A store that converts custom resources to and from one version, so that the handlers need not know about versions.
 //!
 //! # Invariants
-//! - Above it every object is of the version of the request, has its defaults and nothing that its schema does not know.
-//! - Below it every object is of the version that the definition keeps.
-//! - Other keys pass through untouched. So what is done with objects need not know of versions.
+//! - Above it every object is in the request's version, defaulted and pruned.
+//! - Below it every object is in the CRD's storage version.
+//! - Other keys pass through untouched.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_handler.go` (`crdConversionRESTOptionsGetter`).
 
@@ -31,10 +31,10 @@ use crate::store::{
 #[derive(Clone)]
 pub(super) struct Shown {
     custom: Arc<Custom>,
-    /// What the keys of the objects begin with.
+    /// The key prefix of the custom resources.
     prefix: Arc<str>,
     inner: Arc<dyn Store>,
-    /// Which values are shown as they are.
+    /// Values that need no conversion.
     marks: Arc<Marks>,
     turner: Turner,
 }
@@ -50,7 +50,7 @@ impl Shown {
         key.starts_with(self.prefix.as_bytes())
     }
 
-    /// Values as this version shows them. One that cannot be read stays as it is: whoever reads it tells of it.
+    /// Converts values to this version. An undecodable one is left unchanged, for the caller to report.
     async fn shown(&self, mut all: Vec<Kept>) -> Result<Vec<Kept>, StoreError> {
         let Kind { version, .. } = self.custom.kind;
         let api_version = self.custom.kind.api_version();
@@ -86,20 +86,20 @@ impl Shown {
         Ok(self.shown(kept.into_iter().collect()).await?.pop())
     }
 
-    /// A revision of a key, for one revision of the definition and one of its versions.
+    /// A revision of a key, for one revision of the CRD and one of its versions.
     fn mark(&self, kept: &Kept) -> Kept {
         let (id, version) = (self.custom.shared.id.as_bytes(), self.custom.kind.version.as_bytes());
         let key = [&kept.key[..], b"\0", id, b"\0", version].concat().into();
         Kept { key, value: Bytes::new(), revision: kept.revision }
     }
 
-    /// A value as it is kept.
+    /// Converts a value to the storage version.
     async fn sealed(&self, value: &Bytes) -> Result<Bytes, StoreError> {
         let storage = self.custom.shared.storage;
         if storage == self.custom.kind { Ok(value.clone()) } else { self.moved(value, storage).await }
     }
 
-    /// A value in a version of the definition, in which it may be already.
+    /// A value in a version of the CRD, in which it may be already.
     async fn moved(&self, value: &Bytes, kind: Kind) -> Result<Bytes, StoreError> {
         let (mut object, api_version) =
             (self.custom.opened(value).map_err(StoreError::Failed)?, kind.api_version());
@@ -113,7 +113,7 @@ impl Shown {
         Ok(self.custom.closed(object, kind.version))
     }
 
-    /// All objects of a range that cannot be shown, in the place of the first ones.
+    /// An error that lists all unconvertible objects of a range, not only the `first` ones.
     async fn unreadable(&self, range: Range, first: Vec<Unreadable>) -> StoreError {
         let mut found = Vec::new();
         let Ok(Found { found: mut pages, .. }) = self.inner.scan(range).await else {
@@ -140,7 +140,7 @@ impl Shown {
         Ok(Read { last, kept, left: found.left, revision, ..Read::default() })
     }
 
-    /// Completes once the definition says something else, or is gone.
+    /// Completes when the CRD's spec or accepted names change, or it is deleted.
     async fn redefined(self, after: u64) {
         let shared = &self.custom.shared;
         let key = format!("{FOLDER}{}.{}", shared.names.plural, shared.group);
@@ -152,7 +152,7 @@ impl Shown {
                 Ok(Told::Reached(_)) => true,
                 Ok(Told::Change(Change { now: Some(now), .. })) => shared.is_said_by(&now),
                 Ok(Told::Change(_)) => false,
-                // Nobody knows; whoever watches goes on with what they know.
+                // The state is unknown; the watch continues with the CRD that it has.
                 Err(_) => return future::pending().await,
             };
             if !is_same {
@@ -222,7 +222,7 @@ impl Store for Shown {
             let store = store.clone();
             async move { store.told(told?).await }
         });
-        // Who watches begins anew under another definition, and learns that there is none.
+        // Ending the watch makes the client restart under the new CRD, or learn of its deletion.
         let changed = self.clone().redefined(after);
         Ok(Watch { changes: until_error(shown.take_until(Box::pin(changed))), ask })
     }
@@ -235,8 +235,8 @@ impl Store for Shown {
         self.inner.reached(revision).await
     }
 
-    /// An object that is kept in an older version, or without what its schema demands today, is worth a revision: so objects are
-    /// moved to a new version.
+    /// An object in an older version, or not in line with the current schema, is rewritten even by a no-op update: storage
+    /// migration relies on that.
     async fn is_dated(&self, key: &str) -> Result<bool, StoreError> {
         let Some(kept) = self.inner.get(key).await?.found else { return Ok(false) };
         let Ok(object) = self.custom.opened(&kept.value) else { return Ok(true) };
@@ -249,10 +249,7 @@ impl Store for Shown {
 }
 
 impl Custom {
-    /// The object of a value, complete in the version in which it was written.
-    ///
-    /// # Errors
-    /// It is none.
+    /// Decodes, prunes and defaults a value in the version in which it was written.
     fn opened(&self, value: &Bytes) -> Result<Object, String> {
         let shared = &self.shared;
         let decoded = codec::decode(shared.schema, Format::Json, value, None, false);
@@ -272,7 +269,7 @@ impl Custom {
         Ok(object)
     }
 
-    /// An object with metadata that would not be taken today, without these.
+    /// Decodes an object without the metadata fields that would be rejected today.
     fn repaired(&self, value: &Bytes) -> Option<Object> {
         let schema = self.shared.schema;
         let mut object = json::decode_untyped(value, false).ok()?.object;
@@ -290,7 +287,7 @@ impl Custom {
         Some(json::decode(schema, id, &text, false).ok()?.object)
     }
 
-    /// The value of an object in a version of its definition.
+    /// The value of an object in a version of its CRD.
     fn closed(&self, mut object: Object, version: &'static str) -> Bytes {
         let shared = &self.shared;
         let kind = Kind { version, ..self.kind };

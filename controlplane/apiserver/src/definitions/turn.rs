@@ -1,8 +1,8 @@
-//! Custom objects in other versions, by whoever knows them.
+//! Conversion of custom resources between versions.
 //!
 //! # Invariants
-//! - A webhook is asked about many objects at once, and about each alone only where it did not turn all of them.
-//! - Every question is counted.
+//! - A webhook gets objects in a batch, and one by one only if the batch failed.
+//! - Every call is counted in the metrics.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/conversion/converter.go`.
 
@@ -33,12 +33,12 @@ impl Turner {
         Turner { custom: Arc::clone(custom), caller: server.caller(), numbers }
     }
 
-    /// Whether only a webhook knows how an object looks in a version (`example.com/v1`).
+    /// Whether converting an object to a version (`example.com/v1`) takes the webhook.
     pub(crate) fn must_ask(&self, object: &Object, api_version: &str) -> bool {
         self.custom.shared.conversion.is_some() && object.api_version() != api_version
     }
 
-    /// Objects in another version, as a webhook has them. All are of one version.
+    /// Converts objects, which must all be of one version.
     pub(crate) async fn turn(
         &self,
         objects: &[Object],
@@ -57,11 +57,11 @@ impl Turner {
         turned
     }
 
-    /// What `kept` holds, in another version. Where a webhook does not turn all objects together, each is asked about by itself, as upstream
-    /// asks about every object: so those at fault are found, and the others harm nobody.
+    /// Converts stored objects. A failed batch is retried object by object, as upstream always converts, so that only the faulty
+    /// objects are reported.
     ///
     /// # Errors
-    /// [`StoreError::Unreadable`] with each object that is not turned.
+    /// A store error that lists each object that could not be converted.
     pub(super) async fn turn_kept(
         &self,
         kept: &[&Kept],
@@ -78,7 +78,7 @@ impl Turner {
             revision: kept.revision,
             why: why.to_owned(),
         };
-        // Who does not answer is not asked again for each of them.
+        // An unreachable webhook is not called again for each object.
         if objects.len() == 1 || failure == Failure::Call {
             let faults = kept.iter().take(UNREADABLE_MAX).map(|kept| fault(kept, &why));
             return Err(StoreError::Unreadable(faults.collect()));

@@ -1,52 +1,36 @@
-//! What can be done with the objects of a resource.
+//! The REST handlers of resources, as methods of [`Call`].
 //!
-//! Owns [`Call`], what all operations know, and which operation a verb is.
+//! | module | content |
+//! |---|---|
+//! | `read` | get; encodings, tables, partial metadata |
+//! | `write` | create, update, patch, delete |
+//! | `list` | list, pagination, the list cache |
+//! | `watch` | watch, bookmarks, shared watches |
+//! | `subresources` | binding, eviction, scale, reviews |
+//! | `authorization` | permissions that depend on an object's content |
 //!
 //! # Invariants
-//! - Each operation takes upstream's steps in upstream's order, since the first thing that is wrong is what the client is told.
+//! - Each handler takes upstream's steps in upstream's order, since the client sees the first error.
+//! - `read`, `write`, `list` and `watch` name no kind: they ask its [`Strategy`]. `generic_test.rs` checks that.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers`, `registry/generic/registry`.
 
-mod binding;
-mod body;
-mod budget;
-mod commit;
-mod conditions;
-mod create;
-mod defined;
-mod delete;
-mod devices;
-mod events;
-mod eviction;
-mod form;
+mod authorization;
+mod custom_resources;
+mod fence;
 mod list;
-mod owners;
-mod pages;
-mod part;
-mod partial;
-mod parting;
-mod parts;
-mod patch;
 mod read;
-mod repeated;
-mod review;
-mod scale;
-mod table;
-mod timer;
-mod together;
-mod unreadable;
-mod update;
-mod valid;
-mod versions;
+mod subresources;
 mod watch;
+mod write;
 
-pub use commit::Fence;
-pub(crate) use defined::{is_routed as is_custom_routed, remove_all};
-pub(crate) use form::Form;
-pub(crate) use owners::own_status;
-pub(crate) use patch::is_patch;
-pub(crate) use repeated::LongList;
-pub(crate) use together::Wishes;
+pub(crate) use custom_resources::{check_custom_route, remove_all};
+pub use fence::Fence;
+pub(crate) use list::LongList;
+pub(crate) use read::encoding::Form;
+pub(crate) use watch::Wishes;
+pub(crate) use write::managed_fields::own_status;
+pub(crate) use write::patch::is_patch;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -55,7 +39,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{self, Either};
 use http::{Request, StatusCode};
-use keelson_kinds::strategy::{Part, Strategy};
+use keelson_kinds::strategy::{Part, Strategy, internal_types};
 use keelson_schema::codec::Format;
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema};
@@ -63,7 +47,6 @@ use keelson_schema::{Object, Schema};
 use crate::Refusal;
 use crate::access::Identity;
 use crate::access::authorize::{Given, check_given};
-use crate::access::review::is_question;
 use crate::admission::{Attempt, Operation, Rounds};
 use crate::answer::{self, Answer, Wanted};
 use crate::audit::Trail;
@@ -72,22 +55,17 @@ use crate::request::media::{Choice, Shape};
 use crate::request::{Query, RequestInfo};
 use crate::server::Server;
 use crate::store::{Store, StoreError};
+use read::partial_metadata;
+use subresources::Handler;
 
-/// How long a read waits for a revision that is not here yet, as upstream's.
+/// How long a read waits for this server to reach a revision, as upstream.
 const CATCH_UP: Duration = Duration::from_secs(3);
 
-/// How long an Event is kept, as upstream does unless it is told otherwise.
-const EVENT_SECONDS: u64 = 3600;
-
-/// How often a write begins again because others were faster. Each time one of them was done, so nobody stands still; who
-/// has lost so often had better tell the client.
+/// Maximum number of retries after conflicts. Each conflict means that another write succeeded, so the system makes progress;
+/// after this many the client gets the conflict.
 const ROUNDS_MAX: usize = 1000;
 
-/// Answers a request for a resource that is served, or for something below its objects. `versions` are those in which its objects
-/// can be asked for.
-///
-/// # Errors
-/// What upstream refuses, and what is not served yet.
+/// Handles a request for a served resource or subresource. `versions` are the served versions of its group or CRD.
 pub(crate) async fn answer(
     server: &Server,
     versions: &[Version],
@@ -99,26 +77,19 @@ pub(crate) async fn answer(
     let shown = served.custom.as_ref().map(|custom| custom.store(server));
     let store = shown.as_ref().unwrap_or(&server.store);
     let version = versions.iter().find(|version| version.name == info.version);
-    let find = |name: &str| version?.find(name);
     let places = Places { server, store, versions };
-    let call = |whole: Option<_>, part| Call::new(places, served, whole?, part, info, query, request);
-    let below = info.subresource.as_str();
-    let found = match (info.resource.as_str(), below) {
-        ("bindings", "") | ("pods", "binding" | "eviction") => call(find("pods"), Part::Main),
-        // They are about accounts, mostly; none is kept.
-        _ if is_question(served) => call(server.catalog.find("", "v1", "serviceaccounts"), Part::Main),
-        _ => Part::of(below).and_then(|part| call(find(&info.resource), part)),
-    };
-    match (found, below) {
-        (Some(call), "eviction") => call.evict().await,
-        (Some(call), _) if served.kind.kind == "Binding" && served.custom.is_none() => call.bind().await,
-        (Some(call), _) if is_question(served) => call.review().await,
-        (Some(call), _) => call.answer().await,
-        (None, _) => Err(Refusal::unavailable(format!("{} is not served yet", served.resource.name))),
+    let call = subresources::target(&server.catalog, version, served, info)
+        .and_then(|(whole, part)| Call::new(places, served, whole, part, info, query, request))
+        .ok_or_else(|| Refusal::unavailable(format!("{} is not served yet", served.resource.name)))?;
+    match call.handler() {
+        Handler::Generic => call.answer().await,
+        Handler::Eviction => call.evict().await,
+        Handler::Binding => call.bind().await,
+        Handler::Review => call.review().await,
     }
 }
 
-/// Where objects are.
+/// The server, store and versions that serve a resource.
 #[derive(Clone, Copy)]
 struct Places<'a> {
     server: &'a Server,
@@ -134,11 +105,11 @@ struct Call<'a> {
     store: &'a Arc<dyn Store>,
     /// The versions of the resource.
     versions: &'a [Version],
-    /// The schema, with the kinds of the group if users have defined them.
+    /// The schema, including the group's custom kinds.
     schema: Schema,
-    /// What is sent and answered: the resource, or what stands below it.
+    /// The resource or subresource of the request and response bodies.
     served: &'a Served,
-    /// The resource whose objects are kept.
+    /// The stored resource; the same as `served` unless that is a subresource or virtual.
     whole: &'a Served,
     part: Part,
     strategy: &'static Strategy,
@@ -151,7 +122,7 @@ struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// A call, if the resource is one that is kept and that the schema knows.
+    /// None unless the resource is stored and the schema has its type.
     fn new(
         places: Places<'a>,
         served: &'a Served,
@@ -164,7 +135,7 @@ impl<'a> Call<'a> {
         let Places { server, store, versions } = places;
         let (mut stored, id, strategy) = (whole.stored?, served.id?, server.catalog.strategy(whole));
         if whole.custom.is_some() {
-            // Its store shows and takes the version of the request.
+            // The store of a custom resource converts to and from the version of the request.
             stored.kind = whole.kind;
         }
         let schema = whole.schema(server.catalog.schema());
@@ -185,7 +156,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Does what is asked.
+    /// Runs the handler of the verb.
     async fn answer(&self) -> Result<Answer, Refusal> {
         match self.info.verb.as_str() {
             "get" => self.get().await,
@@ -209,18 +180,18 @@ impl<'a> Call<'a> {
         Wanted::of_objects(self.request.headers(), self.query, choice, is_text)
     }
 
-    /// Who asks.
+    /// The caller's identity, from the request's extensions.
     fn who(&self) -> Result<&'a Identity, Refusal> {
         let who = self.request.extensions().get();
         who.ok_or_else(|| Refusal::bad_request("no user present on request"))
     }
 
-    /// What is written down of the request, if anything is.
+    /// None if the request is not audited.
     fn trail(&self) -> Option<&'a Trail> {
         self.request.extensions().get()
     }
 
-    /// The namespace of the objects; empty for a kind without, whatever the path says.
+    /// The request's namespace; empty for a cluster-scoped kind, whatever the path says.
     fn namespace(&self) -> &str {
         if self.served.resource.namespaced { &self.info.namespace } else { "" }
     }
@@ -229,13 +200,13 @@ impl<'a> Call<'a> {
         self.stored.key(self.namespace(), name)
     }
 
-    /// One object in the form and shape that is wanted.
+    /// One object in the negotiated format.
     fn object_answer(&self, wanted: &Wanted, code: StatusCode, object: &Object) -> Answer {
         let schema = self.schema;
         match wanted.shape() {
             None => answer::object(schema, wanted, code, self.id, object),
             Some(Shape::PartialObjectMetadata) => {
-                let (id, partial) = partial::object(schema, wanted, object);
+                let (id, partial) = partial_metadata::object(schema, wanted, object);
                 answer::object(schema, wanted, code, id, &partial)
             }
             Some(Shape::Table) => match self.tables(wanted) {
@@ -253,30 +224,23 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The type of an object as upstream's program names it, which some refusals tell.
+    /// The name of upstream's internal Go type, which some errors contain.
     fn type_name(&self) -> String {
         let Kind { group, kind, .. } = self.served.kind;
-        let package = match group.split('.').next().unwrap_or_default() {
-            // Events of both groups are the same.
-            "" | "events" => "core",
-            package => package,
-        };
-        format!("{package}.{kind}")
+        internal_types::name(group, kind)
     }
 
-    /// An answer, be it a refusal, with what its client may want to know.
+    /// The response for a result, success or error, with warning headers.
     fn told(&self, answer: Result<Answer, Refusal>, warnings: &[String]) -> Answer {
         answer::with_warnings(answer.unwrap_or_else(|refusal| self.refused(&refusal)), warnings)
     }
 
-    /// A refusal that comes after the work is done.
     fn refused(&self, refusal: &Refusal) -> Answer {
         let wanted = Wanted::new(self.request.headers(), self.query, Choice::Plain);
         let wanted = wanted.unwrap_or_else(|_| Wanted::fallback());
         answer::refusal(self.schema, &wanted, refusal)
     }
 
-    /// What admission sees of this call.
     fn attempt(&self, operation: Operation, dry_run: bool) -> Result<Attempt<'a>, Refusal> {
         let Call { server, versions, served, info, query, request, .. } = *self;
         let who = self.who()?;
@@ -296,18 +260,17 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Others were faster each time.
     fn overtaken(&self) -> Refusal {
-        Refusal::conflict(self.served.qualified(), &self.info.name, update::MODIFIED)
+        Refusal::conflict(self.served.qualified(), &self.info.name, write::update::MODIFIED)
     }
 
-    /// Nobody gives rights they do not have: checks an object before it is written in the place of `old`.
+    /// RBAC escalation prevention: the caller must hold the permissions that the object grants.
     async fn check_rights(&self, object: &Object, old: Option<&Object>) -> Result<(), Refusal> {
         let given = Given { resource: self.served.qualified(), object, old };
         check_given(self.server, self.who()?, self.info, given).await
     }
 
-    /// An invalid option, named by its kind.
+    /// An Invalid error for options of this kind, if there are field errors.
     fn checked_options(kind: &str, faults: &[crate::field::FieldError]) -> Result<(), Refusal> {
         let kind = crate::refusal::Qualified { group: "meta.k8s.io", name: kind };
         if faults.is_empty() { Ok(()) } else { Err(Refusal::invalid(kind, "", faults)) }
@@ -315,7 +278,7 @@ impl<'a> Call<'a> {
 }
 
 impl Call<'_> {
-    /// What a read gives. Where this server is behind what the client has seen elsewhere, it is given some time to catch up.
+    /// Runs a read. If the client has seen a newer revision on another server, waits up to `CATCH_UP_TIMEOUT` for it.
     async fn caught_up<T, F>(&self, read: impl Fn() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -334,7 +297,7 @@ impl Call<'_> {
     }
 }
 
-/// What the store could not do, as a client is told.
+/// The API error for a store error.
 pub(crate) fn from_store(error: &StoreError) -> Refusal {
     match error {
         StoreError::Compacted { .. } => {
@@ -351,7 +314,10 @@ pub(crate) fn from_store(error: &StoreError) -> Refusal {
     }
 }
 
-/// The form of the body.
+/// The format of the body, from `Content-Type`.
 fn body_format(request: &Request<Bytes>) -> Result<Format, Refusal> {
     crate::request::media::sent(answer::word(request.headers(), http::header::CONTENT_TYPE.as_str()))
 }
+
+#[cfg(test)]
+mod generic_test;

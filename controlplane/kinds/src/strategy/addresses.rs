@@ -1,6 +1,6 @@
-//! What a client leaves out of a service that has addresses and ports already.
+//! Keeps a Service's `clusterIP` and `clusterIPs` consistent, and preserves allocated values that an update omits.
 //!
-//! Owns the fields that say one thing twice, and what an update keeps of what was given.
+//! Runs before the missing values are allocated.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/storage` (`normalizeClusterIPs`, `patchAllocatedValues`).
 
@@ -15,7 +15,7 @@ use crate::tree::{is_empty, items, put, text};
 const ONE: [&str; 2] = ["spec", "clusterIP"];
 const ALL: [&str; 2] = ["spec", "clusterIPs"];
 
-/// Completes a service that is new or follows `old`.
+/// Normalizes a new service, or an update of `old`.
 pub fn complete(service: &mut Object, old: Option<&Object>) {
     match old {
         None => create(service),
@@ -23,9 +23,9 @@ pub fn complete(service: &mut Object, old: Option<&Object>) {
     }
 }
 
-/// Says of a stored service what older servers did not write, and not what they wrote for nothing.
+/// Adds the fields that older servers did not store, and drops one that they stored needlessly.
 ///
-/// A headless service from before there were two families is taken for one of IPv4, whose clusters those were.
+/// A headless service from before dual-stack counts as IPv4, as those clusters were.
 pub fn read(service: &mut Object) {
     if !wants_address(service) {
         put(service.child("spec"), "internalTrafficPolicy", None);
@@ -53,7 +53,7 @@ pub fn read(service: &mut Object) {
     }
 }
 
-/// A client may say one address where there can be two.
+/// A client may set `clusterIP` alone.
 fn create(service: &mut Object) {
     if is_empty(service.at(&ALL)) {
         follow_the_one(service);
@@ -67,7 +67,7 @@ fn follow_the_one(service: &mut Object) {
     }
 }
 
-/// What a client does not say stays; of the one address and the list, the one that changed counts.
+/// Omitted values are preserved; of `clusterIP` and `clusterIPs`, the one that changed wins.
 fn update(service: &mut Object, old: &Object) {
     if wants_address(old) && wants_address(service) {
         keep_if_empty(service, old, "clusterIP");
@@ -95,7 +95,7 @@ fn keep_if_empty(service: &mut Object, old: &Object, name: &'static str) {
     }
 }
 
-/// Ports keep those of the nodes by their names, unless another port has them now.
+/// Preserves node ports by port name, unless another port now has the number.
 fn keep_ports(service: &mut Object, old: &Object) {
     let given = |service: &Object| -> BTreeMap<String, i64> {
         let ports = service.object("spec").map(|spec| spec.list("ports")).unwrap_or_default();

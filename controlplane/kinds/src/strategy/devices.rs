@@ -1,4 +1,4 @@
-//! Devices that a claim gives back.
+//! The status strategy of ResourceClaims.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/resource/resourceclaim/strategy.go` (`dropDeallocatedStatusDevices`).
 
@@ -6,7 +6,7 @@ use keelson_schema::{Object, Value};
 
 use crate::tree::below;
 
-/// Drops what drivers said of devices that the claim had, and has no more.
+/// Drops the `status.devices` entries of devices that are no longer allocated.
 pub(super) fn forget(object: &mut Object, old: &Object) {
     let (held, kept) = (allocated(old), allocated(object));
     let Some(status) = below(object, &["status"]) else { return };
@@ -21,7 +21,7 @@ pub(super) fn forget(object: &mut Object, old: &Object) {
     }
 }
 
-/// What makes out a device, or a share of one.
+/// The identity of a device, or of a share of one.
 fn of(device: &Object) -> [String; 4] {
     ["driver", "pool", "device", "shareID"].map(|name| device.str(name).unwrap_or_default().to_owned())
 }

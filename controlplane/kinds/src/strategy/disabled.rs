@@ -1,7 +1,7 @@
-//! Fields of features that are off.
+//! Drops the fields of disabled feature gates.
 //!
 //! # Invariants
-//! - What an object uses already stays usable, so that a server with fewer features takes nothing away.
+//! - A feature that the old object uses stays usable, so that a server with fewer features loses no data.
 //!
 //! Source: k8s.io/kubernetes `pkg/api/pod/util.go`.
 
@@ -19,7 +19,7 @@ const TEXT: &str = include_str!("disabled.txt");
 #[derive(Clone, Copy, Debug)]
 struct Disabled {
     feature: u64,
-    /// The struct that goes with its last field; none if that is the type of the rule.
+    /// The struct that is removed with its last field; none if the field is directly in the rule's type.
     within: Option<&'static str>,
     field: &'static str,
 }
@@ -72,7 +72,7 @@ fn used(ways: &Ways<Disabled>, id: TypeId, object: &mut Object) -> u64 {
     used
 }
 
-/// The ways of the newest minor: older ones lack most of the fields, and had the features off too.
+/// The field paths of the newest minor: older ones lack most of the fields, and had the features off too.
 fn read() -> Ways<Disabled> {
     let schema = Schema::current();
     let table = schema.table();

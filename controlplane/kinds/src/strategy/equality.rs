@@ -1,10 +1,8 @@
-//! Whether two fields of objects are equal to upstream, which decides what counts as a change.
-//!
-//! Owns [`Equality`], which knows the types, and [`same`], which does not.
+//! Upstream's semantic equality, which decides whether a field has changed.
 //!
 //! # Invariants
-//! - A struct behind a pointer is something even if it is empty, a struct in its place is not.
-//! - Quantities are numbers.
+//! - An empty struct behind a pointer differs from a missing one; an empty struct by value does not.
+//! - Quantities are compared as numbers.
 //!
 //! Source: k8s.io/apimachinery `api/equality`, `third_party/forked/golang/reflect`.
 
@@ -17,11 +15,11 @@ use keelson_schema::{Object, Schema, Value};
 use crate::tree::is_empty;
 use crate::validate::amount::Amount;
 
-/// How fields are compared.
+/// A comparison that uses the schema's types.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Equality {
     pub(super) schema: Schema,
-    /// An empty list or map is not as good as none, as in Go's `reflect.DeepEqual`.
+    /// An empty list or map differs from a missing one, as in Go's `reflect.DeepEqual`.
     pub(super) is_exact: bool,
 }
 
@@ -47,7 +45,7 @@ impl Equality {
         let members = self.schema.members(id).filter(|(field, _)| !apart.contains(&field.name));
         let equal = |name| (one.get(name), other.get(name));
         members.map(|(field, _)| (field.shape, equal(field.name))).all(|(shape, (one, other))| {
-            // What is neither here nor there needs no look.
+            // A field that both lack needs no comparison.
             (one.is_none() && other.is_none()) || self.values(shape, one, other)
         }) && self.others(id, apart, one, other)
     }
@@ -110,7 +108,7 @@ fn entries(value: Option<&Value>) -> &Object {
     value.and_then(Value::as_object).unwrap_or(&NONE)
 }
 
-/// What a field holds in Go that is not there.
+/// Go's zero value.
 fn zero(shape: Shape) -> Value {
     match shape {
         Shape::Bool => Value::Bool(false),
@@ -123,7 +121,7 @@ fn zero(shape: Shape) -> Value {
     }
 }
 
-/// Whether two values mean the same: nothing is as good as an empty list or map, and the order of fields is none.
+/// Equality without the schema: a missing value equals an empty list or map, and field order is ignored.
 pub fn same(one: Option<&Value>, other: Option<&Value>) -> bool {
     let is_bare = |value: Option<&Value>| match value {
         None | Some(Value::Null) => true,

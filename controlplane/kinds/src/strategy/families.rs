@@ -1,8 +1,8 @@
-//! Of which families the addresses of a service are.
+//! A Service's `ipFamilies` and `ipFamilyPolicy`, decided before its cluster IPs are allocated.
 //!
 //! # Invariants
 //! - Pure.
-//! - A service changes between one family and two only where its author says so, whatever became of the cluster since.
+//! - A service changes between single-stack and dual-stack only on request, even if the cluster's families have changed.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/storage/alloc.go` (`initIPFamilyFields`).
 
@@ -33,7 +33,7 @@ fn set_texts(service: &mut Object, field: &'static str, texts: &[String]) {
     service.child("spec").set(Text::fixed(field), Value::List(list));
 }
 
-/// The address of a text, as services have taken them since their beginning.
+/// Parses an IP address as leniently as services always have.
 pub fn address(text: &str) -> Option<IpAddr> {
     validate::lenient_address(text).map(|address| address.to_canonical())
 }
@@ -47,7 +47,7 @@ fn other(family: &str) -> &'static str {
     if family == "IPv4" { "IPv6" } else { "IPv4" }
 }
 
-/// Whether a service that takes two families where it can get them stays as it is.
+/// Whether an update leaves a `PreferDualStack` service's type, IPs and families unchanged.
 pub fn stays(service: &Object, old: &Object) -> bool {
     let same = |field| texts(service, field) == texts(old, field);
     let prefers = |service| policy(service) == "PreferDualStack";
@@ -59,10 +59,10 @@ pub fn stays(service: &Object, old: &Object) -> bool {
         && same("ipFamilies")
 }
 
-/// Says of which families the addresses are, where the author does not; `cluster`: the families it has, the usual one first.
+/// Defaults the policy and the families. `cluster` has the cluster's families, the primary one first.
 ///
 /// # Errors
-/// The fields contradict each other, or want what the cluster does not have.
+/// The fields contradict each other, or need a family that the cluster lacks.
 pub fn settle(service: &mut Object, old: Option<&Object>, cluster: &[&str]) -> Result<(), Vec<FieldError>> {
     if !wants_address(service) || old.is_some_and(|old| stays(service, old)) {
         return Ok(());
@@ -104,7 +104,7 @@ fn refuse(faults: Vec<FieldError>) -> Result<(), Vec<FieldError>> {
     if faults.is_empty() { Ok(()) } else { Err(faults) }
 }
 
-/// Who wants a single family from now on gives back the second one; who only leaves it out has to say that.
+/// A change to `SingleStack` releases the secondary family; merely omitting it is an error.
 fn release(service: &mut Object, old: &Object) -> Vec<FieldError> {
     let mut faults = Vec::new();
     for (field, what) in [("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")] {
@@ -128,7 +128,7 @@ fn infer(service: &Object, cluster: &[&str], faults: &mut Vec<FieldError>) -> Ve
     let addresses = texts(service, "clusterIPs");
     let given = addresses.iter().enumerate().take_while(|(_, address)| **address != "None");
     for (at, address) in given.skip(families.len()) {
-        // What is no address was refused before.
+        // Malformed addresses were rejected earlier.
         let Some(family) = self::address(address).map(family_of) else { continue };
         if cluster.contains(&family) {
             families.push(family.to_owned());
@@ -141,7 +141,7 @@ fn infer(service: &Object, cluster: &[&str], faults: &mut Vec<FieldError>) -> Ve
     families
 }
 
-/// What the cluster does not have.
+/// Errors for families that the cluster lacks.
 fn missing(policy: &str, families: &[String], cluster: &[&str]) -> Vec<FieldError> {
     let mut faults = Vec::new();
     if policy == REQUIRED && cluster.len() < 2 {

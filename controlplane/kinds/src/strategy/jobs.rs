@@ -1,4 +1,4 @@
-//! How jobs know their pods.
+//! The strategy of Jobs.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/batch/job/strategy.go` (`generateSelector`).
 
@@ -7,7 +7,11 @@ use keelson_schema::{Object, Text, Value};
 use super::World;
 use crate::tree::text;
 
-/// A job finds its pods by its own uid, unless its author sees to the selector.
+/// Source: k8s.io/kubernetes `pkg/registry/batch/job/storage/storage.go`.
+pub(super) const ORPHAN_WARNING: &str = "child pods are preserved by default when jobs are deleted; set \
+    propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning";
+
+/// Selects the job's pods by its UID, unless `manualSelector` is set.
 pub(super) fn select(object: &mut Object, world: World<'_>) {
     if object.at(&["spec", "manualSelector"]).and_then(Value::as_bool) == Some(true) {
         return;

@@ -1,18 +1,20 @@
-//! Strategies: what creation and update of an object set, keep and drop.
+//! Strategies: the behaviour of a kind on create, update, delete and read.
 //!
-//! Owns [`Strategy`], a row of `kinds.txt` per kind with code for what no row can say.
+//! A [`Strategy`] is a row of `kinds.txt`, with hooks in code for anything that a row cannot express.
 //!
 //! # Invariants
-//! - What the system says of an object is never taken from a client.
+//! - System-managed fields are never taken from a client.
 //! - A write of the status changes nothing else, and a write of the rest leaves the status.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/*/*/strategy.go`.
 
 pub mod addresses;
+mod deletion;
 mod devices;
 mod disabled;
 mod equality;
 pub mod families;
+pub mod internal_types;
 mod jobs;
 mod parts;
 mod pods;
@@ -26,6 +28,8 @@ use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, Text, Value};
 
 use crate::tree::put;
+use crate::validate::metadata::{NameForm, segment_name, subdomain_name};
+pub use deletion::{GracePeriod, Termination};
 use disabled::drop_disabled;
 use equality::Equality;
 pub use equality::same;
@@ -34,63 +38,97 @@ use steps::Steps;
 
 pub use parts::Part;
 
+/// Paths of fields, each as its segments.
+pub type FieldPaths = &'static [&'static [&'static str]];
+
 const TEXT: &str = include_str!("kinds.txt");
 
-/// What a strategy has to know of the world.
+/// The facts about a request that a strategy needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct World<'a> {
-    /// The time as objects have it.
+    /// The time in RFC 3339.
     pub now: &'a str,
-    /// Who asks.
+    /// The caller.
     pub user: User<'a>,
-    /// Whether the author gave the object no labels, so that a job has those of its template.
+    /// Whether the object was sent without labels, so that a job shares those of its template.
     pub is_unlabelled: bool,
 }
 
-/// Who asks, as requests for certificates note it.
+/// The caller, as a CertificateSigningRequest records it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct User<'a> {
-    /// The name.
     pub name: &'a str,
     /// The id, if the user has one.
     pub uid: &'a str,
-    /// Groups.
     pub groups: &'a [String],
-    /// What else is known, by names.
+    /// Extra attributes, by key.
     pub extra: &'a [(String, Vec<String>)],
 }
 
-/// How objects of a kind come to be and change.
+/// The behaviour of a kind in the generic REST handlers.
 #[derive(Debug)]
 pub struct Strategy {
-    /// The status is written by itself.
+    /// The status is written only through its subresource.
     pub has_status: bool,
-    /// An update makes what is not there.
+    /// An update creates a missing object.
     pub puts_create: bool,
-    /// A deletion is answered with the object, not with a Status.
+    /// A deletion responds with the object, not with a Status.
     pub is_returned: bool,
-    /// The versions in which an update must say which resource version it follows; none: all.
+    /// The API versions in which an update needs a resource version; an empty list means all.
     needs_version: Option<Vec<&'static str>>,
-    /// What grows the generation; none: it is not counted.
+    /// The fields whose change bumps the generation; none if the kind has no generation.
     generation: Option<Vec<&'static str>>,
-    /// What grows it is compared to the last detail.
+    /// Those fields are compared exactly, not semantically.
     is_exact: bool,
-    /// It grows also for what is dropped.
+    /// The generation is also bumped for fields that are then dropped.
     counts_dropped: bool,
     /// Whether new objects have a generation.
     begins_counted: bool,
     /// A new object without a name is given one.
     pub is_named: bool,
-    /// A name of which the beginning is given is completed by chance.
+    /// `generateName` gets a random suffix.
     pub invents_names: bool,
-    /// Metadata that a write of the status leaves.
+    /// Metadata that a status update does not change.
     status_keeps: Vec<&'static str>,
-    /// The versions through which a deletion leaves dependents.
+    /// The API versions in which a deletion orphans dependents by default.
     orphans: Vec<&'static str>,
+    /// The OpenAPI documents say that a deletion responds with the object.
+    pub publishes_returned_object: bool,
+    /// A request body may be of any version of the group.
+    pub accepts_any_version: bool,
+    /// An object without labels shares those of its pod template.
+    pub shares_template_labels: bool,
+    /// `spec.selector` is a map of labels, not a label selector.
+    pub has_selector_map: bool,
+    /// Objects define custom resources: their schemas are validated, and their instances are deleted before them.
+    pub defines_resources: bool,
+    /// The garbage collector looks for dependents, so a propagation policy becomes a finalizer.
+    pub has_dependents: bool,
+    /// Upstream's storage checks delete preconditions itself, with another message.
+    pub checks_own_preconditions: bool,
+    /// Upstream serves the kind from its watch cache, whose errors differ from those of its storage.
+    pub has_watch_cache: bool,
+    /// Time from the last write until an object expires.
+    pub ttl_seconds: Option<u64>,
+    /// Permissions that a write needs besides its verb.
+    pub extra_authorization: Option<ExtraAuthorization>,
+    /// The check of names, unless the validation rules of the kind have their own.
+    pub validate_name: NameForm,
     steps: Steps,
 }
 
-/// The metadata that a write of the status leaves where it leaves all.
+/// Permissions that depend on an object's content. The API server checks them, since that takes its authorizer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExtraAuthorization {
+    /// Admin access to devices, and the `binding` and `driver` parts of the status.
+    Claim,
+    /// Admin access to devices in the embedded claim spec.
+    ClaimTemplate,
+    /// `sign` for `spec.signerName`, to answer a certificate request in its status.
+    Signer,
+}
+
+/// The fields of `status-keeps=all`.
 const METADATA: [&str; 4] = ["annotations", "finalizers", "labels", "ownerReferences"];
 
 impl Strategy {
@@ -101,33 +139,63 @@ impl Strategy {
         known.iter().find(|row| row.kind == kind && row.group == group).map(|row| &row.strategy)
     }
 
-    /// The strategy of a kind that an extension defines.
-    pub fn extension(has_status: bool) -> &'static Strategy {
-        static WITH: OnceLock<Strategy> = OnceLock::new();
-        static WITHOUT: OnceLock<Strategy> = OnceLock::new();
-        if has_status {
-            WITH.get_or_init(|| Strategy::read("status generation=* status-keeps=all needs-version"))
-        } else {
-            WITHOUT.get_or_init(|| Strategy::read("generation=*,status needs-version"))
+    /// The strategy of a custom resource.
+    pub fn extension(kind: &str, has_status: bool) -> &'static Strategy {
+        /// Custom kinds with these names share a detail of their errors with the built-in namesake; the first row is for all others.
+        const NAMESAKES: [(&str, &str); 4] = [
+            ("", ""),
+            ("Event", "uncached"),
+            ("Eviction", "any-version"),
+            ("Namespace", "own-preconditions"),
+        ];
+        /// Without and with a status subresource.
+        const WORDS: [&str; 2] =
+            ["generation=*,status needs-version", "status generation=* status-keeps=all needs-version"];
+        static KNOWN: OnceLock<[[Strategy; 2]; NAMESAKES.len()]> = OnceLock::new();
+        let known = KNOWN
+            .get_or_init(|| NAMESAKES.map(|(_, more)| WORDS.map(|words| Strategy::read(&[words, more]))));
+        let row = NAMESAKES.iter().position(|(name, _)| *name == kind).unwrap_or_default();
+        &known[row][usize::from(has_status)]
+    }
+
+    /// Completes an object that was read from storage. A `match` and no row, since it runs for every decoded object.
+    ///
+    /// Source: k8s.io/kubernetes `pkg/registry/core/service/storage` (`defaultOnRead`), `pkg/apis/core/v1/defaults.go`.
+    #[inline]
+    pub fn default_on_read(group: &str, kind: &str, object: &mut Object) {
+        match (group, kind) {
+            ("", "Service") => addresses::read(object),
+            ("", "PersistentVolumeClaim") => steps::default_claim_phase(object),
+            _ => {}
         }
     }
 
-    /// Whether an update through a version must say which resource version it follows.
+    /// Whether an update through an API version needs a resource version.
     pub fn needs_version(&self, version: &str) -> bool {
         self.needs_version.as_ref().is_some_and(|known| known.is_empty() || known.contains(&version))
     }
 
-    /// Whether a deletion through a version leaves what the object owns, if nothing is said of that.
-    pub fn orphans(&self, version: &str) -> bool {
-        self.orphans.contains(&version)
+    /// The fields that a write of `part` does not own in `managedFields` (upstream's `GetResetFields`).
+    pub fn reset_fields(&self, part: Part) -> FieldPaths {
+        match part {
+            // For the subresources of pods upstream means to restrict the fields, and does not.
+            Part::Scale | Part::EphemeralContainers | Part::Resources => &[],
+            Part::Finalizers => &[&["status"]],
+            Part::Approval => &[&["spec"], &["status", "certificate"]],
+            Part::Main => match self.steps.reset_fields {
+                Some(fields) => fields,
+                None if self.has_status => &[&["status"]],
+                None => &[],
+            },
+            Part::Status => match self.steps.status_reset_fields {
+                Some(fields) => fields,
+                None if self.status_keeps == METADATA => &[&["spec"], &["metadata"]],
+                None => &[&["spec"]],
+            },
+        }
     }
 
-    /// Whether a write of the status leaves all metadata.
-    pub fn status_keeps_metadata(&self) -> bool {
-        self.status_keeps == METADATA
-    }
-
-    /// Makes an object of type `id` one that begins. Its name, uid and times are set.
+    /// Prepares a new object of type `id`. Its name, UID and timestamps are already set.
     pub fn create(&self, schema: Schema, id: TypeId, object: &mut Object, world: World<'_>) {
         if self.has_status {
             object.remove("status");
@@ -139,8 +207,7 @@ impl Strategy {
         (self.steps.create)(object, world);
     }
 
-    /// Takes from the old object what this write may not change. The metadata that only the system says are the old
-    /// ones already.
+    /// Restores from the old object the fields that this write may not change. System-managed metadata is already restored.
     pub fn update(
         &self,
         schema: Schema,
@@ -189,7 +256,7 @@ impl Strategy {
         }
     }
 
-    /// Counts a change of what the author wants.
+    /// Bumps the generation if the desired state changed.
     fn count(&self, schema: Schema, id: TypeId, object: &mut Object, old: &Object) {
         let Some(fields) = &self.generation else { return };
         let equality = Equality { schema, is_exact: self.is_exact };
@@ -203,7 +270,7 @@ impl Strategy {
         }
     }
 
-    fn read(words: &'static str) -> Strategy {
+    fn read(words: &[&'static str]) -> Strategy {
         let mut strategy = Strategy {
             has_status: false,
             puts_create: false,
@@ -217,15 +284,29 @@ impl Strategy {
             invents_names: true,
             status_keeps: Vec::new(),
             orphans: Vec::new(),
+            publishes_returned_object: false,
+            accepts_any_version: false,
+            shares_template_labels: false,
+            has_selector_map: false,
+            defines_resources: false,
+            has_dependents: true,
+            checks_own_preconditions: false,
+            has_watch_cache: true,
+            ttl_seconds: None,
+            extra_authorization: None,
+            validate_name: subdomain_name,
             steps: Steps::NONE,
         };
-        for word in words.split_ascii_whitespace() {
+        for word in words.iter().flat_map(|words| words.split_ascii_whitespace()) {
             let (name, value) = word.split_once('=').unwrap_or((word, ""));
             let values = || value.split(',').filter(|value| !value.is_empty()).collect();
             match name {
                 "status" => strategy.has_status = true,
                 "put-creates" => strategy.puts_create = true,
-                "returned" => strategy.is_returned = true,
+                "returned" => {
+                    strategy.is_returned = true;
+                    strategy.publishes_returned_object = value != "unpublished";
+                }
                 "needs-version" => strategy.needs_version = Some(values()),
                 "generation" | "counts" => {
                     strategy.generation = Some(values());
@@ -238,8 +319,27 @@ impl Strategy {
                 "status-keeps" if value == "all" => strategy.status_keeps = METADATA.to_vec(),
                 "status-keeps" => strategy.status_keeps = values(),
                 "orphans" => strategy.orphans = values(),
-                "do" => strategy.steps = steps::named(value).unwrap_or_else(|| panic!("no steps {value}")),
-                _ => panic!("{word} is no word of a strategy"),
+                "any-version" => strategy.accepts_any_version = true,
+                "template-labels" => strategy.shares_template_labels = true,
+                "selector-map" => strategy.has_selector_map = true,
+                "defines-resources" => strategy.defines_resources = true,
+                "no-dependents" => strategy.has_dependents = false,
+                "own-preconditions" => strategy.checks_own_preconditions = true,
+                "uncached" => strategy.has_watch_cache = false,
+                "ttl" => strategy.ttl_seconds = Some(value.parse().expect("a ttl is a number of seconds")),
+                "path-segment-names" => strategy.validate_name = segment_name,
+                "authorize" => {
+                    strategy.extra_authorization = Some(match value {
+                        "claim" => ExtraAuthorization::Claim,
+                        "claim-template" => ExtraAuthorization::ClaimTemplate,
+                        "signer" => ExtraAuthorization::Signer,
+                        _ => panic!("unknown authorization {value}"),
+                    })
+                }
+                "do" => {
+                    strategy.steps = steps::named(value).unwrap_or_else(|| panic!("unknown hooks {value}"))
+                }
+                _ => panic!("unknown word {word} in a strategy"),
             }
         }
         strategy
@@ -261,7 +361,7 @@ fn rows() -> impl Iterator<Item = Row> {
         let words = parts.next().unwrap_or_default();
         groups.split(',').map(move |group| {
             let group = if group == "core" { "" } else { group };
-            Row { group, kind, strategy: Strategy::read(words) }
+            Row { group, kind, strategy: Strategy::read(&[words]) }
         })
     })
 }
@@ -283,7 +383,7 @@ mod tests {
             assert!(found.is_some(), "{} {}", resource.group, resource.kind);
             let status = format!("{}/status", resource.name);
             let has_status = schema.resource(resource.group, resource.version, &status).is_some();
-            // Nodes see to their own status from the start.
+            // A node may be created with its status.
             if resource.kind != "Node" {
                 assert_eq!(found.unwrap().has_status, has_status, "{}", resource.kind);
             }

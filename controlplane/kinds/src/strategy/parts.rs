@@ -1,6 +1,4 @@
-//! The part of an object that a request writes: its status, what another subresource names, or the rest.
-//!
-//! Owns [`Part`], and what a write of the smaller parts leaves as it is.
+//! The strategies of subresources that write a part of their object.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry`, the strategies of subresources.
 
@@ -12,24 +10,24 @@ use crate::tree::{put, text};
 /// Which part of its objects a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// All but what the others write.
+    /// The main resource.
     Main,
     /// The status alone.
     Status,
-    /// Who has to empty a namespace before it goes; and the rest but the status.
+    /// A namespace's `finalize`: its `spec.finalizers`, and everything else but the status.
     Finalizers,
-    /// Whether a request for a certificate is granted.
+    /// A CertificateSigningRequest's `approval`.
     Approval,
-    /// Containers that join a pod for a while.
+    /// A pod's `ephemeralcontainers`.
     EphemeralContainers,
-    /// What the containers of a pod may use.
+    /// A pod's `resize`.
     Resources,
-    /// How many replicas there are to be, seen as a kind of its own.
+    /// The replicas, as a `Scale` object.
     Scale,
 }
 
 impl Part {
-    /// The part that a subresource is, or the object for no subresource; none for what is no part.
+    /// The part that a subresource writes (empty: the main resource); none if it writes no part.
     pub fn of(subresource: &str) -> Option<Part> {
         Some(match subresource {
             "" => Part::Main,
@@ -44,7 +42,7 @@ impl Part {
     }
 }
 
-/// Leaves a request for a certificate as it was, but for its conditions.
+/// Takes only the conditions and metadata of a CertificateSigningRequest.
 pub(super) fn approve(object: &mut Object, old: &Object, world: World<'_>) {
     let said = |object: &Object| object.object("status").map(|status| status.list("conditions").to_vec());
     let mut new = said(object).unwrap_or_default();
@@ -56,7 +54,7 @@ pub(super) fn approve(object: &mut Object, old: &Object, world: World<'_>) {
     *object = kept;
 }
 
-/// Gives conditions that say no times theirs.
+/// Fills in missing timestamps.
 fn date(conditions: &mut [Value], old: &[Value], now: &str) {
     for condition in conditions.iter_mut().filter_map(Value::as_object_mut) {
         if condition.str("lastUpdateTime").is_none() {
@@ -74,12 +72,12 @@ fn date(conditions: &mut [Value], old: &[Value], now: &str) {
     }
 }
 
-/// Leaves a pod as it was, but for containers that join it.
+/// Takes only a pod's ephemeral containers.
 pub(super) fn join(object: &mut Object, old: &Object) {
     keep_pod(object, old, |spec, new| keep(spec, new, "ephemeralContainers"));
 }
 
-/// Leaves a pod as it was, but for what its containers may use.
+/// Takes only a pod's resources and resize policies.
 pub(super) fn resize(object: &mut Object, old: &Object) {
     keep_pod(object, old, |spec, new| {
         // A client that does not know the field leaves it out.
@@ -95,7 +93,8 @@ pub(super) fn resize(object: &mut Object, old: &Object) {
 /// Leaves a pod as it was, but for what `take` takes from the new one.
 fn keep_pod(object: &mut Object, old: &Object, take: impl Fn(&mut Object, &Object)) {
     let mut kept = old.clone();
-    // Names and versions are compared, so they are the client's; who owns which fields was settled by this write.
+    // Identity and resource version are checked later, so they stay the client's; this write has already updated the managed
+    // fields.
     let new = object.object("metadata").cloned().unwrap_or_default();
     for field in ["name", "namespace", "uid", "resourceVersion", "managedFields"] {
         keep(kept.child("metadata"), &new, field);
@@ -104,7 +103,7 @@ fn keep_pod(object: &mut Object, old: &Object, take: impl Fn(&mut Object, &Objec
     *object = kept;
 }
 
-/// Takes what containers may use, if they are the same containers; if not, takes them as they are, for validation to refuse.
+/// Takes the containers' resources if their names are unchanged; otherwise the whole list, for validation to reject.
 fn take_resources(spec: &mut Object, new: &Object, containers: &'static str) {
     let name = |value: &Value| value.as_object().and_then(|it| it.str("name")).map(str::to_owned);
     let (mut kept, sent) = (spec.list(containers).to_vec(), new.list(containers));

@@ -1,6 +1,4 @@
-//! Pods: how they begin, and what a change of them keeps.
-//!
-//! Owns the first status with its quality of service, label keys that become selectors.
+//! The strategy of Pods: initial status, QoS class, `matchLabelKeys`, grace period.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/strategy.go`, `pkg/apis/core/helper/qos`.
 
@@ -8,7 +6,7 @@ use keelson_schema::{Object, Text, Value};
 
 use super::{World, keep, resources};
 use crate::quota::footprint::is_of_pods;
-use crate::tree::{below, is_empty, items};
+use crate::tree::{below, is_empty, items, text};
 
 pub(super) fn create(pod: &mut Object, world: World<'_>) {
     let gated = !is_empty(pod.at(&["spec", "schedulingGates"]));
@@ -73,7 +71,15 @@ pub(super) fn status(pod: &mut Object, old: &Object, _: World<'_>) {
     }
 }
 
-/// The quality of service: by what the pod as a whole asks for, or else by what all its containers do.
+/// The grace period in seconds: 0 for a pod that is unscheduled or has finished (upstream's `CheckGracefulDelete`).
+pub(super) fn grace_period(pod: &Object, requested: Option<i64>) -> i64 {
+    let own = pod.at(&["spec", "terminationGracePeriodSeconds"]).and_then(Value::as_i64);
+    let runs = !text(pod, &["spec", "nodeName"]).is_empty()
+        && !matches!(text(pod, &["status", "phase"]), "Failed" | "Succeeded");
+    if runs { requested.or(own).unwrap_or_default().max(0) } else { 0 }
+}
+
+/// The QoS class, from the pod-level resources, or else from those of all containers.
 pub fn quality(pod: &Object) -> &'static str {
     let Some(spec) = pod.object("spec") else { return "BestEffort" };
     if let Some(resources) = spec.object("resources").filter(|resources| counts(resources)) {
@@ -93,7 +99,7 @@ pub fn quality(pod: &Object) -> &'static str {
     }
 }
 
-/// Whether resources of a whole pod say anything of processors, memory or huge pages.
+/// Whether pod-level resources name CPU, memory or huge pages.
 fn counts(resources: &Object) -> bool {
     ["requests", "limits"]
         .iter()
@@ -118,7 +124,7 @@ fn quality_of(resources: &Object) -> &'static str {
     if qualities[0] == qualities[1] { qualities[0] } else { "Burstable" }
 }
 
-/// Keys of labels whose values are the pod's own become part of the selectors beside them.
+/// Merges `matchLabelKeys` and `mismatchLabelKeys`, with the pod's label values, into the selectors beside them.
 fn select_by_keys(pod: &mut Object) {
     let labels = pod.object("metadata").and_then(|metadata| metadata.object("labels")).cloned();
     let (Some(labels), Some(spec)) = (labels, below(pod, &["spec"])) else { return };

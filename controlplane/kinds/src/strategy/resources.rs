@@ -1,8 +1,8 @@
-//! What a pod as a whole asks for, where it says a part of that and its containers the rest.
+//! Defaults of pod-level resources, from those of the containers.
 //!
 //! # Invariants
-//! - Nothing the author wrote changes.
-//! - A pod that says nothing of itself as a whole stays so.
+//! - Values that are set do not change.
+//! - A pod without pod-level resources gets none.
 //!
 //! Source: k8s.io/kubernetes `pkg/api/pod/util.go` (`DefaultPodLevelResources`).
 
@@ -12,7 +12,6 @@ use crate::quota::Amount;
 use crate::quota::footprint::{is_of_pods, together};
 use crate::validate::resource_names::is_pages;
 
-/// Completes requests and limits of a pod that says some of them.
 pub(super) fn complete(pod: &mut Object) {
     let Some(spec) = pod.object("spec") else { return };
     let Some(resources) = spec.object("resources") else { return };

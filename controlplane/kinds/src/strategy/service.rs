@@ -1,6 +1,4 @@
-//! Fields of a service that its type has no use for.
-//!
-//! Owns [`drop_unneeded`], and what a service needs.
+//! The fields that each type of Service needs, and their removal when the type changes.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/strategy.go`.
 
@@ -11,17 +9,16 @@ use keelson_schema::{Object, Value};
 use super::same;
 use crate::tree::{below, is_empty, items, text};
 
-/// Whether the service has an address in the cluster, be it "None".
+/// Whether the service has a cluster IP, including "None".
 pub fn wants_address(service: &Object) -> bool {
     text(service, &["spec", "type"]) != "ExternalName"
 }
 
-/// Whether nodes have ports for it.
 pub fn wants_node_ports(service: &Object) -> bool {
     matches!(text(service, &["spec", "type"]), "NodePort" | "LoadBalancer")
 }
 
-/// Whether nodes have ports for it that nobody has to name.
+/// Whether missing node ports are allocated automatically.
 pub fn draws_node_ports(service: &Object) -> bool {
     let said = service.at(&["spec", "allocateLoadBalancerNodePorts"]).and_then(Value::as_bool);
     wants_node_ports(service) && (!is_balanced(service) || said != Some(false))
@@ -31,7 +28,6 @@ fn is_balanced(service: &Object) -> bool {
     text(service, &["spec", "type"]) == "LoadBalancer"
 }
 
-/// Whether a balancer asks nodes at a port of its own if they have pods of the service.
 pub fn has_checks(service: &Object) -> bool {
     is_balanced(service) && text(service, &["spec", "externalTrafficPolicy"]) == "Local"
 }
@@ -41,10 +37,10 @@ fn is_reached_from_outside(service: &Object) -> bool {
         || text(service, &["spec", "type"]) == "ClusterIP" && !is_empty(service.at(&["spec", "externalIPs"]))
 }
 
-/// What a service needs, and the fields that go without the need; those of one list go together.
+/// A predicate, and the fields to drop when it stops holding; the fields of one list are dropped together.
 type Need = (fn(&Object) -> bool, &'static [&'static [&'static str]]);
 
-/// Removes what the old type needed, the new one does not, and nobody changed.
+/// Drops unchanged fields that the old type needed and the new one does not.
 pub(super) fn drop_unneeded(service: &mut Object, old: &Object) {
     let needs: [Need; 5] = [
         (wants_address, &[&["clusterIP", "clusterIPs"], &["ipFamilies"], &["ipFamilyPolicy"]]),

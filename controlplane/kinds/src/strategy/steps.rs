@@ -1,28 +1,42 @@
-//! What rows of `kinds.txt` cannot say.
-//!
-//! Owns the code of kinds that need little; pods and services have files of their own.
+//! The hooks that `do=` names in `kinds.txt`. Kinds with more code have files of their own.
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/*/*/strategy.go`.
 
 use keelson_schema::{Object, Text, Value};
 
-use super::{World, devices, jobs, keep, pods, same, service};
+use super::{FieldPaths, GracePeriod, Termination, World, devices, jobs, keep, pods, same, service};
 use crate::tree::{below, is_empty, items, put, text};
 use crate::validate::internal;
 
-/// What happens besides the row of a kind.
+/// The code of a kind's strategy.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Steps {
     pub(super) create: fn(&mut Object, World<'_>),
     pub(super) update: fn(&mut Object, &Object, World<'_>),
     pub(super) status: fn(&mut Object, &Object, World<'_>),
+    /// Reset fields of the main resource, where they do not follow from the row.
+    pub(super) reset_fields: Option<FieldPaths>,
+    /// The same for the status subresource.
+    pub(super) status_reset_fields: Option<FieldPaths>,
+    pub(super) grace_period: Option<GracePeriod>,
+    pub(super) termination: Option<Termination>,
+    pub(super) orphan_warning: Option<&'static str>,
 }
 
 impl Steps {
-    pub(super) const NONE: Steps = Steps { create: |_, _| {}, update: |_, _, _| {}, status: |_, _, _| {} };
+    pub(super) const NONE: Steps = Steps {
+        create: |_, _| {},
+        update: |_, _, _| {},
+        status: |_, _, _| {},
+        reset_fields: None,
+        status_reset_fields: None,
+        grace_period: None,
+        termination: None,
+        orphan_warning: None,
+    };
 }
 
-/// Steps by the name they have in `kinds.txt`.
+/// Hooks by their name in `kinds.txt`.
 pub(super) fn named(name: &str) -> Option<Steps> {
     let none = Steps::NONE;
     Some(match name {
@@ -33,16 +47,50 @@ pub(super) fn named(name: &str) -> Option<Steps> {
         }
         "daemons" => Steps { create: |o, _| first_template(o), update: next_template, ..none },
         "definition" => {
-            Steps { create: |o, _| stored_versions(o), update: |o, _, _| stored_versions(o), ..none }
+            Steps {
+                create: |o, _| stored_versions(o),
+                update: |o, _, _| stored_versions(o),
+                // A status update changes the metadata nevertheless, as upstream.
+                status_reset_fields: Some(&[&["spec"], &["metadata"]]),
+                ..none
+            }
         }
+        "deployment" => Steps { status_reset_fields: Some(&[&["spec"], &["metadata", "labels"]]), ..none },
         "devices" => Steps { status: |o, old, _| devices::forget(o, old), ..none },
-        "job" => Steps { create: jobs::select, ..none },
-        "namespace" => Steps { create: new_namespace, update: |o, old, _| keep_finalizers(o, old), ..none },
-        "node" => Steps { update: |o, old, _| keep(o, old, "status"), status: node_status, ..none },
-        "pod" => Steps { create: pods::create, update: pods::update, status: pods::status },
-        "request" => {
-            Steps { create: new_request, update: |o, old, _| keep(o, old, "spec"), status: request_status }
-        }
+        "job" => Steps { create: jobs::select, orphan_warning: Some(jobs::ORPHAN_WARNING), ..none },
+        "namespace" => Steps {
+            create: new_namespace,
+            update: |o, old, _| keep_finalizers(o, old),
+            termination: Some(NAMESPACE_TERMINATION),
+            ..none
+        },
+        "node" => Steps {
+            update: |o, old, _| keep(o, old, "status"),
+            status: node_status,
+            // The status of a new node is stored, and yet has no field manager.
+            reset_fields: Some(&[&["status"]]),
+            ..none
+        },
+        "pod" => Steps {
+            create: pods::create,
+            update: pods::update,
+            status: pods::status,
+            status_reset_fields: Some(&[
+                &["spec"],
+                &["metadata", "deletionTimestamp"],
+                &["metadata", "ownerReferences"],
+            ]),
+            grace_period: Some(pods::grace_period),
+            ..none
+        },
+        "request" => Steps {
+            create: new_request,
+            update: |o, old, _| keep(o, old, "spec"),
+            status: request_status,
+            reset_fields: Some(&[&["spec"], &["status"]]),
+            status_reset_fields: Some(&[&["spec"], &["status", "conditions"]]),
+            ..none
+        },
         "secret" => Steps { update: |o, old, _| secret_type(o, old), ..none },
         "service" => Steps { update: |o, old, _| service::drop_unneeded(o, old), ..none },
         "slice" => Steps {
@@ -72,12 +120,18 @@ fn new_namespace(object: &mut Object, _: World<'_>) {
     }
 }
 
+/// Source: k8s.io/kubernetes `pkg/registry/core/namespace/storage`.
+const NAMESPACE_TERMINATION: Termination = Termination {
+    begin: |namespace| set(namespace.child("status"), "phase", "Terminating"),
+    is_pending: |namespace| namespace.object("spec").is_some_and(|spec| !spec.list("finalizers").is_empty()),
+};
+
 fn keep_finalizers(object: &mut Object, old: &Object) {
     let finalizers = old.at(&["spec", "finalizers"]).cloned();
     put(object.child("spec"), "finalizers", finalizers);
 }
 
-/// A node that is set up otherwise than it was says so no more.
+/// Drops `status.config` and `runningInUserNamespace`, unless the old node has them.
 fn node_status(object: &mut Object, old: &Object, _: World<'_>) {
     if old.at(&["status", "config"]).is_none()
         && let Some(status) = below(object, &["status"])
@@ -110,8 +164,8 @@ fn volume_status(object: &mut Object, old: &Object, world: World<'_>) {
     }
 }
 
-/// A claim says what it is made from in an older and a newer field. The older one knows two kinds of sources; what else
-/// stands there is ignored, as it was when the field was new.
+/// Keeps `dataSource` and `dataSourceRef` in step. `dataSource` allows two kinds of source; others are dropped, as they were when
+/// the field was new.
 fn sources(object: &mut Object, old: Option<&Object>) {
     let (older, newer) = ("dataSource", "dataSourceRef");
     let held = |field| old.and_then(|old| old.at(&["spec", field])).is_some();
@@ -142,13 +196,21 @@ fn sources(object: &mut Object, old: Option<&Object>) {
     }
 }
 
+/// A new claim is stored without a phase, and gets one when it is read.
+pub(super) fn default_claim_phase(claim: &mut Object) {
+    let status = claim.child("status");
+    if status.str("phase").unwrap_or_default().is_empty() {
+        set(status, "phase", "Pending");
+    }
+}
+
 fn secret_type(object: &mut Object, old: &Object) {
     if object.get("type").is_none() {
         keep(object, old, "type");
     }
 }
 
-/// Of the secrets of an account, the names alone count.
+/// A ServiceAccount's secret references keep only their names.
 fn name_secrets(object: &mut Object) {
     for secret in items(object, "secrets") {
         let name = secret.remove("name");
@@ -157,7 +219,7 @@ fn name_secrets(object: &mut Object) {
     }
 }
 
-/// The generation of a template of daemons: a field in the oldest version, an annotation since.
+/// A DaemonSet's template generation: a field in the oldest version, an annotation since.
 fn template_generation(object: &Object) -> i64 {
     let annotation = object.object("metadata").and_then(|metadata| metadata.object("annotations"));
     let annotation = annotation.and_then(|annotations| annotations.str(crate::convert::TEMPLATE_GENERATION));
@@ -185,7 +247,7 @@ fn next_template(object: &mut Object, old: &Object, _: World<'_>) {
     set_template_generation(object, template_generation(old) + i64::from(changed));
 }
 
-/// The version in which objects of a definition are kept is one of those they have been kept in.
+/// Adds a CRD's storage version to `status.storedVersions`.
 fn stored_versions(object: &mut Object) {
     let versions = object.object("spec").map(|spec| spec.list("versions")).unwrap_or_default();
     let kept = |version: &&Object| version.get("storage").and_then(Value::as_bool) == Some(true);
@@ -199,7 +261,7 @@ fn stored_versions(object: &mut Object) {
     }
 }
 
-/// A request for a certificate says who asks, whatever the author says.
+/// Records the caller in a CertificateSigningRequest, overwriting the client's values.
 fn new_request(object: &mut Object, world: World<'_>) {
     let strings =
         |values: &[String]| Value::List(values.iter().map(|value| Value::from(value.as_str())).collect());
@@ -216,7 +278,7 @@ fn new_request(object: &mut Object, world: World<'_>) {
     put(spec, "extra", (!extra.is_empty()).then_some(Value::Object(extra)));
 }
 
-/// Who approved or denied stays as it was, and every condition has its times.
+/// Preserves the `Approved` and `Denied` conditions, and fills in missing timestamps.
 fn request_status(object: &mut Object, old: &Object, world: World<'_>) {
     let held: Vec<Value> = old.at(&["status", "conditions"]).and_then(list).unwrap_or_default().to_vec();
     let is = |kind: &'static str| {
@@ -257,7 +319,7 @@ fn list(value: &Value) -> Option<&[Value]> {
     }
 }
 
-/// Groups that this server serves itself are there.
+/// A local APIService is always available.
 fn local_service(object: &mut Object, world: World<'_>) {
     if object.at(&["spec", "service"]).is_some() {
         return;
@@ -271,7 +333,7 @@ fn local_service(object: &mut Object, world: World<'_>) {
     object.child("status").set(Text::fixed("conditions"), Value::List(vec![Value::Object(condition)]));
 }
 
-/// The places of endpoints stood in a map once; only its old version may write that.
+/// Only v1beta1 may write an EndpointSlice's deprecated topology.
 fn drop_topology(object: &mut Object, old: Option<&Object>) {
     let untouched = old.is_some_and(|old| same(object.get("endpoints"), old.get("endpoints")));
     if object.api_version() == "discovery.k8s.io/v1beta1" || untouched {

@@ -1,6 +1,4 @@
-//! What is said of a definition.
-//!
-//! Owns [`Condition`], [`set`]; which group needs an approval.
+//! The status conditions of a CRD.
 //!
 //! # Invariants
 //! - A condition has the time at which its status changed last.
@@ -11,7 +9,7 @@ use keelson_kinds::validate::unstructural;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value};
 
-/// The condition of definitions whose schemas are not structural.
+/// The condition of CRDs whose schemas are not structural.
 pub(super) const NOT_STRUCTURAL: &str = "NonStructuralSchema";
 
 /// A condition without its time.
@@ -42,7 +40,7 @@ impl Condition {
         self.reason
     }
 
-    /// A definition whose names were granted is established, unless nobody could ever trust its webhook.
+    /// A CRD with accepted names is established, unless its webhook's CA bundle is invalid.
     pub(super) fn established(definition: &Object) -> Condition {
         let bundle = definition.at(&["spec", "conversion", "webhook", "clientConfig", "caBundle"]);
         match bundle {
@@ -66,7 +64,7 @@ fn has_certificates(bundle: &[u8]) -> bool {
         && all.all(|one| one.is_ok_and(|one| x509_parser::parse_x509_certificate(&one).is_ok()))
 }
 
-/// What is said of a definition from before schemas had to be structural; nothing of others.
+/// The `NonStructuralSchema` condition, for a CRD from before schemas had to be structural.
 pub(super) fn structural(definition: &Object) -> Option<Condition> {
     let (status, reason, message) = match unstructural(definition) {
         Err(why) => ("Unknown", "StructuralError", why),
@@ -87,7 +85,6 @@ pub(super) fn structural(definition: &Object) -> Option<Condition> {
     Some(Condition { name: NOT_STRUCTURAL, status, reason, message })
 }
 
-/// Takes a condition from a definition.
 pub(super) fn remove(definition: &mut Object, name: &str) {
     if find(definition, name).is_some() {
         let state = definition.child("status");
@@ -97,13 +94,12 @@ pub(super) fn remove(definition: &mut Object, name: &str) {
     }
 }
 
-/// A condition that a definition has.
 pub(super) fn find<'a>(definition: &'a Object, name: &str) -> Option<&'a Object> {
     let all = definition.object("status")?.list("conditions");
     all.iter().filter_map(Value::as_object).find(|held| held.str("type") == Some(name))
 }
 
-/// Whether a definition has a condition, whenever it got it.
+/// Whether a CRD has this condition, ignoring its time.
 pub(super) fn has(definition: &Object, condition: &Condition) -> bool {
     let Condition { name, status, reason, message } = condition;
     find(definition, name).is_some_and(|held| {
@@ -112,7 +108,7 @@ pub(super) fn has(definition: &Object, condition: &Condition) -> bool {
     })
 }
 
-/// Gives a definition, or any object, a condition. One that it has already stays as it is.
+/// Sets a condition on any object; an equal one is left unchanged.
 pub(crate) fn set(definition: &mut Object, condition: &Condition, now: &str) {
     let Condition { name, status, reason, message } = condition;
     if has(definition, condition) {
@@ -145,7 +141,7 @@ pub(crate) fn set(definition: &mut Object, condition: &Condition, now: &str) {
 
 const APPROVED: &str = "api-approved.kubernetes.io";
 
-/// Whether the group of a definition may be used: those of the project need its approval.
+/// The API approval condition, for groups under `k8s.io` and `kubernetes.io`.
 pub(super) fn approval(definition: &Object) -> Option<Condition> {
     let group = definition.at(&["spec", "group"]).and_then(Value::as_str).unwrap_or_default();
     let is_protected =

@@ -1,10 +1,8 @@
-//! The end of a definition: first its objects go, then itself.
-//!
-//! Owns the steps there, and the mark that a deletion begins with.
+//! The CRD finalizer: deletes the custom resources before their CRD.
 //!
 //! # Invariants
-//! - Objects that have finalizers hold their definition up until these are done.
-//! - No webhook is asked, since the one that would answer is often what is being removed.
+//! - Custom resources with finalizers block the deletion of their CRD.
+//! - No admission webhook is called, since it is often being removed too.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller/finalizer`, `pkg/registry/customresourcedefinition/etcd.go`.
 
@@ -21,10 +19,9 @@ use crate::rest::{self, from_store};
 use crate::server::Server;
 use crate::store::{Keys, Range};
 
-/// Holds a definition up until its objects are gone.
 const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
-/// A definition that is deleted, as it is kept until its end; none if it waits for that already.
+/// The CRD with deletion timestamp, finalizer and condition; none if it is already terminating.
 pub(crate) fn begin(definition: &Object, now: &str) -> Option<Object> {
     if definition.at(&["metadata", "deletionTimestamp"]).is_some() {
         return None;
@@ -42,7 +39,6 @@ pub(crate) fn begin(definition: &Object, now: &str) -> Option<Object> {
     Some(marked)
 }
 
-/// Whether objects are to go.
 pub(super) fn is_due(definition: &Object) -> bool {
     let Some(metadata) = definition.object("metadata") else { return false };
     let holds = |name: &Value| name.as_str() == Some(FINALIZER);
@@ -81,7 +77,7 @@ pub(super) fn step(
     }
 }
 
-/// Deletes all objects of a definition; whether none is left.
+/// Deletes all objects of a CRD; whether none is left.
 async fn remove_objects(server: &Server, definition: &Object) -> Result<bool, Refusal> {
     let defined = Definition::read(server.catalog.schema(), definition);
     let Some(version) = &defined.kept else { return Ok(true) };
@@ -93,7 +89,7 @@ async fn remove_objects(server: &Server, definition: &Object) -> Result<bool, Re
         let kept = page.map_err(|error| from_store(&error))?.found.kept;
         Ok(kept.iter().map(|kept| String::from_utf8_lossy(&kept.key[prefix.len()..]).into_owned()).collect())
     };
-    // For what is in no namespace there is one collection.
+    // A cluster-scoped resource is a single collection.
     let namespace =
         |key: &String| key.split_once('/').map(|(namespace, _)| namespace.to_owned()).unwrap_or_default();
     let namespaces: BTreeSet<String> = keys().await?.iter().map(namespace).collect();

@@ -1,13 +1,9 @@
-//! What becomes of a definition once it is written: its names are granted, it is established, and in the end its objects go
-//! before it.
-//!
-//! Owns [`run`], which sees to all definitions, and [`settle`], one look at them.
+//! The CRD controller: accepts names, establishes CRDs and finalizes deleted ones.
 //!
 //! # Invariants
-//! - A definition is written as any client would write its status, after the revision that was looked at, so several servers may
-//!   do it at once.
+//! - Status updates are ordinary requests with a resource version, so several servers may run the controller at once.
 //! - Conditions have upstream's types, reasons and messages, and come in its order.
-//! - Nothing is written that is as it should be.
+//! - An up-to-date CRD is not written.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller` (`status`, `establish`, `apiapproval`, `nonstructuralschema`,
 //! `finalizer`).
@@ -35,24 +31,24 @@ pub(crate) use conditions::{Condition, set};
 use conditions::{NOT_STRUCTURAL, approval, remove, structural};
 pub(crate) use end::begin;
 
-/// How long until objects are looked for again that go with their definition.
+/// The delay before a requeued or failed pass.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Looks in a row, after which others have a turn: each but the last one has written something.
+/// Maximum number of consecutive passes before a pause; each but the last has written something.
 const LOOKS_MAX: usize = 1000;
 
-/// Sees to all definitions; never ends.
+/// Runs the controller; never returns.
 pub async fn run(server: &Server) {
     loop {
         let seen = match settle(server).await {
             Ok(seen) => seen,
             Err(refused) => {
-                tracing::warn!(error = %refused.message, "definitions of custom resources cannot be looked at");
+                tracing::warn!(error = %refused.message, "could not reconcile CustomResourceDefinitions; retrying");
                 server.ambient.sleep(AGAIN).await;
                 continue;
             }
         };
         let changed = async {
-            // A watch that ends for another reason is followed by a look, too.
+            // A watch that ends for another reason also triggers a pass.
             match server.store.watch(Keys::Under(FOLDER.to_owned()), seen.revision).await {
                 Ok(mut watch) => while let Some(Ok(Told::Reached(_))) = watch.changes.next().await {},
                 Err(_) => server.ambient.sleep(AGAIN).await,
@@ -66,19 +62,16 @@ pub async fn run(server: &Server) {
     }
 }
 
-/// What a look has found.
+/// The result of reconciling all CRDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// Whether something is left that takes time.
+    /// Whether work remains for a later pass.
     pub waits: bool,
-    /// The revision of the store that was looked at last.
+    /// The revision of the last list.
     pub revision: u64,
 }
 
-/// Brings all definitions to where they should be.
-///
-/// # Errors
-/// The store's.
+/// Reconciles all CRDs. Fails if the store does.
 pub async fn settle(server: &Server) -> Result<Seen, Refusal> {
     let mut revision = 0;
     for _ in 0..LOOKS_MAX {
@@ -104,29 +97,29 @@ pub async fn settle(server: &Server) -> Result<Seen, Refusal> {
     Ok(Seen { waits: true, revision })
 }
 
-/// What became of a definition.
+/// The result of reconciling one CRD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// It is as it should be.
+    /// It is up to date.
     Done,
-    /// It was written, or others wrote it.
+    /// It was written, here or concurrently.
     Written,
-    /// Its objects are still going.
+    /// Its custom resources are still terminating, or the write failed.
     Waits,
 }
 
-/// All definitions, those first that were changed first, and the revision that this shows.
+/// All CRDs, least recently changed first, and the revision of the list.
 async fn look(server: &Server) -> Result<(Vec<Object>, u64), Refusal> {
     let range = Range::of(Keys::Under(FOLDER.to_owned()));
     let Found { found: mut page, revision } =
         server.store.list(range).await.map_err(|error| from_store(&error))?;
     page.kept.sort_by_key(|kept| kept.revision);
-    // What cannot be read is told to whoever asks for it.
+    // An undecodable CRD is skipped; a get of it reports the error.
     let open = |kept| kept::open(server.catalog.schema(), kept, KIND).ok();
     Ok((page.kept.iter().filter_map(open).collect(), revision))
 }
 
-/// Brings one definition a step further.
+/// Brings one CRD a step further.
 async fn step(server: &Server, definition: &Object, all: &[Object]) -> Result<Step, Refusal> {
     if end::is_due(definition) {
         return end::step(server, definition).await;
@@ -143,7 +136,7 @@ async fn step(server: &Server, definition: &Object, all: &[Object]) -> Result<St
         set(&mut changed, &Condition::established(definition), &now);
     }
     let said = |field| definition.at(&["metadata", field]).and_then(Value::as_str).unwrap_or_default();
-    // One that is made again has the same name, and begins to count anew.
+    // A recreated CRD has the same name, and its generation starts again.
     let id = format!("{} {}", said("name"), said("uid"));
     let generation = definition.at(&["metadata", "generation"]).and_then(Value::as_i64).unwrap_or_default();
     if changed == *definition && !server.definitions.is_judged(&id, generation) {
@@ -161,13 +154,13 @@ async fn step(server: &Server, definition: &Object, all: &[Object]) -> Result<St
     write(server, &changed).await
 }
 
-/// Writes the status of a definition, and its finalizers. Who was faster is looked at again.
+/// Writes a CRD's status and finalizers. A conflict leads to another pass.
 async fn write(server: &Server, definition: &Object) -> Result<Step, Refusal> {
     let name = definition.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default();
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}/status");
     match own::write(server, Method::PUT, &path, KIND, definition).await {
         Err(refused) if !refused.is_overtaken() => {
-            tracing::warn!(definition = name, error = %refused, "the status of a definition cannot be written");
+            tracing::warn!(definition = name, error = %refused, "could not update the status of a CustomResourceDefinition");
             Ok(Step::Waits)
         }
         _ => Ok(Step::Written),

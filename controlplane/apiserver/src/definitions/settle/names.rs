@@ -1,8 +1,8 @@
-//! Who may use a name: within a group, a resource and a kind have one definition.
+//! Name conflicts between CRDs: within a group, each resource name and kind belongs to one CRD.
 //!
 //! # Invariants
-//! - A name that was granted stays with its definition until that gives it up.
-//! - As many names as can be are granted, whatever becomes of the others.
+//! - An accepted name stays with its CRD until that gives it up.
+//! - Every free name is accepted, even if others conflict.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller/status/naming_controller.go`.
 
@@ -14,7 +14,7 @@ use keelson_schema::{Object, Text, Value};
 use super::conditions::{Condition, find, has, set};
 use crate::definitions::definition::is_true;
 
-/// Gives a definition the names it asks for, as far as nobody of `all` has them, and says so.
+/// Accepts the requested names that no CRD in `all` uses, and sets the conditions.
 pub(super) fn grant(definition: &mut Object, all: &[Object], now: &str) {
     let text = |object: &Object, path: &[&str]| {
         object.at(path).and_then(Value::as_str).unwrap_or_default().to_owned()
@@ -69,7 +69,7 @@ impl Used {
         used
     }
 
-    /// The names that a definition has from now on, and the last conflict.
+    /// The new accepted names, and the last conflict.
     fn grant(&self, wanted: &Object, held: &Object) -> (Object, Option<(&'static str, String)>) {
         let (mut names, mut conflict) = (held.clone(), None);
         let taken = |name: &str| format!("{} is already in use", quoted(name));
@@ -98,7 +98,7 @@ impl Used {
         one("kind", &self.kinds, "KindConflict", &mut names);
         one("listKind", &self.kinds, "ListKindConflict", &mut names);
         keep(&mut names, wanted, "categories");
-        // The last conflict that upstream finds is the one it tells.
+        // Upstream reports the last conflict that it finds.
         let conflict = match (conflict, lost) {
             (Some((reason @ ("KindConflict" | "ListKindConflict"), why)), _) => Some((reason, why)),
             (_, Some(why)) => Some(("ShortNamesConflict", why)),

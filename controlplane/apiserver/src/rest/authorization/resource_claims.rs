@@ -1,0 +1,176 @@
+//! Additional permissions for writing ResourceClaims and their templates.
+//!
+//! Checked before validation, whose errors are listed after these.
+//!
+//! # Invariants
+//! - Schedulers and device drivers can each write only their own part of a claim's status.
+//!
+//! Source: k8s.io/kubernetes `pkg/registry/resource/utils.go`.
+
+use std::collections::BTreeSet;
+
+use keelson_kinds::strategy::ExtraAuthorization::{Claim, ClaimTemplate};
+use keelson_kinds::strategy::same;
+use keelson_schema::{Object, Value};
+
+use crate::Refusal;
+use crate::access::authorize::{Attributes, demand};
+use crate::access::impersonate::node_of_account;
+use crate::admission::Attempt;
+use crate::field::{Fault, FieldError};
+use crate::refusal::Qualified;
+use crate::rest::{Call, Part};
+
+const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
+/// Namespaces with this label may request admin access to devices.
+const ADMIN_LABEL: &str = "resource.kubernetes.io/admin-access";
+
+impl Call<'_> {
+    /// A field error for each part of a claim or claim template that the caller may not set.
+    pub(in crate::rest) async fn device_faults(
+        &self,
+        attempt: &Attempt<'_>,
+        object: &Object,
+        old: Option<&Object>,
+    ) -> Result<Vec<FieldError>, Refusal> {
+        let Some(kind @ (Claim | ClaimTemplate)) = self.strategy.extra_authorization else {
+            return Ok(Vec::new());
+        };
+        // Upstream reports the path in a claim, without `exactly`, for templates too.
+        let request = |at| format!("spec.devices.requests[{at}].adminAccess");
+        let result = |at| format!("status.allocation.devices.results[{at}].adminAccess");
+        let path = match (kind, self.part, old) {
+            (Claim, Part::Main, None) => {
+                admin(object, &["spec", "devices", "requests"], &["exactly", "adminAccess"]).map(request)
+            }
+            (ClaimTemplate, Part::Main, None) => {
+                admin(object, &["spec", "spec", "devices", "requests"], &["exactly", "adminAccess"])
+                    .map(request)
+            }
+            (Claim, Part::Status, Some(old)) => {
+                let asks =
+                    |claim| admin(claim, &["status", "allocation", "devices", "results"], &["adminAccess"]);
+                asks(object).filter(|_| asks(old).is_none()).map(result)
+            }
+            _ => None,
+        };
+        let mut faults = match path {
+            Some(path) => self.admin_fault(attempt, path).await?.into_iter().collect(),
+            None => Vec::new(),
+        };
+        if let (Claim, Part::Status, Some(old)) = (kind, self.part, old) {
+            faults.extend(self.binding_fault(object, old).await?);
+            faults.extend(self.driver_faults(object, old).await?);
+        }
+        Ok(faults)
+    }
+
+    /// An error unless the namespace has [`ADMIN_LABEL`].
+    async fn admin_fault(&self, attempt: &Attempt<'_>, path: String) -> Result<Option<FieldError>, Refusal> {
+        let name = self.namespace();
+        let Some(namespace) = attempt.get(NAMESPACES, "", name).await? else {
+            let why = format!(
+                "could not retrieve namespace to verify admin access: namespaces \"{name}\" not found"
+            );
+            return Ok(Some(FieldError::new(Fault::Internal, path, why)));
+        };
+        let label = namespace.object.at(&["metadata", "labels", ADMIN_LABEL]).and_then(Value::as_str);
+        let why = format!(
+            "admin access to devices requires the `{ADMIN_LABEL}: true` label on the containing namespace"
+        );
+        Ok((label != Some("true")).then(|| FieldError::new(Fault::Forbidden, path, why)))
+    }
+
+    /// Changing `allocation` or `reservedFor` needs permission on the `binding` subresource.
+    async fn binding_fault(&self, object: &Object, old: &Object) -> Result<Option<FieldError>, Refusal> {
+        let is_same = |name| same(object.at(&["status", name]), old.at(&["status", name]));
+        if is_same("allocation") && is_same("reservedFor") {
+            return Ok(None);
+        }
+        let asked = self.right(&self.info.verb, "binding", "", "");
+        Ok(demand(self.server, self.who()?, &asked).await.err().map(|refusal| {
+            let why = format!(
+                "changing status.allocation or status.reservedFor requires resource=\"resourceclaims/binding\", \
+                 verb=\"{}\" permission: {}",
+                asked.verb, refusal.message
+            );
+            FieldError::new(Fault::Forbidden, "status.allocation", why)
+        }))
+    }
+
+    /// Changing `status.devices` needs permission for each driver; on the devices' own node `associated-node` suffices.
+    async fn driver_faults(&self, object: &Object, old: &Object) -> Result<Vec<FieldError>, Refusal> {
+        let Some(allocation) = object.at(&["status", "allocation"]).and_then(Value::as_object) else {
+            return Ok(Vec::new());
+        };
+        let who = self.who()?;
+        let verb = &self.info.verb;
+        let mut verbs = vec![format!("arbitrary-node:{verb}")];
+        if node_of(allocation).is_some_and(|node| node_of_account(who) == Some(node)) {
+            verbs.insert(0, format!("associated-node:{verb}"));
+        }
+        let mut faults = Vec::new();
+        for driver in changed_drivers(object, old) {
+            let mut first = None;
+            let mut may = false;
+            for verb in &verbs {
+                let asked = self.right(verb, "driver", self.namespace(), &driver);
+                match demand(self.server, who, &asked).await {
+                    Ok(()) => may = true,
+                    Err(refusal) => drop(first.get_or_insert(refusal)),
+                }
+            }
+            if let Some(refusal) = first.filter(|_| !may) {
+                let why = format!(
+                    "changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[{}]\" permission: {}",
+                    verbs.join(" "),
+                    refusal.message
+                );
+                faults.push(FieldError::new(Fault::Forbidden, "status.devices", why));
+            }
+        }
+        Ok(faults)
+    }
+
+    fn right(&self, verb: &str, subresource: &str, namespace: &str, name: &str) -> Attributes {
+        Attributes {
+            verb: verb.to_owned(),
+            subresource: subresource.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            ..Attributes::of(self.info, "")
+        }
+    }
+}
+
+/// The index of the first item whose `flag` requests admin access.
+fn admin(object: &Object, list: &[&str], flag: &[&str]) -> Option<usize> {
+    let Some(Value::List(all)) = object.at(list) else { return None };
+    let asks = |one: &Value| one.as_object()?.at(flag)?.as_bool();
+    all.iter().position(|one| asks(one) == Some(true))
+}
+
+/// The node of a single-node allocation.
+fn node_of(allocation: &Object) -> Option<&str> {
+    let [Value::Object(term)] = allocation.object("nodeSelector")?.list("nodeSelectorTerms") else {
+        return None;
+    };
+    let [Value::Object(field)] = term.list("matchFields") else { return None };
+    let [Value::String(name)] = field.list("values") else { return None };
+    let is_name = field.str("key") == Some("metadata.name") && field.str("operator") == Some("In");
+    (is_name && term.list("matchExpressions").is_empty()).then_some(name.as_str())
+}
+
+/// The drivers whose entries in `status.devices` changed.
+fn changed_drivers(object: &Object, old: &Object) -> BTreeSet<String> {
+    let devices = |object: &Object| {
+        object.object("status").map(|status| status.list("devices").to_vec()).unwrap_or_default()
+    };
+    let (new, held) = (devices(object), devices(old));
+    let other = |one: &[Value], other: &[Value]| {
+        let changed = one.iter().filter(|device| !other.iter().any(|known| same(Some(device), Some(known))));
+        let driver = |device: &Value| device.as_object()?.str("driver").map(str::to_owned);
+        changed.filter_map(driver).collect::<Vec<_>>()
+    };
+    other(&new, &held).into_iter().chain(other(&held, &new)).collect()
+}
