@@ -1,8 +1,7 @@
 //! The program `keelson`: command line, configuration, logs, signals, and the wiring of the store.
 //!
-//! Owns everything between the operating system and the crates that do the work; nothing here knows a key or a log entry. Entry
-//! points: `cli::run`, called by `main`; `server::run`, called by `cli::store`; `offline` and `replace`, called by the commands
-//! that make, mend and change members.
+//! Nothing here knows a key or a log entry. Entry points: `cli::run` for the command line, `server::run` for a running member,
+//! `offline` and `replace` for creating, recovering and replacing members.
 
 pub mod apiserver;
 pub mod bundle;

@@ -1,7 +1,5 @@
 //! The life of the process: signals in, readiness out, and the exit code at the end.
 //!
-//! Owns the handlers of SIGINT, SIGTERM and SIGHUP, the notes to systemd.
-//!
 //! # Invariants
 //! - The first signal to stop asks for a graceful stop, the second ends the process at once.
 //! - After a graceful stop the signal is raised again, so that the parent sees 130 or 143 (as process 1, where that has no

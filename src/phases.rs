@@ -1,15 +1,12 @@
 //! How long the parts of a start take.
 //!
-//! Owns the moment the program began, and what was done when.
-//!
 //! # Invariants
-//! - Measures and decides nothing.
-//! - The line it makes is one of the level debug.
+//! - No decision depends on the measurements; they are only logged, at level debug.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use keelson_api::edge::clock;
+use keelson_edge::clock;
 use parking_lot::Mutex;
 
 static BEGAN: OnceLock<Instant> = OnceLock::new();

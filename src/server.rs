@@ -1,8 +1,8 @@
 //! Runs a store with a given configuration until it is asked to stop.
 //!
-//! Owns the wiring of disk, log, engine, consensus, watches and services, and the order of start and stop. Threads: `raft`
-//! (openraft, apply, proposals, reads, peer port), `wal-writer` and `wal-prep` (log), one per runtime of the client port, and
-//! this one (signals, background work of the services).
+//! It wires disk, log, engine, consensus, watches and services. Threads: `raft` (openraft, apply, proposals, reads, peer port),
+//! `wal-writer` and `wal-prep` (log), one per runtime of the client port, and this one (signals, background work of the
+//! services).
 //!
 //! # Invariants
 //! - Nothing listens for clients before everything known to be committed is applied again.

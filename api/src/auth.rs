@@ -20,9 +20,10 @@ mod tokens;
 use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, HeaderValue};
+use keelson_edge::tls::PeerIdentity;
 use keelson_mvcc::auth::{Auth, Caller};
 
-use crate::{edge::tls::PeerIdentity, options::ApiOptions};
+use crate::options::ApiOptions;
 
 pub use jwt::Jwt;
 pub use keys::TokenKeyError;

@@ -15,11 +15,6 @@ pub mod gateway {
     pub use crate::gateway::schema::{Pieces, first_message, schema, to_json};
 }
 
-/// The first bytes of a connection.
-pub mod edge {
-    pub use crate::edge::listener::seams::{PREFACE, Repaired, Verdict, classify};
-}
-
 /// Reads the bodies members send each other about leases and histories, and writes what was understood again.
 ///
 /// # Panics

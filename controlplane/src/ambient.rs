@@ -1,12 +1,9 @@
-//! Time and randomness of the real world, for the API server and its clients.
-//!
-//! # Invariants
-//! - All of it comes from the edge's clock and the system's generator.
+//! The system's clock and random number generator, for the API server and its clients.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use keelson_api::edge::{clock, timestamp};
+use keelson_edge::{clock, timestamp};
 use keelson_apiserver::server::{Ambient, Sleep};
 use keelson_client::{Clock, Timestamp};
 

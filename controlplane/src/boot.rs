@@ -1,12 +1,12 @@
-//! The objects that every cluster begins with.
+//! The bootstrap objects that every cluster starts with.
 //!
-//! Owns [`Boot`] and `controlplane/boot/objects.txt`, taken from a real server by `controlplane/boot/take.py`; roles and bindings
-//! are those of `access::boot`.
+//! They are in `controlplane/boot/objects.txt`, recorded from a kube-apiserver by `controlplane/boot/take.py`. Roles and bindings
+//! come from the API server's bootstrap policy.
 //!
 //! # Invariants
-//! - Objects go through the request pipeline like everybody's, under the API server's own name.
-//! - What is there is left as it is, so a restart writes nothing.
-//! - Writes are under way at once, and so share their commits.
+//! - Objects go through the normal request pipeline, as the API server's own user.
+//! - Existing objects are left alone, so a restart writes nothing.
+//! - Writes are concurrent, so they share commits.
 //!
 //! Source: k8s.io/kubernetes `pkg/controlplane`, `plugin/pkg/auth/authorizer/rbac/bootstrappolicy`.
 
@@ -23,14 +23,14 @@ use crate::own::{self, OwnError};
 use crate::range::ServiceRange;
 
 const OBJECTS: &str = include_str!("../boot/objects.txt");
-/// Others live in them, or have addresses of them.
+/// Resources that are created first: other objects need their namespace or their Service CIDR.
 const GROUNDS: [&str; 2] = ["/api/v1/namespaces", RANGES];
 const RANGES: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 const SERVICES: &str = "/api/v1/services";
-/// More than there are: all of them share a few commits, and the memory is that of the objects.
+/// More than there are objects, so that all share a few commits; it costs only the objects' memory.
 const AT_ONCE: usize = 256;
 
-/// What differs between clusters.
+/// The cluster-specific values in the bootstrap objects.
 #[derive(Clone, Copy, Debug)]
 pub struct Boot {
     /// Addresses of services.
@@ -39,20 +39,20 @@ pub struct Boot {
     pub port: u16,
 }
 
-/// An object, where it belongs, and who writes it: owners of fields are named after them.
+/// A bootstrap object with its resource path and field manager.
 struct First<'a> {
     resource: &'a str,
     creator: &'a str,
     object: Value,
-    /// What a creation cannot say, and who says it.
+    /// The status, which a create cannot set, and its field manager.
     status: Option<(&'a str, Value)>,
 }
 
 impl Boot {
-    /// Makes what is missing; gives how many objects that were.
+    /// Creates the missing objects and returns their number.
     ///
     /// # Errors
-    /// The first object that was refused. What was made before it stays.
+    /// The first rejected object. Those created before it stay.
     pub async fn run(&self, server: &Server) -> Result<usize, OwnError> {
         let text = self.filled_in();
         let all = text.lines().filter_map(First::read).filter(|first| first.is_for(server));
@@ -65,11 +65,11 @@ impl Boot {
         Ok(grounds + rest + roles)
     }
 
-    /// Makes what others rest on again where it was deleted: it is looked at one by one, since there is much else in the lists.
-    /// A cluster that has a second family of addresses since the last start gets its range.
+    /// Recreates deleted system namespaces, the default ServiceCIDR and the `kubernetes` Service. Each is read by name, since
+    /// their lists can be long. A cluster that became dual-stack since the last start gets its second CIDR.
     ///
     /// # Errors
-    /// The first object that was refused.
+    /// The first rejected object.
     pub async fn restore(&self, server: &Server) -> Result<(), OwnError> {
         let text = self.filled_in();
         let all = text.lines().filter_map(First::read);
@@ -84,7 +84,7 @@ impl Boot {
         Ok(())
     }
 
-    /// Adds the range of a second family to the one of the first; nothing else may change in it.
+    /// Adds the second IP family's CIDR, the only change that a ServiceCIDR allows.
     async fn widen(&self, server: &Server, path: &str, mut held: Value) -> Result<(), OwnError> {
         let wanted = self.services.texts();
         if wanted.len() < 2 || held["spec"]["cidrs"] != json!(wanted[..1]) {
@@ -115,7 +115,7 @@ async fn make_missing(server: &Server, wanted: Vec<First<'_>>) -> Result<usize, 
         stream::iter(resources).map(look).buffer_unordered(AT_ONCE).collect().await;
     let is_missing = |first: &First<'_>| match &found[first.resource] {
         Some(held) => !held.contains(&place(&first.object)),
-        // It was chosen not to serve it.
+        // The resource is disabled.
         None => false,
     };
     let missing: Vec<First<'_>> = wanted.into_iter().filter(is_missing).collect();
@@ -126,7 +126,7 @@ async fn make_missing(server: &Server, wanted: Vec<First<'_>>) -> Result<usize, 
     Ok(count)
 }
 
-/// The places of a resource's objects, if it is served. What cannot be read is made, and its refusal then tells why.
+/// The keys of a resource's objects, or `None` if it is not served. A failed list counts as empty: the create then reports why.
 async fn places(server: &Server, resource: &str) -> Option<HashSet<String>> {
     let list = match own::names(server, resource).await {
         Err(error) if error.status == StatusCode::NOT_FOUND => return None,
@@ -151,14 +151,14 @@ impl First<'_> {
         Some(First { resource, creator, object, status })
     }
 
-    /// An APIService is for a version, which the server may have been told not to serve.
+    /// False for an APIService whose group version is disabled.
     fn is_for(&self, server: &Server) -> bool {
         let spec = &self.object["spec"];
         let word = |name: &str| spec[name].as_str().unwrap_or_default();
         self.object["kind"] != "APIService" || server.serves(word("group"), word("version"))
     }
 
-    /// The path of the objects beside it.
+    /// The path of the object's collection.
     fn collection(&self) -> String {
         match self.object["metadata"]["namespace"].as_str() {
             Some(namespace) => {
@@ -178,7 +178,7 @@ impl First<'_> {
         let collection = self.collection();
         let path = format!("{collection}?fieldManager={}", self.creator);
         match own::send(server, Method::POST, &path, Some(&self.object)).await {
-            // Another server of the cluster was faster. An address is looked at before the name, and is taken by then.
+            // Another server was faster. For a Service that shows as 422: the cluster IP is checked before the name.
             Err(error) if error.status == StatusCode::CONFLICT => return Ok(()),
             Err(error) if error.status == StatusCode::UNPROCESSABLE_ENTITY => {
                 let object = format!("{collection}/{}", self.name());

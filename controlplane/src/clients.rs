@@ -1,8 +1,8 @@
-//! The clients of the API that the control plane consists of: controllers, scheduler, simulated nodes.
+//! The control plane components that are clients of the API: controllers, scheduler, simulated nodes.
 //!
 //! # Invariants
-//! - What several of them watch is cached once.
-//! - Beside the server each asks as its own user, with the rights it would have elsewhere.
+//! - They share their informers.
+//! - In-process, each acts as its own user, with the permissions it would have outside.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use keelson_scheduler::Scheduler;
 use crate::ambient::World;
 use crate::serve::ControlPlane;
 
-/// The Lease of the one who plays the simulated nodes.
+/// The leader election Lease of the simulated nodes.
 const NODES_LEASE: &str = "keelson-simulated-nodes";
 
 pub struct Clients {
     api: Arc<dyn Api>,
     clock: Arc<dyn Clock>,
     informers: Arc<Informers>,
-    /// Whether nobody has asked for them: whoever runs a kube-scheduler then wants that one.
+    /// Whether they run by default, in the server's process. The scheduler then yields to a kube-scheduler.
     are_beside: bool,
 }
 
@@ -39,18 +39,18 @@ impl Clients {
     /// Clients of any server.
     pub fn new(api: Arc<dyn Api>) -> Clients {
         let clock: Arc<dyn Clock> = Arc::new(World);
-        // Whoever runs the controllers may read everything.
+        // The controllers' user may read everything.
         let informers = Informers::new(keelson_controllers::client(Arc::clone(&api)), Arc::clone(&clock));
         Clients { api, clock, informers, are_beside: false }
     }
 
-    /// What keeps the cluster as its objects say.
+    /// The controller manager.
     pub fn controllers(&self, options: keelson_controllers::Options) -> Controllers {
         let client = keelson_controllers::client(Arc::clone(&self.api));
         Controllers::new(client, Arc::clone(&self.informers), Arc::clone(&self.clock), options)
     }
 
-    /// What finds nodes for pods, under the name by which this process leads.
+    /// The scheduler; `identity` is this process's name in leader election.
     pub fn scheduler(&self, identity: &str) -> Scheduler {
         let informers = Some(Arc::clone(&self.informers));
         let options = keelson_scheduler::Options {
@@ -61,7 +61,7 @@ impl Clients {
         Scheduler::new(Arc::clone(&self.api), Arc::clone(&self.clock), options)
     }
 
-    /// Nodes that play their pods.
+    /// The simulated nodes.
     pub fn nodes(&self, identity: &str, count: u32) -> Nodes {
         let client = keelson_controllers::client(Arc::clone(&self.api));
         let leader = LeaderElector::new(client, Arc::clone(&self.clock), NODES_LEASE, identity.to_owned());
@@ -72,13 +72,13 @@ impl Clients {
     }
 }
 
-/// Work that one of several servers does.
+/// A component that runs under leader election.
 #[async_trait]
 pub trait Part: Send + Sync {
-    /// Does it whenever this process leads; never ends.
+    /// Runs whenever this process is the leader; never returns.
     async fn run(&self);
 
-    /// Lets another have the lead, once nothing runs here any more.
+    /// Releases the leader lease, after the component has stopped.
     async fn resign(&self);
 }
 
@@ -122,7 +122,7 @@ impl Part for Nodes {
             let nodes = SimulatedNodes::with_informers(api, clock, informers, options.clone());
             async move { nodes.run().await }
         };
-        // Watches that are open are read whoever leads.
+        // Open watches are drained whether or not this process leads.
         future::join(informers.run(), leader.run(play)).await;
     }
 

@@ -1,10 +1,8 @@
-//! What a connection shows of who sends its requests.
-//!
-//! Owns [`Identify`], a layer between the port and the API server.
+//! A layer between listener and API server that puts a connection's client certificate into each request's extensions.
 //!
 //! # Invariants
-//! - The common name of a certificate is the user, its organizations are the groups, its fingerprint tells which one was shown.
-//! - A certificate of strangers is told as such, so that its owner is not taken for somebody who shows nothing.
+//! - The common name is the user, the organizations are the groups, the fingerprint is the credential ID.
+//! - An untrusted certificate is marked as such, so that its sender is not treated as anonymous.
 //!
 //! Source: k8s.io/apiserver `authentication/request/x509`.
 
@@ -12,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::{Extensions, Request};
-use keelson_api::edge::listener::{ConnectionInfo, RemoteAddress};
+use keelson_edge::listener::{ConnectionInfo, RemoteAddress};
 use keelson_apiserver::access::authenticate::CREDENTIAL;
 use keelson_apiserver::access::{FrontProxy, Identity, Stranger};
 use keelson_apiserver::edge::Payer;
@@ -21,7 +19,6 @@ use tower::Service;
 
 #[derive(Clone, Debug)]
 pub struct Identify<S> {
-    /// Who gets the requests.
     pub inner: S,
 }
 
@@ -66,7 +63,7 @@ fn tell(connection: &ConnectionInfo, extensions: &mut Extensions) {
 
 #[cfg(test)]
 mod tests {
-    use keelson_api::edge::tls::PeerIdentity;
+    use keelson_edge::tls::PeerIdentity;
 
     use super::*;
 

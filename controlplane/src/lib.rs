@@ -1,14 +1,13 @@
-//! What puts the control plane together.
+//! Assembles the control plane from its crates.
 //!
-//! Owns the certificates ([`certificates`], with the names of [`machine`]), the objects that every cluster begins with
-//! ([`boot`]), the keys of its Secrets ([`keys`]), what a server tells the cluster of itself ([`presence`]), what it sees to
-//! meanwhile (`upkeep`), who sends a request ([`identify`]), the way to nodes and pods ([`reach`]), the API server on its port
-//! ([`serve`]), its clients in the same process ([`clients`]), what signs for the cluster ([`signer`]), and the way to a store
-//! elsewhere ([`remote`], [`prefixed`]).
+//! - Serving: the API server on its port ([`serve`]), client certificates ([`client_cert`]), in-process [`components`].
+//! - Keys: the PKI ([`certificates`], with the names of [`machine`]), the [`signer`], encryption at rest ([`keys`]).
+//! - The server's own objects: [`bootstrap`], its endpoints and Lease ([`registration`]), background loops (`post_start`).
+//! - Outgoing connections: nodes and pods ([`dialer`]), webhooks ([`network`]), an external store ([`remote`], [`prefixed`]).
 //!
 //! # Invariants
 //! - Nothing here knows a kind or a key but by the data in `controlplane/boot`.
-//! - Sockets, TLS and their reload are the edge's (`api/src/edge`).
+//! - Sockets, TLS and its reload belong to `api/edge`; the store's engine is not linked.
 
 pub mod ambient;
 pub mod boot;

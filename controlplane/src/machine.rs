@@ -1,18 +1,18 @@
-//! Under which names and addresses clients may reach this machine.
+//! This machine's host name and IP addresses.
 //!
 //! # Invariants
 //! - No name is looked up, so that a broken resolver cannot delay a start.
-//! - What the system does not tell is left out.
+//! - Names and addresses that cannot be read are left out.
 
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 
-/// The name that the machine has for itself.
+/// The host name.
 pub fn host() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// The machine's name and its addresses, loopback and addresses of a single link aside.
+/// The host name and all addresses except loopback and link-local ones.
 pub fn names() -> Vec<String> {
     let own = host().to_lowercase();
     let mut names: Vec<String> = Some(own).filter(|name| is_dns_name(name)).into_iter().collect();
@@ -65,7 +65,7 @@ fn four(trie: &str) -> Vec<IpAddr> {
     found
 }
 
-/// The addresses of the kernel's list that are not bound to one link: 32 digits, index, length, scope 00, ...
+/// The global addresses in `/proc/net/if_inet6`: 32 digits, index, length, scope 00, ...
 fn six(list: &str) -> Vec<IpAddr> {
     let address = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();

@@ -1,10 +1,8 @@
-//! The way to others: webhooks, and those who issue tokens.
-//!
-//! Owns [`Internet`], and `dial` for all connections of the API server.
+//! Outgoing TCP connections of the API server, such as to webhooks and OIDC issuers.
 //!
 //! # Invariants
 //! - A name is looked up anew for each connection.
-//! - The authorities are those of the machine, read once.
+//! - The root CAs are the system's, read once.
 
 use std::error::Error;
 use std::io;
@@ -15,7 +13,7 @@ use keelson_apiserver::outgoing::{Network, Stream};
 use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpStream, lookup_host};
 
-/// Why nobody at a host could be connected to.
+/// A failure to connect to any address of a host.
 pub(crate) struct Undialled {
     /// The last address that was tried; none where the name has none.
     pub(crate) address: Option<SocketAddr>,
@@ -23,7 +21,7 @@ pub(crate) struct Undialled {
     pub(crate) source: io::Error,
 }
 
-/// Connects to the first address of a host where somebody answers.
+/// Connects to the first of a host's addresses that accepts.
 pub(crate) async fn dial(host: &str, port: u16) -> Result<TcpStream, Undialled> {
     let unknown = |error: Box<dyn Error + Send + Sync>| Undialled {
         address: None,
@@ -32,7 +30,7 @@ pub(crate) async fn dial(host: &str, port: u16) -> Result<TcpStream, Undialled> 
     let mut last = unknown("the name has no address".into());
     for address in lookup_host((host, port)).await.map_err(|error| unknown(error.into()))? {
         let connected = TcpStream::connect(address).await;
-        // A key that is pressed must not wait for others.
+        // Keystrokes of interactive sessions must not be delayed.
         match connected.and_then(|stream| stream.set_nodelay(true).map(|()| stream)) {
             Ok(stream) => return Ok(stream),
             Err(source) => last = Undialled { address: Some(address), source },
@@ -58,7 +56,7 @@ impl Network for Internet {
     fn authorities(&self) -> Vec<CertificateDer<'static>> {
         let found = rustls_native_certs::load_native_certs();
         for error in &found.errors {
-            tracing::warn!(%error, "an authority that this machine trusts cannot be read");
+            tracing::warn!(%error, "cannot load a system root CA");
         }
         found.certs
     }

@@ -1,8 +1,8 @@
-//! Requests that the server sends to itself: through its pipeline, like everybody's, under its own name.
+//! The loopback client: requests that the server sends through its own pipeline, as `system:apiserver`.
 //!
 //! # Invariants
-//! - A refusal tells what was asked and what the answer was.
-//! - What is as it should be is not written.
+//! - An error carries the request and the response.
+//! - An object that is up to date is not written.
 
 use std::borrow::Cow;
 
@@ -13,26 +13,23 @@ use keelson_apiserver::access::{self, Identity, MASTERS};
 use keelson_apiserver::server::Server;
 use serde_json::{Value, json};
 
-/// The name under which a real server writes, too: owners of fields are named after it.
+/// kube-apiserver's user agent, from which the field manager's name is derived.
 const AGENT: &str = "kube-apiserver/v1.37.0";
 const NAMES_ALONE: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
-/// An object of the server's own that could not be read or written.
+/// A failed loopback request.
 #[derive(Debug, thiserror::Error)]
 #[error("{method} {path}: {status}: {answer}")]
 pub struct OwnError {
-    /// What was tried.
     pub method: Method,
-    /// Where.
     pub path: String,
-    /// What the server answered.
     pub status: StatusCode,
-    /// What it said.
+    /// The response body.
     pub answer: String,
 }
 
 impl OwnError {
-    /// Something that the server itself cannot read.
+    /// The error for a failed internal read of `what`.
     pub(crate) fn unread(what: &str, refused: &Refusal) -> OwnError {
         let status = StatusCode::from_u16(refused.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         OwnError { method: Method::GET, path: what.to_owned(), status, answer: refused.message.clone() }
@@ -46,7 +43,7 @@ impl From<access::boot::BootError> for OwnError {
     }
 }
 
-/// Sends a request; gives the object that is the answer.
+/// Sends a request and returns the response object.
 pub(crate) async fn send(
     server: &Server,
     method: Method,
@@ -94,7 +91,7 @@ async fn request(
     }
 }
 
-/// Where an object is, and what it is.
+/// An object's path and type.
 pub(crate) struct Place<'a> {
     /// The path of the collection.
     pub(crate) all: &'a str,
@@ -113,9 +110,9 @@ impl Place<'_> {
     }
 }
 
-/// Sees to it that an object is as `change` makes it; it is made if it is not there.
+/// Applies `change` to an object, creating it if it is missing.
 ///
-/// Who else writes it at the same time wins: this is called again and again.
+/// Conflicts are ignored, since callers repeat this periodically.
 pub(crate) async fn keep(
     server: &Server,
     place: &Place<'_>,
@@ -134,7 +131,7 @@ pub(crate) async fn keep(
                 return Ok(());
             }
             match send(server, Method::PUT, &path, Some(&wanted)).await {
-                // Some fields never change: the family of a slice's addresses.
+                // An immutable field differs, such as an EndpointSlice's address type.
                 Err(error) if error.status == StatusCode::UNPROCESSABLE_ENTITY => {
                     send(server, Method::DELETE, &path, None).await?;
                     made().await

@@ -1,7 +1,7 @@
-//! A store whose objects lie under another beginning than `/registry`.
+//! A store adapter for `--etcd-prefix`: replaces the key prefix `/registry`.
 //!
 //! # Invariants
-//! - Nobody above it sees the other beginning, so that several clusters can share a store as with a real kube-apiserver.
+//! - Callers never see the configured prefix. Several clusters can share a store, as with kube-apiserver.
 //!
 //! Source: k8s.io/apiserver `server/options/etcd.go`.
 
@@ -15,7 +15,7 @@ use keelson_apiserver::store::{
     Write,
 };
 
-/// What all keys of the API server begin with.
+/// The prefix of the API server's keys.
 const USUAL: &str = "/registry";
 
 pub struct Prefixed {
@@ -23,7 +23,7 @@ pub struct Prefixed {
     names: Names,
 }
 
-/// Both beginnings.
+/// Translates between the default and the configured prefix.
 #[derive(Clone)]
 struct Names(Arc<str>);
 

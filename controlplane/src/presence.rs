@@ -1,12 +1,11 @@
-//! What this server tells the cluster of itself, as long as it serves.
+//! Registers this server in the cluster for as long as it serves.
 //!
-//! Owns [`Presence`]: at which addresses the service `kubernetes` is reached (Endpoints and their slice), which servers there are
-//! (a Lease each), whose certificates they take (a ConfigMap, for extensions), and since when the use of old tokens is noted.
+//! It reconciles the Endpoints and EndpointSlice of the `kubernetes` Service, the server's identity Lease, the ConfigMap
+//! `extension-apiserver-authentication`, and the start date of legacy token tracking.
 //!
 //! # Invariants
-//! - The addresses are those whose keys under `/registry/masterleases/` live, so that this server and a kube-apiserver on one
-//!   store agree.
-//! - A server that dies is gone after 15 seconds, one that leaves at once.
+//! - The endpoints are the live keys under `/registry/masterleases/`, so this server and a kube-apiserver on one store agree.
+//! - A server's endpoint is removed 15 seconds after a crash, and at once on a graceful shutdown.
 //!
 //! Source: k8s.io/kubernetes `pkg/controlplane` (`reconcilers/lease.go`, `apiserver/server.go`,
 //! `controller/{kubernetesservice,clusterauthenticationtrust,legacytokentracking}`).
@@ -16,7 +15,7 @@ use std::time::Duration;
 
 use data_encoding::BASE32_NOPAD;
 use http::{Method, StatusCode};
-use keelson_api::edge::timestamp;
+use keelson_edge::timestamp;
 use keelson_apiserver::metadata;
 use keelson_apiserver::server::{Ambient, Server};
 use keelson_apiserver::store::{Keys, Range, Store, StoreError, Then, Write};
@@ -29,55 +28,54 @@ use crate::ambient::World;
 use crate::own::{self, OwnError, Place};
 use crate::trust::Trust;
 
-/// How often all of it is told again.
 const ROUND: Duration = Duration::from_secs(10);
-/// How long an address stands without that.
+/// The TTL of the master lease.
 const ADDRESS_SECONDS: u64 = 15;
-/// The same for the Lease.
+/// The duration of the identity Lease.
 const IDENTITY_SECONDS: u64 = 3600;
 const ADDRESSES: &str = "/registry/masterleases/";
 
 #[derive(Clone, Debug)]
 pub struct Presence {
-    /// Where members of the cluster reach the server.
+    /// The advertise address.
     pub address: SocketAddr,
     /// The machine's name.
     pub host: String,
-    /// Whom it recognises.
+    /// The authentication settings published to extension API servers.
     pub trust: Trust,
 }
 
-/// What keeps the cluster from knowing this server.
+/// A failure to register or deregister this server.
 #[derive(Debug, thiserror::Error)]
 pub enum PresenceError {
-    /// The store does not take the address.
-    #[error("keep the address of this server: {0}")]
+    /// The master lease could not be read or written.
+    #[error("update this server's master lease: {0}")]
     Store(#[from] StoreError),
-    /// An object was refused.
+    /// An object was rejected.
     #[error(transparent)]
     Own(#[from] OwnError),
 }
 
 impl Presence {
-    /// Tells it again and again.
+    /// Reconciles periodically; never returns.
     pub(crate) async fn stay(&self, server: &Server, store: &dyn Store) {
         let mut uid = [0; 16];
         World.random(&mut uid);
         let holder = format!("{}_{}", self.identity(), metadata::uid(uid));
         loop {
             if let Err(error) = self.tell(server, store, &holder).await {
-                tracing::warn!(%error, "the cluster is not told of this server; trying again");
+                tracing::warn!(%error, "cannot register this API server in the cluster; retrying");
             }
             World.sleep(ROUND).await;
         }
     }
 
-    /// Tells everything once, as the `holder` of the Lease.
+    /// Reconciles once, as `holder` of the identity Lease.
     ///
     /// # Errors
-    /// The first thing that was refused.
+    /// The first failed request.
     pub async fn tell(&self, server: &Server, store: &dyn Store, holder: &str) -> Result<(), PresenceError> {
-        // Nobody else reaches a loopback address, and Endpoints take none: such a machine has no network.
+        // A machine without a network: Endpoints reject loopback addresses, and no other machine could reach one.
         if !self.address.ip().is_loopback() {
             self.hold_address(store).await?;
             self.tell_addresses(server, store).await?;
@@ -107,10 +105,10 @@ impl Presence {
         Ok(())
     }
 
-    /// Takes everything back, for who leaves in order.
+    /// Removes the endpoint and the identity Lease, for a graceful shutdown.
     ///
     /// # Errors
-    /// As [`Presence::tell`].
+    /// As [`Registration::reconcile`].
     pub async fn leave(&self, server: &Server, store: &dyn Store) -> Result<(), PresenceError> {
         let key = self.key();
         if let Some(held) = store.get(&key).await?.found {
@@ -127,17 +125,17 @@ impl Presence {
         format!("{ADDRESSES}{}", self.address.ip())
     }
 
-    /// Writes the key of the address anew, with a lease that outlives the round.
+    /// Rewrites this address's key, with a lease that outlives the reconcile interval.
     async fn hold_address(&self, store: &dyn Store) -> Result<(), StoreError> {
         let key = self.key();
         let after = store.get(&key).await?.found.map_or(0, |held| held.revision);
         let lease = store.lease(ADDRESS_SECONDS).await?;
         let then = Then::Put(held_address(self.address.ip()).into(), lease);
-        // Who wrote it meanwhile has this address, too, and has renewed it.
+        // A conflict means that a server with the same address has renewed it.
         store.commit(vec![Write { key, after, then }]).await.map(drop)
     }
 
-    /// Makes the endpoints of the service `kubernetes` those whose keys live.
+    /// Sets the endpoints of the `kubernetes` Service to the live master leases.
     async fn tell_addresses(&self, server: &Server, store: &dyn Store) -> Result<(), PresenceError> {
         let held = store.list(Range::of(Keys::Under(ADDRESSES.to_owned()))).await?.found.kept;
         let addresses: Vec<IpAddr> = held
@@ -207,7 +205,7 @@ fn config_map(name: &'static str) -> Place<'static> {
     }
 }
 
-/// What kube-apiservers keep, and read, under an address: Endpoints with nothing else.
+/// The value of a master lease as kube-apiserver stores it: an Endpoints object with only the address.
 fn held_address(address: IpAddr) -> Vec<u8> {
     let held =
         json!({"kind": "Endpoints", "apiVersion": "v1", "subsets": [{"addresses": [{"ip": address}]}]});

@@ -1,7 +1,7 @@
-//! The ranges of addresses that services get.
+//! The Service CIDRs of `--service-cluster-ip-range`.
 //!
 //! # Invariants
-//! - It has room for services, that of the API server first.
+//! - A range has at least eight addresses; the first usable one is the `kubernetes` Service's.
 //!
 //! Source: k8s.io/kubernetes `pkg/controlplane/apiserver/options` (`ServiceIPRange`).
 
@@ -34,7 +34,7 @@ impl ServiceRange {
         }
     }
 
-    /// Each range as a text, the one that services have by default first.
+    /// The CIDRs as strings, the primary one first.
     pub fn texts(&self) -> Vec<String> {
         [Some(self.first), self.second].into_iter().flatten().map(|block| block.to_string()).collect()
     }
@@ -63,7 +63,7 @@ impl fmt::Display for Block {
 impl FromStr for ServiceRange {
     type Err = String;
 
-    /// Says what ranges look like if the text is none.
+    /// The error describes the expected form.
     fn from_str(text: &str) -> Result<ServiceRange, String> {
         let Some((first, second)) = text.split_once(',') else {
             return Ok(ServiceRange { first: text.parse()?, second: None });

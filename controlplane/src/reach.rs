@@ -1,8 +1,8 @@
 //! Connections to nodes, pods and services.
 //!
 //! # Invariants
-//! - A name is looked up anew for each connection, unless it was to judge whether it may be reached.
-//! - What is wrong is said in Go's words, since people and programs know them.
+//! - A name is resolved for each connection, unless it was already resolved to check that the target is allowed.
+//! - Errors use Go's texts, since people and programs know them.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`MakeTransport`); Go, `net` (`OpError`), `crypto/x509`.
 
@@ -13,15 +13,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use keelson_api::edge::clock;
-use keelson_api::edge::tls::{ClientTls, TlsError, TlsRole, TlsSettings};
+use keelson_edge::clock;
+use keelson_edge::tls::settings::Flags;
+use keelson_edge::tls::{ClientTls, TlsError, TlsRole, TlsSettings};
 use keelson_apiserver::streams::{Network, Peer, Stream, Trust};
 use tokio::net::{TcpStream, lookup_host};
 
 use crate::certificates::Pair;
 use crate::network::{Undialled, dial};
 
-/// As Go's clients have it.
+/// Flag names for TLS errors. Only the client side exists towards kubelets.
+const TLS_FLAGS: Flags = Flags {
+    cert: "kubelet-client-certificate",
+    key: "kubelet-client-key",
+    client_cert: "kubelet-client-certificate",
+    client_key: "kubelet-client-key",
+    ca: "kubelet-certificate-authority",
+    auth: "kubelet-certificate-authority",
+    crl: "kubelet-certificate-authority",
+    names: "kubelet-certificate-authority",
+    hosts: "kubelet-certificate-authority",
+    auto: "cert-dir",
+};
+
+/// The timeouts of Go's clients.
 const CONNECT_TIME: Duration = Duration::from_secs(30);
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
@@ -33,7 +48,7 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// `authority` signed the certificates of kubelets; without it they are not looked at. `own` is shown to them.
+    /// `authority` is the kubelets' CA; without it their certificates are not verified. `own` is the client certificate.
     ///
     /// # Errors
     /// Files that cannot be used.
@@ -41,7 +56,7 @@ impl Reach {
         let (cert_file, key_file) = own.map(|own| (own.certificate, own.key)).unzip();
         let load = |authority: Option<PathBuf>, shows: bool| {
             ClientTls::load(TlsSettings {
-                role: TlsRole::Kubelet,
+                role: TlsRole::Other(&TLS_FLAGS),
                 client_cert_file: cert_file.clone().filter(|_| shows),
                 client_key_file: key_file.clone().filter(|_| shows),
                 insecure_skip_verify: authority.is_none(),
@@ -105,7 +120,7 @@ fn reason(error: &io::Error) -> String {
     text.to_lowercase()
 }
 
-/// What Go says of a certificate that is not good.
+/// Go's text for a failed TLS handshake.
 fn distrust(error: &io::Error) -> String {
     let text = error.to_string();
     match text.as_str() {

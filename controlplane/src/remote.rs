@@ -1,8 +1,9 @@
-//! The way to an etcd v3 store elsewhere: `--etcd-servers` and what belongs to it.
+//! The connection to an external etcd v3 store (`--etcd-servers`).
 //!
 //! # Invariants
 //! - One connection at a time, to the first server that answers.
-//! - When it breaks, the next one is tried first. Certificates are read again when their files change.
+//! - When it breaks, the next server is tried first.
+//! - Certificates are reloaded when their files change.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use keelson_api::edge::tls::{ConnectError, PeerConnector};
+use keelson_edge::tls::{ConnectError, PeerConnector};
 use keelson_apiserver::store::remote::Remote;
 use tonic::transport::Endpoint;
 
@@ -35,7 +36,7 @@ async fn first_that_answers(
     servers: &[Uri],
     first: usize,
     connector: &PeerConnector,
-) -> Result<keelson_api::edge::tls::PeerStream, ConnectError> {
+) -> Result<keelson_edge::tls::PeerStream, ConnectError> {
     let mut last = None;
     for step in 0..servers.len() {
         let server = &servers[first.wrapping_add(step) % servers.len()];

@@ -1,15 +1,15 @@
-//! The API server on its port, with the objects that every cluster begins with.
+//! The API server on its port, with bootstrap and background tasks.
 //!
 //! # Invariants
-//! - Clients are answered only when the first objects are there.
-//! - Connections that came earlier have waited in the port's queue, none was refused.
+//! - Requests are served only once the bootstrap objects exist.
+//! - Earlier connections wait in the listen backlog; none is refused.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use keelson_api::edge::listener::{self, ListenError, Listener, ServerOptions};
+use keelson_edge::listener::{self, ListenError, Listener, ServerOptions};
 use keelson_apiserver::access::authenticate;
 use keelson_apiserver::access::authorize::Authorizer;
 use keelson_apiserver::addresses::PortRange;
@@ -33,34 +33,28 @@ use crate::reach::Reach;
 use crate::signer::Signer;
 use crate::upkeep;
 
-/// What the program decides.
+/// The control plane's configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Host and port at which clients reach the server, as it tells them.
+    /// The advertised host and port.
     pub address: String,
     /// The document of `/version`.
     pub version: Bytes,
-    /// Who is recognised.
     pub authentication: authenticate::Settings,
-    /// Who judges requests, in this order.
+    /// The authorizer chain, in order.
     pub authorizers: Vec<Authorizer>,
-    /// Which versions are served.
     pub offer: Offer,
-    /// What the cluster wants of objects beyond the rules of their kinds.
     pub admission: admission::Settings,
-    /// Which ports of nodes services get.
+    /// The range from which node ports are allocated.
     pub node_ports: PortRange,
-    /// What the first objects say of the cluster.
     pub boot: Boot,
-    /// What the cluster is told of this server.
     pub presence: Presence,
-    /// Where requests are written down.
     pub audit: Option<Arc<Audit>>,
-    /// What clients may cost.
+    /// Limits on requests.
     pub limits: Limits,
-    /// How kubelets are found.
+    /// The kubelets' preferred address types and default port.
     pub kubelets: Kubelets,
-    /// How connections to them and to pods are made.
+    /// The dialer for kubelets and pods.
     pub reach: Reach,
 }
 
@@ -97,15 +91,15 @@ impl ControlPlane {
         ControlPlane { server, store, edge, settings }
     }
 
-    /// The server itself: who watches over its files tells it what changed.
+    /// The API server, e.g. to hand it reloaded configuration.
     pub fn server(&self) -> Arc<Server> {
         Arc::clone(&self.server)
     }
 
-    /// Makes the first objects that are missing, and finds out who else serves any; gives how many it made.
+    /// Creates missing bootstrap objects and loads the APIServices; returns the number of objects created.
     ///
     /// # Errors
-    /// One was refused.
+    /// A request was rejected.
     pub async fn boot(&self) -> Result<usize, OwnError> {
         let made = self.settings.boot.run(&self.server).await?;
         aggregation::begin(&self.server)
@@ -114,8 +108,7 @@ impl ControlPlane {
         Ok(made)
     }
 
-    /// Tells the cluster of this server, sees to what every server sees to, and follows what the cluster says of the priorities
-    /// of requests, until it is dropped.
+    /// Runs registration, the post-start loops and the watch of the priority and fairness configuration, until it is dropped.
     pub fn stay(&self) -> impl Future<Output = ()> + Send + use<> {
         let (server, store) = (Arc::clone(&self.server), Arc::clone(&self.store));
         let (presence, boot) = (self.settings.presence.clone(), self.settings.boot);
@@ -126,28 +119,28 @@ impl ControlPlane {
         }
     }
 
-    /// Tells the cluster that this server goes.
+    /// Removes this server's endpoint and identity Lease.
     ///
     /// # Errors
-    /// Something was refused; the cluster finds out by itself.
+    /// A request failed; the leases then expire.
     pub async fn depart(&self) -> Result<(), PresenceError> {
         self.settings.presence.leave(&self.server, &*self.store).await
     }
 
-    /// What signs for the cluster, with the authority in a file; `known_by` is what others are told to trust.
+    /// The signer for the CA file `authority`; `known_by` is the root CA bundle published to clients.
     pub fn signer(&self, known_by: String, authority: PathBuf) -> Signer {
         Signer::new(Arc::clone(&self.server), known_by, authority)
     }
 
-    /// Says that the server goes: watches end, and connections with their last request.
+    /// Begins the shutdown: watches end, and connections close after their last request.
     pub fn leave(&self) {
         self.server.leave();
     }
 
-    /// Answers clients until the server it gives is shut down.
+    /// Serves requests until the returned server is shut down.
     ///
     /// # Errors
-    /// A thread cannot be made.
+    /// A thread cannot be started.
     pub fn serve(
         &self,
         listeners: Vec<Listener>,

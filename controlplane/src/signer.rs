@@ -1,11 +1,9 @@
-//! Certificates and tokens that the cluster gives to others.
-//!
-//! Owns [`Signer`], the authority's key at work: what controllers ask to have signed.
+//! Signs certificate requests and service account tokens for the controllers.
 //!
 //! # Invariants
-//! - The files are read for each certificate, so a new authority counts at once.
-//! - A certificate has the names, the key and the usages that were asked for and nothing else of the request.
-//! - It ends no later than the authority.
+//! - The CA files are read for each certificate, so a new CA takes effect at once.
+//! - A certificate has the requested names, key and usages, and nothing else of the request.
+//! - It expires no later than the CA.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates/authority`; Go `crypto/x509` (`CreateCertificate`).
 
@@ -32,13 +30,13 @@ use yasna::{DERWriter, Tag, construct_der};
 
 use crate::ambient::World;
 
-/// Clocks differ; and who asked has to have it when it begins.
+/// Seconds by which certificates are backdated, for clock skew.
 const BACKDATED: i64 = 300;
-/// What is shorter is not shortened by that.
+/// Lifetimes below this are not reduced by the backdating.
 const SHORT: Duration = Duration::from_secs(8 * 3600);
 const ECDSA_WITH_SHA256: &[u64] = &[1, 2, 840, 10045, 4, 3, 2];
 
-/// Parts of a subject in their order; others are left out, since some of them give rights.
+/// The subject attributes that are copied, in order; others are dropped, since some grant privileges.
 const SUBJECT: [&[u64]; 9] = [
     &[2, 5, 4, 6],
     &[2, 5, 4, 10],
@@ -65,7 +63,7 @@ const KEY_USAGES: [(&str, u8); 10] = [
     ("decipher only", 8),
 ];
 
-/// Purposes, in the order in which they are written.
+/// Extended key usages, in the order in which they are written.
 const PURPOSES: [(&str, &[u64]); 13] = [
     ("any", &[2, 5, 29, 37, 0]),
     ("server auth", &[1, 3, 6, 1, 5, 5, 7, 3, 1]),
@@ -85,12 +83,12 @@ const PURPOSES: [(&str, &[u64]); 13] = [
 pub struct Signer {
     server: Arc<Server>,
     known_by: String,
-    /// The authority's certificate, PEM; its key is beside it.
+    /// The CA certificate, PEM; its key is beside it.
     authority: PathBuf,
 }
 
 impl Signer {
-    /// Signs with the authority in a file and with the server's keys of tokens. `known_by` is what others are told to trust.
+    /// Signs with the CA file `authority` and the server's service account key. `known_by` is the published root CA bundle.
     pub fn new(server: Arc<Server>, known_by: String, authority: PathBuf) -> Signer {
         Signer { server, known_by, authority }
     }
@@ -107,9 +105,9 @@ impl Authority for Signer {
             fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
         };
         let authority = CertificateDer::from_pem_slice(read(self.authority.clone())?.as_bytes());
-        let authority = authority.map_err(|error| format!("the authority cannot be read: {error}"))?;
+        let authority = authority.map_err(|error| format!("cannot parse the CA certificate: {error}"))?;
         let key = KeyPair::from_pem(&read(self.authority.with_extension("key"))?);
-        let key = key.map_err(|error| format!("the authority's key cannot be read: {error}"))?;
+        let key = key.map_err(|error| format!("cannot parse the CA key: {error}"))?;
         let mut serial = [0; 16];
         World.random(&mut serial);
         let now = time::parse(&World.now(), Precision::Second)?.seconds;
@@ -141,11 +139,11 @@ fn signed(
     now: i64,
 ) -> Result<Vec<u8>, String> {
     if !key.is_compatible(&PKCS_ECDSA_P256_SHA256) {
-        return Err("the authority's key is of a kind that does not sign here".to_owned());
+        return Err("unsupported CA key: only ECDSA P-256 can sign".to_owned());
     }
     let (_, request) = X509CertificationRequest::from_der(wanted.request)
         .map_err(|error| format!("unable to parse certificate request: {error}"))?;
-    // By the rule by which the API took it.
+    // The same check as in the API's validation.
     if !is_signed(&request) {
         return Err("unable to verify certificate request signature".to_owned());
     }
@@ -206,7 +204,7 @@ fn instant(seconds: i64) -> Vec<u8> {
     [&[tag, length], digits.as_bytes()].concat()
 }
 
-/// All values of a part stand together, so that somebody can be of several groups.
+/// Writes all values of an attribute as one set, so that a user can have several groups.
 fn subject(writer: DERWriter<'_>, name: &X509Name<'_>) {
     writer.write_sequence(|writer| {
         for part in SUBJECT {
@@ -267,7 +265,7 @@ fn extensions(
         });
         all.push(extension(&[2, 5, 29, 37], false, &value));
     }
-    // No authority itself.
+    // Basic constraints: not a CA.
     all.push(extension(&[2, 5, 29, 19], true, &construct_der(|writer| writer.write_sequence(|_| {}))));
     let id = issuer.iter_extensions().find_map(|extension| match extension.parsed_extension() {
         ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
@@ -296,7 +294,7 @@ fn extensions(
     Ok(all)
 }
 
-/// Hosts, mail addresses, addresses and links that are asked for, with their tags, in this order.
+/// The requested subject alternative names with their tags, in the order DNS, email, IP, URI.
 fn names<'a>(request: &'a X509CertificationRequest<'a>) -> Vec<(u64, &'a [u8])> {
     let extensions = request.requested_extensions().into_iter().flatten();
     let asked = extensions.filter_map(|extension| match extension {

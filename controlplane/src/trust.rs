@@ -1,9 +1,7 @@
-//! What extension servers are told of whom this cluster's servers recognise.
-//!
-//! Owns [`Trust`], and the way it joins what other servers told.
+//! The data of the ConfigMap `extension-apiserver-authentication`: the CAs and headers that extension API servers trust.
 //!
 //! # Invariants
-//! - Nothing that another server told is taken away.
+//! - Entries published by other servers are never removed.
 //!
 //! Source: k8s.io/kubernetes `pkg/controlplane/controller/clusterauthenticationtrust`.
 
@@ -12,11 +10,11 @@ use serde_json::Value;
 
 #[derive(Clone, Debug, Default)]
 pub struct Trust {
-    /// Authorities of clients' certificates (PEM).
+    /// The client CA bundle (PEM).
     pub clients: String,
-    /// Authorities of proxies that say in headers for whom they ask (PEM); empty where there are none.
+    /// The front-proxy CA bundle (PEM); may be empty.
     pub proxies: String,
-    /// Who of those may, and in which headers. Names are as people write them.
+    /// The allowed proxy names and the request headers, in their original case.
     pub headers: ProxyHeaders,
 }
 

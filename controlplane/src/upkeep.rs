@@ -1,12 +1,11 @@
-//! What every server sees to as long as it serves, whoever else does.
+//! Background loops that every API server runs without leader election, like upstream's post-start hooks.
 //!
-//! Owns [`run`]: objects without which others cannot be made come back when they are deleted, addresses and ports of services are
-//! put right where somebody else left them wrong, definitions of custom resources are established, extension servers are looked
-//! after, Leases of servers that died go.
+//! They recreate deleted system objects, repair Service IP and node port allocations, establish CRDs, check extension API
+//! servers, and delete expired identity Leases.
 //!
 //! # Invariants
-//! - Several servers may do it at once.
-//! - What is as it should be is not written.
+//! - Several servers may run them concurrently.
+//! - An object that is up to date is not written.
 //!
 //! Source: k8s.io/kubernetes `pkg/controlplane/controller` (`systemnamespaces`, `defaultservicecidr`, `kubernetesservice`,
 //! `apiserverleasegc`), `pkg/registry/core/rest` (`start-service-ip-repair-controllers`).
@@ -14,7 +13,7 @@
 use std::time::Duration;
 
 use http::Method;
-use keelson_api::edge::timestamp;
+use keelson_edge::timestamp;
 use keelson_apiserver::addresses::repair::{Finding, Repair};
 use keelson_apiserver::aggregation;
 use keelson_apiserver::definitions::settle;
@@ -31,13 +30,13 @@ const FIRST_OBJECTS: Duration = Duration::from_secs(10);
 const REPAIR: Duration = Duration::from_secs(180);
 const LEASES: Duration = Duration::from_secs(3600);
 
-/// Sees to all of it; never ends. `host` is the machine's name.
+/// Runs all loops; never returns. `host` is the host name.
 pub(crate) async fn run(server: &Server, boot: &Boot, host: &str) {
     let first_objects = async {
         loop {
             World.sleep(FIRST_OBJECTS).await;
             if let Err(error) = boot.restore(server).await {
-                tracing::warn!(%error, "an object that every cluster needs cannot be made again");
+                tracing::warn!(%error, "cannot recreate a bootstrap object");
             }
         }
     };
@@ -51,7 +50,7 @@ pub(crate) async fn run(server: &Server, boot: &Boot, host: &str) {
                     }
                 }
                 Err(refused) => {
-                    tracing::warn!(error = %refused.message, "addresses of services cannot be looked at")
+                    tracing::warn!(error = %refused.message, "cannot check Service IP and node port allocations")
                 }
             }
             World.sleep(REPAIR).await;
@@ -61,17 +60,17 @@ pub(crate) async fn run(server: &Server, boot: &Boot, host: &str) {
         loop {
             World.sleep(LEASES).await;
             if let Err(error) = drop_leases(server).await {
-                tracing::warn!(%error, "Leases of servers that died cannot be deleted");
+                tracing::warn!(%error, "cannot delete expired API server identity Leases");
             }
         }
     };
     futures::join!(first_objects, repair, leases, settle::run(server), aggregation::run(server));
 }
 
-/// Makes an Event of what was found.
+/// Records a finding of the repair loop as an Event.
 async fn tell(server: &Server, host: &str, finding: Finding) {
     let Finding { controller, about, reason, action, note } = finding;
-    tracing::warn!(controller, reason, note, "put right");
+    tracing::warn!(controller, reason, note, "repairing a Service allocation");
     let Ok(about) = serde_json::from_slice::<Value>(&text::encode_any(&Tree::Object(about))) else { return };
     let metadata = &about["metadata"];
     let namespace = metadata["namespace"].as_str().unwrap_or("default");
@@ -100,11 +99,11 @@ async fn tell(server: &Server, host: &str, finding: Finding) {
     });
     let path = format!("/apis/events.k8s.io/v1/namespaces/{namespace}/events");
     if let Err(error) = own::send(server, Method::POST, &path, Some(&event)).await {
-        tracing::debug!(%error, "an event cannot be made");
+        tracing::debug!(%error, "cannot create an Event");
     }
 }
 
-/// Deletes what servers left that did not leave in order.
+/// Deletes the expired identity Leases of servers that did not shut down gracefully.
 async fn drop_leases(server: &Server) -> Result<(), OwnError> {
     let all = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
     let selected = format!("{all}?labelSelector=apiserver.kubernetes.io/identity=kube-apiserver");
@@ -123,7 +122,7 @@ async fn drop_leases(server: &Server) -> Result<(), OwnError> {
     Ok(())
 }
 
-/// A Lease that does not say how long it lasts is no server's.
+/// A Lease without a renew time or a duration counts as expired.
 fn is_over(lease: &Value, now: i64) -> bool {
     let renewed = lease["spec"]["renewTime"].as_str().map(seconds);
     let until =

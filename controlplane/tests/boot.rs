@@ -1,4 +1,4 @@
-//! The first objects of a cluster beside those that a real kube-apiserver made (`tests/fixtures/kubernetes/boot.json`).
+//! The bootstrap objects compared with a kube-apiserver's (`tests/fixtures/kubernetes/boot.json`).
 
 use std::collections::HashSet;
 use std::sync::Arc;

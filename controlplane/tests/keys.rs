@@ -1,4 +1,4 @@
-//! The keys of a cluster's Secrets: one makes them, others are given them, and new ones come while all go on.
+//! The encryption keys of Secrets: generation, handover to other servers, and online rotation.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,10 +1,8 @@
-//! From the settings of users and rights to who is recognised and who judges.
-//!
-//! Owns [`Access`], the files that the settings name, and looking at those again that may change.
+//! Builds authenticators and authorizers from their settings, and reloads their configuration files.
 //!
 //! # Invariants
-//! - What is wrong with a file keeps the program from starting.
-//! - What becomes wrong later is logged, and what was in use before stays.
+//! - An invalid file fails the start.
+//! - A failed reload is logged, and the previous configuration stays in use.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubeapiserver/options` (`authentication.go`, `authorization.go`).
 
@@ -14,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use keelson_api::edge::clock;
+use keelson_edge::clock;
 use keelson_apiserver::access::authenticate::{
     ClaimMappings, Issuer, IssuerSettings, Keys, Mapping, ProxyHeaders, Settings, TokenWebhook,
     TokenWebhookSettings, table,
@@ -31,9 +29,8 @@ use crate::config::access::{Access as Config, Accounts, Oidc};
 use crate::lifecycle;
 use crate::server::StartError;
 
-/// How long the judge of the mode `Webhook` may take.
+/// The timeout of the authorization webhook.
 const JUDGE_TIME: Duration = Duration::from_secs(30);
-/// How often files are looked at that may change.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Access {
@@ -50,13 +47,13 @@ fn read(flag: &str, file: &Path) -> Result<Vec<u8>, StartError> {
     fs::read(file).map_err(|error| unusable(flag, file).caused_by(error))
 }
 
-/// Files that files name.
+/// Reads a file that a configuration file refers to.
 fn content(name: &str) -> Result<Vec<u8>, String> {
     fs::read(name).map_err(|error| format!("{name}: {error}"))
 }
 
 impl Access {
-    /// Reads all files. `client_ca` has the authorities of users.
+    /// Reads all files that the settings name.
     pub(super) fn new(config: &Config, client_ca: &Path) -> Result<Access, StartError> {
         check_proxies(config, client_ca)?;
         let policies = match &config.policies {
@@ -74,14 +71,14 @@ impl Access {
         let allows_all = authorizers.iter().any(|one| matches!(one.mode, Mode::AlwaysAllow));
         if authentication.anonymous && allows_all && config.authorization.is_none() {
             tracing::warn!(
-                "who shows no credentials is refused, since --authorization-mode=AlwaysAllow lets everybody do everything"
+                "anonymous authentication is disabled: it is not allowed with --authorization-mode=AlwaysAllow"
             );
             authentication.anonymous = false;
         }
         Ok(Access { authentication, authorizers, policies })
     }
 
-    /// Looks at the files again and again that may change while the server runs.
+    /// Reloads `--authentication-config` and `--authorization-config`, periodically and on SIGHUP.
     pub(super) async fn follow(config: Config, policies: Option<Arc<Policies>>, server: Arc<Server>) {
         let mut reloads = lifecycle::reload_requests();
         let files = [&config.authentication, &config.authorization];
@@ -110,22 +107,22 @@ impl Access {
                     }
                 });
                 match applied {
-                    Ok(()) => tracing::info!(file = %file.display(), "took over what changed in the file"),
+                    Ok(()) => tracing::info!(file = %file.display(), "reloaded the configuration file"),
                     Err(why) => {
-                        tracing::error!(file = %file.display(), why, "the file cannot be followed; what it said before stays in use")
+                        tracing::error!(file = %file.display(), why, "cannot reload the configuration file; keeping the previous configuration")
                     }
                 }
             }
         }
     }
 
-    /// What has to be kept for [`Access::follow`].
+    /// The ABAC policies, which [`Auth::reload_loop`] needs.
     pub(super) fn policies(&self) -> Option<Arc<Policies>> {
         self.policies.clone()
     }
 }
 
-/// Who may ask without a token cannot change while the server runs.
+/// Replaces the JWT issuers. The settings of anonymous access cannot change while the server runs.
 fn change_issuers(config: &Config, text: Bytes, server: &Server) -> Result<(), String> {
     let found = authentication(&text, &config.accounts.issuers).map_err(|error| error.to_string())?;
     if found.anonymous != server.anonymous_by_file() {
@@ -224,8 +221,7 @@ fn issuer(oidc: &Oidc) -> Result<Arc<Issuer>, StartError> {
     })))
 }
 
-/// Where a kubeconfig leads, and who must be there.
-/// Where the current context of a kubeconfig leads.
+/// The server URL and connection settings of a kubeconfig's current context.
 pub(super) fn target(flag: &str, file: &Path) -> Result<(String, Peer), StartError> {
     let wrong = || unusable(flag, file);
     let credentials = Credentials::of_file(&file.display().to_string(), content);
@@ -260,14 +256,14 @@ fn authorizers(config: &Config, policies: Option<&Arc<Policies>>) -> Result<Vec<
             }
             _ => unreachable!("{name} was checked with the other settings"),
         };
-        // Upstream's name for the one that flags name.
+        // Upstream's name for the webhook that is configured by flags.
         let name = if matches!(mode, Mode::Webhook(_)) { "default".to_owned() } else { mode.usual_name() };
         found.push(Authorizer { name, mode });
     }
     Ok(found)
 }
 
-/// Headers are looked up in small letters.
+/// The request header settings, in lower case for lookups.
 fn proxy_headers(config: &Config) -> ProxyHeaders {
     let small = |names: &[String]| names.iter().map(|name| name.to_ascii_lowercase()).collect();
     let ProxyHeaders { names, users, uids, groups, extra_prefixes } = config.front_proxy.headers.clone();
@@ -280,7 +276,7 @@ fn proxy_headers(config: &Config) -> ProxyHeaders {
     }
 }
 
-/// Whoever has a certificate of a user must not be able to speak for others.
+/// Rejects settings under which an ordinary client certificate could act as a front proxy.
 fn check_proxies(config: &Config, client_ca: &Path) -> Result<(), StartError> {
     let Some(file) = config.front_proxy.ca.as_ref().filter(|_| config.front_proxy.headers.names.is_empty())
     else {
@@ -300,7 +296,7 @@ fn check_proxies(config: &Config, client_ca: &Path) -> Result<(), StartError> {
     Err(StartError::new(why, "give --requestheader-allowed-names"))
 }
 
-/// What extension servers are told; `client_ca` has the authorities of users.
+/// The authentication settings published to extension API servers.
 pub(super) fn trust(config: &Config, client_ca: &Path) -> Result<Trust, StartError> {
     let text = |flag, file: &Path| {
         let text = String::from_utf8(read(flag, file)?);

@@ -1,8 +1,8 @@
-//! Who is told of requests: a file, somebody else, or both.
+//! Opens the audit backends: log file, webhook, or both.
 //!
 //! # Invariants
-//! - Only the user of the program can read the file, and those set aside.
-//! - A line that cannot be written is told once, until lines can be written again, and no request fails for it.
+//! - The log and its rotated files are readable by their owner only.
+//! - A write failure is logged once until writes succeed again, and fails no request.
 //!
 //! Source: k8s.io/apiserver `server/options/audit.go`.
 
@@ -29,7 +29,7 @@ impl Sink for Log {
         match self.destination.try_write(&String::from_utf8_lossy(line)) {
             Ok(()) => self.fails.store(false, Ordering::Relaxed),
             Err(error) if !self.fails.swap(true, Ordering::Relaxed) => {
-                tracing::error!(path = self.path, %error, "requests are not written down any more");
+                tracing::error!(path = self.path, %error, "cannot write the audit log; dropping events");
             }
             Err(_) => {}
         }
@@ -37,7 +37,7 @@ impl Sink for Log {
     }
 }
 
-/// Reads the policy, opens the file and finds the way to somebody else.
+/// Reads the audit policy and opens the backends.
 pub(super) fn open(asked: &Auditing) -> Result<Arc<Audit>, StartError> {
     let read = || format!("read {}", asked.policy.display());
     let remedy = "check --audit-policy-file";

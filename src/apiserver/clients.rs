@@ -1,7 +1,7 @@
-//! What works beside an API server: controllers, scheduler, simulated nodes.
+//! Starts and stops the in-process components: controllers, scheduler, simulated nodes.
 //!
 //! # Invariants
-//! - At a stop they end first, and another server can go on at once.
+//! - At shutdown they stop first and release their leases, so another server can take over at once.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future;
-use keelson_api::edge::clock;
+use keelson_edge::clock;
 use keelson_controllers::Options;
 use keelson_controlplane::clients::{Clients, Part};
 use keelson_controlplane::machine;
@@ -22,7 +22,7 @@ use crate::server::StartError;
 /// A store without a quorum must not keep the program from stopping.
 const GIVE_WAY_WITHIN: Duration = Duration::from_secs(1);
 
-/// From it nodes have the addresses of their pods: room for 256 of them, beside the usual range of services.
+/// The source of the nodes' pod CIDRs: room for 256 nodes, clear of the default Service CIDR.
 const CLUSTER_CIDR: &str = "10.244.0.0/16";
 
 #[derive(Default)]
@@ -32,8 +32,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Starts what the configuration names. `trusted` is the file by which clients know the API, `authority` that of the certificate with
-    /// which the cluster signs.
+    /// Starts the configured components. `trusted` is the root CA file published to clients, `authority` the signing CA's file.
     pub(super) fn start(
         control_plane: &ControlPlane,
         config: &ApiServer,
@@ -48,7 +47,7 @@ impl Running {
         let mut running = Running::default();
         if !config.controllers.is_empty() {
             let trusted = std::fs::read_to_string(trusted).map_err(|error| {
-                StartError::new(format!("read {}", trusted.display()), "see the cause").caused_by(error)
+                StartError::new(format!("read {}", trusted.display()), "check that the file exists and is readable").caused_by(error)
             })?;
             let options = Options {
                 identity: identity.clone(),
@@ -62,7 +61,7 @@ impl Running {
             running.begin(clients.scheduler(&identity));
         }
         if config.nodes > 0 {
-            tracing::info!(nodes = config.nodes, "nodes are simulated: their pods are played, not run");
+            tracing::info!(nodes = config.nodes, "nodes are simulated: their pods run no containers");
             running.begin(clients.nodes(&identity, config.nodes));
         }
         Ok(running)
@@ -74,16 +73,16 @@ impl Running {
         self.tasks.push(tokio::spawn(async move { part.run().await }));
     }
 
-    /// Ends them and gives their lead back.
+    /// Stops the components and releases their leader leases.
     pub(super) async fn stop(self) {
         for task in &self.tasks {
             task.abort();
         }
-        // The error is that they were ended.
+        // The errors only report the abort.
         drop(future::join_all(self.tasks).await);
         let resigned = future::join_all(self.parts.iter().map(|part| part.resign()));
         if clock::within(GIVE_WAY_WITHIN, resigned).await.is_none() {
-            tracing::info!("could not give the lead of the controllers back; it ends by itself");
+            tracing::info!("could not release the controllers' leader lease; it will expire");
         }
     }
 }

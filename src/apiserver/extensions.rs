@@ -1,10 +1,8 @@
-//! By what extension servers know this server, which asks them for others.
-//!
-//! Owns the certificate that they are shown, and what they are told of it.
+//! The aggregator's proxy client certificate, which authenticates this server to extension API servers.
 //!
 //! # Invariants
-//! - Nobody but this program has a certificate that it made for that, since whoever has one speaks for everybody there.
-//! - Files are followed while the program runs.
+//! - A generated one is given to no other program, since it can impersonate any user there.
+//! - Its files are reloaded while the program runs.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/apiserver/apiserver.go` (`proxyCurrentCertKeyContent`); the names are those of kubeadm.
 
@@ -13,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keelson_api::edge::clock;
+use keelson_edge::clock;
 use keelson_apiserver::outgoing::Login;
 use keelson_apiserver::server::Server;
 use keelson_controlplane::certificates::{Certificates, PROXY, Pair};
@@ -22,18 +20,17 @@ use keelson_controlplane::trust::Trust;
 use crate::config::apiserver::ApiServer;
 use crate::server::StartError;
 
-/// How often files are looked at that may change.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(60);
 
-/// What extension servers are shown: what the settings name, or else what was made here.
+/// The proxy client certificate: the configured one, or else the generated one.
 pub(super) fn pair(config: &ApiServer, made: Option<&Certificates>) -> Option<Pair> {
     let given = config.access.front_proxy.own.clone();
     let given = given.map(|(certificate, key)| Pair { certificate, key });
-    // A kube-apiserver shows nothing unless it is told to.
+    // kube-apiserver presents none unless one is configured.
     given.or_else(|| made.filter(|_| !config.as_upstream).map(|made| made.proxy.clone()))
 }
 
-/// Adds what was made here to what extension servers are told, unless another certificate is shown to them.
+/// Publishes the generated front-proxy CA and the standard headers, unless another certificate is configured.
 pub(super) fn tell(
     trust: &mut Trust,
     config: &ApiServer,
@@ -43,9 +40,9 @@ pub(super) fn tell(
         return Ok(());
     };
     let authority = fs::read_to_string(&made.proxies).map_err(|error| {
-        StartError::new(format!("read {}", made.proxies.display()), "check its rights").caused_by(error)
+        StartError::new(format!("read {}", made.proxies.display()), "check its permissions").caused_by(error)
     })?;
-    // Without names all are allowed whom others' authorities signed.
+    // An empty list allows every name that the configured CAs signed; adding one would restrict it.
     let all_may = !trust.proxies.is_empty() && trust.headers.names.is_empty();
     trust.proxies.push_str(&authority);
     let headers = &mut trust.headers;
@@ -64,19 +61,19 @@ pub(super) fn tell(
     Ok(())
 }
 
-/// Takes over the files now.
+/// Loads the certificate and key into the server.
 pub(super) fn show(pair: &Pair, server: &Server) -> io::Result<()> {
     let certificate = (fs::read(&pair.certificate)?.into(), fs::read(&pair.key)?.into());
     server.show_to_extensions(Login { certificate: Some(certificate), ..Login::default() });
     Ok(())
 }
 
-/// Takes them over again and again.
+/// Reloads them periodically.
 pub(super) async fn follow(pair: Pair, server: Arc<Server>) {
     loop {
         clock::sleep(LOOKED_AT_EVERY).await;
         if let Err(error) = show(&pair, &server) {
-            tracing::error!(%error, "the certificate for extension servers cannot be read; the one of before stays in use");
+            tracing::error!(%error, "cannot reload the proxy client certificate; keeping the previous one");
         }
     }
 }

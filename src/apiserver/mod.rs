@@ -1,9 +1,7 @@
-//! The API server beside the store, or on a store elsewhere: from the configuration to a port that answers.
-//!
-//! Owns [`Port`] (bound, with its certificates) and [`Api`] (serving).
+//! Starts and stops the API server, on the embedded store or an external one.
 //!
 //! # Invariants
-//! - The port is bound before any data is touched, and answers only when the store can be read and the first objects are there.
+//! - The port is bound before any data is touched, and serves only once the store is readable and the bootstrap objects exist.
 //! - Certificates are renewed while the program runs.
 
 mod access;
@@ -20,9 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use keelson_api::edge::clock;
-use keelson_api::edge::listener::{BindOptions, ListenError, Listener, Server, ServerOptions};
-use keelson_api::edge::tls::{ClientTls, PeerConnector, ServerTls, TlsRole, TlsSettings};
+use keelson_api::edge::default_server_options;
+use keelson_edge::clock;
+use keelson_edge::listener::{BindOptions, ListenError, Listener, Server, ServerOptions};
+use keelson_edge::tls::settings::Flags;
+use keelson_edge::tls::{ClientTls, PeerConnector, ServerTls, TlsRole, TlsSettings};
 use keelson_apiserver::audit::Audit;
 use keelson_apiserver::edge::Limits;
 use keelson_apiserver::store::Store;
@@ -40,24 +40,38 @@ use crate::server::StartError;
 use crate::{lifecycle, phases, version};
 use access::Access;
 
-/// So many ports are tried where the usual one is taken.
+/// The number of further ports that are tried if the default one is in use.
 const PORTS_TRIED: u16 = 100;
 /// A read that found no quorum has waited for seconds already.
 const BOOT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// How long requests under way may take at a stop.
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// Without a quorum nobody can be told.
+/// The limit for deregistering, which hangs without a quorum, and for flushing audit events.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
 /// Certificates are renewed months before their end.
 const CERTIFICATES_CHECKED_EVERY: Duration = Duration::from_secs(24 * 3600);
 
-/// The port of the API: clients can connect, and wait.
+/// Flag names for TLS errors. Settings for which kube-apiserver has no flag are never set.
+const TLS_FLAGS: Flags = Flags {
+    cert: "tls-cert-file",
+    key: "tls-private-key-file",
+    client_cert: "tls-cert-file",
+    client_key: "tls-private-key-file",
+    ca: "client-ca-file",
+    auth: "client-ca-file",
+    crl: "client-ca-file",
+    names: "client-ca-file",
+    hosts: "client-ca-file",
+    auto: "cert-dir",
+};
+
+/// The API's bound port: clients can connect, but are not served yet.
 pub(crate) struct Port {
     config: ApiServer,
     listeners: Vec<Listener>,
     /// As bound.
     port: u16,
-    /// None where everything that is needed was given.
+    /// The generated certificates; `None` if the configuration supplies all that are needed.
     certificates: Option<Certificates>,
     tls: Arc<ServerTls>,
 }
@@ -66,9 +80,8 @@ pub(crate) struct Port {
 pub(crate) struct Api {
     control_plane: ControlPlane,
     server: Server,
-    /// Tells the cluster of it.
+    /// The task that runs registration and the post-start loops.
     presence: JoinHandle<()>,
-    /// Whoever is told of requests.
     audit: Option<Arc<Audit>>,
     clients: Option<clients::Running>,
 }
@@ -84,7 +97,7 @@ impl Port {
         let (cert_file, key_file) = config.own_certificate.clone().or(server).unzip();
         let authority = config.client_ca.clone().or_else(|| made.map(|made| made.authority.clone()));
         let settings = TlsSettings {
-            role: TlsRole::Kubernetes,
+            role: TlsRole::Other(&TLS_FLAGS),
             cert_file,
             key_file,
             trusted_ca_file: authority,
@@ -93,7 +106,7 @@ impl Port {
             ..TlsSettings::default()
         };
         let tls = ServerTls::load(settings).map_err(|error| {
-            StartError::new("load the certificates of the API server", "see the cause").caused_by(error)
+            StartError::new("load the certificates of the API server", "check --tls-cert-file, --tls-private-key-file, the client CA files and --cert-dir").caused_by(error)
         })?;
         let listeners = bind(config, &tls)?;
         let port =
@@ -135,7 +148,7 @@ impl Port {
         if let Some(pair) = extensions::pair(&self.config, self.certificates.as_ref()) {
             extensions::show(&pair, &control_plane.server()).map_err(|error| {
                 let remedy = "check --proxy-client-cert-file and --proxy-client-key-file";
-                StartError::new("read the certificate for extension servers", remedy).caused_by(error)
+                StartError::new("read the proxy client certificate", remedy).caused_by(error)
             })?;
             tokio::spawn(extensions::follow(pair, control_plane.server()));
         }
@@ -143,7 +156,7 @@ impl Port {
         let made = self.boot(&control_plane).await?;
         phases::done("first objects");
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let options = ServerOptions { runtimes: cores.saturating_sub(1).max(1), ..ServerOptions::default() };
+        let options = ServerOptions { runtimes: cores.saturating_sub(1).max(1), ..default_server_options() };
         let server = control_plane.serve(self.listeners, options).map_err(listen_error)?;
         phases::done("API");
         tracing::info!(address = %advertised, made, "serving the Kubernetes API");
@@ -163,9 +176,9 @@ impl Port {
         Ok(Api { control_plane, server, presence, audit, clients })
     }
 
-    /// Makes the first objects of the cluster.
+    /// Creates the bootstrap objects.
     ///
-    /// The store beside this server may miss its quorum, and is a vote in it: it must stay for the others, so this waits.
+    /// Retries while the embedded store has no quorum: it is a voter, so exiting would keep the others from forming one.
     async fn boot(&self, control_plane: &ControlPlane) -> Result<usize, StartError> {
         loop {
             let error = match control_plane.boot().await {
@@ -175,27 +188,27 @@ impl Port {
             let remedy = match self.config.elsewhere {
                 Some(_) => "check that the servers of --etcd-servers run and can be reached",
                 None if error.status.is_server_error() => {
-                    tracing::warn!(%error, "the first objects of the cluster cannot be made yet; trying again");
+                    tracing::warn!(%error, "cannot create the bootstrap objects yet; retrying");
                     clock::sleep(BOOT_AGAIN_AFTER).await;
                     continue;
                 }
-                None => "see the cause",
+                None => "check the admission plugins, webhooks and policies that apply to this object, and --service-cluster-ip-range",
             };
-            return Err(StartError::new("make the first objects of the cluster", remedy).caused_by(error));
+            return Err(StartError::new("create the bootstrap objects", remedy).caused_by(error));
         }
     }
 
-    /// The way to kubelets and pods.
+    /// The dialer for kubelets and pods.
     fn reach(&self) -> Result<Reach, StartError> {
         let given = self.config.kubelets.certificate.clone();
         let given = given.map(|(certificate, key)| certificates::Pair { certificate, key });
         let admin = self.certificates.as_ref().map(|made| made.admin.clone());
         Reach::new(self.config.kubelets.ca.clone(), given.or(admin)).map_err(|error| {
-            StartError::new("load the certificates for kubelets", "see the cause").caused_by(error)
+            StartError::new("load the certificates for kubelets", "check --kubelet-certificate-authority, --kubelet-client-certificate and --kubelet-client-key").caused_by(error)
         })
     }
 
-    /// Where others reach it. A loopback address is no such place: as with kube-apiserver, the machine's main one is told.
+    /// The advertise address. As with kube-apiserver, the machine's main address replaces a loopback bind address.
     fn advertised(&self) -> IpAddr {
         let bound =
             Some(self.config.address).filter(|address| !address.is_unspecified() && !address.is_loopback());
@@ -205,8 +218,7 @@ impl Port {
 }
 
 impl Api {
-    /// Lets another server go on with the work, and tells the cluster that this one goes, as long as there is a store to tell
-    /// it to.
+    /// Stops the components and deregisters this server. Must run before the store shuts down.
     pub(crate) async fn leave(&mut self) {
         if let Some(clients) = self.clients.take() {
             clients.stop().await;
@@ -214,7 +226,7 @@ impl Api {
         self.presence.abort();
         let told = tokio::time::timeout(FAREWELL_TIME, self.control_plane.depart()).await;
         if let Ok(Err(error)) = told {
-            tracing::info!(%error, "the cluster was not told that this server goes; it finds out");
+            tracing::info!(%error, "could not deregister this API server; its leases will expire");
         }
     }
 
@@ -231,12 +243,12 @@ impl Api {
         if let Some(audit) = self.audit
             && tokio::time::timeout(FAREWELL_TIME, audit.finish()).await.is_err()
         {
-            tracing::warn!("the last audit events are lost: nobody takes them");
+            tracing::warn!("dropping the last audit events: the backend did not accept them in time");
         }
     }
 }
 
-/// Runs an API server whose store is elsewhere, until it is asked to stop.
+/// Runs an API server on an external store, until it is asked to stop.
 pub(crate) fn run(config: &ApiServer, elsewhere: &Elsewhere) -> Result<(), StartError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
         StartError::new("start a runtime", "check the limit of open files").caused_by(error)
@@ -272,7 +284,7 @@ fn connect(elsewhere: &Elsewhere) -> Result<Arc<dyn Store>, StartError> {
                 ..TlsSettings::default()
             };
             let tls = ClientTls::load(settings).map_err(|error| {
-                StartError::new("load the certificates for --etcd-servers", "see the cause").caused_by(error)
+                StartError::new("load the certificates for --etcd-servers", "check --etcd-cafile, --etcd-certfile and --etcd-keyfile").caused_by(error)
             })?;
             Some(tls)
         }
@@ -284,7 +296,7 @@ fn connect(elsewhere: &Elsewhere) -> Result<Arc<dyn Store>, StartError> {
     Ok(Arc::new(remote::connect(servers, PeerConnector::new(tls))))
 }
 
-/// What clients may cost.
+/// The limits on requests in flight.
 fn limits(config: &ApiServer) -> Limits {
     let Requests { reads_max, writes_max, fair } = config.protection.requests;
     Limits { reads_max, writes_max, fair, ..Limits::default() }
@@ -293,12 +305,12 @@ fn limits(config: &ApiServer) -> Limits {
 fn certificates(config: &ApiServer) -> Result<Certificates, StartError> {
     certificates::ensure(&config.certificates, &names(config), clock::unix_now()).map_err(|error| {
         let folder = config.certificates.display();
-        let remedy = format!("check the rights of {folder}, or give another --data-dir or --cert-dir");
-        StartError::new("make the certificates of the cluster", remedy).caused_by(error)
+        let remedy = format!("check the permissions of {folder}, or give another --data-dir or --cert-dir");
+        StartError::new("generate the certificates of the cluster", remedy).caused_by(error)
     })
 }
 
-/// Under which names clients reach the API: on this machine, from others, and from within the cluster.
+/// The serving certificate's subject alternative names: for local, remote and in-cluster clients.
 fn names(config: &ApiServer) -> Vec<String> {
     let mut names: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
     let own = [Some(config.address), config.advertised, Some(config.services.first())].into_iter().flatten();
@@ -334,18 +346,18 @@ fn bind(config: &ApiServer, tls: &Arc<ServerTls>) -> Result<Vec<Listener>, Start
 }
 
 fn listen_error(error: ListenError) -> StartError {
-    StartError::new("open the port of the Kubernetes API", "see the cause").caused_by(error)
+    StartError::new("open the port of the Kubernetes API", "check --bind-address and --secure-port").caused_by(error)
 }
 
 async fn reload_at_hangup(tls: Arc<ServerTls>) {
     let mut requests = lifecycle::reload_requests();
     while requests.changed().await.is_ok() {
-        // What is wrong with a file is logged there, and the material of before stays in use.
+        // `reload` logs a failure and keeps the previous certificates.
         drop(tls.reload());
     }
 }
 
-/// Looks at the certificates every day. The port takes new files by itself.
+/// Renews certificates that are due, checking daily. The listener reloads changed files by itself.
 async fn renew(config: ApiServer, kubeconfig: welcome::Kubeconfig) {
     loop {
         clock::sleep(CERTIFICATES_CHECKED_EVERY).await;

@@ -1,16 +1,16 @@
-//! Which objects lie sealed in the store, and who has the keys.
+//! Sets up encryption at rest, and re-encrypts for `keelson secrets rotate`.
 //!
 //! # Invariants
-//! - Without a word of the user Secrets are sealed in the store beside the server.
-//! - Over a store elsewhere nothing is, since other servers there may not have the keys. A file that is followed counts only if
-//!   it is whole and right.
+//! - By default Secrets are encrypted in the embedded store.
+//! - By default nothing is encrypted in an external store, since its other API servers may lack the keys.
+//! - A reloaded configuration takes effect only if it is complete and valid.
 
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keelson_api::edge::clock;
-use keelson_api::edge::tls::{ClientTls, PeerConnector, TlsSettings};
+use keelson_edge::clock;
+use keelson_edge::tls::{ClientTls, PeerConnector, TlsSettings};
 use keelson_apiserver::server::Ambient;
 use keelson_apiserver::store::remote::Remote;
 use keelson_apiserver::store::sealed::{Renewed, Rules, Sealed};
@@ -26,13 +26,13 @@ use crate::config::apiserver::ApiServer;
 use crate::config::protection::Encryption;
 use crate::server::StartError;
 
-/// How often a file that is followed is looked at, as upstream.
+/// The same interval as upstream's.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// A store without a quorum, or a cluster whose other servers are still starting.
+/// The wait for a quorum, or for other servers that are still starting.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 const USUAL_PREFIX: &str = "/registry";
 
-/// The store as the API server sees it.
+/// Wraps the store with encryption and `--etcd-prefix`.
 pub(super) async fn seal(config: &ApiServer, store: Arc<dyn Store>) -> Result<Arc<dyn Store>, StartError> {
     let prefix = config.elsewhere.as_ref().map_or(USUAL_PREFIX, |elsewhere| &elsewhere.prefix);
     let store: Arc<dyn Store> = match &config.protection.encryption {
@@ -53,18 +53,18 @@ pub(super) async fn seal(config: &ApiServer, store: Arc<dyn Store>) -> Result<Ar
 async fn with_own_keys(config: &ApiServer, store: Arc<dyn Store>) -> Result<Arc<dyn Store>, StartError> {
     let own = OwnKeys::open(&config.certificates).map_err(|error| {
         let remedy =
-            "bring the file back from a backup or from another server; without it no Secret can be read";
-        StartError::new("read the keys of the cluster's Secrets", remedy).caused_by(error)
+            "restore the file from a backup or from another server; without it no Secret can be read";
+        StartError::new("read the encryption keys of Secrets", remedy).caused_by(error)
     })?;
     let own = Arc::new(own);
     let sealed = loop {
         match Sealed::shared(Arc::clone(&store), own.clone(), world()).await {
             Ok(sealed) => break sealed,
-            // This server's store is a vote for others: it must stay.
+            // No exit: the other members need this one's vote.
             Err(error) => {
                 let remedy =
                     "start another server of the cluster, or copy encryption.yaml from its --cert-dir";
-                tracing::warn!(%error, remedy, "the Secrets of the cluster cannot be read yet; trying again");
+                tracing::warn!(%error, remedy, "cannot load the encryption keys of Secrets yet; retrying");
                 clock::sleep(AGAIN_AFTER).await;
             }
         }
@@ -85,7 +85,7 @@ fn rules(encryption: &Encryption, prefix: &str) -> Result<Rules, StartError> {
     Rules::of(&text, prefix, &world()).map_err(|error| StartError::new(doing(), remedy).caused_by(error))
 }
 
-/// Takes the file anew whenever it has changed, once all programs answer that it names for keeping keys.
+/// Reloads the configuration when it changes, once all its KMS plugins respond.
 async fn follow(encryption: Encryption, prefix: String, sealed: Sealed) {
     let mut seen = std::fs::read(&encryption.file).unwrap_or_default();
     loop {
@@ -103,18 +103,18 @@ async fn follow(encryption: Encryption, prefix: String, sealed: Sealed) {
             Ok(rules) => {
                 sealed.follow(rules);
                 seen = text;
-                tracing::info!(%file, "took new keys and rules of encryption");
+                tracing::info!(%file, "reloaded the encryption configuration");
             }
-            Err(why) => tracing::error!(%file, why, "the keys and rules of before stay in use"),
+            Err(why) => tracing::error!(%file, why, "cannot reload the encryption configuration; keeping the previous one"),
         }
     }
 }
 
-/// Seals everything anew: with a new key, or as the user's file says. Gives what to tell the user.
+/// Re-encrypts with a new key, or according to `--encryption-provider-config`. Returns the command's output.
 pub(crate) async fn rotate(config: &ApiServer, settings: &Settings) -> Result<String, StartError> {
     let store = reach(settings)?;
     let failed = |error: StoreError| {
-        StartError::new("seal all Secrets anew", "run it again: it goes on where it was").caused_by(error)
+        StartError::new("re-encrypt all Secrets", "run the command again to resume").caused_by(error)
     };
     if let Some(encryption) = &config.protection.encryption {
         let prefix = config.elsewhere.as_ref().map_or(USUAL_PREFIX, |elsewhere| &elsewhere.prefix);
@@ -129,7 +129,7 @@ pub(crate) async fn rotate(config: &ApiServer, settings: &Settings) -> Result<St
         return Err(StartError::new(format!("find keys in {}", config.certificates.display()), remedy));
     }
     let done = keys::rotate(&config.certificates, store).await.map_err(failed)?;
-    let begun = if done.resumed { "went on with the key of an earlier run" } else { "made a new key" };
+    let begun = if done.resumed { "resumed with the key of an earlier run" } else { "made a new key" };
     let kept = format!(
         "the keys are in {}: keep a copy of it with your backups, whose Secrets need the older ones",
         file.display()
@@ -137,16 +137,16 @@ pub(crate) async fn rotate(config: &ApiServer, settings: &Settings) -> Result<St
     Ok(format!("{begun}\n{}{kept}\n", told(done.values, "Secrets", "with it")))
 }
 
-/// What became of the objects, for people. Those that were written meanwhile are sealed by the new rules already.
+/// The summary line. Objects that were written meanwhile already use the new configuration.
 fn told(Renewed { written, found }: Renewed, what: &str, how: &str) -> String {
     match found - written {
         _ if found == 0 => format!("there are no {what} yet\n"),
-        0 => format!("sealed all {what} {how}: {found}\n"),
-        already => format!("sealed {written} of {found} {what} {how}: {already} were already\n"),
+        0 => format!("encrypted all {what} {how}: {found}\n"),
+        already => format!("encrypted {written} of {found} {what} {how}: {already} were already\n"),
     }
 }
 
-/// The store as a client reaches it.
+/// Connects to the store as a client.
 fn reach(settings: &Settings) -> Result<Arc<dyn Store>, StartError> {
     let remedy = "give --endpoints, as in https://10.0.0.9:2379, --cacert, --cert and --key";
     let failed = || StartError::new("reach the store", remedy);

@@ -1,9 +1,9 @@
-//! The way in for people: the kubeconfig, and what to try first.
+//! Writes the administrator's kubeconfig and prints the first commands to try.
 //!
 //! # Invariants
 //! - Nothing but `keelson up` touches the user's kubeconfig, and only if it may.
 //! - A file that cannot be written stops nothing.
-//! - Stdout gets text only where somebody reads it.
+//! - Nothing is printed unless stdout is a terminal.
 
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
@@ -20,13 +20,13 @@ const CONTEXT: &str = "keelson";
 /// The administrator's kubeconfig beside the certificates, as of kubeadm.
 const OWN_FILE: &str = "admin.conf";
 
-/// Where the cluster is entered, and as what.
+/// The cluster's kubeconfig entry and its destination.
 pub(super) struct Kubeconfig {
     first_steps: Option<FirstSteps>,
     /// How many simulated nodes there are.
     nodes: u32,
     certificates: Certificates,
-    /// What signed the server's certificate, as far as we know.
+    /// The CA file, or the serving certificate itself if one was configured.
     authority: PathBuf,
     folder: PathBuf,
     server: String,
@@ -55,12 +55,12 @@ impl Kubeconfig {
         }
     }
 
-    /// The certificates by which others know the API server.
+    /// The file with which clients verify the API server.
     pub(super) fn authority(&self) -> &Path {
         &self.authority
     }
 
-    /// Enters the cluster, and tells whoever looks on how to begin.
+    /// Writes the kubeconfig and, on a terminal, prints how to begin.
     pub(super) fn welcome(&self) {
         let (entered, is_own) = self.enter();
         if self.first_steps.is_none() || !std::io::stdout().is_terminal() {
@@ -72,7 +72,7 @@ impl Kubeconfig {
             phases::elapsed().as_secs_f64()
         );
         if self.nodes > 0 {
-            out += &format!("simulated nodes: {} (--nodes); their pods are played, not run\n", self.nodes);
+            out += &format!("simulated nodes: {} (--nodes); their pods run no containers\n", self.nodes);
         }
         let mut flag = String::new();
         match &entered {
@@ -89,7 +89,7 @@ impl Kubeconfig {
                     out += &format!("before it was:    {previous} (kubectl config use-context {previous})\n");
                 }
             }
-            // The log has told why.
+            // The reason has been logged.
             Err(_) => out += "kubectl cannot reach it: see the warnings above\n",
         }
         out += &format!(
@@ -101,13 +101,12 @@ impl Kubeconfig {
         let _ = std::io::stdout().lock().write_all(out.as_bytes());
     }
 
-    /// Enters it again, with certificates that are new.
+    /// Rewrites the entry with renewed certificates.
     pub(super) fn renew(&self) {
         drop(self.enter());
     }
 
-    /// Enters it into the user's kubeconfig, or, where that may not or cannot be, into the file beside the certificates; says
-    /// which it was.
+    /// Writes the entry to the user's kubeconfig or, if that is disabled or fails, to `admin.conf`; `true` means the latter.
     fn enter(&self) -> (Result<Entered, Error>, bool) {
         if self.first_steps.is_some_and(|first| first.kubeconfig) {
             let entered = self.enter_into(users_environment());
@@ -124,10 +123,10 @@ impl Kubeconfig {
         match &entered {
             Ok(Entered { name, files, previous }) => {
                 for file in files {
-                    tracing::info!(file = %file.display(), context = name, previous, "entered the cluster into the kubeconfig");
+                    tracing::info!(file = %file.display(), context = name, previous, "added the cluster to the kubeconfig");
                 }
             }
-            Err(error) => tracing::warn!(%error, "the cluster is not in the kubeconfig"),
+            Err(error) => tracing::warn!(%error, "cannot add the cluster to the kubeconfig"),
         }
         entered
     }
@@ -156,7 +155,7 @@ fn users_environment() -> Environment {
     }
 }
 
-/// Who called `sudo`: the kubeconfig is theirs.
+/// The user who ran `sudo`, and who owns the kubeconfig.
 fn behind_sudo() -> Option<Owner> {
     if !rustix::process::geteuid().is_root() {
         return None;

@@ -1,6 +1,4 @@
-//! `keelson debug bundle`: one archive with what somebody needs to see who was not there.
-//!
-//! Owns what is in it.
+//! `keelson debug bundle`: a support archive of configuration, checks, metrics and logs.
 //!
 //! # Invariants
 //! - No secret leaves the machine: everything passes [`redact`].

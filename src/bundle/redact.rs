@@ -1,7 +1,5 @@
 //! Takes secrets out of texts: passwords, tokens, private keys.
 //!
-//! Owns what a secret looks like.
-//!
 //! # Invariants
 //! - Rather too much is taken out than too little.
 //! - Names and the shape of a line stay, so that one sees that something was set.

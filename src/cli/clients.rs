@@ -1,7 +1,7 @@
-//! `keelson controllers`, `scheduler` and `simulated-nodes`: parts of the control plane alone, on any Kubernetes API.
+//! `keelson controllers`, `scheduler` and `simulated-nodes`: one component alone, against any Kubernetes API server.
 //!
 //! # Invariants
-//! - A part here is the one that runs beside our own API server.
+//! - The component is the same code that runs in-process with our API server.
 //! - It acts as the user of the kubeconfig.
 
 use std::io::IsTerminal;
@@ -24,7 +24,7 @@ use crate::config::apiserver::check_controllers;
 use crate::config::effective::Logging;
 use crate::{lifecycle, logging};
 
-/// Those that need keys of the cluster, which only its servers have.
+/// All controllers except those that need the cluster's signing keys, which only its servers have.
 const WITHOUT_KEYS: &str = "-certificatesigningrequest-signing-controller,-serviceaccount-token-controller,*";
 
 /// The commands.
@@ -35,14 +35,14 @@ pub(super) fn trees() -> [Command; 3] {
             .value_name("FILE")
             .value_hint(ValueHint::FilePath)
             .required(true)
-            .help("The API and the user, as kubectl has them");
+            .help("Kubeconfig with the API server's address and the credentials");
         Command::new(name).about(about).arg(kubeconfig).after_help(after)
     };
     [
         command(
             "controllers",
-            "Run controllers on a Kubernetes API elsewhere",
-            "Of several one works, by the Lease kube-system/keelson-controllers. Those of workloads, endpoints and nodes give way to a \
+            "Run controllers against an external API server",
+            "Leader election uses the Lease kube-system/keelson-controllers. Workload, endpoint and node controllers yield to a \
              kube-controller-manager that leads.\n\n\
              Example:\n  keelson controllers --kubeconfig=admin.conf --controllers=deployment,replicaset",
         )
@@ -51,25 +51,25 @@ pub(super) fn trees() -> [Command; 3] {
                 .long("controllers")
                 .default_value(WITHOUT_KEYS)
                 .allow_hyphen_values(true)
-                .help("Which of them: * for all, a name for one, - and a name for one that does not run"),
+                .help("Controllers to run: * enables all, foo enables foo, -foo disables it"),
         )
         .arg(
             Arg::new("cluster-cidr")
                 .long("cluster-cidr")
                 .default_value("")
-                .help("Ranges from which nodes get the addresses of their pods, one of each family"),
+                .help("CIDRs from which the nodes' pod CIDRs are allocated, one per IP family"),
         ),
         command(
             "scheduler",
-            "Run the scheduler on a Kubernetes API elsewhere",
-            "Of several, kube-scheduler included, one works, by the Lease kube-system/kube-scheduler.\n\n\
+            "Run the scheduler against an external API server",
+            "Leader election uses the Lease kube-system/kube-scheduler, shared with any kube-scheduler.\n\n\
              Example:\n  keelson scheduler --kubeconfig=admin.conf",
         ),
         command(
             "simulated-nodes",
-            "Play nodes and their pods on a Kubernetes API elsewhere",
-            "For trying out a control plane. Nothing of a pod runs, and nobody answers at its address: a server that does not know \
-             that would connect to a stranger, so use it where nothing leads out.\n\n\
+            "Simulate nodes and their pods against an external API server",
+            "For trying out a control plane. No containers run and pod IPs are fictitious: an API server that does not know \
+             that could connect to an unrelated host, so use it on an isolated network.\n\n\
              Example:\n  keelson simulated-nodes --kubeconfig=admin.conf --nodes=20",
         )
         .arg(
@@ -77,7 +77,7 @@ pub(super) fn trees() -> [Command; 3] {
                 .long("nodes")
                 .default_value("1")
                 .value_parser(value_parser!(u32).range(1..=i64::from(NODES_MAX)))
-                .help("How many; the ConfigMap kube-system/simulated-nodes, with the key nodes, changes the number"),
+                .help("Number of nodes; the key nodes of the ConfigMap kube-system/simulated-nodes changes it"),
         ),
     ]
 }
@@ -97,12 +97,12 @@ pub(super) fn run(name: &str, matches: &ArgMatches) -> ExitCode {
         Ok(api) => Arc::new(api),
         Err(error) => return report::usage(&report::chain(&error), "correct the kubeconfig", 1),
     };
-    // As servers have them: lines of JSON where nobody reads them.
+    // As in servers: JSON unless stderr is a terminal.
     let json = !std::io::stderr().is_terminal();
     let logging =
         Logging { level: "info".to_owned(), json, outputs: vec!["default".to_owned()], rotation: None };
     if let Err(error) = logging::install(&logging) {
-        return report::usage(&report::chain(&error), "see the cause", 1);
+        return report::usage(&report::chain(&error), "check KEELSON_LOG", 1);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (Ok(runtime), Ok(())) = (runtime, lifecycle::install()) else {
@@ -110,7 +110,7 @@ pub(super) fn run(name: &str, matches: &ArgMatches) -> ExitCode {
     };
     runtime.block_on(async {
         let clients = Clients::new(api);
-        // Two on one machine must not take each other for themselves.
+        // Two processes on one machine need distinct leader election identities.
         let machine = machine::names().into_iter().next().unwrap_or_default();
         let identity = format!("{machine}_{}", std::process::id());
         let part: Box<dyn Part> = match name {
@@ -138,7 +138,7 @@ pub(super) fn run(name: &str, matches: &ArgMatches) -> ExitCode {
     })
 }
 
-/// Somebody who knows the cluster's authority and has none of its keys.
+/// A signer that has the root CA bundle but no keys.
 struct Keyless {
     known_by: String,
 }
@@ -150,10 +150,10 @@ impl Authority for Keyless {
     }
 
     fn certificate(&self, _: &Wanted<'_>) -> Result<String, String> {
-        Err("the cluster's key is with its servers: let them run this controller".to_owned())
+        Err("only the API servers have the signing keys: run this controller there".to_owned())
     }
 
     async fn token(&self, _: &Value) -> Result<String, String> {
-        Err("the cluster's key is with its servers: let them run this controller".to_owned())
+        Err("only the API servers have the signing keys: run this controller there".to_owned())
     }
 }

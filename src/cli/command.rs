@@ -25,7 +25,7 @@ pub(super) fn tree() -> Command {
             Command::new("version").about("Print the version").arg(output(&["text", "json"])).after_help(
                 "Example:\n  keelson version -o json",
             ),
-            Command::new("config").about("Look at the configuration").subcommand_required(true).subcommand(
+            Command::new("config").about("Inspect the configuration").subcommand_required(true).subcommand(
                 store_flags(Command::new("print"))
                     .about("Print the configuration that a command would start with")
                     .arg(started())
@@ -50,8 +50,8 @@ pub(super) fn tree() -> Command {
             controllers,
             scheduler,
             simulated_nodes,
-            Command::new("debug").about("For those who help").subcommand_required(true).subcommand(bundle()),
-            Command::new("install").about("Make Keelson a part of this machine").subcommand_required(true).subcommand(service()),
+            Command::new("debug").about("Collect diagnostics").subcommand_required(true).subcommand(bundle()),
+            Command::new("install").about("Install Keelson as a system service").subcommand_required(true).subcommand(service()),
             keelson_bench::cli::command(),
             ctl::tree(),
             Command::new("completion")
@@ -96,7 +96,7 @@ pub(super) fn help(path: &[&str]) -> String {
 
 fn up() -> Command {
     flags(Command::new("up"), table::UP)
-        .about("Start a Kubernetes API on this machine, data in this folder, and tell kubectl")
+        .about("Start a Kubernetes API on this machine, data in this folder, and configure kubectl")
         .arg(config_file())
         .after_help("Example:\n  keelson up\n  kubectl get namespaces")
 }
@@ -126,18 +126,18 @@ fn store() -> Command {
 fn started() -> Arg {
     Arg::new("command")
         .value_parser(PossibleValuesParser::new(["store", "server", "up"]))
-        .help("What would be started (default: store); its flags can be given")
+        .help("Command to inspect (default: store); its flags can be given")
 }
 
 /// Flags of a client that looks at the store.
 fn client_flags(command: Command) -> Command {
-    command.next_help_heading("Looking at the store").args([
-        Arg::new("endpoints").long("endpoints").help("Where the store is, if not as configured"),
+    command.next_help_heading("Connection to the store").args([
+        Arg::new("endpoints").long("endpoints").help("Endpoints of the store, if not the configured ones"),
         Arg::new("cacert")
             .long("cacert")
             .value_hint(ValueHint::FilePath)
-            .help("Authorities that may have signed its certificate"),
-        Arg::new("cert").long("cert").value_hint(ValueHint::FilePath).help("Certificate to show to it"),
+            .help("CA bundle that verifies the store's certificate"),
+        Arg::new("cert").long("cert").value_hint(ValueHint::FilePath).help("Client certificate"),
         Arg::new("key").long("key").value_hint(ValueHint::FilePath).help("Key of that certificate"),
         Arg::new("user").long("user").help("User, as name:password"),
     ])
@@ -156,18 +156,18 @@ fn doctor() -> Command {
 
 fn secrets() -> Command {
     let rotate = client_flags(flags(Command::new("rotate"), table::UP))
-        .about("Make a new key and seal all Secrets with it, while the cluster serves")
+        .about("Generate a new key and re-encrypt all Secrets with it, without downtime")
         .arg(Arg::new("command").value_parser(PossibleValuesParser::new(["server", "up"])).help(
-            "What the cluster was started with (default: up); its flags can be given",
+            "Command that started the cluster (default: up); its flags can be given",
         ))
         .after_help(
             "To be run on a server of the cluster, which has the keys in --cert-dir; the other servers follow by themselves. \
-             Broken off, it goes on where it was when it is run again. With --encryption-provider-config no key is made: \
-             everything is sealed as that file says.\n\nExample:\n  keelson secrets rotate server \
+             If it is interrupted, run it again to resume. With --encryption-provider-config no key is made: \
+             everything is re-encrypted as that file says.\n\nExample:\n  keelson secrets rotate server \
              --data-dir=/var/lib/keelson",
         );
     Command::new("secrets")
-        .about("Look after the keys that Secrets are sealed with")
+        .about("Manage the keys that encrypt Secrets at rest")
         .subcommand_required(true)
         .subcommand(rotate)
 }
@@ -178,7 +178,7 @@ fn bundle() -> Command {
         .arg(started())
         .args([
             Arg::new("output").long("output").short('o').value_hint(ValueHint::FilePath).help("The archive (default keelson-debug.tar)"),
-            Arg::new("log").long("log").value_hint(ValueHint::FilePath).action(ArgAction::Append).help("A log to put in, again for more"),
+            Arg::new("log").long("log").value_hint(ValueHint::FilePath).action(ArgAction::Append).help("Log file to include; may be repeated"),
         ])
         .after_help(
             "All flags of the command can be given. Keys and values of the store are never in it.\n\n\
@@ -201,9 +201,9 @@ fn service() -> Command {
                 .long("dry-run")
                 .action(ArgAction::SetTrue)
                 .help("Show it (as without --write)"),
-            Arg::new("user").long("user").default_value("keelson").help("Who runs the store"),
+            Arg::new("user").long("user").default_value("keelson").help("User that the service runs as"),
             path("config", "/etc/keelson/keelson.yml", "The configuration"),
-            path("data-dir", "/var/lib/keelson", "Where its data lies, as the configuration says"),
+            path("data-dir", "/var/lib/keelson", "Data folder, as in the configuration"),
             path("root", "/", "Write below this folder"),
             Arg::new("program")
                 .long("program")
@@ -247,7 +247,7 @@ fn output(forms: &[&'static str]) -> Arg {
         .long("output")
         .short('o')
         .value_parser(PossibleValuesParser::new(forms.iter().copied()))
-        .help("Form of the output")
+        .help("Output format")
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `keelson ctl`, and the program under the name `etcdctl`: the client, which has a command line of its own.
 //!
-//! Owns its place in the tree of commands, so that completions and pages know it.
+//! It is also in the tree of commands, so that completions and manual pages know it.
 
 use std::process::ExitCode;
 

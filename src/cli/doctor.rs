@@ -1,6 +1,6 @@
 //! `keelson doctor`: the checks, for people or as JSON.
 //!
-//! Owns its flags and exit codes: 0 fine or warnings only, 1 something fails, 2 wrong usage.
+//! Exit codes: 0 fine or warnings only, 1 a check failed, 2 wrong usage.
 
 use std::process::ExitCode;
 

@@ -1,7 +1,5 @@
 //! `keelson install service`: the unit for systemd, shown or written.
 //!
-//! Owns what of the unit depends on the machine.
-//!
 //! # Invariants
 //! - The unit is the one of the packages (`packaging/keelson.service`), with other paths and names put in.
 //! - Without `--write` nothing is changed.

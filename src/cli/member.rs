@@ -16,16 +16,16 @@ use crate::replace::{Access, Remote, RemoteError, ReplaceError, look, replace};
 pub(super) fn tree() -> Command {
     let option = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help);
     let file = |name, help| option(name, help).value_hint(ValueHint::FilePath);
-    Command::new("member").about("Change who belongs to a running cluster").subcommand_required(true).subcommand(
+    Command::new("member").about("Change the membership of a running cluster").subcommand_required(true).subcommand(
         Command::new("replace")
-            .about("Put a new member in the place of an old one, without ever being short of a vote")
-            .arg(Arg::new("old").value_name("OLD_ID").required(true).help("Id of the member to go, as member list shows it"))
+            .about("Replace a member without endangering the quorum")
+            .arg(Arg::new("old").value_name("OLD_ID").required(true).help("ID of the member to replace, as member list shows it"))
             .arg(option("name", "Name of the new member").required(true))
-            .arg(option("peer-urls", "Where the others will reach it, separated by commas").required(true))
-            .arg(option("endpoints", "Members to ask, separated by commas").default_value("http://127.0.0.1:2379"))
+            .arg(option("peer-urls", "Peer URLs of the new member, separated by commas").required(true))
+            .arg(option("endpoints", "Endpoints of the cluster, separated by commas").default_value("http://127.0.0.1:2379"))
             .arg(file("cacert", "CA that signs the members' certificates"))
             .arg(file("cert", "Certificate of this client"))
-            .arg(file("key", "Key to it"))
+            .arg(file("key", "Key of the client certificate"))
             .arg(option("user", "name:password, where authentication is on"))
             .arg(option("wait", "How long the new member may take to start and catch up").default_value("10m"))
             .arg(option("removed", "An earlier run has removed the old member").action(ArgAction::SetTrue))

@@ -1,11 +1,10 @@
 //! The command line: which command is asked for, under which name the program was started.
 //!
-//! Owns dispatch and exit codes: 0 done, 1 failed, 2 wrong usage, 130 and 143 after a graceful stop by a signal.
+//! Exit codes: 0 done, 1 failed, 2 wrong usage, 130 and 143 after a graceful stop by a signal.
 //!
 //! # Invariants
-//! - Started through a link named `etcd` the program is etcd, flags, help and version included.
-//! - So it is with `kube-apiserver`.
-//! - Through one named `etcdctl` it is the client.
+//! - Started through a link named `etcd` or `kube-apiserver`, the program has that program's flags, help and version.
+//! - Started through a link named `etcdctl`, it is the client.
 
 mod bundle;
 mod clients;

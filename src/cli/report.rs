@@ -1,4 +1,4 @@
-//! How the command line speaks: results to stdout, faults to stderr with what to do about them.
+//! Output of the command line: results to stdout, errors with their remedies to stderr.
 
 use std::error::Error;
 use std::fmt::Write as _;

@@ -1,7 +1,5 @@
 //! `keelson snapshot`: looks at a snapshot file, takes an etcd's data over, restores a member.
 //!
-//! Owns the options that are not settings of the store, and what is told.
-//!
 //! # Invariants
 //! - Settings of the store keep their names and their checks, so that the same flags make the folder and start the store on it.
 //!
@@ -30,7 +28,7 @@ const PLACE: [&str; 6] = [
 /// The command with its subcommands.
 pub(super) fn tree() -> Command {
     Command::new("snapshot")
-        .about("Look at snapshots, take an etcd's data over, restore a member")
+        .about("Inspect snapshots, import etcd data, restore a member")
         .subcommand_required(true)
         .subcommands([
             Command::new("status")
@@ -43,7 +41,7 @@ pub(super) fn tree() -> Command {
                         .short('w')
                         .value_parser(["simple", "table", "json", "fields"])
                         .default_value("simple")
-                        .help("Form of the output"),
+                        .help("Output format"),
                 )
                 .after_help("Example:\n  keelson snapshot status backup.db -w table"),
             place::args(Command::new("import"), &PLACE)

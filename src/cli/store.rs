@@ -1,4 +1,4 @@
-//! `keelson store`, `server` and `up`, and the program under the names `etcd` and `kube-apiserver`: from flags to a running store to an exit code.
+//! `keelson store`, `server` and `up`, and the program under the names `etcd` and `kube-apiserver`: from flags to an exit code.
 //!
 //! The order matters: logs before anything that warns, signals before anything that has threads.
 

@@ -1,10 +1,8 @@
-//! Who is recognised by the API server, and who judges what they may, as the settings say.
-//!
-//! Owns [`Access`] and the contradictions among its settings.
+//! The API server's authentication and authorization settings, and their validation.
 //!
 //! # Invariants
 //! - No file is opened here.
-//! - What is wrong is told in kube-apiserver's words.
+//! - Errors use kube-apiserver's texts.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubeapiserver/options` (`authentication.go`, `authorization.go`).
 
@@ -17,77 +15,74 @@ use super::effective::Reader;
 use super::error::ConfigError;
 use super::given::Given;
 
-/// The modes there are.
+/// The values of `--authorization-mode`.
 const MODES: [&str; 6] = ["ABAC", "AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access {
-    /// Whether who shows nothing is answered; none where that is the default, so a file may say it.
+    /// `--anonymous-auth`; `None` at its default, so that `--authentication-config` may set it.
     pub anonymous: Option<bool>,
-    /// Issuers of tokens, and who may ask without any.
+    /// `--authentication-config`.
     pub authentication: Option<PathBuf>,
-    /// Users by their tokens.
+    /// `--token-auth-file`.
     pub tokens: Option<PathBuf>,
-    /// Whether the tokens count with which nodes join.
+    /// `--enable-bootstrap-token-auth`.
     pub bootstrap: bool,
-    /// One issuer, by flags.
     pub oidc: Option<Oidc>,
-    /// Somebody who knows people by their tokens.
+    /// The TokenReview webhook.
     pub token_webhook: Option<Hook>,
-    /// Proxies that say in headers for whom they ask.
     pub front_proxy: FrontProxy,
-    /// Tokens of service accounts.
     pub accounts: Accounts,
-    /// Who judges, and the file of all judges in its place.
+    /// `--authorization-mode`.
     pub modes: Vec<String>,
-    /// See `modes`.
+    /// `--authorization-config`, which replaces `modes`.
     pub authorization: Option<PathBuf>,
-    /// What the mode `ABAC` goes by.
+    /// The ABAC policy file.
     pub policies: Option<PathBuf>,
-    /// Who judges in the mode `Webhook`.
+    /// The SubjectAccessReview webhook.
     pub webhook: Option<Hook>,
-    /// How long a refusal of that judge holds.
+    /// How long that webhook's denials are cached.
     pub refused_for: Duration,
 }
 
-/// An issuer of tokens.
+/// The `--oidc-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Oidc {
-    /// Its name.
+    /// The issuer URL.
     pub url: String,
-    /// For whom its tokens are meant.
+    /// The client ID, which tokens must name as audience.
     pub client: String,
-    /// Who signed its certificate.
+    /// The CA of the issuer's serving certificate.
     pub ca: Option<PathBuf>,
-    /// The claim with the user, and what its value gets in front.
+    /// The username claim and prefix.
     pub user: (String, String),
-    /// The same for groups.
+    /// The groups claim and prefix.
     pub groups: (String, String),
-    /// Claims with their values.
+    /// Required claims with their values.
     pub required: Vec<(String, String)>,
-    /// How tokens may be signed.
+    /// Accepted signing algorithms.
     pub algorithms: Vec<String>,
 }
 
-/// Somebody else who is asked.
+/// An authentication or authorization webhook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hook {
-    /// A kubeconfig that leads there.
+    /// Its kubeconfig.
     pub file: PathBuf,
-    /// The version of the questions.
+    /// The API version of the reviews.
     pub version: String,
-    /// How long an answer holds.
+    /// How long responses are cached.
     pub known_for: Duration,
 }
 
-/// Proxies that say in headers for whom they ask.
+/// Request header authentication: the `--requestheader-*` and `--proxy-client-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FrontProxy {
-    /// Who signed their certificates; there are none without it.
+    /// The front-proxy CA; without it no proxy is trusted.
     pub ca: Option<PathBuf>,
-    /// Who of them may, and in which headers. Names are as they were written.
+    /// The allowed proxy names and the request headers, in their original case.
     pub headers: ProxyHeaders,
-    /// By which this server is one of them, at extension servers: certificate and key.
+    /// This server's own certificate and key as a proxy to extension API servers.
     pub own: Option<(PathBuf, PathBuf)>,
 }
 
@@ -98,15 +93,15 @@ pub struct Accounts {
     pub issuers: Vec<String>,
     /// The key that signs.
     pub signing_key: Option<PathBuf>,
-    /// Files with keys that signed.
+    /// Files with verification keys.
     pub keys: Vec<PathBuf>,
-    /// Where others find them.
+    /// The JWKS URI.
     pub keys_uri: String,
-    /// For whom tokens are meant that reach the API.
+    /// `--api-audiences`.
     pub audiences: Vec<String>,
-    /// How long a token is good for at most; zero for no limit.
+    /// The maximum token lifetime; zero for no limit.
     pub lifetime_max: Duration,
-    /// Whether those of pods last for a year.
+    /// Whether pods' tokens are extended to a year.
     pub extends: bool,
 }
 
@@ -172,7 +167,7 @@ fn oidc(given: &Given) -> Result<Option<Oidc>, ConfigError> {
     let user = read.text("oidc-username-claim");
     let prefix = match read.text("oidc-username-prefix") {
         prefix if prefix == "-" => String::new(),
-        // So that nobody outside can be one of the cluster's own users.
+        // The prefix keeps the issuer from naming one of the cluster's own users.
         prefix if prefix.is_empty() && user != "email" => format!("{url}#"),
         prefix => prefix,
     };
@@ -243,7 +238,7 @@ fn accounts(read: &Reader<'_>) -> Result<Accounts, ConfigError> {
         (read.path("service-account-signing-key-file"), read.list("service-account-key-file"));
     if signing_key.is_none() && !keys.is_empty() {
         let problem = "--service-account-key-file is set and --service-account-signing-key-file is not";
-        return Err(wrong(problem, "give the key that signs, too"));
+        return Err(wrong(problem, "give --service-account-signing-key-file too"));
     }
     let lifetime_max = read.duration("service-account-max-token-expiration");
     let allowed = Duration::from_secs(3600)..=Duration::from_secs(1 << 32);
@@ -269,7 +264,7 @@ fn check_modes(access: &Access, given: &Given) -> Result<(), ConfigError> {
         if given.names().any(|name| others(name) && given.is_changed(name)) {
             let problem = "--authorization-config can not be specified when --authorization-mode or \
                            --authorization-webhook-* flags are defined";
-            return Err(wrong(problem, "say all of it in the file"));
+            return Err(wrong(problem, "configure all authorizers in the file"));
         }
         return Ok(());
     }

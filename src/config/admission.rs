@@ -1,8 +1,8 @@
-//! What the cluster wants of objects: which plugins of admission are on, and how they are set.
+//! The admission settings: enabled plugins and their configuration.
 //!
 //! # Invariants
-//! - A file that cannot be followed stops the start.
-//! - Files that it names are looked for beside it.
+//! - An invalid configuration file fails the start.
+//! - Paths in it are relative to its folder.
 //!
 //! Source: kube-apiserver 1.37, `options/admission.go`.
 

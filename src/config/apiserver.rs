@@ -1,10 +1,7 @@
-//! The API server's part of the configuration, and what its presence means for the store beside it.
-//!
-//! Owns [`ApiServer`], the reader of its settings, and the defaults and rules of a store that holds a cluster's objects: who can
-//! read it can read every Secret.
+//! The API server's configuration, and the stricter defaults and checks of the embedded store, which holds every Secret.
 //!
 //! # Invariants
-//! - Such a store answers processes of its own user, or those who show a certificate, and nobody else.
+//! - The embedded store serves only processes of its own user and clients with a certificate.
 //!
 //! Source: kube-apiserver's validation of the same settings.
 
@@ -31,88 +28,85 @@ use super::url::{Scheme, Url};
 
 /// The socket of the store's clients, below the data folder.
 const CLIENT_SOCKET: &str = "store.sock";
-/// That of other members, while there are none.
+/// The peer socket of a single-member cluster.
 const PEER_SOCKET: &str = "peers.sock";
-/// A path of a socket can have so many bytes.
+/// The maximum length of a Unix socket's path.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// What the API server is told.
+/// The API server's configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiServer {
-    /// Where it listens.
+    /// `--bind-address`.
     pub address: IpAddr,
-    /// On which port.
+    /// `--secure-port`.
     pub port: u16,
     /// Whether the next free port will do.
     pub port_may_differ: bool,
-    /// Where members of the cluster reach it.
+    /// `--advertise-address`.
     pub advertised: Option<IpAddr>,
-    /// Folder of the certificates that are made.
+    /// The folder of generated certificates.
     pub certificates: PathBuf,
-    /// Certificate and key that were given.
+    /// `--tls-cert-file` and its key.
     pub own_certificate: Option<(PathBuf, PathBuf)>,
-    /// Whether it is what kube-apiserver is: it makes nothing but a certificate for its port, and only if there is none.
+    /// Whether the program was started as `kube-apiserver`, which only generates a serving certificate, and only if it has none.
     pub as_upstream: bool,
-    /// Authorities of users, if others than the one that is made.
+    /// `--client-ca-file`; by default the generated CA.
     pub client_ca: Option<PathBuf>,
-    /// Who is recognised, and who judges what they may.
+    /// Authentication and authorization.
     pub access: Access,
-    /// Which versions are served.
+    /// `--runtime-config`.
     pub offer: Offer,
-    /// What the cluster wants of objects.
     pub admission: Admission,
-    /// Addresses of services.
+    /// `--service-cluster-ip-range`.
     pub services: ServiceRange,
-    /// Ports of nodes that services get.
+    /// `--service-node-port-range`.
     pub node_ports: PortRange,
-    /// How nodes are reached.
     pub kubelets: Nodes,
-    /// Which controllers run beside it.
+    /// `--controllers`.
     pub controllers: Vec<String>,
-    /// Whether a scheduler does.
+    /// Whether the scheduler runs.
     pub schedules: bool,
     /// How many simulated nodes there are.
     pub nodes: u32,
-    /// What protects the cluster.
+    /// Encryption at rest, audit, and limits on requests in flight.
     pub protection: Protection,
-    /// The store, where it is not the one beside it.
+    /// The external store, if the embedded one is not used.
     pub elsewhere: Option<Elsewhere>,
-    /// Whether this is somebody's first cluster, to be entered into the kubeconfig and told about.
+    /// Set for `keelson up`, which writes the user's kubeconfig and prints how to begin.
     pub first_steps: Option<FirstSteps>,
 }
 
-/// How the kubelets of nodes are reached.
+/// The `--kubelet-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Nodes {
-    /// Which of their addresses, and the usual port.
+    /// The preferred address types and the default port.
     pub found: Kubelets,
-    /// Authorities that signed their certificates, if those are checked.
+    /// The kubelets' CA; without it their certificates are not verified.
     pub ca: Option<PathBuf>,
-    /// Certificate and key to show to them, if others than the administrator's.
+    /// The client certificate and key; by default the administrator's.
     pub certificate: Option<(PathBuf, PathBuf)>,
 }
 
-/// A store elsewhere.
+/// The `--etcd-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Elsewhere {
-    /// Its servers.
     pub servers: Vec<Url>,
-    /// Authorities that signed their certificates.
+    /// The CA of the servers' certificates.
     pub ca: Option<PathBuf>,
-    /// Certificate and key to show.
+    /// The client certificate and key.
     pub certificate: Option<(PathBuf, PathBuf)>,
-    /// What all keys begin with.
+    /// The prefix of all keys.
     pub prefix: String,
 }
 
-/// What `keelson up` does besides.
+/// The settings that only `keelson up` has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FirstSteps {
-    /// Enter the cluster into the kubeconfig.
+    /// Whether to add the cluster to the user's kubeconfig.
     pub kubeconfig: bool,
 }
 
-/// Gives the store beside an API server sockets of its own where nothing else is said: files that only its user can open.
+/// Defaults the embedded store's addresses to Unix sockets that only its user can open.
 pub(super) fn protect(given: &mut Given, data_dir: &Path) -> Result<(), ConfigError> {
     let mut default = |names: &[&str], socket: &str| {
         if names.iter().any(|name| given.is_set(name)) {
@@ -126,7 +120,7 @@ pub(super) fn protect(given: &mut Given, data_dir: &Path) -> Result<(), ConfigEr
         Ok(())
     };
     default(&["listen-client-urls", "advertise-client-urls"], CLIENT_SOCKET)?;
-    // Others reach no socket of this machine.
+    // Only for a single member: other machines cannot reach a Unix socket.
     let alone = [
         "listen-peer-urls",
         "initial-advertise-peer-urls",
@@ -201,7 +195,7 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
             None if as_upstream => found_in(&certificates),
             given => given,
         },
-        // What somebody has put there stays.
+        // A subfolder, so that the operator's files are never overwritten.
         certificates: if as_upstream { certificates.join("made") } else { certificates },
         as_upstream,
         client_ca: read.path("client-ca-file"),
@@ -265,10 +259,10 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
     })
 }
 
-/// Whether `--controllers` names such as there are.
+/// Validates `--controllers`.
 ///
 /// # Errors
-/// It does not.
+/// An unknown controller name.
 pub fn check_controllers(names: &[String]) -> Result<(), ConfigError> {
     let known = |name: &&String| *name == "*" || registry::is_known(name.strip_prefix('-').unwrap_or(name));
     match names.iter().find(|name| !known(name)) {
@@ -280,21 +274,21 @@ pub fn check_controllers(names: &[String]) -> Result<(), ConfigError> {
     }
 }
 
-/// The certificate that kube-apiserver would take from its folder, where somebody has put one.
+/// The certificate and key that kube-apiserver would load from `--cert-dir`, if they exist.
 fn found_in(folder: &Path) -> Option<(PathBuf, PathBuf)> {
     let files = (folder.join("apiserver.crt"), folder.join("apiserver.key"));
     (files.0.is_file() && files.1.is_file()).then_some(files)
 }
 
-/// Refuses a store that shows the cluster's objects to whoever asks.
+/// Rejects settings that expose the store to unauthenticated clients.
 pub(super) fn check(config: &EffectiveConfig, remarks: &mut Vec<String>) -> Result<(), ConfigError> {
     let Some(api) = &config.api_server else { return Ok(()) };
     if let Some(elsewhere) = &api.elsewhere {
         let wants_tls = elsewhere.servers.iter().find(|url| url.is_secure());
         if let Some(url) = wants_tls.filter(|_| elsewhere.ca.is_none()) {
             return Err(ConfigError::contradiction(
-                format!("--etcd-servers: {url} has a certificate that nobody can check"),
-                "give --etcd-cafile, the authority that signed it",
+                format!("--etcd-servers: there is no CA to verify the certificate of {url}"),
+                "give --etcd-cafile, the CA that signed it",
             ));
         }
         return Ok(());

@@ -99,7 +99,7 @@ fn contradictions_are_named() {
     };
     check(&["--tls-cert-file=a"], "--tls-private-key-file is not");
     check(&["--etcd-cafile=a"], "--etcd-servers is not");
-    check(&["--etcd-servers=https://a:1"], "nobody can check");
+    check(&["--etcd-servers=https://a:1"], "no CA to verify");
     check(&["--bind-address=here"], "not an address");
     check(&["--secure-port=70000"], "not a port");
     check(&["--controllers=*,-job-controller"], "there is no \"-job-controller\"");

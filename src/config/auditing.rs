@@ -1,8 +1,7 @@
-//! Who is told of requests: a file, somebody else, or both.
+//! The audit settings: policy, log backend and webhook backend.
 //!
 //! # Invariants
-//! - As upstream checks them.
-//! - Who gives a place and no policy is told, where a real kube-apiserver says nothing and writes nothing.
+//! - Validation is upstream's, except that a backend without a policy is an error; kube-apiserver silently records nothing.
 //!
 //! Source: kube-apiserver 1.37, `options/audit.go`.
 
@@ -18,35 +17,33 @@ use super::log_rotation::LogRotation;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Auditing {
-    /// A Policy: which requests, and how much of them.
+    /// The audit Policy file.
     pub policy: PathBuf,
-    /// Where they are written down.
     pub log: Option<AuditLog>,
-    /// Whom they are sent to.
     pub webhook: Option<AuditWebhook>,
 }
 
-/// Where requests are written down.
+/// The `--audit-log-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditLog {
     /// The file, or `-` for standard output.
     pub path: String,
     /// When to begin a new file; none for never.
     pub rotation: Option<LogRotation>,
-    /// Whether events are lines of words instead of objects.
+    /// Whether events are in the legacy text format instead of JSON.
     pub legacy: bool,
 }
 
-/// Whom requests are sent to.
+/// The `--audit-webhook-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditWebhook {
-    /// A kubeconfig that leads there.
+    /// The webhook's kubeconfig.
     pub file: PathBuf,
-    /// The first pause after a failure.
+    /// The delay before the first retry.
     pub pause: Duration,
     /// Whether requests wait for it.
     pub mode: Mode,
-    /// The largest event in bytes, if there is one.
+    /// The size limit of an event, if truncation is enabled.
     pub event_bytes_max: Option<usize>,
 }
 
@@ -121,7 +118,7 @@ fn webhook(given: &Given) -> Result<Option<AuditWebhook>, ConfigError> {
     Ok(Some(AuditWebhook { file, pause: read.duration(pause), mode, event_bytes_max }))
 }
 
-/// From batches a second, which need not be a whole number.
+/// The interval between batches, from a rate per second that may be fractional.
 fn time_of_batch(text: &str) -> Result<Duration, ConfigError> {
     let rate = text.parse::<f64>().ok().filter(|rate| *rate > 0.0);
     rate.and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok()).ok_or_else(|| {

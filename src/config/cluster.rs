@@ -1,4 +1,6 @@
-//! The first members of a cluster: reads `--initial-cluster` and checks that this member stands in it.
+//! Parses `--initial-cluster` and checks that this member is in it.
+//!
+//! The check is for a first start only: etcd ignores the setting once a member has data.
 //!
 //! # Invariants
 //! - After `check_bootstrap` this member's name maps to the addresses it advertises, and no address is given twice.

@@ -1,7 +1,6 @@
-//! How the first members of a cluster find each other where nobody lists them: by a discovery service or by DNS.
+//! The `--discovery-*` settings: finding the initial members by a discovery service or by DNS.
 //!
-//! Owns the settings `--discovery-*`, which exclude each other and `--initial-cluster`. Read by: the module `discovery` of the
-//! program, at a first start.
+//! The two exclude each other and `--initial-cluster`, and matter at a first start only.
 //!
 //! Source: etcd server/embed/config.go (`Validate`, `PeerURLsMapAndToken`).
 

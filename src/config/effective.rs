@@ -1,7 +1,5 @@
 //! The configuration that the server runs with: plain typed fields, complete and checked.
 //!
-//! Owns the translation from settings by name to fields.
-//!
 //! # Invariants
 //! - A value of this type has passed `checks`.
 

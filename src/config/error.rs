@@ -148,7 +148,7 @@ impl ConfigError {
         match self {
             ConfigError::UnknownFlag { nearest: Some(nearest), .. } => format!("did you mean --{nearest}?"),
             ConfigError::UnknownFlag { nearest: None, .. } => "--help lists all flags".to_owned(),
-            ConfigError::NotYet { .. } => "drop it; --help lists what has".to_owned(),
+            ConfigError::NotYet { .. } => "drop it; --help lists the supported flags".to_owned(),
             ConfigError::Removed { instead, .. } => instead.clone(),
             ConfigError::MissingValue { flag } => format!("write --{flag}=VALUE"),
             ConfigError::BadFlagSyntax { .. } => {

@@ -3,8 +3,7 @@
 //! Source of the form: etcd's help; envtest greps it for `--unsafe-no-fsync`.
 //!
 //! # Invariants
-//! - A flag's line starts with two blanks and `--name`.
-//! - Test tools look for that form before they use a flag.
+//! - A flag's line starts with two blanks and `--name`: test tools look for that form before they use a flag.
 
 use std::fmt::Write;
 
@@ -82,7 +81,7 @@ Example:
   keelson server --name=m1 --data-dir=/var/lib/keelson --advertise-address=10.0.0.1
   keelson server --etcd-servers=http://10.0.0.9:2379 --cert-dir=/var/lib/keelson";
 const KUBE_APISERVER: &str = "\
-Starts a Kubernetes API on a store elsewhere, as kube-apiserver does.
+Starts a Kubernetes API on an external store, as kube-apiserver does.
 
 Usage: kube-apiserver --etcd-servers=URL [--flag=value]...
 
@@ -91,7 +90,7 @@ It runs no controllers. Started as `keelson server` the program has them, and th
 Example:
   kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=certificates";
 const UP: &str = "\
-Starts a Kubernetes API on this machine, in this folder, and enters it into the kubeconfig.
+Starts a Kubernetes API on this machine, in this folder, and adds it to the kubeconfig.
 
 Usage: keelson up [--flag=value]...
 

@@ -1,7 +1,7 @@
 //! The configuration: one table of settings, three ways to give them, one typed result.
 //!
-//! Owns names, kinds, defaults and help of all settings (`table`), the readers of flags, environment and file, the checks, and
-//! what is derived from the table: help text, printed configuration, completions, man pages.
+//! `table` has the names, kinds, defaults and help of all settings. Help text, printed configuration, completions and manual
+//! pages are derived from it.
 //!
 //! # Invariants
 //! - A file excludes flags and environment.
@@ -272,7 +272,7 @@ fn derive(
     let sampling = read.signed("distributed-tracing-sampling-rate");
     if !(0..=1_000_000).contains(&sampling) {
         return Err(ConfigError::contradiction(
-            format!("--distributed-tracing-sampling-rate={sampling} is no part of a million"),
+            format!("--distributed-tracing-sampling-rate={sampling} is out of range"),
             "give a number from 0 to 1000000",
         ));
     }

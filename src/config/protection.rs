@@ -1,4 +1,4 @@
-//! What protects a cluster: its Secrets at rest, the record of who asked for what, and how much is asked at once.
+//! The settings of encryption at rest, audit, and limits on requests in flight.
 //!
 //! Source: kube-apiserver 1.37, `options/encryptionconfig`.
 
@@ -11,31 +11,28 @@ use super::given::Given;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protection {
-    /// What is sealed in the store, if that was said.
     pub encryption: Option<Encryption>,
-    /// What is written down of requests, if anything is.
     pub audit: Option<Auditing>,
-    /// How much is asked at once.
     pub requests: Requests,
 }
 
-/// Who seals what, as a file says.
+/// `--encryption-provider-config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Encryption {
     /// An EncryptionConfiguration.
     pub file: PathBuf,
-    /// Whether its changes are followed.
+    /// Whether the file is reloaded when it changes.
     pub reload: bool,
 }
 
-/// How many requests are answered at once.
+/// Limits on requests in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Requests {
-    /// Those that change nothing.
+    /// `--max-requests-inflight`.
     pub reads_max: usize,
-    /// The others.
+    /// `--max-mutating-requests-inflight`.
     pub writes_max: usize,
-    /// Whether they have priorities, and wait their turn.
+    /// `--enable-priority-and-fairness`.
     pub fair: bool,
 }
 

@@ -1,7 +1,5 @@
 //! What one setting is: its name, the kind of its value, its default, and what this store does with it.
 //!
-//! Owns the types of the table in `table/`.
-//!
 //! # Invariants
 //! - A name is written once, in the table.
 //! - Flags, environment, file keys, help, completions and `config print` are all read from it.

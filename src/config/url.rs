@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - A parsed `Url` has one of four schemes.
-//! - Http and https ones have host and port and no path.
+//! - An `http` or `https` URL has host and port and no path.
 //!
 //! Source: etcd client/pkg/types, urls.go.
 
@@ -10,7 +10,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-pub use keelson_api::edge::listener::Scheme;
+pub use keelson_edge::listener::Scheme;
 
 /// One address. Ordering is that of the text, as in etcd, so that lists compare equal however they were written.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

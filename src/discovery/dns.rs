@@ -1,7 +1,5 @@
 //! The first members as DNS names them: SRV records of the services `etcd-server-ssl` and `etcd-server`.
 //!
-//! Owns from records to names and URLs.
-//!
 //! # Invariants
 //! - The record that leads to an address this member advertises is this member.
 //! - Each other record is a member with a number for a name, and both services count.

@@ -1,7 +1,5 @@
 //! How a member without data finds the other first members, where `--initial-cluster` does not list them.
 //!
-//! Owns the step from `config.cluster.discovery` to `config.cluster.initial_members`.
-//!
 //! # Invariants
 //! - Only a member without data asks.
 //! - What it finds has this member in it.
@@ -69,7 +67,7 @@ pub fn complete(mut config: EffectiveConfig) -> Result<Option<EffectiveConfig>, 
             let Some(found) = found.transpose()? else { return Ok(None) };
             parse_members(&found).map_err(|error| {
                 StartError::new(
-                    format!("the discovery service has a member that is none, in {found:?}"),
+                    format!("the discovery service lists an invalid member in {found:?}"),
                     format!(
                         "look at the keys under {} there; use a new token for the next try",
                         service::members_key(&settings.token)

@@ -1,6 +1,6 @@
 //! The protocol at a discovery service: the size of the cluster is read, this member entered, the others waited for.
 //!
-//! Owns the keys below `/_etcd/registry/TOKEN`, the order of the members, the pauses after failures.
+//! The keys are below `/_etcd/registry/TOKEN`.
 //!
 //! # Invariants
 //! - The members are the first ones to enter, as many as the size says.

@@ -1,6 +1,6 @@
 //! The discovery service as it is reached over the network: the client of `keelson ctl` with the settings `--discovery-*`.
 //!
-//! Owns the connection, which is made anew after a failure.
+//! It reconnects after a failure.
 
 use keelson_ctl::{Auth, Client, Failure, Follow, Settings};
 

@@ -1,6 +1,4 @@
-//! `keelson doctor`: looks at what a member stands on, before or while it runs.
-//!
-//! Owns [`Finding`] and the order of the checks.
+//! `keelson doctor`: checks a member's environment, before or while it runs.
 //!
 //! # Invariants
 //! - Nothing is changed but a file that is removed again.

@@ -1,7 +1,5 @@
 //! Log lines: etcd's JSON keys for machines, aligned text for people.
 //!
-//! Owns the subscriber of `tracing`, the destinations, the panic hook.
-//!
 //! # Invariants
 //! - One event is one line and one write.
 //! - Our own crates log at the level asked for, libraries only warnings.
@@ -78,7 +76,7 @@ pub fn install(logging: &Logging) -> Result<(), LogError> {
 /// Ours at the level asked for, libraries at most warnings (information when we debug); KEELSON_LOG replaces both.
 fn filter(level: &str, variable: Option<&str>) -> Result<Targets, LogError> {
     if let Some(text) = variable.filter(|text| !text.is_empty()) {
-        return text.parse().map_err(LogError::Filter);
+        return text.parse().map(with_edge_aliases).map_err(LogError::Filter);
     }
     let ours = match level {
         "debug" => LevelFilter::DEBUG,
@@ -89,6 +87,21 @@ fn filter(level: &str, variable: Option<&str>) -> Result<Targets, LogError> {
     };
     let theirs = if ours == LevelFilter::DEBUG { LevelFilter::INFO } else { ours.min(LevelFilter::WARN) };
     Ok(Targets::new().with_default(theirs).with_target("keelson", ours))
+}
+
+/// Lets directives for `keelson_api` and `keelson_api::edge` cover `keelson_edge` too, unless one names that crate itself.
+fn with_edge_aliases(targets: Targets) -> Targets {
+    if targets.iter().any(|(target, _)| target == "keelson_edge") {
+        return targets;
+    }
+    let mut directives: Vec<_> = targets.iter().collect();
+    // Of two directives for one target the later wins, so the more specific one comes last.
+    directives.sort_by_key(|(target, _)| target.len());
+    let aliases = directives.iter().filter_map(|&(target, level)| {
+        let module = if target == "keelson_api" { "" } else { target.strip_prefix("keelson_api::edge")? };
+        Some((format!("keelson_edge{module}"), level))
+    });
+    targets.clone().with_targets(aliases).with_targets(directives)
 }
 
 #[derive(Clone, Copy)]
@@ -107,7 +120,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let mut fields = Fields::default();
         event.record(&mut fields);
-        let now = keelson_api::edge::timestamp::now();
+        let now = keelson_edge::timestamp::now();
         let line = match self.form {
             Form::Json => json::line(event.metadata(), now, &fields),
             Form::Console { colours } => console::line(event.metadata(), now, &fields, colours),
@@ -121,6 +134,22 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn directives_for_the_api_cover_the_edge() {
+        for (variable, expected) in [
+            ("keelson_api=debug", true),
+            ("keelson_api::edge::tls=debug", true),
+            ("keelson_api::edge::listener=debug", false),
+            ("keelson_api::edge=warn,keelson_api=debug", false),
+            ("keelson_edge=warn,keelson_api=debug", false),
+            ("keelson_apiserver=debug", false),
+        ] {
+            let targets = filter("info", Some(variable)).unwrap();
+            let enabled = targets.would_enable("keelson_edge::tls::reload", &tracing::Level::DEBUG);
+            assert_eq!(enabled, expected, "{variable}");
+        }
+    }
 
     #[test]
     fn libraries_speak_only_when_it_matters() {

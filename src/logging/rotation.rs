@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::destination::{append, append_as};
 use crate::config::log_rotation::LogRotation;
-use keelson_api::edge::timestamp;
+use keelson_edge::timestamp;
 
 /// The file in use and its limits.
 pub(crate) struct RotatingFile {

@@ -1,7 +1,5 @@
 //! What is done to the data folder of a member that does not run: filled from an etcd's data, or brought back alone.
 //!
-//! Owns the order in which files appear.
-//!
 //! # Invariants
 //! - The identity is written last, so a folder that is half made is refused by the store.
 //! - A folder with anything in it is never filled.

@@ -1,7 +1,5 @@
 //! Brings the data of a member back when the quorum it belonged to is lost: it becomes the only member of a new cluster.
 //!
-//! Owns what there is to lose, and the order of files.
-//!
 //! ```text
 //! new log in wal.recovering, synced | wal -> wal.of-OLD | wal.recovering -> wal | identity.json | wal.of-OLD removed
 //!         starts as it was          |          refused: begin again here        |          recovered

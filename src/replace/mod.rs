@@ -1,8 +1,6 @@
 //! Replaces a member of a running cluster by a new one, in the order that never costs the quorum: learner, voter, then away with
 //! the old one; a dead one goes first.
 //!
-//! Owns the steps and the waiting between them.
-//!
 //! # Invariants
 //! - Nothing is changed before [`plan`](plan::plan) has agreed.
 //! - Each step is looked up anew before the next, so the command may be run again at any point and goes on where it was.

@@ -1,6 +1,4 @@
 //! The cluster as a client reaches it: the few calls that replacing a member takes.
-//!
-//! Owns connections, the token of a user.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use keelson_api::edge::tls::{ClientTls, PeerConnector, TlsError, TlsRole, TlsSettings};
+use keelson_edge::tls::{ClientTls, PeerConnector, TlsError, TlsRole, TlsSettings};
 use keelson_proto::etcdserverpb as pb;
 use pb::auth_client::AuthClient;
 use pb::cluster_client::ClusterClient;

@@ -1,7 +1,5 @@
 //! Compacts history by itself: `--auto-compaction-mode` and `--auto-compaction-retention`.
 //!
-//! Owns the decision at which revision ([`Plan`], pure) and the loop around it.
-//!
 //! # Invariants
 //! - Only the leader proposes.
 //! - A mark is proposed once.
@@ -44,7 +42,7 @@ async fn compact(state: &AppState, revision: Revision) -> bool {
     let reply = state.consensus.propose(&command, state.options.request_timeout(), None).await;
     match reply.map(|reply| reply.outcome) {
         Ok(Ok(_)) => {
-            tracing::info!(revision, "compacted history by itself");
+            tracing::info!(revision, "completed automatic compaction");
             true
         }
         // Somebody else was faster.

@@ -1,7 +1,5 @@
 //! Compares this member's data with the others': before it serves, from time to time, and after compactions.
 //!
-//! Owns when to compare, and what follows.
-//!
 //! # Invariants
 //! - A check that cannot compare is neither passed nor failed: it says so and comes again.
 //! - Only the leader checks and raises alarms while the cluster runs.

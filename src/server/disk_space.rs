@@ -1,7 +1,5 @@
 //! Raises the NOSPACE alarm before the disk is full, whatever the quota says.
 //!
-//! Owns the watch over the free space of the data and log folders.
-//!
 //! # Invariants
 //! - Deciding is local and nothing but the alarm follows from it, which goes through the log (apply looks at no sizes).
 //! - Between raising the alarm and allowing it to be taken back lies a quarter of the reserve. A full disk would end the process

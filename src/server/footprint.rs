@@ -1,8 +1,8 @@
 //! Gives back the memory of the program's own pages that only the start needed.
 //!
-//! Owns the one call that does it. A start runs through parsing of flags, relocations, recovery and set-up of every service; the
-//! kernel maps 64 KiB around each function it touches, so an idle member holds some 20 MB of its own file. Dropped pages stay in
-//! the page cache, and what is used again is mapped again at the price of a minor fault.
+//! A start runs through parsing of flags, relocations, recovery and set-up of every service; the kernel maps 64 KiB around each
+//! function it touches, so an idle member holds some 20 MB of its own file. Dropped pages stay in the page cache, and what is
+//! used again is mapped again at the price of a minor fault.
 //!
 //! # Invariants
 //! - Only pages that are equal to the file are dropped: not writable, and no page of the mapping was ever written (relocated data
@@ -24,7 +24,7 @@ pub(super) async fn give_back_start(state: AppState) {
     for pause in PAUSES {
         state.clock.sleep(pause).await;
         if let Err(error) = drop_clean() {
-            tracing::debug!(%error, "could not give back the memory of the start");
+            tracing::debug!(%error, "could not release the memory used at startup");
         }
     }
 }

@@ -1,7 +1,5 @@
 //! The state of the member as probes see it.
 //!
-//! Owns no state.
-//!
 //! # Invariants
 //! - The reads go the way of clients' reads.
 

@@ -1,6 +1,4 @@
-//! Who this member is: decided once, written down, and never decided again.
-//!
-//! Owns the file `identity.json` in the data folder.
+//! The member's identity, decided once and stored as `identity.json` in the data folder.
 //!
 //! # Invariants
 //! - The file is written and synced before the log or the engine exist, so a folder with data always has it.

@@ -1,7 +1,5 @@
 //! The replicated part of the member: identity, log, engine and Raft, on a thread of their own.
 //!
-//! Owns the folders below the data folder and the thread `raft`.
-//!
 //! Folders: `identity.json`, `wal/` (or `--wal-dir`), `db/`.
 //!
 //! # Invariants
@@ -16,7 +14,7 @@ use std::thread::JoinHandle;
 
 use keelson_api::AppState;
 use keelson_api::edge::metrics::EtcdMetrics;
-use keelson_api::edge::tls::PeerConnector;
+use keelson_edge::tls::PeerConnector;
 use keelson_api::services::WatchCodec;
 use keelson_mvcc::{RocksEngine, RocksOptions, Store, StoreOptions};
 use keelson_raftstore::log_store::device::WalDevice;
@@ -106,7 +104,7 @@ impl Node {
             match moved {
                 Ok(()) => return,
                 Err(error) => {
-                    tracing::info!(to = %format!("{:x}", voter.id), %error, "leadership was not taken")
+                    tracing::info!(to = %format!("{:x}", voter.id), %error, "leadership transfer failed")
                 }
             }
         }
@@ -167,7 +165,7 @@ pub(super) async fn note_birth(mut identity: Identity, data_dir: PathBuf, state:
     }
     let saved = tokio::task::spawn_blocking(move || identity.save(&data_dir)).await;
     if let Ok(Err(error)) = saved {
-        tracing::warn!(%error, "cannot write down that this member has begun; the next start tries again");
+        tracing::warn!(%error, "cannot record that this member has started; the next start tries again");
     }
 }
 
@@ -272,7 +270,7 @@ async fn start_here(
     let wal_options = WalOptions::new(wal_identity, Box::new(rand::random));
     let disk = OptionalSync { sync: !config.unsafe_no_fsync };
     let (wal, recovered) = Wal::open(disk, &wal_dir, wal_options).map_err(|error| {
-        StartError::new(format!("open the log in {}", wal_dir.display()), "see the cause").caused_by(error)
+        StartError::new(format!("open the log in {}", wal_dir.display()), "check permissions, free space and that no other process uses the folder; if the log is damaged, replace this member").caused_by(error)
     })?;
     if let Some(cut) = &recovered.cut {
         tracing::warn!(?cut, "cut a torn tail off the log: writes that were never acknowledged");
@@ -315,7 +313,7 @@ async fn start_here(
     };
     keelson_raftstore::start::<openraft_rt_tokio::TokioRuntime, _>(parts)
         .await
-        .map_err(|error| StartError::new("start the member", "see the cause").caused_by(error))
+        .map_err(|error| StartError::new("start the member", "check that --data-dir and --wal-dir belong to the same member, and the disk with keelson doctor").caused_by(error))
 }
 
 fn node_options(config: &EffectiveConfig, identity: &Identity) -> NodeOptions {

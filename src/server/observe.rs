@@ -1,7 +1,5 @@
 //! Ties numbers that the parts of the member count anyway to the metrics under which operators know them.
 //!
-//! Owns the observers of log and apply.
-//!
 //! # Invariants
 //! - Reading a metric never blocks a request.
 //! - Nothing is counted twice.
@@ -15,7 +13,7 @@ use parking_lot::RwLock;
 
 use crate::config::feature_gates::FeatureGates;
 use keelson_api::AppState;
-use keelson_api::edge::listener::EdgeStats;
+use keelson_edge::listener::EdgeStats;
 use keelson_api::edge::metrics::{EtcdMetrics, Histogram};
 use keelson_api::measure::name_of;
 use keelson_mvcc::ApplyEntry;

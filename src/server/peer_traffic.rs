@@ -1,8 +1,5 @@
 //! Counts what goes to other members and what comes from them, under etcd's names.
 //!
-//! Owns [`PeerTraffic`] (the counts per member), its wrappers around the transport and the peer service, and the task that
-//! measures round trips.
-//!
 //! # Invariants
 //! - A message costs a read lock and an addition.
 //! - Nothing here changes what is sent.

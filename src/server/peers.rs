@@ -1,6 +1,4 @@
-//! What members ask each other over plain HTTP on the peer port before they share a log: who is in the cluster.
-//!
-//! Owns `GET /members` and the client of it.
+//! `GET /members` on the peer port and its client: how a member learns the membership before it shares a log.
 //!
 //! Source: etcd `server/etcdserver/api/etcdhttp/peer.go` (path, header and JSON names).
 
@@ -14,7 +12,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;
 use keelson_api::AppState;
-use keelson_api::edge::tls::PeerConnector;
+use keelson_edge::tls::PeerConnector;
 use serde::{Deserialize, Serialize};
 
 static CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
@@ -50,7 +48,7 @@ pub(super) enum AskError {
     #[error("{0} is not an address")]
     Address(String),
     #[error(transparent)]
-    Connect(#[from] keelson_api::edge::tls::ConnectError),
+    Connect(#[from] keelson_edge::tls::ConnectError),
     #[error("HTTP: {0}")]
     Http(#[from] hyper::Error),
     #[error("read the answer: {0}")]
@@ -88,7 +86,7 @@ pub(super) async fn ask(connector: &PeerConnector, peer_url: &str) -> Result<Ans
     let uri: Uri = format!("{}/members", peer_url.trim_end_matches('/'))
         .parse()
         .map_err(|_| AskError::Address(peer_url.to_owned()))?;
-    keelson_api::edge::clock::within(ANSWER_WITHIN, exchange(connector, &uri))
+    keelson_edge::clock::within(ANSWER_WITHIN, exchange(connector, &uri))
         .await
         .unwrap_or(Err(AskError::Slow))
 }

@@ -1,6 +1,4 @@
-//! Everything the member listens on.
-//!
-//! Owns sockets of the client, peer and metrics ports.
+//! The member's client, peer and metrics ports.
 //!
 //! # Invariants
 //! - Sockets are bound first, so that a port in use is reported before any data is touched.
@@ -11,16 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use keelson_api::edge::default_server_options;
 use keelson_api::AppState;
 use keelson_api::edge::dispatch::Dispatch;
 use keelson_api::edge::http::{self, AccessControl, HttpOptions};
-use keelson_api::edge::listener::{
+use keelson_edge::listener::{
     BindOptions, Keepalive, ListenError, ListenUrl, Listener, Server, ServerOptions,
 };
 use keelson_api::edge::metrics::edge::{Observed, register};
 use keelson_api::edge::metrics::{EtcdMetrics, GrpcMetrics, Registry, process};
-use keelson_api::edge::tls::san::SystemResolver;
-use keelson_api::edge::tls::{PeerConnector, ServerTls};
+use keelson_edge::tls::san::SystemResolver;
+use keelson_edge::tls::{PeerConnector, ServerTls};
 use keelson_api::edge::tracer::CallTracer;
 use keelson_api::gateway;
 use keelson_mvcc::RocksEngine;
@@ -91,7 +90,7 @@ impl Ports {
         let state = state.clone();
         // Members look for signs of life far more often than clients may, also where nothing else is said.
         let keepalive = Keepalive { min_time: Duration::ZERO, ..Keepalive::default() };
-        let options = ServerOptions { runtimes: 0, keepalive, ..ServerOptions::default() };
+        let options = ServerOptions { runtimes: 0, keepalive, ..default_server_options() };
         let server = Server::start(listeners, options, move |_| {
             Dispatch::new(PeerGrpc::new(service.clone()), peers::router(state.clone()))
         })
@@ -207,7 +206,7 @@ impl Serving {
             return Ok(());
         }
         let server =
-            Server::start(listeners, ServerOptions::default(), move |_| router()).map_err(listen_error)?;
+            Server::start(listeners, default_server_options(), move |_| router()).map_err(listen_error)?;
         observed.push(Observed { port, stats: server.stats().clone(), tls: self.ports.tls.client.clone() });
         self.others.push(server);
         Ok(())
@@ -265,7 +264,7 @@ fn server_options(config: &EffectiveConfig) -> ServerOptions {
             interval: limits.keepalive_interval.unwrap_or(Duration::ZERO),
             timeout: limits.keepalive_timeout.unwrap_or(Duration::ZERO),
         },
-        ..ServerOptions::default()
+        ..default_server_options()
     }
 }
 
@@ -278,5 +277,5 @@ fn in_use(config: &EffectiveConfig) -> StartError {
 }
 
 fn listen_error(error: ListenError) -> StartError {
-    StartError::new("listen", "see the cause").caused_by(error)
+    StartError::new("listen", "check the --listen-*-urls flags; keelson doctor tests their ports").caused_by(error)
 }

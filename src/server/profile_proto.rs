@@ -1,7 +1,5 @@
 //! A CPU profile in the form `go tool pprof` reads: profile.proto, compressed.
 //!
-//! Owns the messages and their assembly.
-//!
 //! # Invariants
 //! - The first string is empty.
 //! - A function, a location and a string are there once.

@@ -1,7 +1,5 @@
 //! Profiles under `/debug/pprof/`, behind `--enable-pprof`.
 //!
-//! Owns the paths and the sampling of CPU time.
-//!
 //! Samples are taken by SIGPROF, a hundred for each second of CPU time as in Go. The handler walks the stack with the
 //! unwinder of the C runtime; a sample whose program counter is inside that runtime is dropped, since it may hold the
 //! very locks that the walk needs.
@@ -34,7 +32,7 @@ const FREQUENCY: i32 = 100;
 /// Length of a profile where none is given, and the longest.
 const SECONDS: u64 = 30;
 const SECONDS_MAX: u64 = 600;
-/// What a sample must not interrupt, see the module.
+/// Libraries in which samples are dropped: they may hold locks that the stack walk needs.
 const BLOCKLIST: [&str; 4] = ["libc", "libgcc", "pthread", "vdso"];
 
 /// One at a time: there is one signal.

@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use keelson_api::edge::tls::{
+use keelson_edge::tls::{
     AutoTls, ClientTls, PeerConnector, ServerTls, TlsError, TlsRole, TlsSettings, TlsVersion,
 };
 
@@ -67,7 +67,7 @@ fn serving(settings: &TlsSettings) -> Result<Option<Arc<ServerTls>>, StartError>
 }
 
 fn failed(error: TlsError) -> StartError {
-    StartError::new("load the TLS settings", "see the cause").caused_by(error)
+    StartError::new("load the TLS settings", "check the TLS flags and their files; keelson doctor tests the certificates").caused_by(error)
 }
 
 /// Settings of the client port.

@@ -1,7 +1,5 @@
 //! Exports a span per call to an OpenTelemetry collector: `--enable-distributed-tracing` and its companions.
 //!
-//! Owns the exporter and the tracer.
-//!
 //! # Invariants
 //! - A collector that is slow or away costs spans, never requests.
 //! - A caller's decision to trace is followed, whatever the rate.
@@ -13,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName};
-use keelson_api::edge::listener::RemoteAddress;
+use keelson_edge::listener::RemoteAddress;
 use keelson_api::edge::tracer::{CallSpan, CallTracer};
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{Span, SpanKind, Status, Tracer, TracerProvider};

@@ -1,7 +1,5 @@
 //! What a group of applied entries did, in the numbers etcd keeps: puts, deletes, ranges, transactions, bytes put.
 //!
-//! Owns [`Work`], a pure count.
-//!
 //! # Invariants
 //! - Counts what was carried out, so a command that was refused and the branch of a transaction that was not taken count nothing.
 //!

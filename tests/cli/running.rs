@@ -1,7 +1,5 @@
 //! The program while it runs, and a client of its Kubernetes API.
 //!
-//! Owns [`Running`] (ended when dropped) and [`Api`].
-//!
 //! # Invariants
 //! - No variable that names a kubeconfig is inherited, so that no test touches its user's.
 
@@ -16,7 +14,7 @@ use http::{Method, Request};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use keelson_api::edge::tls::{ClientTls, PeerConnector, TlsSettings};
+use keelson_edge::tls::{ClientTls, PeerConnector, TlsSettings};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 

@@ -19,7 +19,7 @@ fn stored(program: &Program, name: &str) -> String {
 
 #[test]
 fn secrets_get_a_new_key_while_the_cluster_serves() {
-    /// "k8s:enc:secretbox:v1:key", which sealed values begin with.
+    /// "k8s:enc:secretbox:v1:key", which encrypted values begin with.
     const SEALED: &str = "azhzOmVuYzpzZWNyZXRib3g6djE6a2V5";
     let program = Program::new();
     let home = tempfile::tempdir().unwrap();
@@ -36,7 +36,7 @@ fn secrets_get_a_new_key_while_the_cluster_serves() {
     let rotated = program.keelson(&["secrets", "rotate"]);
     assert_eq!((rotated.code, rotated.stderr.as_str()), (Some(0), ""), "{rotated:?}");
     for part in
-        ["made a new key\n", "sealed all Secrets with it: 1\n", "keelson.data/certificates/encryption.yaml"]
+        ["made a new key\n", "encrypted all Secrets with it: 1\n", "keelson.data/certificates/encryption.yaml"]
     {
         assert!(rotated.stdout.contains(part), "{part:?} is missing from {}", rotated.stdout);
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use http::Method;
-use keelson_api::edge::clock;
+use keelson_edge::clock;
 use serde_json::json;
 
 use crate::program::{Program, free_port};

@@ -105,7 +105,7 @@ impl Inner {
 
     fn identify(&self, credentials: &Credentials, view: &dyn View) -> Result<Found, Status> {
         let Some(token) = credentials.token() else {
-            let name = |certificate: &Arc<crate::edge::tls::PeerIdentity>| Identity {
+            let name = |certificate: &Arc<keelson_edge::tls::PeerIdentity>| Identity {
                 user: certificate.common_name.clone(),
                 revision: None,
             };

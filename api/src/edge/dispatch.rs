@@ -1,6 +1,4 @@
-//! gRPC and plain HTTP on one port.
-//!
-//! Owns [`Dispatch`], which sends a request to one of two services by its content type.
+//! gRPC and plain HTTP on one port, told apart by content type.
 //!
 //! # Invariants
 //! - A gRPC call never meets HTTP middleware (cross-origin headers, host checks), an HTTP request never meets gRPC's
@@ -115,10 +113,10 @@ pin_project! {
 impl<A> Body for EitherBody<A>
 where
     A: Body<Data = Bytes>,
-    A::Error: Into<crate::edge::listener::BoxError>,
+    A::Error: Into<keelson_edge::listener::BoxError>,
 {
     type Data = Bytes;
-    type Error = crate::edge::listener::BoxError;
+    type Error = keelson_edge::listener::BoxError;
 
     fn poll_frame(
         self: Pin<&mut Self>,

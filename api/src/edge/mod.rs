@@ -1,25 +1,19 @@
-//! The edge: everything between a socket and a service.
+//! The store's layers on a port of `keelson-edge`: gRPC beside HTTP, health endpoints, metrics and tracing.
 //!
-//! Owns TLS settings and their reload ([`tls`]), accept loops and connection limits ([`listener`]), the HTTP endpoints that
-//! operators and probes call ([`http`]), and the numbers they scrape ([`metrics`]).
-//!
-//! # Invariants
-//! - No connection is half open for longer than a stated bound.
-//! - A failed reload keeps the last good certificates.
-//! - An accept loop ends only by shutdown.
-//! - Nothing here knows Raft, MVCC or protobuf.
-//!
-//! Source: etcd server/embed (listeners, TLS, serve loop), server/etcdserver/api/etcdhttp (endpoints).
+//! Source: etcd server/embed/serve.go, server/etcdserver/api/etcdhttp.
 
-pub mod clock;
-mod complaints;
 pub mod dispatch;
 pub mod http;
-pub mod listener;
 pub mod metrics;
-pub mod timestamp;
-pub mod tls;
 pub mod tracer;
 
+use keelson_edge::listener::ServerOptions;
+
+/// The default options of a port in the store's process: the watches of each thread's connections are woken in batches.
+#[must_use]
+pub fn default_server_options() -> ServerOptions {
+    ServerOptions { runtime_task: || Box::pin(keelson_watch::attend()), ..ServerOptions::default() }
+}
+
 #[cfg(test)]
-mod testkit;
+mod tests;

@@ -1,6 +1,4 @@
-//! The port for distributed tracing: who is told when a call begins and ends.
-//!
-//! Owns the two traits.
+//! The interface for distributed tracing: hooks at the start and the end of a call.
 //!
 //! # Invariants
 //! - A span is ended exactly once, on any thread.

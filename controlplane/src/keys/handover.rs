@@ -1,11 +1,9 @@
-//! How a server that joins a cluster is given the keys of its Secrets.
-//!
-//! Owns [`ask`] and [`stay`], which also learns what a rotation made.
+//! Key exchange: how a joining server obtains the encryption keys, and how running servers follow a rotation.
 //!
 //! # Invariants
-//! - The store sees public keys and what is sealed between two servers, so neither its files nor a copy of them give anything
-//!   away.
-//! - Whoever can write here can do everything in the cluster anyway. Questions and answers end with their leases.
+//! - The store sees only public keys and ciphertext between two servers, so its files and backups reveal nothing.
+//! - Write access to these store keys implies full control of the cluster anyway.
+//! - Requests and responses expire with their leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +24,14 @@ use super::ring::Ring;
 use super::{OwnKeys, PLACE};
 use crate::ambient::World;
 
-/// Both begin as the place of the keys does, so that one watch tells everything.
+/// Both prefixes start with the key ring's store key, so that one watch covers all three.
 const QUESTIONS: &str = "/keelson/encryption-keys-wanted/";
 const ANSWERS: &str = "/keelson/encryption-keys-given/";
-/// How long both stand.
+/// The TTL of requests and responses.
 const SECONDS: u64 = 60;
 /// How long a server waits for another one.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Between two tries to follow the questions.
+/// The delay before a failed watch is retried.
 const PAUSE: Duration = Duration::from_secs(5);
 const PUBLIC_BYTES: usize = 32;
 
@@ -49,21 +47,20 @@ pub(super) async fn ask(store: &dyn Store, ambient: &dyn Ambient) -> Result<Ring
     let told = told.filter_map(|told| future::ready(held(told)));
     pin_mut!(told);
     let Either::Left((Some(answer), _)) = future::select(told.next(), ambient.sleep(PATIENCE)).await else {
-        let why = "the Secrets of this cluster are sealed with keys that this server does not have, and no server that \
-                   has them answers";
+        let why = "this server lacks the encryption keys of the cluster's Secrets, and no server that has them responds";
         return Err(StoreError::Failed(why.to_owned()));
     };
-    let damaged = || StoreError::Failed("the keys of Secrets came in a form that cannot be read".to_owned());
+    let damaged = || StoreError::Failed("cannot decode the encryption keys received from another server".to_owned());
     let (other, sealed) = answer.split_first_chunk::<PUBLIC_BYTES>().ok_or_else(damaged)?;
     let between = between(own, other).ok_or_else(damaged)?;
     between.open(&Bytes::copy_from_slice(sealed)).await.ok_or_else(damaged)
 }
 
-/// Answers those who ask, and learns new keys when they are made, until it is dropped.
+/// Serves key requests and learns rotated keys, until it is dropped.
 pub async fn stay(keys: Arc<OwnKeys>, store: Arc<dyn Store>) {
     loop {
         if let Err(error) = follow(&keys, &*store).await {
-            tracing::debug!(%error, "cannot follow the keys of Secrets; trying again");
+            tracing::debug!(%error, "cannot watch the encryption keys; retrying");
         }
         World.sleep(PAUSE).await;
     }
@@ -87,7 +84,7 @@ async fn heed(keys: &OwnKeys, store: &dyn Store, kept: &Kept) -> Result<(), Stor
     if kept.key.starts_with(QUESTIONS.as_bytes()) {
         give(keys, store, &kept.key, &kept.value).await
     } else if kept.key == PLACE.as_bytes() {
-        // Every change is told, also one that was followed by another at once: so none is missed whose key opens the next.
+        // The watch delivers every revision, so no key ring is missed that is needed to decrypt the next.
         keys.learn(&kept.value).await.map(drop)
     } else {
         Ok(())
@@ -101,7 +98,7 @@ async fn give(keys: &OwnKeys, store: &dyn Store, question: &[u8], public: &[u8])
     let sealed = keys.held().sealed(&between, &World).await?;
     let answer = [own_public, sealed.to_vec()].concat();
     if put(store, format!("{ANSWERS}{id}"), answer).await?.is_some() {
-        tracing::info!("gave the keys of Secrets to a server that joins the cluster");
+        tracing::info!("sent the encryption keys to a joining server");
     }
     Ok(())
 }
@@ -113,7 +110,7 @@ fn held(told: Result<Told, StoreError>) -> Option<Bytes> {
     }
 }
 
-/// Writes a key that goes by itself; gives its revision, or none if another server was faster.
+/// Creates a key with a lease; returns its revision, or `None` if another server was faster.
 async fn put(store: &dyn Store, key: String, value: Vec<u8>) -> Result<Option<u64>, StoreError> {
     let lease = store.lease(SECONDS).await?;
     let write = Write { key, after: 0, then: Then::Put(value.into(), lease) };
@@ -126,7 +123,7 @@ async fn put(store: &dyn Store, key: String, value: Vec<u8>) -> Result<Option<u6
 fn pair() -> Result<(EphemeralPrivateKey, Vec<u8>), StoreError> {
     let made = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new());
     let made = made.and_then(|own| own.compute_public_key().map(|public| (own, public.as_ref().to_vec())));
-    made.map_err(|_| StoreError::Failed("no key can be made".to_owned()))
+    made.map_err(|_| StoreError::Failed("cannot generate a key pair for the key exchange".to_owned()))
 }
 
 /// The key that two servers share.

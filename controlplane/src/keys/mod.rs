@@ -1,19 +1,18 @@
-//! The keys that Secrets are sealed with where nobody gives others.
+//! Generated keys that encrypt Secrets at rest when there is no `--encryption-provider-config`.
 //!
-//! Owns [`OwnKeys`]: a file beside the certificates, which is an EncryptionConfiguration that a real kube-apiserver takes too,
-//! and a value of the store that says which key is the newest ([`ring`]).
+//! They are in a file beside the certificates, an EncryptionConfiguration that kube-apiserver accepts too. A value in the store
+//! says which key is the newest ([`ring`]).
 //!
 //! ```text
 //! first start     file: [a]        ring: a{a}        everything is written with a
-//! rotate          file: [b a]      ring: a{b a}      everything is written with b; who knows a learns b
-//!   all rewritten                  ring: b{b a}      a opens nothing that is newer
+//! rotate          file: [b a]      ring: a{b a}      everything is written with b; holders of a learn b
+//!   all rewritten                  ring: b{b a}      a decrypts nothing that is newer
 //! ```
 //!
 //! # Invariants
-//! - No key is in the store but sealed.
-//! - Whoever writes a Secret proves in the same transaction that its key is the newest, so none is written with an old one once
-//!   that was replaced, on any server.
-//! - A server without the keys is handed them by another ([`handover`]), never by the store alone.
+//! - Keys are in the store only in encrypted form.
+//! - Each write of a Secret checks in its transaction that its key is the newest, so no server writes with a replaced key.
+//! - A server without the keys gets them from another server ([`handover`]), never from the store alone.
 
 mod handover;
 mod ring;
@@ -38,7 +37,7 @@ use ring::Ring;
 
 /// The file, in the folder of the certificates.
 const FILE: &str = "encryption.yaml";
-/// Where the store has the newest keys, sealed.
+/// The store key of the encrypted key ring.
 const PLACE: &str = "/keelson/encryption-keys";
 
 pub struct OwnKeys {
@@ -61,9 +60,9 @@ impl OwnKeys {
         self.held.lock().clone()
     }
 
-    /// Keeps keys, durably before anybody uses them, and gives them with all others that were ever known here, which open
-    /// snapshots of the store. None of those may go: of two who learn at once the later one may know less, and the command that
-    /// changes keys writes the same file.
+    /// Persists keys before they are used, and returns them merged with all keys ever known here, which snapshots of the store
+    /// need. None may be dropped: of two concurrent callers the later may know fewer, and `keelson secrets rotate` writes the
+    /// same file.
     fn keep(&self, ring: &Ring) -> Result<Ring, StoreError> {
         let mut held = self.held.lock();
         let written = read(&self.file).unwrap_or_default();
@@ -71,7 +70,7 @@ impl OwnKeys {
         if ring != written {
             let folder = self.file.parent().unwrap_or(Path::new("."));
             let written = certificates::write(folder, vec![(self.file.clone(), ring.as_file())]);
-            written.map_err(|error| StoreError::Failed(format!("keep the keys of Secrets: {error}")))?;
+            written.map_err(|error| StoreError::Failed(format!("save the encryption keys: {error}")))?;
         }
         held.clone_from(&ring);
         Ok(ring)
@@ -83,14 +82,14 @@ impl OwnKeys {
             let Some(kept) = store.get(PLACE).await?.found else {
                 let held = self.held();
                 let first = self.keep(&if held.is_empty() { held.with_new(&World) } else { held })?;
-                // Whoever was faster made the keys of all.
+                // If another server wins this race, its keys are the cluster's.
                 store.put(PLACE, 0, first.sealed(&first, &World).await?).await?;
                 continue;
             };
             if let Some(ring) = self.learn(&kept.value).await? {
                 return Ok((ring, kept.revision));
             }
-            // The command that changes keys writes the file of this machine.
+            // `keelson secrets rotate` may have written newer keys to this machine's file.
             let given = match read(&self.file)?.open(&kept.value).await {
                 Some(written) => written,
                 None => handover::ask(store, &World).await?,
@@ -99,7 +98,7 @@ impl OwnKeys {
         }
     }
 
-    /// Takes the keys of a value of the store; none if no key that is known opens it.
+    /// Adopts a stored key ring; `None` if no known key decrypts it.
     async fn learn(&self, value: &Bytes) -> Result<Option<Ring>, StoreError> {
         let newest = self.held().open(value).await;
         newest.map(|newest| self.keep(&newest)).transpose()
@@ -110,7 +109,7 @@ impl OwnKeys {
 fn read(file: &Path) -> Result<Ring, StoreError> {
     match std::fs::read(file) {
         Ok(text) => Ring::of_file(&text).ok_or_else(|| {
-            StoreError::Failed(format!("{} is no file of keys that was made here", file.display()))
+            StoreError::Failed(format!("{} is not an encryption key file generated by Keelson", file.display()))
         }),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Ring::default()),
         Err(error) => Err(StoreError::Failed(format!("read {}: {error}", file.display()))),
@@ -126,7 +125,7 @@ impl KeySource for OwnKeys {
     }
 }
 
-/// What the rules of own keys need of the world: nothing.
+/// The system's clock and randomness, which encryption rules require.
 fn world() -> Arc<dyn Ambient> {
     Arc::new(World)
 }

@@ -1,10 +1,10 @@
-//! Some keys, the one that writes first.
+//! A key ring: encryption keys, the write key first.
 //!
-//! Owns [`Ring`] and its two forms: a file, and a value of the store that is sealed with one of its keys.
+//! It has two forms: a file, and a stored value that is encrypted with one of its keys.
 //!
 //! # Invariants
-//! - A key has a name of its own, drawn with it, and stands in front of everything it seals.
-//! - Keys are in no text made for debugging.
+//! - Each key has a random name, which prefixes every value it encrypts.
+//! - `Debug` output contains no key material.
 
 use std::fmt;
 
@@ -45,7 +45,7 @@ impl Ring {
         self.0.is_empty()
     }
 
-    /// The same with a new key that writes from now on.
+    /// This ring with a new write key.
     pub(super) fn with_new(&self, ambient: &dyn Ambient) -> Ring {
         let (mut name, mut secret) = ([0; 6], [0; 32]);
         ambient.random(&mut name);
@@ -61,12 +61,12 @@ impl Ring {
         Ring(self.0.iter().chain(others).cloned().collect())
     }
 
-    /// A key that seals for two alone.
+    /// A ring of one key, for the exchange between two servers.
     pub(super) fn of_one(name: &str, secret: &str) -> Ring {
         Ring(vec![Key { name: name.to_owned(), secret: secret.to_owned() }])
     }
 
-    /// The lines of a file: each key has two.
+    /// Parses the file form, in which each key has two lines.
     pub(super) fn of_file(text: &[u8]) -> Option<Ring> {
         let text = std::str::from_utf8(text).ok()?;
         let words = |field: &str| -> Vec<String> {
@@ -86,20 +86,20 @@ impl Ring {
         [HEAD, &self.0.iter().map(key).collect::<String>(), TAIL].concat()
     }
 
-    /// Who seals what with these keys.
+    /// The encryption configuration for these keys.
     pub(super) fn rules(&self) -> Rules {
         let rules = Rules::of(self.as_file().as_bytes(), "/registry", &world());
         rules.expect("a file of ours is a good configuration")
     }
 
-    /// These keys as a value of the store, sealed with the first of `with`.
+    /// The stored form, encrypted with the write key of `with`.
     pub(super) async fn sealed(&self, with: &Ring, ambient: &dyn Ambient) -> Result<Bytes, StoreError> {
         let rules = with.rules().with(PLACE, "secrets");
         let sealed = rules.seal(PLACE, &self.as_file().into(), ambient).await;
         sealed.map_err(|error| StoreError::Failed(error.to_string()))
     }
 
-    /// The keys of a value of the store, if one of these opens it.
+    /// The key ring in a stored value, if one of these keys decrypts it.
     pub(super) async fn open(&self, value: &Bytes) -> Option<Ring> {
         if self.is_empty() {
             return None;
@@ -107,7 +107,7 @@ impl Ring {
         Ring::of_file(&self.rules().with(PLACE, "secrets").open(PLACE, value).await.ok()?)
     }
 
-    /// Whether a value of the store is sealed with the key that writes.
+    /// Whether a stored value is encrypted with the write key.
     pub(super) fn has_sealed(&self, value: &Bytes) -> bool {
         let start = self.0.first().map(|key| format!("k8s:enc:secretbox:v1:{}:", key.name));
         start.is_some_and(|start| value.starts_with(start.as_bytes()))

@@ -1,58 +1,58 @@
-//! Settings that say who is recognised by the API server, and who judges what they may.
+//! Settings of the API server's authentication and authorization.
 //!
 //! Source: kube-apiserver 1.37 and its help.
 
 use crate::config::setting::{Group, Kind, Setting};
 
-/// The group "Users".
+/// The group "API authentication".
 pub(super) const AUTHENTICATION: Group = Group {
-    title: "Users of the API",
+    title: "API authentication",
     settings: &[
         Setting::new(
             "authentication-config",
             Kind::Path,
             "",
-            "AuthenticationConfiguration: issuers of tokens (OpenID Connect) and who may ask without any. Read again when it changes.",
+            "AuthenticationConfiguration file: JWT (OpenID Connect) issuers and anonymous access. Reloaded when it changes.",
         ),
         Setting::new(
             "token-auth-file",
             Kind::Path,
             "",
-            "Users by their tokens: lines of token,name,uid,\"group,group\".",
+            "Static token file, with lines of token,name,uid,\"group,group\".",
         ),
         Setting::new(
             "enable-bootstrap-token-auth",
             Kind::Switch,
             "false",
-            "Recognise the tokens in Secrets of type bootstrap.kubernetes.io/token, with which nodes join.",
+            "Authenticate bootstrap tokens (Secrets of type bootstrap.kubernetes.io/token), with which nodes join.",
         ),
         Setting::new(
             "oidc-issuer-url",
             Kind::Text,
             "",
-            "An issuer of tokens by OpenID Connect; needs --oidc-client-id.",
+            "URL of the OpenID Connect issuer; needs --oidc-client-id.",
         ),
         Setting::new(
             "oidc-client-id",
             Kind::Text,
             "",
-            "For whom the tokens of --oidc-issuer-url must be meant.",
+            "Client ID that tokens of --oidc-issuer-url must name as audience.",
         ),
         Setting::new(
             "oidc-ca-file",
             Kind::Path,
             "",
-            "Authorities that may have signed the issuer's certificate; without it those that this machine trusts.",
+            "CA bundle that verifies the issuer's certificate; by default the system's root CAs.",
         ),
-        Setting::new("oidc-username-claim", Kind::Text, "sub", "The claim with the name of the user."),
+        Setting::new("oidc-username-claim", Kind::Text, "sub", "Claim to use as the user name."),
         Setting::new(
             "oidc-username-prefix",
             Kind::Text,
             "",
-            "What names of users get in front: the issuer's URL and # where nothing is said, but for the claim email; - for nothing.",
+            "Prefix of user names; - for none. By default the issuer URL and #, unless the claim is email.",
         ),
-        Setting::new("oidc-groups-claim", Kind::Text, "", "The claim with the groups."),
-        Setting::new("oidc-groups-prefix", Kind::Text, "", "What names of groups get in front."),
+        Setting::new("oidc-groups-claim", Kind::Text, "", "Claim to use as the user's groups."),
+        Setting::new("oidc-groups-prefix", Kind::Text, "", "Prefix of group names."),
         Setting::new(
             "oidc-required-claim",
             Kind::List,
@@ -63,37 +63,37 @@ pub(super) const AUTHENTICATION: Group = Group {
             "oidc-signing-algs",
             Kind::List,
             "RS256",
-            "How tokens may be signed: RS256, ES256, PS256 and their kin.",
+            "Accepted signing algorithms: RS256, RS384, RS512, ES256, ES384, ES512, PS256, PS384, PS512.",
         ),
         Setting::new(
             "authentication-token-webhook-config-file",
             Kind::Path,
             "",
-            "A kubeconfig that leads to somebody who knows people by their tokens (TokenReview).",
+            "Kubeconfig of the webhook that authenticates bearer tokens (TokenReview).",
         ),
         Setting::new(
             "authentication-token-webhook-version",
             Kind::Choice(&["v1", "v1beta1"]),
             "v1beta1",
-            "The version of TokenReview that it takes.",
+            "API version of the TokenReviews sent to the webhook.",
         ),
         Setting::new(
             "authentication-token-webhook-cache-ttl",
             Kind::Duration,
             "2m0s",
-            "How long what it says holds.",
+            "How long to cache responses of the token webhook.",
         ),
         Setting::new(
             "requestheader-client-ca-file",
             Kind::Path,
             "",
-            "Authorities of proxies that say in headers for whom they ask.",
+            "CA bundle that verifies front proxies, which name the user in request headers.",
         ),
         Setting::new(
             "requestheader-allowed-names",
             Kind::List,
             "",
-            "Common names of those proxies; without it all that the authorities signed.",
+            "Common names allowed for front proxies; if empty, any that --requestheader-client-ca-file verifies.",
         ),
         Setting::new(
             "requestheader-username-headers",
@@ -112,13 +112,14 @@ pub(super) const AUTHENTICATION: Group = Group {
             "requestheader-extra-headers-prefix",
             Kind::List,
             "",
-            "What headers begin with that tell more of the user, e.g. X-Remote-Extra-.",
+            "Prefixes of headers with extra user attributes, e.g. X-Remote-Extra-.",
         ),
         Setting::new(
             "proxy-client-cert-file",
             Kind::Path,
             "",
-            "Certificate to show to extension servers (APIService); without it one is made, with an authority that they are told of.",
+            "Client certificate for extension API servers (APIService); by default one is generated and its CA published to \
+             them.",
         ),
         Setting::new("proxy-client-key-file", Kind::Path, "", "Key of --proxy-client-cert-file."),
     ],
@@ -132,99 +133,99 @@ pub(super) const ACCOUNTS: Group = Group {
             "service-account-issuer",
             Kind::List,
             "https://kubernetes.default.svc.cluster.local",
-            "The name of the issuer of their tokens; further ones are names it had before.",
+            "Issuer of service account tokens. The first is used for new tokens; all are accepted.",
         ),
         Setting::new(
             "service-account-signing-key-file",
             Kind::Path,
             "",
-            "The private key that signs their tokens (PEM); without it the servers of a cluster make one and share it.",
+            "Private key that signs service account tokens (PEM); by default the cluster's servers generate and share one.",
         ),
         Setting::new(
             "service-account-key-file",
             Kind::List,
             "",
-            "Files with the keys that signed their tokens, public or private; may be given several times.",
+            "Files with public or private keys that verify service account tokens; may be given several times.",
         ),
         Setting::new(
             "service-account-jwks-uri",
             Kind::Text,
             "",
-            "Where others find those keys, if not at this server.",
+            "URI of the JSON Web Key Set to advertise instead of this server's.",
         ),
         Setting::new(
             "service-account-max-token-expiration",
             Kind::Duration,
             "0s",
-            "How long a token is good for at most; 0s for no limit.",
+            "Maximum lifetime of a service account token; 0s for no limit.",
         ),
         Setting::new(
             "service-account-extend-token-expiration",
             Kind::Switch,
             "true",
-            "Let the tokens of pods last for a year, for programs that do not read them again.",
+            "Extend the tokens of pods to a year, for clients that do not reload them.",
         ),
         Setting::new(
             "service-account-lookup",
             Kind::Switch,
             "true",
-            "Look whether the account is still there.",
+            "Check that a token's service account still exists.",
         )
-        .refused("drop it: a token is worth nothing once its account is gone"),
+        .refused("drop it: tokens of deleted service accounts are always rejected"),
         Setting::new(
             "api-audiences",
             Kind::List,
             "",
-            "For whom tokens are meant that reach the API; without it the issuer's names.",
+            "Audiences that the API server accepts in tokens; by default those of --service-account-issuer.",
         ),
     ],
 };
 
-/// The group "Rights".
+/// The group "API authorization".
 pub(super) const AUTHORIZATION: Group = Group {
-    title: "Rights of users",
+    title: "API authorization",
     settings: &[
         Setting::new(
             "authorization-mode",
             Kind::List,
             "Node,RBAC",
-            "Who judges requests, in this order: Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.",
+            "Ordered list of authorizers, out of Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.",
         ),
         Setting::new(
             "authorization-config",
             Kind::Path,
             "",
-            "AuthorizationConfiguration: the same with settings of each, in the place of the other flags. Read again when it changes.",
+            "AuthorizationConfiguration file; replaces --authorization-mode and the webhook flags. Reloaded when it changes.",
         ),
         Setting::new(
             "authorization-policy-file",
             Kind::Path,
             "",
-            "The policies of the mode ABAC, one a line.",
+            "ABAC policy file, one policy per line.",
         ),
         Setting::new(
             "authorization-webhook-config-file",
             Kind::Path,
             "",
-            "A kubeconfig that leads to the judge of the mode Webhook (SubjectAccessReview).",
+            "Kubeconfig of the authorization webhook (SubjectAccessReview), for the mode Webhook.",
         ),
         Setting::new(
             "authorization-webhook-version",
             Kind::Choice(&["v1", "v1beta1"]),
             "v1beta1",
-            "The version of SubjectAccessReview that it takes.",
+            "API version of the SubjectAccessReviews sent to the webhook.",
         ),
         Setting::new(
             "authorization-webhook-cache-authorized-ttl",
             Kind::Duration,
             "5m0s",
-            "How long its yes holds.",
+            "How long to cache 'authorized' responses of the webhook.",
         ),
         Setting::new(
             "authorization-webhook-cache-unauthorized-ttl",
             Kind::Duration,
             "30s",
-            "How long its no holds.",
+            "How long to cache 'unauthorized' responses of the webhook.",
         ),
     ],
 };

@@ -8,7 +8,7 @@ use crate::config::setting::{Group, Kind, Setting};
 pub(super) const GROUP: Group = Group {
     title: "API server",
     settings: &[
-        Setting::new("secure-port", Kind::Unsigned, "6443", "Port of the Kubernetes API, by TLS alone."),
+        Setting::new("secure-port", Kind::Unsigned, "6443", "HTTPS port of the Kubernetes API."),
         Setting::new(
             "bind-address",
             Kind::Text,
@@ -19,33 +19,33 @@ pub(super) const GROUP: Group = Group {
             "advertise-address",
             Kind::Text,
             "",
-            "Address at which members of the cluster reach the API; without it that of --bind-address, or the machine's main one.",
+            "IP address to advertise to members of the cluster; by default --bind-address, or the machine's main address.",
         ),
         Setting::new(
             "cert-dir",
             Kind::Path,
             "",
-            "Folder of the certificates that are made where none are given; without it certificates below --data-dir.",
+            "Folder of generated certificates; by default 'certificates' in --data-dir.",
         ),
         Setting::new(
             "tls-cert-file",
             Kind::Path,
             "",
-            "Certificate of the Kubernetes API (PEM, with its chain); made in --cert-dir where none is given.",
+            "Serving certificate of the Kubernetes API (PEM, with its chain); by default generated in --cert-dir.",
         ),
         Setting::new("tls-private-key-file", Kind::Path, "", "Key of --tls-cert-file (PEM)."),
         Setting::new(
             "client-ca-file",
             Kind::Path,
             "",
-            "Authorities whose certificates name users: the common name is the user, the organizations are the groups. \
-             Without it the authority in --cert-dir.",
+            "CA bundle that authenticates client certificates: the common name is the user, the organizations are the groups. \
+             By default the CA in --cert-dir.",
         ),
         Setting::new(
             "anonymous-auth",
             Kind::Switch,
             "true",
-            "Answer requests without credentials, as those of system:anonymous: health and version.",
+            "Treat requests without credentials as system:anonymous, who by default may read health and version.",
         ),
         Setting::new(
             "runtime-config",
@@ -58,21 +58,21 @@ pub(super) const GROUP: Group = Group {
             "service-cluster-ip-range",
             Kind::Text,
             "10.96.0.0/12",
-            "Addresses of services; the first is that of the API server's own. With a comma, a range of the other family for \
-             services that want both.",
+            "CIDR from which Service cluster IPs are allocated; the first is the kubernetes Service's. For dual-stack, one CIDR \
+             of each IP family, comma separated.",
         ),
         Setting::new(
             "service-node-port-range",
             Kind::Text,
             "30000-32767",
-            "Ports of nodes that services get, both ends included. Those that services have already stay theirs.",
+            "Range from which node ports are allocated, both ends included. Existing Services keep their ports.",
         ),
     ],
 };
 
-/// The group "As kube-apiserver": what its users give, and has no other meaning here.
+/// Flags that are accepted only for compatibility with kube-apiserver.
 pub(super) const COMPATIBLE: Group = Group {
-    title: "As kube-apiserver",
+    title: "Compatibility with kube-apiserver",
     settings: &[
         Setting::new("allow-privileged", Kind::Switch, "true", "Allow privileged containers.")
             .refused("label namespaces with pod-security.kubernetes.io/enforce instead"),
@@ -80,14 +80,14 @@ pub(super) const COMPATIBLE: Group = Group {
             "enable-aggregator-routing",
             Kind::Switch,
             "true",
-            "Reach extension servers by their endpoints.",
+            "Route requests for extension API servers to endpoint IPs instead of the cluster IP.",
         )
-        .inert("endpoints are reached from everywhere, the address of a service only where it is forwarded"),
+        .inert("endpoint IPs are always used, since a cluster IP is reachable only where it is forwarded"),
         Setting::new(
             "aggregator-reject-forwarding-redirect",
             Kind::Switch,
             "true",
-            "Keep redirections of extension servers from clients.",
+            "Do not forward redirects of extension API servers to clients.",
         )
         .refused("have the extension server answer by itself: a client would follow with its credentials"),
     ],
@@ -101,24 +101,24 @@ pub(super) const KUBELETS: Group = Group {
             "kubelet-certificate-authority",
             Kind::Path,
             "",
-            "Authorities that may have signed the certificates of kubelets; without it those are not checked.",
+            "CA bundle that verifies the kubelets' serving certificates; without it they are not verified.",
         ),
         Setting::new(
             "kubelet-client-certificate",
             Kind::Path,
             "",
-            "Certificate to show to kubelets; without it the administrator's in --cert-dir.",
+            "Client certificate for kubelets; by default the administrator's in --cert-dir.",
         ),
         Setting::new("kubelet-client-key", Kind::Path, "", "Key of --kubelet-client-certificate."),
         Setting::new(
             "kubelet-preferred-address-types",
             Kind::List,
             "Hostname,InternalDNS,InternalIP,ExternalDNS,ExternalIP",
-            "Which addresses of nodes are used to reach their kubelets, the best first.",
+            "Node address types for connections to kubelets, in order of preference.",
         ),
-        Setting::new("kubelet-port", Kind::Unsigned, "10250", "Port of kubelets whose nodes do not say theirs."),
-        Setting::new("kubelet-timeout", Kind::Duration, "5s", "Time for calls to kubelets.")
-            .inert("kube-apiserver has no use for it either: logs and commands last as long as somebody follows them"),
+        Setting::new("kubelet-port", Kind::Unsigned, "10250", "Kubelet port for nodes that report none."),
+        Setting::new("kubelet-timeout", Kind::Duration, "5s", "Timeout of kubelet requests.")
+            .inert("kube-apiserver ignores it too: log and exec streams last as long as their client stays"),
     ],
 };
 
@@ -130,44 +130,45 @@ pub(super) const CONTROLLERS: Group = Group {
             "controllers",
             Kind::List,
             "*",
-            "Which controllers run: * for all, a name for one, - and a name for one that does not; nothing for none. Of several \
-             servers one runs them. Those of workloads, endpoints and nodes give way to a kube-controller-manager that leads.",
+            "Controllers to run: * enables all, foo enables foo, -foo disables it; empty for none. They run on the elected \
+             leader. Workload, endpoint and node controllers yield to a kube-controller-manager that holds its Lease.",
         ),
         Setting::new(
             "disable-scheduler",
             Kind::Switch,
             "false",
-            "Leave pods to another scheduler. Of several servers one schedules, and none while a kube-scheduler leads.",
+            "Do not run the built-in scheduler. Otherwise it runs on the elected leader, unless a kube-scheduler holds the \
+             Lease.",
         ),
         Setting::new(
             "nodes",
             Kind::Unsigned,
             "0",
-            "How many simulated nodes there are; 1 for `keelson up`. Their pods are played, not run: they start, end and fail as \
-             their commands and annotations say. The ConfigMap kube-system/simulated-nodes, with the key nodes, changes the number.",
+            "Number of simulated nodes; 1 for `keelson up`. No containers run: pods start, end and fail as their commands and \
+             annotations say. The key nodes of the ConfigMap kube-system/simulated-nodes changes the number.",
         ),
     ],
 };
 
-/// The group "Store elsewhere".
+/// The group "External store".
 pub(super) const ELSEWHERE: Group = Group {
-    title: "Store elsewhere",
+    title: "External store",
     settings: &[
         Setting::new(
             "etcd-servers",
             Kind::Urls,
             "",
-            "Keep the objects in this etcd v3 store (Keelson or etcd), and run none here.",
+            "URLs of an external etcd v3 store (Keelson or etcd) to use instead of the embedded one.",
         ),
         Setting::new(
             "etcd-cafile",
             Kind::Path,
             "",
-            "Authorities that may have signed the certificate of --etcd-servers.",
+            "CA bundle that verifies the certificates of --etcd-servers.",
         ),
-        Setting::new("etcd-certfile", Kind::Path, "", "Certificate to show to --etcd-servers."),
+        Setting::new("etcd-certfile", Kind::Path, "", "Client certificate for --etcd-servers."),
         Setting::new("etcd-keyfile", Kind::Path, "", "Key of --etcd-certfile."),
-        Setting::new("etcd-prefix", Kind::Text, "/registry", "What the keys of all objects begin with."),
+        Setting::new("etcd-prefix", Kind::Text, "/registry", "Prefix of all object keys in the store."),
     ],
 };
 

@@ -1,7 +1,10 @@
 //! The table of all settings, in the order of the help text, and the names that are gone.
 //!
-//! Owns the complete flag surface of etcd 3.7, and which commands know more than that ([`Table`]). Invariants (tested): names are
-//! unique and sorted into groups; each default parses as its own kind.
+//! It has every flag of etcd 3.7; [`Table`] says which commands have more.
+//!
+//! # Invariants
+//! - Names are unique and sorted into groups.
+//! - Each default parses as its own kind.
 //!
 //! Source: etcd 3.7 server, its flag set and help; kube-apiserver 1.37 for the settings of the API server.
 

@@ -42,7 +42,7 @@ pub(super) const LOGGING: Group = Group {
             "log-level",
             Kind::Choice(&["debug", "info", "warn", "error", "panic", "fatal"]),
             "info",
-            "Least important lines to write.",
+            "Minimum log level.",
         ),
         Setting::new(
             "log-format",

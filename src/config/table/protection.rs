@@ -1,87 +1,87 @@
-//! Settings of what protects a cluster: its Secrets at rest, the record of who asked for what, and how much is asked at once.
+//! Settings of encryption at rest, audit, and limits on requests in flight.
 //! Names and defaults are kube-apiserver's.
 //!
 //! Source: kube-apiserver 1.37 and its help.
 
 use crate::config::setting::{Group, Kind, Setting};
 
-/// The group "Protection".
+/// The group "Encryption, audit and request limits".
 pub(super) const GROUP: Group = Group {
-    title: "Protection",
+    title: "Encryption, audit and request limits",
     settings: &[
         Setting::new(
             "encryption-provider-config",
             Kind::Path,
             "",
-            "Which objects are sealed in the store, and with which keys (an EncryptionConfiguration). Without it Secrets are, with \
-             keys that are made in --cert-dir; over --etcd-servers nothing is.",
+            "EncryptionConfiguration file for encryption at rest. By default Secrets are encrypted with keys generated in \
+             --cert-dir; with --etcd-servers nothing is.",
         ),
         Setting::new(
             "encryption-provider-config-automatic-reload",
             Kind::Switch,
             "false",
-            "Follow changes of --encryption-provider-config.",
+            "Reload --encryption-provider-config when it changes.",
         ),
         Setting::new(
             "audit-policy-file",
             Kind::Path,
             "",
-            "Which requests are written to --audit-log-path, and how much of them (a Policy of audit.k8s.io/v1).",
+            "Audit policy file (Policy of audit.k8s.io/v1): which requests are audited, and at which level.",
         ),
         Setting::new(
             "audit-log-path",
             Kind::Text,
             "",
-            "Where requests are written down: a file, which only its user can read, or - for standard output.",
+            "Audit log file, readable by its owner only; - for standard output.",
         ),
         Setting::new(
             "audit-log-format",
             Kind::Choice(&["json", "legacy"]),
             "json",
-            "How requests are written down: an object per line, or a line of words.",
+            "Format of the audit log: one JSON object or one line of text per event.",
         ),
         Setting::new(
             "audit-log-maxsize",
             Kind::Unsigned,
             "100",
-            "Megabytes after which a new --audit-log-path is begun; 0 for never.",
+            "Size in megabytes at which the audit log is rotated; 0 for never.",
         ),
         Setting::new(
             "audit-log-maxbackup",
             Kind::Unsigned,
             "100",
-            "Old files of --audit-log-path to keep; 0 for all.",
+            "Number of rotated audit logs to keep; 0 for all.",
         ),
         Setting::new(
             "audit-log-maxage",
             Kind::Unsigned,
             "366",
-            "Days after which an old file of --audit-log-path goes; 0 for never.",
+            "Days to keep rotated audit logs; 0 for no limit.",
         ),
         Setting::new(
             "audit-webhook-config-file",
             Kind::Path,
             "",
-            "Whom requests are sent to, as --audit-policy-file says: a kubeconfig whose current context leads there.",
+            "Kubeconfig whose current context names the audit webhook.",
         ),
         Setting::new(
             "audit-webhook-mode",
             Kind::Choice(&["batch", "blocking", "blocking-strict"]),
             "batch",
-            "Whether requests wait until somebody took their events: never, always, or so that one whose beginning nobody took is \
-             refused.",
+            "How audit events are sent: batch in the background; blocking while the request waits; blocking-strict also fails a \
+             request whose RequestReceived event cannot be delivered.",
         ),
         Setting::new(
             "audit-webhook-version",
             Kind::Choice(&["audit.k8s.io/v1"]),
             "audit.k8s.io/v1",
-            "Version of the events that are sent.",
+            "API version of the audit events sent to the webhook.",
         ),
         Setting::new(
             "audit-webhook-initial-backoff",
             Kind::Duration,
             "10s",
-            "Pause before events that nobody took are sent again; later ones are longer.",
+            "Delay before the first retry of a failed delivery; later delays are longer.",
         ),
         Setting::new(
             "audit-webhook-batch-initial-backoff",
@@ -93,9 +93,9 @@ pub(super) const GROUP: Group = Group {
             "audit-webhook-batch-buffer-size",
             Kind::Unsigned,
             "10000",
-            "Events that wait to be sent in batches; what comes when there are more is lost.",
+            "Number of audit events buffered for batching; further events are dropped.",
         ),
-        Setting::new("audit-webhook-batch-max-size", Kind::Unsigned, "400", "Events of a batch."),
+        Setting::new("audit-webhook-batch-max-size", Kind::Unsigned, "400", "Maximum events in a batch."),
         Setting::new(
             "audit-webhook-batch-max-wait",
             Kind::Duration,
@@ -106,14 +106,14 @@ pub(super) const GROUP: Group = Group {
             "audit-webhook-batch-throttle-enable",
             Kind::Switch,
             "true",
-            "Limit how many batches are sent a second.",
+            "Limit the rate of batches.",
         ),
-        Setting::new("audit-webhook-batch-throttle-qps", Kind::Text, "10", "Batches a second."),
+        Setting::new("audit-webhook-batch-throttle-qps", Kind::Text, "10", "Maximum batches per second."),
         Setting::new(
             "audit-webhook-batch-throttle-burst",
             Kind::Unsigned,
             "15",
-            "Batches that are sent at once after a pause.",
+            "Maximum batches sent in a burst.",
         ),
         Setting::new(
             "audit-webhook-truncate-enabled",
@@ -125,32 +125,34 @@ pub(super) const GROUP: Group = Group {
             "audit-webhook-truncate-max-event-size",
             Kind::Unsigned,
             "102400",
-            "Bytes of an event with --audit-webhook-truncate-enabled; one that is still larger is lost.",
+            "Size in bytes above which an event is truncated, with --audit-webhook-truncate-enabled; if still larger, it is \
+             dropped.",
         ),
         Setting::new(
             "audit-webhook-truncate-max-batch-size",
             Kind::Unsigned,
             "10485760",
-            "At least --audit-webhook-truncate-max-event-size. Events come one by one to where this is looked at, as with \
-             kube-apiserver.",
+            "Must be at least --audit-webhook-truncate-max-event-size. As in kube-apiserver, truncation sees one event at a \
+             time.",
         ),
         Setting::new(
             "max-requests-inflight",
             Kind::Unsigned,
             "400",
-            "Requests that change nothing and are answered at once; with priorities their sum with the next counts.",
+            "Maximum non-mutating requests in flight. With priority and fairness, the limit is the sum of this and \
+             --max-mutating-requests-inflight.",
         ),
         Setting::new(
             "max-mutating-requests-inflight",
             Kind::Unsigned,
             "200",
-            "Requests that change something and are answered at once.",
+            "Maximum mutating requests in flight.",
         ),
         Setting::new(
             "enable-priority-and-fairness",
             Kind::Switch,
             "true",
-            "Give requests the priorities that FlowSchemas and PriorityLevelConfigurations say, and let them wait their turn.",
+            "Prioritize and queue requests according to FlowSchemas and PriorityLevelConfigurations.",
         ),
     ],
 };

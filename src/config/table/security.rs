@@ -45,7 +45,7 @@ pub(super) const GROUP: Group = Group {
             "auto-tls",
             Kind::Switch,
             "false",
-            "Serve clients with a certificate made and signed by itself.",
+            "Serve clients with a generated self-signed certificate.",
         )
         .nested(CLIENT, "auto-tls"),
         Setting::new("peer-cert-file", Kind::Path, "", "Certificate shown to other members.")
@@ -87,14 +87,14 @@ pub(super) const GROUP: Group = Group {
             "peer-auto-tls",
             Kind::Switch,
             "false",
-            "Talk to members with a certificate made and signed by itself.",
+            "Use a generated self-signed certificate between members.",
         )
         .nested(PEER, "auto-tls"),
         Setting::new(
             "self-signed-cert-validity",
             Kind::Unsigned,
             "1",
-            "Years that such a certificate is valid.",
+            "Years that a self-signed certificate is valid.",
         ),
         Setting::new("peer-crl-file", Kind::Path, "", "Revoked certificates of members."),
         Setting::new(

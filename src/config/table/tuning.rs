@@ -1,4 +1,4 @@
-//! Settings of background checks and of the doors that one should not open.
+//! Settings of background checks, and the unsafe ones.
 
 use crate::config::setting::{Group, Kind, Setting};
 

@@ -15,9 +15,9 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use http::header::{HOST, HeaderValue, ORIGIN};
 use http::{HeaderName, Method, Request, StatusCode, Uri};
+use keelson_edge::listener::ConnectionInfo;
 
 use super::{redirect, reply};
-use crate::edge::listener::ConnectionInfo;
 
 const ALLOW_METHODS: HeaderName = HeaderName::from_static("access-control-allow-methods");
 const ALLOW_ORIGIN: HeaderName = HeaderName::from_static("access-control-allow-origin");

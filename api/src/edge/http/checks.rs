@@ -1,7 +1,5 @@
 //! `/health`, `/livez` and `/readyz`.
 //!
-//! Owns which checks exist, what they ask and how results are written and counted.
-//!
 //! # Invariants
 //! - A lost quorum never fails `/livez` (a supervisor would restart all members at once).
 //! - Unknown names in `?exclude=` are ignored.
@@ -14,10 +12,10 @@ use std::time::Duration;
 
 use axum::response::Response;
 use http::{Method, StatusCode, Uri};
+use keelson_edge::clock;
 
 use super::reply;
 use super::source::{AlarmKind, HealthError, HealthSource, ReadResult};
-use crate::edge::clock;
 use crate::edge::metrics::EtcdMetrics;
 
 /// A check by name.

@@ -1,8 +1,5 @@
 //! The HTTP endpoints of etcd that are not part of its API: version, health, metrics, variables.
 //!
-//! Owns [`router`] and [`metrics_router`], the trait they ask ([`HealthSource`]), and the access rules around all HTTP requests
-//! ([`access`]).
-//!
 //! # Invariants
 //! - Texts, status codes and headers are etcd 3.7's.
 //! - A health answer is bounded in time.

@@ -1,7 +1,5 @@
 //! Paths that Go's router sends elsewhere: with doubled slashes or dots, and the gateway's root without its slash.
 //!
-//! Owns the clean form of a path and the answer that names it.
-//!
 //! Source: Go `net/http` (`ServeMux`, `Redirect`), `path.Clean`.
 
 use axum::body::Body;

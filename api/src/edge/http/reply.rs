@@ -1,7 +1,5 @@
 //! Replies in the form Go's HTTP server gives them.
 //!
-//! Owns error texts and headers.
-//!
 //! # Invariants
 //! - Error bodies end with a newline and are never sniffed by browsers.
 

@@ -1,6 +1,4 @@
-//! The routes themselves.
-//!
-//! Owns paths and the handlers that are too small for a file.
+//! The HTTP routes, and the handlers that are too small for a file.
 //!
 //! # Invariants
 //! - Paths match exactly (no trailing slash), unknown ones get Go's 404 text.

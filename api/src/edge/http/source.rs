@@ -1,6 +1,4 @@
-//! What the endpoints need to know about the server.
-//!
-//! Owns [`HealthSource`], an object-safe port.
+//! The interface through which the HTTP endpoints read the server's state.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -10,12 +10,12 @@ use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use tower::ServiceExt;
+use keelson_edge::listener::{ConnectionInfo, RemoteAddress};
+use keelson_edge::tls::PeerIdentity;
 
 use super::*;
 use crate::edge::http::source::ReadResult;
-use crate::edge::listener::{ConnectionInfo, RemoteAddress};
 use crate::edge::metrics::{EtcdMetrics, Registry};
-use crate::edge::tls::PeerIdentity;
 
 /// A server whose every property a test can set.
 #[derive(Default)]

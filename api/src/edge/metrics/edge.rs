@@ -1,6 +1,4 @@
-//! Families about the edge itself: connections and certificates.
-//!
-//! Owns the `keelson_edge_*` families, which etcd has no counterpart of.
+//! Metrics of connections and certificates, which have no counterpart in etcd.
 //!
 //! # Invariants
 //! - Label values come from a fixed set, never from clients.
@@ -9,9 +7,9 @@ use std::sync::Arc;
 
 use super::registry::{Family, Registry};
 use super::text::{FamilyWriter, Kind, Label, to_f64};
-use crate::edge::listener::EdgeStats;
-use crate::edge::listener::stats::Refusal;
-use crate::edge::tls::ServerTls;
+use keelson_edge::listener::EdgeStats;
+use keelson_edge::listener::stats::Refusal;
+use keelson_edge::tls::ServerTls;
 
 /// A server to report on.
 #[derive(Clone, Debug)]

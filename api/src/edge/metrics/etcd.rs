@@ -1,7 +1,5 @@
 //! etcd's metric catalogue: names, labels and buckets.
 //!
-//! Owns [`EtcdMetrics`], one field per family that makes sense here.
-//!
 //! Left out on purpose: `go_*` and `etcd_server_go_version` (this is no Go program), `etcd_grpc_proxy_*` and
 //! `etcd_debugging_store_*` (no such parts), `..._backend_commit_{rebalance,spill,write}_...` (bbolt's inner steps).
 //!

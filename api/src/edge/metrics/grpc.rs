@@ -1,7 +1,5 @@
 //! Counts per gRPC method, as Go's gRPC middleware for Prometheus does.
 //!
-//! Owns [`GrpcMetrics`] (the counts), [`GrpcLayer`] (wraps the service of one runtime).
-//!
 //! # Invariants
 //! - Recording is a handful of relaxed additions on cache lines of this runtime.
 //! - Unary calls cost no allocation and only streaming calls have their messages counted by looking at the bytes.
@@ -20,16 +18,16 @@ use bytes::{Buf, Bytes};
 use http::{HeaderMap, Request, Response};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
+use keelson_edge::clock;
+use keelson_edge::log_limiter::LogLimiter;
+use keelson_edge::listener::ConnectionInfo;
+use keelson_edge::listener::stats::Padded;
+use keelson_edge::timestamp;
 
 use super::instruments::Histogram;
 use super::methods::{CANCELED, CODES, METHODS, Style, UNKNOWN, find, labels};
 use super::registry::{Family, Registry};
 use super::text::{FamilyWriter, Kind, to_f64};
-use crate::edge::clock;
-use crate::edge::complaints::Complaints;
-use crate::edge::listener::ConnectionInfo;
-use crate::edge::listener::stats::Padded;
-use crate::edge::timestamp;
 use crate::edge::tracer::{CallSpan, CallTracer};
 
 /// Counts of one method on one runtime.
@@ -185,14 +183,14 @@ pub struct GrpcLayer {
 #[derive(Debug)]
 struct Slow {
     limit: Duration,
-    complaints: Complaints,
+    complaints: LogLimiter,
 }
 
 impl GrpcLayer {
     /// Logs each unary call that takes longer.
     #[must_use]
     pub fn log_slower_than(mut self, limit: Duration) -> Self {
-        self.slow = Some(Arc::new(Slow { limit, complaints: Complaints::default() }));
+        self.slow = Some(Arc::new(Slow { limit, complaints: LogLimiter::default() }));
         self
     }
 

@@ -1,7 +1,5 @@
 //! The gRPC methods and status codes that are counted.
 //!
-//! Owns the table.
-//!
 //! # Invariants
 //! - Fixed at compile time, so clients cannot create series.
 //!

@@ -1,6 +1,4 @@
-//! Numbers for operators, under etcd's names.
-//!
-//! Owns etcd's metric catalogue and the per-method gRPC counts, on the instruments of `keelson-metrics`.
+//! The store's Prometheus metrics, under etcd's names.
 //!
 //! # Invariants
 //! - Hot paths touch plain atomics only.

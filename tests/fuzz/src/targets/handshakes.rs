@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use keelson_api::edge::tls::ServerTls;
+use keelson_edge::tls::ServerTls;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConnection};
 

@@ -3,7 +3,7 @@
 //! Holds: the verdict about a beginning never changes with the bytes that follow, nor does it wait longer than a preface; the
 //! repair gives the same bytes however the stream is cut, keeps its length, and once settled changes nothing.
 
-use keelson_api::seams::edge::{PREFACE, Repaired, classify};
+use keelson_edge::listener::seams::{PREFACE, Repaired, classify};
 
 use crate::input::{Input, noises};
 use crate::{MEMORY_BYTES_MAX, Target};

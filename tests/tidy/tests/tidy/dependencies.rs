@@ -1,8 +1,9 @@
-//! Every dependency has a licence that deny.toml allows, and none is banned there.
+//! Every dependency has a licence that deny.toml allows, none is banned there, and our crates keep their layers.
 //!
 //! cargo-deny reads the same file and knows advisories too; it needs their database from the network, so this test
 //! is what always runs. Source of the lists: deny.toml.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use keelson_tidy::{licence, repository};
@@ -60,4 +61,37 @@ fn licences_and_crates_are_allowed() {
         }
     }
     report(findings);
+}
+
+/// The crates that `root` links, followed through the crates of this workspace. Dev-dependencies do not count.
+fn linked<'a>(packages: &'a [Value], root: &'a str) -> BTreeSet<&'a str> {
+    let (mut found, mut open) = (BTreeSet::new(), vec![root]);
+    while let Some(name) = open.pop() {
+        let package = packages.iter().find(|package| package["name"] == name).expect("a crate of ours");
+        for dependency in package["dependencies"].as_array().expect("a list of dependencies") {
+            let name = dependency["name"].as_str().expect("a name");
+            if dependency["kind"] != "dev" && found.insert(name) && dependency["path"].is_string() {
+                open.push(name);
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn the_edge_knows_neither_raft_nor_kubernetes() {
+    let packages = packages();
+    let mut found = linked(&packages, "keelson-edge");
+    found.retain(|name| ["keelson", "openraft", "rocksdb"].iter().any(|prefix| name.starts_with(prefix)));
+    assert_eq!(found, ["keelson-metrics"].into(), "pass what the edge needs in through its options");
+}
+
+#[test]
+fn the_control_plane_does_not_link_the_store() {
+    let packages = packages();
+    let found = linked(&packages, "keelson-controlplane");
+    assert!(found.contains("keelson-edge"), "dependencies are read wrongly: {found:?}");
+    for name in ["keelson-api", "keelson-raftstore", "keelson-mvcc", "keelson-wal", "openraft", "rocksdb"] {
+        assert!(!found.contains(name), "it links {name}: code that needs the store belongs in controlplane/local");
+    }
 }
