@@ -239,12 +239,12 @@ impl Catalog {
     /// The strategy of a resource's kind.
     pub fn strategy(&self, served: &Served) -> &'static Strategy {
         if let Some(custom) = &served.custom {
-            return Strategy::extension(served.kind.kind, custom.has_status);
+            return Strategy::extension(custom.has_status);
         }
         Strategy::of(served.kind.group, served.kind.kind).unwrap_or_else(|| {
             let status = format!("{}/status", served.resource.name);
             let found = self.find(served.resource.group, served.resource.version, &status);
-            Strategy::extension(served.kind.kind, found.is_some())
+            Strategy::extension(found.is_some())
         })
     }
 }

@@ -23,7 +23,7 @@ fn names_in(source: &str) -> BTreeSet<&'static str> {
 
 #[test]
 fn generic_code_names_no_kind() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = Path::new("src");
     for entry in GENERIC.iter().flat_map(|folder| fs::read_dir(root.join(folder)).unwrap()) {
         let path = entry.unwrap().path();
         if path.is_dir() || path.ends_with(EXEMPT) || path.to_string_lossy().ends_with("_test.rs") {

@@ -140,22 +140,11 @@ impl Strategy {
     }
 
     /// The strategy of a custom resource.
-    pub fn extension(kind: &str, has_status: bool) -> &'static Strategy {
-        /// Custom kinds with these names share a detail of their errors with the built-in namesake; the first row is for all others.
-        const NAMESAKES: [(&str, &str); 4] = [
-            ("", ""),
-            ("Event", "uncached"),
-            ("Eviction", "any-version"),
-            ("Namespace", "own-preconditions"),
-        ];
-        /// Without and with a status subresource.
+    pub fn extension(has_status: bool) -> &'static Strategy {
         const WORDS: [&str; 2] =
             ["generation=*,status needs-version", "status generation=* status-keeps=all needs-version"];
-        static KNOWN: OnceLock<[[Strategy; 2]; NAMESAKES.len()]> = OnceLock::new();
-        let known = KNOWN
-            .get_or_init(|| NAMESAKES.map(|(_, more)| WORDS.map(|words| Strategy::read(&[words, more]))));
-        let row = NAMESAKES.iter().position(|(name, _)| *name == kind).unwrap_or_default();
-        &known[row][usize::from(has_status)]
+        static KNOWN: OnceLock<[Strategy; 2]> = OnceLock::new();
+        &KNOWN.get_or_init(|| WORDS.map(Strategy::read))[usize::from(has_status)]
     }
 
     /// Completes an object that was read from storage. A `match` and no row, since it runs for every decoded object.
@@ -270,7 +259,7 @@ impl Strategy {
         }
     }
 
-    fn read(words: &[&'static str]) -> Strategy {
+    fn read(words: &'static str) -> Strategy {
         let mut strategy = Strategy {
             has_status: false,
             puts_create: false,
@@ -297,7 +286,7 @@ impl Strategy {
             validate_name: subdomain_name,
             steps: Steps::NONE,
         };
-        for word in words.iter().flat_map(|words| words.split_ascii_whitespace()) {
+        for word in words.split_ascii_whitespace() {
             let (name, value) = word.split_once('=').unwrap_or((word, ""));
             let values = || value.split(',').filter(|value| !value.is_empty()).collect();
             match name {
@@ -361,7 +350,7 @@ fn rows() -> impl Iterator<Item = Row> {
         let words = parts.next().unwrap_or_default();
         groups.split(',').map(move |group| {
             let group = if group == "core" { "" } else { group };
-            Row { group, kind, strategy: Strategy::read(&[words]) }
+            Row { group, kind, strategy: Strategy::read(words) }
         })
     })
 }

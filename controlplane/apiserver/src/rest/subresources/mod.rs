@@ -33,7 +33,7 @@ pub(super) fn target<'a>(
     info: &RequestInfo,
 ) -> Option<(&'a Served, Part)> {
     Some(match (info.resource.as_str(), info.subresource.as_str()) {
-        ("bindings", "") | ("pods", "binding" | "eviction") => (version?.find("pods")?, Part::Main),
+        ("bindings", "") | ("pods", "binding" | "eviction") if served.custom.is_none() => (version?.find("pods")?, Part::Main),
         // Reviews are not stored, and are mostly about service accounts.
         _ if is_question(served) => (catalog.find("", "v1", "serviceaccounts")?, Part::Main),
         (resource, subresource) => (version?.find(resource)?, Part::of(subresource)?),
