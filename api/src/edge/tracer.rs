@@ -7,8 +7,7 @@
 use std::fmt::Debug;
 
 use http::HeaderMap;
-
-use super::listener::RemoteAddress;
+use keelson_edge::listener::RemoteAddress;
 
 /// Begins spans.
 pub trait CallTracer: Debug + Send + Sync + 'static {
