@@ -1,6 +1,6 @@
 //! What the services need from the rest of the node: consensus and a view to read from.
 //!
-//! Owns the object-safe view and its implementation on `mvcc`; consensus is `raftstore`'s own trait.
+//! The object-safe view and its implementation on `mvcc`; consensus is `raftstore`'s own trait.
 //!
 //! # Invariants
 //! - Both speak `mvcc` types only, so no service can depend on openraft or on an engine. They are objects, not type parameters:
@@ -34,6 +34,8 @@ pub type VisitKeyValue<'a> = dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()> + 'a;
 pub trait View: Send + Sync + 'static {
     /// The newest revision.
     fn revision(&self) -> Revision;
+    /// The cluster's format level.
+    fn level(&self) -> keelson_mvcc::FormatLevel;
     /// The compaction mark; -1 while nothing was ever compacted.
     fn compacted(&self) -> Revision;
     /// The highest mark whose dead rows are all gone from this member's disk.

@@ -1,7 +1,5 @@
 //! Every error a client can see: its gRPC code and its exact text.
 //!
-//! Owns the table, and the mapping of the lower crates' errors onto it.
-//!
 //! # Invariants
 //! - The official clients recognise an error by its text alone, so a text is never changed, and no other module of this crate
 //!   writes a status text that begins with `etcdserver:`.
@@ -208,6 +206,7 @@ pub fn from_propose(error: ProposeError) -> WireError {
         ProposeError::Timeout(cause) => from_timeout(cause),
         ProposeError::LeaderChanged => LEADER_CHANGED,
         ProposeError::TooLarge => REQUEST_TOO_LARGE,
+        ProposeError::FormatLevel => NOT_CAPABLE,
         ProposeError::Overloaded => TOO_MANY_REQUESTS,
         ProposeError::Stopped => STOPPED,
     }

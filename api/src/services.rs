@@ -1,7 +1,5 @@
 //! The gRPC services of the etcd API.
 //!
-//! Owns one handler per method, and the service they are reached through.
-//!
 //! # Invariants
 //! - A handler admits, checks, converts, asks, and answers.
 //! - Everything that decides lives in the modules it calls.
@@ -24,6 +22,7 @@ mod pieces;
 mod range;
 mod range_stream;
 mod recipes;
+mod upgrade;
 mod watch;
 mod watch_body;
 mod watch_codec;
@@ -31,4 +30,5 @@ mod watch_codec;
 pub(crate) use kv::unexpected;
 pub(crate) use maintenance::downgrade_target;
 pub use router::{GrpcService, ResponseFuture, routes};
+pub(crate) use upgrade::{KIND_FORMAT_LEVEL, handle_format_level};
 pub use watch_codec::WatchCodec;

@@ -1,7 +1,5 @@
 //! What raised alarms forbid.
 //!
-//! Owns the rules.
-//!
 //! Source: etcd 3.7 `server/etcdserver/apply/capped.go` and `corrupt.go` for behaviour.
 
 use crate::types::{Alarm, AlarmKind, ApplyError, Command, Txn, TxnOp};
@@ -34,7 +32,8 @@ fn is_kept_from_damaged_data(command: &Command) -> bool {
         | Command::AlarmClear(_)
         | Command::MetaSet { .. }
         | Command::Auth(_)
-        | Command::As { .. } => false,
+        | Command::As { .. }
+        | Command::Annotated { .. } => false,
     }
 }
 

@@ -1,7 +1,5 @@
 //! The words of the store: key-values, events, requests and replies.
 //!
-//! Owns plain data, no behaviour beyond small helpers.
-//!
 //! # Invariants
 //! - A key is never empty.
 //! - Revisions are positive and strictly increase per key.
@@ -10,6 +8,7 @@
 
 use bytes::Bytes;
 
+use crate::annotation::Annotation;
 pub use crate::auth::{AuthCommand, AuthError, Caller, Permission};
 
 /// A point in the history of the store: the number of the transaction that wrote it. A fresh store is at 1.
@@ -277,6 +276,11 @@ pub enum Command {
     /// that needs a right is nobody's. Never around another one.
     As {
         caller: Caller,
+        command: Box<Command>,
+    },
+    /// A command whose revision keeps an annotation. Always outermost.
+    Annotated {
+        annotation: Annotation,
         command: Box<Command>,
     },
 }

@@ -1,7 +1,7 @@
 //! What the services above need of Raft, behind one object-safe trait.
 //!
-//! Owns the trait, its words and its errors. Tests of services may implement it without Raft. Nothing here depends on the runtime
-//! or the engine.
+//! The trait, its words and its errors. Tests of services may implement it without Raft. Nothing here depends on the runtime or
+//! the engine.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -189,6 +189,9 @@ pub enum ProposeError {
     /// Not proposed: larger than one entry may be.
     #[error("too large")]
     TooLarge,
+    /// Not proposed: the command belongs to a format level above the cluster's.
+    #[error("the cluster's format level is too low: run keelson upgrade finish")]
+    FormatLevel,
     /// Not proposed: too much is queued, or applying lags too far behind.
     #[error("overloaded")]
     Overloaded,

@@ -1,6 +1,6 @@
 //! `keelson ctl`: etcd's command line client, for any server that speaks the etcd v3 API.
 //!
-//! Owns commands, flags, output forms, and what a failure says. Entry point: [`run`], called by `keelson ctl`, by a link named
+//! Commands, flags, output forms, and what a failure says. Entry point: [`run`], called by `keelson ctl`, by a link named
 //! `etcdctl`, and by the program of this crate.
 //!
 //! Nothing here knows the store: only the API.
@@ -24,6 +24,7 @@ mod go;
 mod keys;
 mod net;
 mod print;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -32,6 +33,7 @@ pub use keys::Follow;
 pub use net::client::Client;
 pub use net::settings::{Auth, Settings};
 pub use net::srv;
+pub use upgrade::UpgradeStep;
 
 use line::parse::{Parsed, parse};
 

@@ -1,6 +1,6 @@
 //! The messages and service stubs of the etcd v3 API (3.7), generated from the `.proto` files of this folder.
 //!
-//! Owns the wire types, `bytes` fields as [`bytes::Bytes`].
+//! The wire types, `bytes` fields as [`bytes::Bytes`].
 //!
 //! Field names are prost's snake case of the wire names: `peerURLs` is `peer_ur_ls`, `clientURLs` `client_ur_ls`.
 //! A `bytes` field of a decoded message is a slice of the request buffer and keeps that whole buffer alive: copy
@@ -13,7 +13,7 @@
 //! Source: the tables in the etcd 3.7 API.
 
 // Generated code: documented by the `.proto` files, and not ours to lint.
-#![allow(missing_docs, unreachable_pub, clippy::all)]
+#![allow(unreachable_pub, clippy::all)]
 
 mod code;
 #[cfg(feature = "dynamic")]
@@ -48,3 +48,8 @@ pub mod v3electionpb {
 
 /// The encoded `FileDescriptorSet` of everything above, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// Keelson's own upgrade service.
+pub mod keelsonpb {
+    include!(concat!(env!("OUT_DIR"), "/keelsonpb.rs"));
+}

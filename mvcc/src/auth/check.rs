@@ -1,7 +1,5 @@
 //! Which rights a command needs.
 //!
-//! Owns the rules, request by request.
-//!
 //! # Invariants
 //! - Every part of a request is looked at, whichever branch will run.
 //!
@@ -38,7 +36,8 @@ pub(crate) fn check_command<F: From<AuthError>>(
         | Command::AlarmRaise(_)
         | Command::AlarmClear(_)
         | Command::MetaSet { .. }
-        | Command::As { .. } => Ok(()),
+        | Command::As { .. }
+        | Command::Annotated { .. } => Ok(()),
     }
 }
 

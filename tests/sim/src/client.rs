@@ -1,7 +1,5 @@
 //! Clients that write, read, compare, hold leases and compact, and record every answer.
 //!
-//! Owns the choice of operations and what an error means.
-//!
 //! # Invariants
 //! - A client sends the next request only after the last one ended.
 //! - Nothing is retried.
@@ -205,7 +203,9 @@ impl Client {
                 Ok(outcome) => Outcome::Ok { revision: reply.revision, response: convert::response(outcome) },
                 Err(_) => Outcome::Rejected,
             },
-            Some(Err(ProposeError::TooLarge | ProposeError::Overloaded)) => Outcome::Rejected,
+            Some(Err(ProposeError::TooLarge | ProposeError::FormatLevel | ProposeError::Overloaded)) => {
+                Outcome::Rejected
+            }
             Some(Err(_)) | None => Outcome::Unknown,
         };
         let acknowledged = matches!(outcome, Outcome::Ok { .. });

@@ -1,7 +1,5 @@
 //! What a run is like: sizes, times and which faults happen, all from its seed.
 //!
-//! Owns the choices.
-//!
 //! # Invariants
 //! - Each kind of fault is switched on for some runs and off for others ("swarm"): a run in which everything fails at once seldom
 //!   gets far enough to show what one fault does.
@@ -25,7 +23,7 @@ pub enum Kind {
     DiskError,
     /// Syncs take long.
     Stall,
-    /// Links are cut in one direction or both.
+    /// All links of a member are cut, in one direction or both.
     Partition,
     /// Messages and answers get lost.
     Loss,
@@ -37,11 +35,13 @@ pub enum Kind {
     Membership,
     /// Members stop in good order and come back.
     Stop,
+    /// Single links are cut, so that members disagree about who can be reached.
+    Link,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Kind; 10] = [
+    pub const ALL: [Kind; 11] = [
         Kind::Crash,
         Kind::TornWrite,
         Kind::DiskError,
@@ -52,6 +52,7 @@ impl Kind {
         Kind::Transfer,
         Kind::Membership,
         Kind::Stop,
+        Kind::Link,
     ];
 }
 

@@ -1,7 +1,5 @@
 //! One server process: its flags, its data directory, its log, and the signals the tests send it.
 //!
-//! Owns the child process.
-//!
 //! # Invariants
 //! - A member is started at most once at a time, always with the same flags.
 
@@ -119,6 +117,11 @@ impl Member {
     /// Sets a variable of the environment from the next start on.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Runs another program from the next start on.
+    pub fn set_program(&mut self, program: PathBuf) {
+        self.program = program;
     }
 
     /// Its data directory.
