@@ -19,6 +19,11 @@ tests=$(dirname "$here")
 cache=${KEELSON_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/keelson}/peers
 mkdir -p "$cache"
 
+# Less work for Go's compiler, with the same machine code: it collects garbage seldom, and writes no debug information, which the
+# linker would drop.
+GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+export GOFLAGS GOGC=400 GOMEMLIMIT=3GiB
+
 etcd_version() {
   (cd "$here/etcd" && go list -m -f '{{.Version}}' go.etcd.io/etcd/server/v3)
 }
