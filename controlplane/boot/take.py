@@ -4,7 +4,7 @@
 usage: controlplane/boot/take.py < tests/fixtures/kubernetes/boot.json > controlplane/boot/objects.txt
 
 A line is the path of a resource, who creates the object, who writes its status (- if nobody does), and the object. What a
-server sets by itself is left out; what differs between clusters stands in angle brackets, as `controlplane/src/boot.rs`
+server sets by itself is left out; what differs between clusters stands in angle brackets, as `controlplane/src/bootstrap.rs`
 fills it in.
 """
 import json
@@ -12,7 +12,7 @@ import sys
 
 # In the order in which they are made. Roles and their bindings are in `controlplane/apiserver/src/access/boot`, which also
 # restores what was taken from them. What servers keep up to date, their addresses, leases and authorities, is in
-# `controlplane/src/presence.rs`.
+# `controlplane/src/registration.rs`.
 TAKEN = [
     "namespaces",
     "priority classes",

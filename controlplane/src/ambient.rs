@@ -3,21 +3,21 @@
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use keelson_edge::{clock, timestamp};
 use keelson_apiserver::server::{Ambient, Sleep};
 use keelson_client::{Clock, Timestamp};
+use keelson_edge::{clock, timestamp};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct World;
+pub struct SystemClock;
 
-impl Ambient for World {
+impl Ambient for SystemClock {
     fn now(&self) -> String {
         let now = timestamp::now().to_string();
         let seconds = now.split('.').next().unwrap_or_default();
         format!("{seconds}Z")
     }
 
-    fn now_exactly(&self) -> String {
+    fn now_micros(&self) -> String {
         timestamp::now().to_string()
     }
 
@@ -35,7 +35,7 @@ impl Ambient for World {
     }
 }
 
-impl Clock for World {
+impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
         Timestamp::parse(&timestamp::now().to_string()).expect("a clock says times")
     }
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn times_are_whole_seconds() {
-        let now = Ambient::now(&World);
+        let now = Ambient::now(&SystemClock);
         assert_eq!((now.len(), &now[10..11], &now[19..]), (20, "T", "Z"), "{now}");
     }
 }

@@ -10,22 +10,22 @@
 //! - Sockets, TLS and its reload belong to `api/edge`; the store's engine is not linked.
 
 pub mod ambient;
-pub mod boot;
+pub mod authentication_trust;
+pub mod bootstrap;
 pub mod certificates;
-pub mod clients;
-pub mod identify;
+pub mod client_cert;
+pub mod components;
+pub mod dialer;
 pub mod keys;
+mod loopback;
 pub mod machine;
 pub mod network;
-mod own;
+mod post_start;
 pub mod prefixed;
-pub mod presence;
-pub mod range;
-pub mod reach;
+pub mod registration;
 pub mod remote;
 pub mod serve;
+pub mod service_cidr;
 pub mod signer;
-pub mod trust;
-mod upkeep;
 
-pub use own::OwnError;
+pub use loopback::LoopbackError;

@@ -16,8 +16,8 @@ pub fn host() -> String {
 pub fn names() -> Vec<String> {
     let own = host().to_lowercase();
     let mut names: Vec<String> = Some(own).filter(|name| is_dns_name(name)).into_iter().collect();
-    let four = fs::read_to_string("/proc/net/fib_trie").map(|text| four(&text)).unwrap_or_default();
-    let six = fs::read_to_string("/proc/net/if_inet6").map(|text| six(&text)).unwrap_or_default();
+    let four = fs::read_to_string("/proc/net/fib_trie").map(|text| ipv4_addresses(&text)).unwrap_or_default();
+    let six = fs::read_to_string("/proc/net/if_inet6").map(|text| ipv6_addresses(&text)).unwrap_or_default();
     for address in four.into_iter().chain(six).chain(main_address()) {
         let name = address.to_string();
         if !address.is_loopback() && !names.contains(&name) {
@@ -50,7 +50,7 @@ fn is_dns_name(name: &str) -> bool {
 }
 
 /// The local addresses of the kernel's routing table: below `|-- 192.0.2.7` stands `/32 host LOCAL`.
-fn four(trie: &str) -> Vec<IpAddr> {
+fn ipv4_addresses(trie: &str) -> Vec<IpAddr> {
     let mut found = Vec::new();
     let mut last = None;
     for line in trie.lines() {
@@ -66,7 +66,7 @@ fn four(trie: &str) -> Vec<IpAddr> {
 }
 
 /// The global addresses in `/proc/net/if_inet6`: 32 digits, index, length, scope 00, ...
-fn six(list: &str) -> Vec<IpAddr> {
+fn ipv6_addresses(list: &str) -> Vec<IpAddr> {
     let address = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let bits = u128::from_str_radix(fields.first()?, 16).ok()?;
@@ -84,11 +84,11 @@ mod tests {
         let trie = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 0.0.0.0\n        /0 universe UNICAST\n     |-- 192.0.2.0\n\
                     \x20       /24 link UNICAST\n     |-- 192.0.2.7\n        /32 host LOCAL\n     |-- 192.0.2.255\n\
                     \x20       /32 link BROADCAST\nLocal:\n     |-- 192.0.2.7\n        /32 host LOCAL\n";
-        assert_eq!(four(trie), ["192.0.2.7".parse::<IpAddr>().unwrap()]);
+        assert_eq!(ipv4_addresses(trie), ["192.0.2.7".parse::<IpAddr>().unwrap()]);
         let list = "20010db8000000000000000000000007 02 40 00 80     eth0\n\
                     fe800000000000000000000000000007 02 40 20 80     eth0\n\
                     00000000000000000000000000000001 01 80 10 80       lo\n";
-        assert_eq!(six(list), ["2001:db8::7".parse::<IpAddr>().unwrap()]);
+        assert_eq!(ipv6_addresses(list), ["2001:db8::7".parse::<IpAddr>().unwrap()]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpStream, lookup_host};
 
 /// A failure to connect to any address of a host.
-pub(crate) struct Undialled {
+pub(crate) struct DialError {
     /// The last address that was tried; none where the name has none.
     pub(crate) address: Option<SocketAddr>,
     /// `NotFound` for such a name.
@@ -22,8 +22,8 @@ pub(crate) struct Undialled {
 }
 
 /// Connects to the first of a host's addresses that accepts.
-pub(crate) async fn dial(host: &str, port: u16) -> Result<TcpStream, Undialled> {
-    let unknown = |error: Box<dyn Error + Send + Sync>| Undialled {
+pub(crate) async fn dial(host: &str, port: u16) -> Result<TcpStream, DialError> {
+    let unknown = |error: Box<dyn Error + Send + Sync>| DialError {
         address: None,
         source: io::Error::new(io::ErrorKind::NotFound, error),
     };
@@ -33,27 +33,27 @@ pub(crate) async fn dial(host: &str, port: u16) -> Result<TcpStream, Undialled> 
         // Keystrokes of interactive sessions must not be delayed.
         match connected.and_then(|stream| stream.set_nodelay(true).map(|()| stream)) {
             Ok(stream) => return Ok(stream),
-            Err(source) => last = Undialled { address: Some(address), source },
+            Err(source) => last = DialError { address: Some(address), source },
         }
     }
     Err(last)
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Internet;
+pub struct SystemNetwork;
 
-impl Network for Internet {
+impl Network for SystemNetwork {
     fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
         let host = host.to_owned();
         Box::pin(async move {
             match dial(&host, port).await {
                 Ok(stream) => Ok(Box::new(stream) as Box<dyn Stream>),
-                Err(Undialled { source, .. }) => Err(source),
+                Err(DialError { source, .. }) => Err(source),
             }
         })
     }
 
-    fn authorities(&self) -> Vec<CertificateDer<'static>> {
+    fn system_roots(&self) -> Vec<CertificateDer<'static>> {
         let found = rustls_native_certs::load_native_certs();
         for error in &found.errors {
             tracing::warn!(%error, "cannot load a system root CA");

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use keelson_edge::tls::{ConnectError, PeerConnector};
 use keelson_apiserver::store::remote::Remote;
+use keelson_edge::tls::{ConnectError, PeerConnector};
 use tonic::transport::Endpoint;
 
 /// A store at these addresses. Nothing is connected yet.

@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use keelson_edge::listener::{self, ListenError, Listener, ServerOptions};
 use keelson_apiserver::access::authenticate;
 use keelson_apiserver::access::authorize::Authorizer;
 use keelson_apiserver::addresses::PortRange;
@@ -17,21 +16,22 @@ use keelson_apiserver::admission;
 use keelson_apiserver::aggregation;
 use keelson_apiserver::audit::Audit;
 use keelson_apiserver::edge::{Edge, Limits};
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::Store;
 use keelson_apiserver::streams::{Kubelets, Streams};
+use keelson_edge::listener::{self, ListenError, Listener, ServerOptions};
 use keelson_schema::Schema;
 
-use crate::ambient::World;
-use crate::boot::Boot;
-use crate::identify::Identify;
-use crate::network::Internet;
-use crate::own::OwnError;
-use crate::presence::{Presence, PresenceError};
-use crate::reach::Reach;
+use crate::ambient::SystemClock;
+use crate::bootstrap::Bootstrap;
+use crate::client_cert::ClientCertService;
+use crate::dialer::ClusterDialer;
+use crate::loopback::LoopbackError;
+use crate::network::SystemNetwork;
+use crate::post_start;
+use crate::registration::{Registration, RegistrationError};
 use crate::signer::Signer;
-use crate::upkeep;
 
 /// The control plane's configuration.
 #[derive(Clone, Debug)]
@@ -43,19 +43,19 @@ pub struct Settings {
     pub authentication: authenticate::Settings,
     /// The authorizer chain, in order.
     pub authorizers: Vec<Authorizer>,
-    pub offer: Offer,
+    pub served_versions: ServedVersions,
     pub admission: admission::Settings,
     /// The range from which node ports are allocated.
     pub node_ports: PortRange,
-    pub boot: Boot,
-    pub presence: Presence,
+    pub bootstrap: Bootstrap,
+    pub registration: Registration,
     pub audit: Option<Arc<Audit>>,
     /// Limits on requests.
     pub limits: Limits,
     /// The kubelets' preferred address types and default port.
     pub kubelets: Kubelets,
     /// The dialer for kubelets and pods.
-    pub reach: Reach,
+    pub dialer: ClusterDialer,
 }
 
 pub struct ControlPlane {
@@ -69,15 +69,15 @@ impl ControlPlane {
     /// A control plane whose objects are in `store`.
     pub fn new(store: Arc<dyn Store>, settings: Settings) -> ControlPlane {
         let options = Options {
-            offer: settings.offer.clone(),
+            served_versions: settings.served_versions.clone(),
             address: settings.address.clone(),
             version: settings.version.clone(),
         };
-        let streams = Streams::new(Arc::new(settings.reach.clone()), settings.kubelets.clone());
-        let server = Server::new(Schema::current(), Arc::clone(&store), Arc::new(World), options)
+        let streams = Streams::new(Arc::new(settings.dialer.clone()), settings.kubelets.clone());
+        let server = Server::new(Schema::current(), Arc::clone(&store), Arc::new(SystemClock), options)
             .with_authentication(settings.authentication.clone())
             .with_authorization(settings.authorizers.clone())
-            .with_network(Arc::new(Internet))
+            .with_network(Arc::new(SystemNetwork))
             .with_simulated_nodes(keelson_node::is_simulated)
             .with_streams(streams)
             .with_admission(&settings.admission)
@@ -100,22 +100,22 @@ impl ControlPlane {
     ///
     /// # Errors
     /// A request was rejected.
-    pub async fn boot(&self) -> Result<usize, OwnError> {
-        let made = self.settings.boot.run(&self.server).await?;
+    pub async fn bootstrap(&self) -> Result<usize, LoopbackError> {
+        let created = self.settings.bootstrap.run(&self.server).await?;
         aggregation::begin(&self.server)
             .await
-            .map_err(|refused| OwnError::unread("apiservices", &refused))?;
-        Ok(made)
+            .map_err(|error| LoopbackError::from_read("apiservices", &error))?;
+        Ok(created)
     }
 
     /// Runs registration, the post-start loops and the watch of the priority and fairness configuration, until it is dropped.
-    pub fn stay(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub fn run_background(&self) -> impl Future<Output = ()> + Send + use<> {
         let (server, store) = (Arc::clone(&self.server), Arc::clone(&self.store));
-        let (presence, boot) = (self.settings.presence.clone(), self.settings.boot);
-        let follows = Arc::clone(&self.edge).follow();
+        let (registration, boot) = (self.settings.registration.clone(), self.settings.bootstrap);
+        let follows = Arc::clone(&self.edge).sync_flow_control();
         async move {
-            let upkeep = upkeep::run(&server, &boot, &presence.host);
-            futures::join!(presence.stay(&server, &*store), upkeep, follows);
+            let loops = post_start::run(&server, &boot, &registration.host);
+            futures::join!(registration.run(&server, &*store), loops, follows);
         }
     }
 
@@ -123,8 +123,8 @@ impl ControlPlane {
     ///
     /// # Errors
     /// A request failed; the leases then expire.
-    pub async fn depart(&self) -> Result<(), PresenceError> {
-        self.settings.presence.leave(&self.server, &*self.store).await
+    pub async fn deregister(&self) -> Result<(), RegistrationError> {
+        self.settings.registration.deregister(&self.server, &*self.store).await
     }
 
     /// The signer for the CA file `authority`; `known_by` is the root CA bundle published to clients.
@@ -133,8 +133,8 @@ impl ControlPlane {
     }
 
     /// Begins the shutdown: watches end, and connections close after their last request.
-    pub fn leave(&self) {
-        self.server.leave();
+    pub fn begin_shutdown(&self) {
+        self.server.begin_shutdown();
     }
 
     /// Serves requests until the returned server is shut down.
@@ -147,7 +147,7 @@ impl ControlPlane {
         options: ServerOptions,
     ) -> Result<listener::Server, ListenError> {
         let edge = Arc::clone(&self.edge);
-        listener::Server::start(listeners, options, move |_| Identify { inner: edge.requests() })
+        listener::Server::start(listeners, options, move |_| ClientCertService { inner: edge.requests() })
     }
 }
 

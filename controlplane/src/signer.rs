@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use keelson_apiserver::server::{Ambient, Server};
-use keelson_controllers::authority::{Authority, Wanted};
+use keelson_controllers::signing::{ClusterSigner, SigningRequest};
 use keelson_kinds::validate::is_signed;
 use keelson_schema::special::time::{self, Instant, Precision};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, SigningKey};
@@ -28,7 +28,7 @@ use x509_parser::x509::X509Name;
 use yasna::models::ObjectIdentifier;
 use yasna::{DERWriter, Tag, construct_der};
 
-use crate::ambient::World;
+use crate::ambient::SystemClock;
 
 /// Seconds by which certificates are backdated, for clock skew.
 const BACKDATED: i64 = 300;
@@ -64,7 +64,7 @@ const KEY_USAGES: [(&str, u8); 10] = [
 ];
 
 /// Extended key usages, in the order in which they are written.
-const PURPOSES: [(&str, &[u64]); 13] = [
+const EXTENDED_KEY_USAGES: [(&str, &[u64]); 13] = [
     ("any", &[2, 5, 29, 37, 0]),
     ("server auth", &[1, 3, 6, 1, 5, 5, 7, 3, 1]),
     ("client auth", &[1, 3, 6, 1, 5, 5, 7, 3, 2]),
@@ -84,39 +84,39 @@ pub struct Signer {
     server: Arc<Server>,
     known_by: String,
     /// The CA certificate, PEM; its key is beside it.
-    authority: PathBuf,
+    ca_file: PathBuf,
 }
 
 impl Signer {
     /// Signs with the CA file `authority` and the server's service account key. `known_by` is the published root CA bundle.
     pub fn new(server: Arc<Server>, known_by: String, authority: PathBuf) -> Signer {
-        Signer { server, known_by, authority }
+        Signer { server, known_by, ca_file: authority }
     }
 }
 
 #[async_trait]
-impl Authority for Signer {
-    fn known_by(&self) -> &str {
+impl ClusterSigner for Signer {
+    fn ca_bundle(&self) -> &str {
         &self.known_by
     }
 
-    fn certificate(&self, wanted: &Wanted<'_>) -> Result<String, String> {
+    fn sign_certificate(&self, wanted: &SigningRequest<'_>) -> Result<String, String> {
         let read = |path: PathBuf| {
             fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
         };
-        let authority = CertificateDer::from_pem_slice(read(self.authority.clone())?.as_bytes());
+        let authority = CertificateDer::from_pem_slice(read(self.ca_file.clone())?.as_bytes());
         let authority = authority.map_err(|error| format!("cannot parse the CA certificate: {error}"))?;
-        let key = KeyPair::from_pem(&read(self.authority.with_extension("key"))?);
+        let key = KeyPair::from_pem(&read(self.ca_file.with_extension("key"))?);
         let key = key.map_err(|error| format!("cannot parse the CA key: {error}"))?;
         let mut serial = [0; 16];
-        World.random(&mut serial);
-        let now = time::parse(&World.now(), Precision::Second)?.seconds;
+        SystemClock.random(&mut serial);
+        let now = time::parse(&SystemClock.now(), Precision::Second)?.seconds;
         let signed = signed(wanted, &authority, &key, &serial, now)?;
         Ok(pem(&signed))
     }
 
-    async fn token(&self, claims: &Value) -> Result<String, String> {
-        self.server.sign(claims).await.map_err(|refusal| refusal.message)
+    async fn sign_token(&self, claims: &Value) -> Result<String, String> {
+        self.server.sign(claims).await.map_err(|error| error.message)
     }
 }
 
@@ -132,7 +132,7 @@ fn pem(certificate: &[u8]) -> String {
 
 /// A certificate for a request, DER.
 fn signed(
-    wanted: &Wanted<'_>,
+    wanted: &SigningRequest<'_>,
     authority: &[u8],
     key: &KeyPair,
     serial: &[u8; 16],
@@ -230,12 +230,13 @@ fn subject(writer: DERWriter<'_>, name: &X509Name<'_>) {
 }
 
 fn extensions(
-    wanted: &Wanted<'_>,
+    wanted: &SigningRequest<'_>,
     request: &X509CertificationRequest<'_>,
     issuer: &X509Certificate<'_>,
 ) -> Result<Vec<Vec<u8>>, String> {
     let is_known = |usage: &&String| {
-        !KEY_USAGES.iter().any(|(name, _)| name == usage) && !PURPOSES.iter().any(|(name, _)| name == usage)
+        !KEY_USAGES.iter().any(|(name, _)| name == usage)
+            && !EXTENDED_KEY_USAGES.iter().any(|(name, _)| name == usage)
     };
     let unknown: Vec<&String> = wanted.usages.iter().filter(is_known).collect();
     if !unknown.is_empty() {
@@ -255,7 +256,7 @@ fn extensions(
         all.push(extension(&[2, 5, 29, 15], true, &value));
     }
     let mut purposes: Vec<&[u64]> =
-        PURPOSES.iter().filter(|(name, _)| is_wanted(name)).map(|(_, purpose)| *purpose).collect();
+        EXTENDED_KEY_USAGES.iter().filter(|(name, _)| is_wanted(name)).map(|(_, purpose)| *purpose).collect();
     purposes.dedup();
     if !purposes.is_empty() {
         let value = construct_der(|writer| {
@@ -297,7 +298,7 @@ fn extensions(
 /// The requested subject alternative names with their tags, in the order DNS, email, IP, URI.
 fn names<'a>(request: &'a X509CertificationRequest<'a>) -> Vec<(u64, &'a [u8])> {
     let extensions = request.requested_extensions().into_iter().flatten();
-    let asked = extensions.filter_map(|extension| match extension {
+    let requested = extensions.filter_map(|extension| match extension {
         ParsedExtension::SubjectAlternativeName(names) => Some(&names.general_names),
         _ => None,
     });
@@ -308,7 +309,7 @@ fn names<'a>(request: &'a X509CertificationRequest<'a>) -> Vec<(u64, &'a [u8])> 
         GeneralName::URI(link) => Some((3, 6, link.as_bytes())),
         _ => None,
     };
-    let mut found: Vec<(u8, u64, &[u8])> = asked.flatten().filter_map(known).collect();
+    let mut found: Vec<(u8, u64, &[u8])> = requested.flatten().filter_map(known).collect();
     found.sort_by_key(|(order, ..)| *order);
     found.into_iter().map(|(_, tag, name)| (tag, name)).collect()
 }
@@ -350,14 +351,13 @@ mod tests {
     fn a_certificate_says_what_was_asked_for_and_holds_under_its_authority() {
         let folder = tempfile::tempdir().unwrap();
         let made = certificates::ensure(folder.path(), &[], Duration::from_secs(NOW as u64)).unwrap();
-        let authority = CertificateDer::from_pem_file(&made.authority).unwrap();
-        let key =
-            KeyPair::from_pem(&fs::read_to_string(made.authority.with_extension("key")).unwrap()).unwrap();
+        let authority = CertificateDer::from_pem_file(&made.ca).unwrap();
+        let key = KeyPair::from_pem(&fs::read_to_string(made.ca.with_extension("key")).unwrap()).unwrap();
         let usages = ["client auth", "digital signature", "key encipherment"].map(str::to_owned);
         let request = request("anna", &["a.example", "192.0.2.1"]);
         let sign = |seconds| {
             let lifetime = Duration::from_secs(seconds);
-            let wanted = Wanted { request: &request, usages: &usages, lifetime };
+            let wanted = SigningRequest { request: &request, usages: &usages, lifetime };
             signed(&wanted, &authority, &key, &[0x80; 16], NOW).unwrap()
         };
         let certificate = sign(3600);

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Request;
 use keelson_apiserver::access::{Identity, MASTERS};
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
 use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
-use keelson_controlplane::ambient::World;
-use keelson_controlplane::boot::Boot;
-use keelson_controlplane::presence::Presence;
-use keelson_controlplane::trust::Trust;
+use keelson_controlplane::ambient::SystemClock;
+use keelson_controlplane::authentication_trust::ClusterAuthenticationInfo;
+use keelson_controlplane::bootstrap::Bootstrap;
+use keelson_controlplane::registration::Registration;
 use keelson_schema::Schema;
 use serde_json::Value;
 
@@ -22,18 +22,22 @@ use serde_json::Value;
 const CHOSEN: [&str; 3] = ["uid", "resourceVersion", "creationTimestamp"];
 
 fn server(store: &Arc<Memory>) -> Server {
-    server_at(store, Arc::new(World))
+    server_at(store, Arc::new(SystemClock))
 }
 
 fn server_at(store: &Arc<Memory>, ambient: Arc<dyn Ambient>) -> Server {
-    let options =
-        Options { offer: Offer::default(), address: "192.0.2.1:6443".to_owned(), version: Bytes::new() };
+    let options = Options {
+        served_versions: ServedVersions::default(),
+        address: "192.0.2.1:6443".to_owned(),
+        version: Bytes::new(),
+    };
     Server::new(Schema::current(), store.clone(), ambient, options)
 }
 
-fn presence(address: &str) -> Presence {
-    let trust = Trust { clients: "<any>\n".to_owned(), ..Trust::default() };
-    Presence { address: address.parse().unwrap(), host: "vm".to_owned(), trust }
+fn presence(address: &str) -> Registration {
+    let trust =
+        ClusterAuthenticationInfo { client_ca: "<any>\n".to_owned(), ..ClusterAuthenticationInfo::default() };
+    Registration { address: address.parse().unwrap(), host: "vm".to_owned(), trust }
 }
 
 async fn list(server: &Server, path: &str) -> Vec<Value> {
@@ -42,7 +46,7 @@ async fn list(server: &Server, path: &str) -> Vec<Value> {
         .extension(Identity::new("admin", [MASTERS.to_owned()]))
         .body(Bytes::new())
         .unwrap();
-    let answer = server.answer(&request).await;
+    let answer = server.handle(&request).await;
     let mut list: Value = serde_json::from_slice(&answer.into_body().collected().await).unwrap();
     list["items"]
         .as_array_mut()
@@ -73,10 +77,10 @@ async fn newest(store: &Memory) -> u64 {
 #[tokio::test]
 async fn a_cluster_begins_with_what_a_real_one_has() {
     let store = Arc::new(Memory::default());
-    let boot = Boot { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
+    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
     let made = boot.run(&server(&store)).await.unwrap();
     let present = presence("192.0.2.1:6443");
-    present.tell(&server(&store), &*store, "one").await.unwrap();
+    present.reconcile(&server(&store), &*store, "one").await.unwrap();
     let exchanges: Vec<Value> =
         serde_json::from_str(include_str!("../../tests/fixtures/kubernetes/boot.json")).unwrap();
     let (mut wrong, mut seen) = (Vec::new(), 0);
@@ -117,20 +121,20 @@ async fn a_cluster_begins_though_the_clock_moves() {
         }
 
         fn uptime(&self) -> Duration {
-            World.uptime()
+            SystemClock.uptime()
         }
 
         fn sleep(&self, time: Duration) -> Sleep {
-            World.sleep(time)
+            SystemClock.sleep(time)
         }
 
         fn random(&self, bytes: &mut [u8]) {
-            World.random(bytes);
+            SystemClock.random(bytes);
         }
     }
 
     let store = Arc::new(Memory::default());
-    let boot = Boot { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
+    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
     assert!(boot.run(&server_at(&store, Arc::new(Later))).await.unwrap() > 100);
 }
 
@@ -138,7 +142,7 @@ async fn a_cluster_begins_though_the_clock_moves() {
 async fn servers_come_and_go() {
     let store = Arc::new(Memory::default());
     let server = server(&store);
-    let boot = Boot { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
+    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
     boot.run(&server).await.unwrap();
     let addresses = async || {
         let endpoints = list(&server, "/api/v1/endpoints").await;
@@ -151,23 +155,23 @@ async fn servers_come_and_go() {
         told
     };
     let (one, other) =
-        (presence("192.0.2.1:6443"), Presence { host: "other".to_owned(), ..presence("192.0.2.2:6443") });
-    one.tell(&server, &*store, "one").await.unwrap();
-    other.tell(&server, &*store, "other").await.unwrap();
+        (presence("192.0.2.1:6443"), Registration { host: "other".to_owned(), ..presence("192.0.2.2:6443") });
+    one.reconcile(&server, &*store, "one").await.unwrap();
+    other.reconcile(&server, &*store, "other").await.unwrap();
     assert_eq!(addresses().await, ["192.0.2.1", "192.0.2.2"]);
     let leases = list(&server, "/apis/coordination.k8s.io/v1/leases").await;
     let holders: HashSet<&str> =
         leases.iter().map(|lease| lease["spec"]["holderIdentity"].as_str().unwrap()).collect();
     assert_eq!(holders, HashSet::from(["one", "other"]));
     assert_eq!(leases[0]["metadata"]["labels"]["apiserver.kubernetes.io/identity"], "kube-apiserver");
-    one.leave(&server, &*store).await.unwrap();
+    one.deregister(&server, &*store).await.unwrap();
     assert_eq!(addresses().await, ["192.0.2.2"]);
     assert_eq!(list(&server, "/apis/coordination.k8s.io/v1/leases").await.len(), 1);
-    other.leave(&server, &*store).await.unwrap();
+    other.deregister(&server, &*store).await.unwrap();
     assert_eq!(addresses().await, [""; 0]);
     // Back under an address of another family, which no slice changes to.
     let six = presence("[2001:db8::1]:6443");
-    six.tell(&server, &*store, "one").await.unwrap();
+    six.reconcile(&server, &*store, "one").await.unwrap();
     assert_eq!(addresses().await, ["2001:db8::1"]);
 }
 
@@ -175,7 +179,7 @@ async fn servers_come_and_go() {
 async fn what_others_rest_on_comes_back_and_gets_a_second_family() {
     let store = Arc::new(Memory::default());
     let server = server(&store);
-    let boot = |services: &str| Boot { services: services.parse().unwrap(), port: 6443 };
+    let boot = |services: &str| Bootstrap { services: services.parse().unwrap(), port: 6443 };
     boot("10.96.0.0/12").run(&server).await.unwrap();
     let service = "/registry/services/specs/default/kubernetes";
     let held = store.get(service).await.unwrap().found.unwrap();

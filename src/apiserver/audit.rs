@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use keelson_apiserver::audit::{Audit, Delivery, Format, Output, Policy, Sink, Webhook, WebhookSettings};
-use keelson_controlplane::ambient::World;
-use keelson_controlplane::network::Internet;
+use keelson_controlplane::ambient::SystemClock;
+use keelson_controlplane::network::SystemNetwork;
 
-use super::access;
+use super::auth;
 use crate::config::auditing::{AuditLog, AuditWebhook, Auditing};
 use crate::logging::{Destination, private};
 use crate::server::StartError;
@@ -38,38 +38,38 @@ impl Sink for Log {
 }
 
 /// Reads the audit policy and opens the backends.
-pub(super) fn open(asked: &Auditing) -> Result<Arc<Audit>, StartError> {
-    let read = || format!("read {}", asked.policy.display());
+pub(super) fn open(config: &Auditing) -> Result<Arc<Audit>, StartError> {
+    let read = || format!("read {}", config.policy.display());
     let remedy = "check --audit-policy-file";
     let text =
-        std::fs::read(&asked.policy).map_err(|error| StartError::new(read(), remedy).caused_by(error))?;
+        std::fs::read(&config.policy).map_err(|error| StartError::new(read(), remedy).caused_by(error))?;
     let policy = Policy::parse(&text).map_err(|error| StartError::new(read(), remedy).caused_by(error))?;
     let mut outputs: Vec<Output> = Vec::new();
-    if let Some(log) = &asked.log {
+    if let Some(log) = &config.log {
         outputs.push((if log.legacy { Format::Legacy } else { Format::Json }, Box::new(open_log(log)?)));
     }
-    if let Some(webhook) = &asked.webhook {
-        outputs.push((Format::Json, Box::new(reach(webhook)?)));
+    if let Some(webhook) = &config.webhook {
+        outputs.push((Format::Json, Box::new(open_webhook(webhook)?)));
     }
-    Ok(Audit::new(policy, outputs, Arc::new(World)))
+    Ok(Audit::new(policy, outputs, Arc::new(SystemClock)))
 }
 
-fn open_log(asked: &AuditLog) -> Result<Log, StartError> {
-    let output = if asked.path == "-" { "stdout" } else { &asked.path };
-    let failed = || StartError::new(format!("open {}", asked.path), "check --audit-log-path");
-    if asked.path != "-" {
+fn open_log(config: &AuditLog) -> Result<Log, StartError> {
+    let output = if config.path == "-" { "stdout" } else { &config.path };
+    let failed = || StartError::new(format!("open {}", config.path), "check --audit-log-path");
+    if config.path != "-" {
         private(output.as_ref()).map_err(|error| failed().caused_by(error))?;
     }
     let destination =
-        Destination::open(output, asked.rotation.as_ref()).map_err(|error| failed().caused_by(error))?;
-    Ok(Log { path: asked.path.clone(), destination, fails: AtomicBool::new(false) })
+        Destination::open(output, config.rotation.as_ref()).map_err(|error| failed().caused_by(error))?;
+    Ok(Log { path: config.path.clone(), destination, fails: AtomicBool::new(false) })
 }
 
-fn reach(asked: &AuditWebhook) -> Result<Webhook, StartError> {
-    let (url, peer) = access::target("audit-webhook-config-file", &asked.file)?;
-    let AuditWebhook { pause, mode, event_bytes_max, .. } = *asked;
-    let settings = WebhookSettings { url, peer, pause, mode, event_bytes_max };
-    Ok(Webhook::new(settings, Arc::new(Internet), Arc::new(World)))
+fn open_webhook(config: &AuditWebhook) -> Result<Webhook, StartError> {
+    let (url, peer) = auth::webhook_target("audit-webhook-config-file", &config.file)?;
+    let AuditWebhook { initial_backoff: pause, mode, event_bytes_max, .. } = *config;
+    let settings = WebhookSettings { url, peer, initial_backoff: pause, mode, event_bytes_max };
+    Ok(Webhook::new(settings, Arc::new(SystemNetwork), Arc::new(SystemClock)))
 }
 
 #[cfg(test)]
@@ -80,16 +80,16 @@ mod tests {
     use crate::config::log_rotation::LogRotation;
 
     #[test]
-    fn only_the_user_reads_what_is_written_down_and_what_was_set_aside() {
+    fn the_log_and_its_rotated_files_are_private() {
         let folder = tempfile::tempdir().unwrap();
         let policy = folder.path().join("policy.yaml");
         std::fs::write(&policy, "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
             .unwrap();
         let path = folder.path().join("logs/audit.log");
         let rotation = Some(LogRotation { bytes_max: 4, backups_max: None, age_max: None });
-        let asked = AuditLog { path: path.display().to_string(), rotation, legacy: false };
-        open(&Auditing { policy, log: Some(asked.clone()), webhook: None }).unwrap();
-        let destination = Destination::open(&asked.path, asked.rotation.as_ref()).unwrap();
+        let config = AuditLog { path: path.display().to_string(), rotation, legacy: false };
+        open(&Auditing { policy, log: Some(config.clone()), webhook: None }).unwrap();
+        let destination = Destination::open(&config.path, config.rotation.as_ref()).unwrap();
         for line in ["one\n", "two\n"] {
             destination.try_write(line).unwrap();
         }

@@ -4,14 +4,14 @@
 //! - The port is bound before any data is touched, and serves only once the store is readable and the bootstrap objects exist.
 //! - Certificates are renewed while the program runs.
 
-mod access;
+mod aggregator;
 mod audit;
-mod clients;
-mod extensions;
-mod secrets;
+mod auth;
+mod components;
+mod encryption;
 mod welcome;
 
-pub(crate) use secrets::rotate;
+pub(crate) use encryption::rotate;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -19,26 +19,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use keelson_api::edge::default_server_options;
+use keelson_apiserver::audit::Audit;
+use keelson_apiserver::edge::Limits;
+use keelson_apiserver::store::Store;
+use keelson_controlplane::bootstrap::Bootstrap;
+use keelson_controlplane::certificates::{self, Certificates};
+use keelson_controlplane::dialer::ClusterDialer;
+use keelson_controlplane::registration::Registration;
+use keelson_controlplane::serve::{ControlPlane, Settings};
+use keelson_controlplane::{machine, remote};
 use keelson_edge::clock;
 use keelson_edge::listener::{BindOptions, ListenError, Listener, Server, ServerOptions};
 use keelson_edge::tls::settings::Flags;
 use keelson_edge::tls::{ClientTls, PeerConnector, ServerTls, TlsRole, TlsSettings};
-use keelson_apiserver::audit::Audit;
-use keelson_apiserver::edge::Limits;
-use keelson_apiserver::store::Store;
-use keelson_controlplane::boot::Boot;
-use keelson_controlplane::certificates::{self, Certificates};
-use keelson_controlplane::presence::Presence;
-use keelson_controlplane::reach::Reach;
-use keelson_controlplane::serve::{ControlPlane, Settings};
-use keelson_controlplane::{machine, remote};
 use tokio::task::JoinHandle;
 
-use crate::config::apiserver::{ApiServer, Elsewhere};
-use crate::config::protection::Requests;
+use crate::config::apiserver::{ApiServer, ExternalStore};
+use crate::config::protection::InflightLimits;
 use crate::server::StartError;
 use crate::{lifecycle, phases, version};
-use access::Access;
+use auth::Auth;
 
 /// The number of further ports that are tried if the default one is in use.
 const PORTS_TRIED: u16 = 100;
@@ -47,7 +47,7 @@ const BOOT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// How long requests under way may take at a stop.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 /// The limit for deregistering, which hangs without a quorum, and for flushing audit events.
-const FAREWELL_TIME: Duration = Duration::from_secs(1);
+const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Certificates are renewed months before their end.
 const CERTIFICATES_CHECKED_EVERY: Duration = Duration::from_secs(24 * 3600);
 
@@ -81,32 +81,36 @@ pub(crate) struct Api {
     control_plane: ControlPlane,
     server: Server,
     /// The task that runs registration and the post-start loops.
-    presence: JoinHandle<()>,
+    background: JoinHandle<()>,
     audit: Option<Arc<Audit>>,
-    clients: Option<clients::Running>,
+    components: Option<components::Running>,
 }
 
 impl Port {
     /// Finds or makes the certificates and binds the port.
     pub(crate) fn open(config: &ApiServer) -> Result<Port, StartError> {
-        let needs_none = config.as_upstream && config.own_certificate.is_some() && config.client_ca.is_some();
+        let needs_none = config.as_upstream && config.serving_cert.is_some() && config.client_ca.is_some();
         let certificates = if needs_none { None } else { Some(certificates(config)?) };
         phases::done("certificates");
         let made = certificates.as_ref();
         let server = made.map(|made| (made.server.certificate.clone(), made.server.key.clone()));
-        let (cert_file, key_file) = config.own_certificate.clone().or(server).unzip();
-        let authority = config.client_ca.clone().or_else(|| made.map(|made| made.authority.clone()));
+        let (cert_file, key_file) = config.serving_cert.clone().or(server).unzip();
+        let authority = config.client_ca.clone().or_else(|| made.map(|made| made.ca.clone()));
         let settings = TlsSettings {
             role: TlsRole::Other(&TLS_FLAGS),
             cert_file,
             key_file,
             trusted_ca_file: authority,
             client_cert_optional: true,
-            front_proxy_ca_file: config.access.front_proxy.ca.clone(),
+            front_proxy_ca_file: config.auth.front_proxy.ca.clone(),
             ..TlsSettings::default()
         };
         let tls = ServerTls::load(settings).map_err(|error| {
-            StartError::new("load the certificates of the API server", "check --tls-cert-file, --tls-private-key-file, the client CA files and --cert-dir").caused_by(error)
+            StartError::new(
+                "load the certificates of the API server",
+                "check --tls-cert-file, --tls-private-key-file, the client CA files and --cert-dir",
+            )
+            .caused_by(error)
         })?;
         let listeners = bind(config, &tls)?;
         let port =
@@ -118,15 +122,15 @@ impl Port {
     /// Serves the objects of `store`.
     pub(crate) async fn serve(self, store: Arc<dyn Store>) -> Result<Api, StartError> {
         let advertised = SocketAddr::new(self.advertised(), self.port);
-        let boot = Boot { services: self.config.services, port: self.port };
-        let store = secrets::seal(&self.config, store).await?;
+        let boot = Bootstrap { services: self.config.services, port: self.port };
+        let store = encryption::wrap_store(&self.config, store).await?;
         phases::done("keys of Secrets");
-        let made = self.certificates.as_ref().map(|made| &made.authority);
+        let made = self.certificates.as_ref().map(|made| &made.ca);
         let client_ca = self.config.client_ca.as_ref().or(made).expect("without it certificates are made");
-        let mut trust = access::trust(&self.config.access, client_ca)?;
-        extensions::tell(&mut trust, &self.config, self.certificates.as_ref())?;
-        let presence = Presence { address: advertised, host: machine::host(), trust };
-        let access = Access::new(&self.config.access, client_ca)?;
+        let mut trust = auth::trust(&self.config.auth, client_ca)?;
+        aggregator::publish_front_proxy(&mut trust, &self.config, self.certificates.as_ref())?;
+        let presence = Registration { address: advertised, host: machine::host(), trust };
+        let access = Auth::new(&self.config.auth, client_ca)?;
         let policies = access.policies();
         let audit = self.config.protection.audit.as_ref().map(audit::open).transpose()?;
         let settings = Settings {
@@ -134,26 +138,26 @@ impl Port {
             version: Bytes::from(version::kubernetes_json()),
             authentication: access.authentication,
             authorizers: access.authorizers,
-            offer: self.config.offer.clone(),
+            served_versions: self.config.served_versions.clone(),
             admission: self.config.admission.clone(),
             node_ports: self.config.node_ports,
-            boot,
-            presence,
+            bootstrap: boot,
+            registration: presence,
             audit: audit.clone(),
             limits: limits(&self.config),
-            kubelets: self.config.kubelets.found.clone(),
-            reach: self.reach()?,
+            kubelets: self.config.kubelets.addressing.clone(),
+            dialer: self.dialer()?,
         };
         let control_plane = ControlPlane::new(store, settings);
-        if let Some(pair) = extensions::pair(&self.config, self.certificates.as_ref()) {
-            extensions::show(&pair, &control_plane.server()).map_err(|error| {
+        if let Some(pair) = aggregator::proxy_client_cert(&self.config, self.certificates.as_ref()) {
+            aggregator::load(&pair, &control_plane.server()).map_err(|error| {
                 let remedy = "check --proxy-client-cert-file and --proxy-client-key-file";
                 StartError::new("read the proxy client certificate", remedy).caused_by(error)
             })?;
-            tokio::spawn(extensions::follow(pair, control_plane.server()));
+            tokio::spawn(aggregator::reload_loop(pair, control_plane.server()));
         }
         phases::done("schema");
-        let made = self.boot(&control_plane).await?;
+        let made = self.bootstrap(&control_plane).await?;
         phases::done("first objects");
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let options = ServerOptions { runtimes: cores.saturating_sub(1).max(1), ..default_server_options() };
@@ -161,49 +165,52 @@ impl Port {
         phases::done("API");
         tracing::info!(address = %advertised, made, "serving the Kubernetes API");
         tokio::spawn(reload_at_hangup(self.tls));
-        tokio::spawn(Access::follow(self.config.access.clone(), policies, control_plane.server()));
+        tokio::spawn(Auth::reload_loop(self.config.auth.clone(), policies, control_plane.server()));
         let mut clients = None;
         if let Some(certificates) = self.certificates.filter(|_| !self.config.as_upstream) {
             let kubeconfig = welcome::Kubeconfig::new(&self.config, &certificates, self.port, advertised);
             kubeconfig.welcome();
             phases::done("kubeconfig");
-            let (trusted, signer) = (kubeconfig.authority(), &certificates.authority);
-            let running = clients::Running::start(&control_plane, &self.config, advertised, trusted, signer);
+            let (trusted, signer) = (kubeconfig.authority(), &certificates.ca);
+            let running =
+                components::Running::start(&control_plane, &self.config, advertised, trusted, signer);
             clients = Some(running?);
             tokio::spawn(renew(self.config, kubeconfig));
         }
-        let presence = tokio::spawn(control_plane.stay());
-        Ok(Api { control_plane, server, presence, audit, clients })
+        let presence = tokio::spawn(control_plane.run_background());
+        Ok(Api { control_plane, server, background: presence, audit, components: clients })
     }
 
     /// Creates the bootstrap objects.
     ///
     /// Retries while the embedded store has no quorum: it is a voter, so exiting would keep the others from forming one.
-    async fn boot(&self, control_plane: &ControlPlane) -> Result<usize, StartError> {
+    async fn bootstrap(&self, control_plane: &ControlPlane) -> Result<usize, StartError> {
         loop {
-            let error = match control_plane.boot().await {
+            let error = match control_plane.bootstrap().await {
                 Ok(made) => return Ok(made),
                 Err(error) => error,
             };
-            let remedy = match self.config.elsewhere {
+            let remedy = match self.config.external_store {
                 Some(_) => "check that the servers of --etcd-servers run and can be reached",
                 None if error.status.is_server_error() => {
                     tracing::warn!(%error, "cannot create the bootstrap objects yet; retrying");
                     clock::sleep(BOOT_AGAIN_AFTER).await;
                     continue;
                 }
-                None => "check the admission plugins, webhooks and policies that apply to this object, and --service-cluster-ip-range",
+                None => {
+                    "check the admission plugins, webhooks and policies that apply to this object, and --service-cluster-ip-range"
+                }
             };
             return Err(StartError::new("create the bootstrap objects", remedy).caused_by(error));
         }
     }
 
     /// The dialer for kubelets and pods.
-    fn reach(&self) -> Result<Reach, StartError> {
+    fn dialer(&self) -> Result<ClusterDialer, StartError> {
         let given = self.config.kubelets.certificate.clone();
-        let given = given.map(|(certificate, key)| certificates::Pair { certificate, key });
+        let given = given.map(|(certificate, key)| certificates::CertKeyPaths { certificate, key });
         let admin = self.certificates.as_ref().map(|made| made.admin.clone());
-        Reach::new(self.config.kubelets.ca.clone(), given.or(admin)).map_err(|error| {
+        ClusterDialer::new(self.config.kubelets.ca.clone(), given.or(admin)).map_err(|error| {
             StartError::new("load the certificates for kubelets", "check --kubelet-certificate-authority, --kubelet-client-certificate and --kubelet-client-key").caused_by(error)
         })
     }
@@ -220,19 +227,19 @@ impl Port {
 impl Api {
     /// Stops the components and deregisters this server. Must run before the store shuts down.
     pub(crate) async fn leave(&mut self) {
-        if let Some(clients) = self.clients.take() {
+        if let Some(clients) = self.components.take() {
             clients.stop().await;
         }
-        self.presence.abort();
-        let told = tokio::time::timeout(FAREWELL_TIME, self.control_plane.depart()).await;
-        if let Ok(Err(error)) = told {
+        self.background.abort();
+        let result = tokio::time::timeout(SHUTDOWN_STEP_TIMEOUT, self.control_plane.deregister()).await;
+        if let Ok(Err(error)) = result {
             tracing::info!(%error, "could not deregister this API server; its leases will expire");
         }
     }
 
     /// Lets clients finish, then closes.
     pub(crate) async fn shutdown(self) {
-        self.control_plane.leave();
+        self.control_plane.begin_shutdown();
         let report = self.server.shutdown(STOP_GRACE).await;
         if report.forced > 0 {
             tracing::info!(
@@ -241,7 +248,7 @@ impl Api {
             );
         }
         if let Some(audit) = self.audit
-            && tokio::time::timeout(FAREWELL_TIME, audit.finish()).await.is_err()
+            && tokio::time::timeout(SHUTDOWN_STEP_TIMEOUT, audit.finish()).await.is_err()
         {
             tracing::warn!("dropping the last audit events: the backend did not accept them in time");
         }
@@ -249,13 +256,13 @@ impl Api {
 }
 
 /// Runs an API server on an external store, until it is asked to stop.
-pub(crate) fn run(config: &ApiServer, elsewhere: &Elsewhere) -> Result<(), StartError> {
+pub(crate) fn run(config: &ApiServer, external: &ExternalStore) -> Result<(), StartError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
         StartError::new("start a runtime", "check the limit of open files").caused_by(error)
     })?;
     runtime.block_on(async {
         let port = Port::open(config)?;
-        let store = connect(elsewhere)?;
+        let store = connect(external)?;
         let mut api = tokio::select! {
             biased;
             () = lifecycle::stop_requested() => return Ok(()),
@@ -272,9 +279,9 @@ pub(crate) fn run(config: &ApiServer, elsewhere: &Elsewhere) -> Result<(), Start
 }
 
 /// The store that `--etcd-servers` names.
-fn connect(elsewhere: &Elsewhere) -> Result<Arc<dyn Store>, StartError> {
-    let (cert_file, key_file) = elsewhere.certificate.clone().unzip();
-    let tls = match &elsewhere.ca {
+fn connect(external: &ExternalStore) -> Result<Arc<dyn Store>, StartError> {
+    let (cert_file, key_file) = external.certificate.clone().unzip();
+    let tls = match &external.ca {
         None => None,
         Some(ca) => {
             let settings = TlsSettings {
@@ -284,12 +291,16 @@ fn connect(elsewhere: &Elsewhere) -> Result<Arc<dyn Store>, StartError> {
                 ..TlsSettings::default()
             };
             let tls = ClientTls::load(settings).map_err(|error| {
-                StartError::new("load the certificates for --etcd-servers", "check --etcd-cafile, --etcd-certfile and --etcd-keyfile").caused_by(error)
+                StartError::new(
+                    "load the certificates for --etcd-servers",
+                    "check --etcd-cafile, --etcd-certfile and --etcd-keyfile",
+                )
+                .caused_by(error)
             })?;
             Some(tls)
         }
     };
-    let servers = elsewhere.servers.iter().map(|url| url.to_string().parse()).collect::<Result<Vec<_>, _>>();
+    let servers = external.servers.iter().map(|url| url.to_string().parse()).collect::<Result<Vec<_>, _>>();
     let servers = servers.map_err(|error| {
         StartError::new("read --etcd-servers", "give addresses such as http://10.0.0.9:2379").caused_by(error)
     })?;
@@ -298,7 +309,7 @@ fn connect(elsewhere: &Elsewhere) -> Result<Arc<dyn Store>, StartError> {
 
 /// The limits on requests in flight.
 fn limits(config: &ApiServer) -> Limits {
-    let Requests { reads_max, writes_max, fair } = config.protection.requests;
+    let InflightLimits { reads_max, writes_max, fair } = config.protection.requests;
     Limits { reads_max, writes_max, fair, ..Limits::default() }
 }
 
@@ -346,7 +357,8 @@ fn bind(config: &ApiServer, tls: &Arc<ServerTls>) -> Result<Vec<Listener>, Start
 }
 
 fn listen_error(error: ListenError) -> StartError {
-    StartError::new("open the port of the Kubernetes API", "check --bind-address and --secure-port").caused_by(error)
+    StartError::new("open the port of the Kubernetes API", "check --bind-address and --secure-port")
+        .caused_by(error)
 }
 
 async fn reload_at_hangup(tls: Arc<ServerTls>) {

@@ -10,19 +10,19 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use keelson_controlplane::certificates::Certificates;
-use keelson_kubeconfig::{Entered, Entry, Environment, Error, Owner, Places};
+use keelson_kubeconfig::{AddedContext, Entry, Environment, Error, LoadingRules, Owner};
 
-use crate::config::apiserver::{ApiServer, FirstSteps};
+use crate::config::apiserver::{ApiServer, UpOptions};
 use crate::phases;
 
 /// Name of the context, until another cluster has it.
 const CONTEXT: &str = "keelson";
 /// The administrator's kubeconfig beside the certificates, as of kubeadm.
-const OWN_FILE: &str = "admin.conf";
+const ADMIN_CONF: &str = "admin.conf";
 
 /// The cluster's kubeconfig entry and its destination.
 pub(super) struct Kubeconfig {
-    first_steps: Option<FirstSteps>,
+    first_steps: Option<UpOptions>,
     /// How many simulated nodes there are.
     nodes: u32,
     certificates: Certificates,
@@ -40,16 +40,15 @@ impl Kubeconfig {
         advertised: SocketAddr,
     ) -> Self {
         // From this machine a loopback address works whatever becomes of its others.
-        let local =
-            config.address.is_loopback() || (config.first_steps.is_some() && config.address.is_unspecified());
+        let local = config.address.is_loopback() || (config.up.is_some() && config.address.is_unspecified());
         let server =
             if local { format!("https://127.0.0.1:{port}") } else { format!("https://{advertised}") };
-        let own = config.own_certificate.as_ref().map(|(certificate, _)| certificate.clone());
+        let own = config.serving_cert.as_ref().map(|(certificate, _)| certificate.clone());
         Kubeconfig {
-            first_steps: config.first_steps,
+            first_steps: config.up,
             nodes: config.nodes,
             certificates: certificates.clone(),
-            authority: own.unwrap_or_else(|| certificates.authority.clone()),
+            authority: own.unwrap_or_else(|| certificates.ca.clone()),
             folder: config.certificates.clone(),
             server,
         }
@@ -62,7 +61,7 @@ impl Kubeconfig {
 
     /// Writes the kubeconfig and, on a terminal, prints how to begin.
     pub(super) fn welcome(&self) {
-        let (entered, is_own) = self.enter();
+        let (entered, is_own) = self.write();
         if self.first_steps.is_none() || !std::io::stdout().is_terminal() {
             return;
         }
@@ -76,9 +75,9 @@ impl Kubeconfig {
         }
         let mut flag = String::new();
         match &entered {
-            Ok(Entered { name, previous, files }) => {
+            Ok(AddedContext { name, previous, files }) => {
                 if is_own {
-                    flag = format!(" --kubeconfig={}", self.folder.join(OWN_FILE).display());
+                    flag = format!(" --kubeconfig={}", self.folder.join(ADMIN_CONF).display());
                 } else {
                     let files: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
                     let place =
@@ -103,25 +102,25 @@ impl Kubeconfig {
 
     /// Rewrites the entry with renewed certificates.
     pub(super) fn renew(&self) {
-        drop(self.enter());
+        drop(self.write());
     }
 
     /// Writes the entry to the user's kubeconfig or, if that is disabled or fails, to `admin.conf`; `true` means the latter.
-    fn enter(&self) -> (Result<Entered, Error>, bool) {
+    fn write(&self) -> (Result<AddedContext, Error>, bool) {
         if self.first_steps.is_some_and(|first| first.kubeconfig) {
-            let entered = self.enter_into(users_environment());
+            let entered = self.write_to(users_environment());
             if entered.is_ok() {
                 return (entered, false);
             }
         }
-        let own = self.folder.join(OWN_FILE);
-        (self.enter_into(Environment { kubeconfig: Some(own.into()), ..Environment::default() }), true)
+        let own = self.folder.join(ADMIN_CONF);
+        (self.write_to(Environment { kubeconfig: Some(own.into()), ..Environment::default() }), true)
     }
 
-    fn enter_into(&self, environment: Environment) -> Result<Entered, Error> {
-        let entered = self.try_enter(environment);
+    fn write_to(&self, environment: Environment) -> Result<AddedContext, Error> {
+        let entered = self.try_write(environment);
         match &entered {
-            Ok(Entered { name, files, previous }) => {
+            Ok(AddedContext { name, files, previous }) => {
                 for file in files {
                     tracing::info!(file = %file.display(), context = name, previous, "added the cluster to the kubeconfig");
                 }
@@ -131,19 +130,19 @@ impl Kubeconfig {
         entered
     }
 
-    fn try_enter(&self, environment: Environment) -> Result<Entered, Error> {
+    fn try_write(&self, environment: Environment) -> Result<AddedContext, Error> {
         let read = |path: &PathBuf| {
             std::fs::read(path).map_err(|error| Error::Io { doing: "read", path: path.clone(), error })
         };
         let entry = Entry {
             name: CONTEXT.to_owned(),
             server: self.server.clone(),
-            authority: read(&self.authority)?,
-            origin: std::path::absolute(&self.authority).ok(),
+            ca: read(&self.authority)?,
+            ca_file: std::path::absolute(&self.authority).ok(),
             certificate: read(&self.certificates.admin.certificate)?,
             key: read(&self.certificates.admin.key)?,
         };
-        Places::new(environment)?.enter(&entry)
+        LoadingRules::new(environment)?.add_context(&entry)
     }
 }
 
@@ -151,12 +150,12 @@ fn users_environment() -> Environment {
     Environment {
         kubeconfig: std::env::var_os("KUBECONFIG"),
         home: std::env::var_os("HOME").map(PathBuf::from),
-        behind_sudo: behind_sudo(),
+        sudo_user: sudo_user(),
     }
 }
 
 /// The user who ran `sudo`, and who owns the kubeconfig.
-fn behind_sudo() -> Option<Owner> {
+fn sudo_user() -> Option<Owner> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }

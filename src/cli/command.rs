@@ -12,7 +12,7 @@ use crate::config::table::{self, Table};
 
 /// The whole tree.
 pub(super) fn tree() -> Command {
-    let [controllers, scheduler, simulated_nodes] = super::clients::trees();
+    let [controllers, scheduler, simulated_nodes] = super::components::trees();
     Command::new("keelson")
         .about("A Kubernetes API on a strictly serializable store that speaks the etcd v3 API, in one program")
         .disable_version_flag(true)

@@ -7,8 +7,8 @@
 //! - Started through a link named `etcdctl`, it is the client.
 
 mod bundle;
-mod clients;
 mod command;
+mod components;
 mod config;
 mod ctl;
 mod doctor;
@@ -114,7 +114,7 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
         Some(("recover", matches)) => recover::run(matches),
         Some(("member", matches)) => member::run(matches),
         Some((name @ ("controllers" | "scheduler" | "simulated-nodes"), matches)) => {
-            clients::run(name, matches)
+            components::run(name, matches)
         }
         _ => {
             eprint!("{}", command::tree().render_help());

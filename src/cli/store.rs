@@ -78,10 +78,10 @@ fn start(resolved: Resolved, fault: Fault) -> Result<ExitCode, ConfigError> {
         return Ok(ExitCode::FAILURE);
     }
     if let Some(api) = &config.api_server {
-        if let Some(elsewhere) = &api.elsewhere {
+        if let Some(elsewhere) = &api.external_store {
             return Ok(ended(apiserver::run(api, elsewhere), fault));
         }
-        if api.first_steps.is_some() {
+        if api.up.is_some() {
             data_dir::check_ours(&config.member.data_dir)?;
         }
     }

@@ -37,7 +37,7 @@ pub(super) fn read(given: &Given) -> Result<Settings, ConfigError> {
         configuration::read(&mut settings, &text, &|name| content(&beside.join(name)))
             .map_err(|error| wrong(error.to_string()))?;
     }
-    match settings.faults().first() {
+    match settings.validate().first() {
         None => Ok(settings),
         Some(fault) => Err(ConfigError::contradiction(
             fault.clone(),

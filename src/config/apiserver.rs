@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 
 use keelson_apiserver::addresses::PortRange;
 use keelson_apiserver::admission::Settings as Admission;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::streams::Kubelets;
 use keelson_controllers::registry;
-use keelson_controlplane::clients::NODES_MAX;
-use keelson_controlplane::range::ServiceRange;
+use keelson_controlplane::components::NODES_MAX;
+use keelson_controlplane::service_cidr::ServiceRange;
 
 use super::Flavor;
-use super::access::{self, Access};
 use super::admission;
+use super::auth::{self, AuthConfig};
 use super::effective::{EffectiveConfig, Reader};
 use super::error::ConfigError;
 use super::given::{Given, Source};
@@ -47,21 +47,21 @@ pub struct ApiServer {
     /// The folder of generated certificates.
     pub certificates: PathBuf,
     /// `--tls-cert-file` and its key.
-    pub own_certificate: Option<(PathBuf, PathBuf)>,
+    pub serving_cert: Option<(PathBuf, PathBuf)>,
     /// Whether the program was started as `kube-apiserver`, which only generates a serving certificate, and only if it has none.
     pub as_upstream: bool,
     /// `--client-ca-file`; by default the generated CA.
     pub client_ca: Option<PathBuf>,
     /// Authentication and authorization.
-    pub access: Access,
+    pub auth: AuthConfig,
     /// `--runtime-config`.
-    pub offer: Offer,
+    pub served_versions: ServedVersions,
     pub admission: Admission,
     /// `--service-cluster-ip-range`.
     pub services: ServiceRange,
     /// `--service-node-port-range`.
     pub node_ports: PortRange,
-    pub kubelets: Nodes,
+    pub kubelets: KubeletFlags,
     /// `--controllers`.
     pub controllers: Vec<String>,
     /// Whether the scheduler runs.
@@ -71,16 +71,16 @@ pub struct ApiServer {
     /// Encryption at rest, audit, and limits on requests in flight.
     pub protection: Protection,
     /// The external store, if the embedded one is not used.
-    pub elsewhere: Option<Elsewhere>,
+    pub external_store: Option<ExternalStore>,
     /// Set for `keelson up`, which writes the user's kubeconfig and prints how to begin.
-    pub first_steps: Option<FirstSteps>,
+    pub up: Option<UpOptions>,
 }
 
 /// The `--kubelet-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Nodes {
+pub struct KubeletFlags {
     /// The preferred address types and the default port.
-    pub found: Kubelets,
+    pub addressing: Kubelets,
     /// The kubelets' CA; without it their certificates are not verified.
     pub ca: Option<PathBuf>,
     /// The client certificate and key; by default the administrator's.
@@ -89,7 +89,7 @@ pub struct Nodes {
 
 /// The `--etcd-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Elsewhere {
+pub struct ExternalStore {
     pub servers: Vec<Url>,
     /// The CA of the servers' certificates.
     pub ca: Option<PathBuf>,
@@ -101,7 +101,7 @@ pub struct Elsewhere {
 
 /// The settings that only `keelson up` has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FirstSteps {
+pub struct UpOptions {
     /// Whether to add the cluster to the user's kubeconfig.
     pub kubeconfig: bool,
 }
@@ -191,7 +191,7 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
         } else {
             Some(address("advertise-address")?)
         },
-        own_certificate: match pair("tls-cert-file", "tls-private-key-file")? {
+        serving_cert: match pair("tls-cert-file", "tls-private-key-file")? {
             None if as_upstream => found_in(&certificates),
             given => given,
         },
@@ -199,8 +199,8 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
         certificates: if as_upstream { certificates.join("made") } else { certificates },
         as_upstream,
         client_ca: read.path("client-ca-file"),
-        access: access::read(given)?,
-        offer: read
+        auth: auth::read(given)?,
+        served_versions: read
             .text("runtime-config")
             .parse()
             .map_err(|expected: String| wrong("runtime-config", &expected))?,
@@ -212,8 +212,8 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
             .text("service-node-port-range")
             .parse()
             .map_err(|expected: String| wrong("service-node-port-range", &expected))?,
-        kubelets: Nodes {
-            found: Kubelets {
+        kubelets: KubeletFlags {
+            addressing: Kubelets {
                 address_types: read.list("kubelet-preferred-address-types"),
                 port: port("kubelet-port")?,
             },
@@ -231,7 +231,7 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
             }
         },
         protection: protection::read(given)?,
-        elsewhere: match read.urls("etcd-servers") {
+        external_store: match read.urls("etcd-servers") {
             servers if servers.is_empty() && as_upstream => {
                 return Err(ConfigError::contradiction(
                     "--etcd-servers is not set".to_owned(),
@@ -248,14 +248,14 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
                 }
                 None
             }
-            servers => Some(Elsewhere {
+            servers => Some(ExternalStore {
                 servers,
                 ca: read.path("etcd-cafile"),
                 certificate: pair("etcd-certfile", "etcd-keyfile")?,
                 prefix: read.text("etcd-prefix"),
             }),
         },
-        first_steps: first_steps.then(|| FirstSteps { kubeconfig: !read.switch("no-kubeconfig") }),
+        up: first_steps.then(|| UpOptions { kubeconfig: !read.switch("no-kubeconfig") }),
     })
 }
 
@@ -283,9 +283,9 @@ fn found_in(folder: &Path) -> Option<(PathBuf, PathBuf)> {
 /// Rejects settings that expose the store to unauthenticated clients.
 pub(super) fn check(config: &EffectiveConfig, remarks: &mut Vec<String>) -> Result<(), ConfigError> {
     let Some(api) = &config.api_server else { return Ok(()) };
-    if let Some(elsewhere) = &api.elsewhere {
-        let wants_tls = elsewhere.servers.iter().find(|url| url.is_secure());
-        if let Some(url) = wants_tls.filter(|_| elsewhere.ca.is_none()) {
+    if let Some(external) = &api.external_store {
+        let wants_tls = external.servers.iter().find(|url| url.is_secure());
+        if let Some(url) = wants_tls.filter(|_| external.ca.is_none()) {
             return Err(ConfigError::contradiction(
                 format!("--etcd-servers: there is no CA to verify the certificate of {url}"),
                 "give --etcd-cafile, the CA that signed it",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use keelson_apiserver::audit::{Batches, Mode};
+use keelson_apiserver::audit::{BatchConfig, Mode};
 
 use super::*;
 use crate::config::{Flavor, Request, resolve};
@@ -53,16 +53,16 @@ fn the_first_cluster_stays_on_this_machine_and_finds_a_port() {
     let api = |flavor, flags: &[&str]| config(flavor, flags).unwrap().api_server.unwrap();
     let up = api(UP, &[]);
     assert_eq!((up.address.to_string().as_str(), up.port, up.port_may_differ), ("127.0.0.1", 6443, true));
-    assert_eq!(up.first_steps, Some(FirstSteps { kubeconfig: true }));
+    assert_eq!(up.up, Some(UpOptions { kubeconfig: true }));
     assert_eq!((up.nodes, up.schedules), (1, true));
     assert_eq!(up.certificates, Path::new("keelson.data/certificates"));
     let asked = api(UP, &["--secure-port=7000", "--no-kubeconfig", "--bind-address=::", "--nodes=3"]);
     assert_eq!((asked.address.to_string().as_str(), asked.port, asked.port_may_differ), ("::", 7000, false));
-    assert_eq!(asked.first_steps, Some(FirstSteps { kubeconfig: false }));
+    assert_eq!(asked.up, Some(UpOptions { kubeconfig: false }));
     assert_eq!(asked.nodes, 3);
     let server = api(SERVER, &[]);
     assert_eq!((server.address.to_string().as_str(), server.port_may_differ), ("0.0.0.0", false));
-    assert_eq!((server.first_steps, server.nodes, server.schedules), (None, 0, true));
+    assert_eq!((server.up, server.nodes, server.schedules), (None, 0, true));
     assert!(!api(SERVER, &["--disable-scheduler"]).schedules);
     let error = config(UP, &["--nodes=20000"]).unwrap_err().to_string();
     assert!(error.contains("--nodes") && error.contains("16384"), "{error}");
@@ -128,8 +128,8 @@ fn audit_events_go_to_a_file_to_somebody_else_or_to_both() {
     let both = auditing(&["--audit-log-path=-", "--audit-webhook-config-file=a"]);
     assert!(both.log.is_some());
     let webhook = both.webhook.unwrap();
-    assert_eq!((webhook.mode, webhook.event_bytes_max), (Mode::Batch(Batches::default()), None));
-    assert_eq!(webhook.pause, Duration::from_secs(10));
+    assert_eq!((webhook.mode, webhook.event_bytes_max), (Mode::Batch(BatchConfig::default()), None));
+    assert_eq!(webhook.initial_backoff, Duration::from_secs(10));
     let strict = auditing(&[
         "--audit-webhook-config-file=a",
         "--audit-webhook-mode=blocking-strict",
@@ -138,5 +138,5 @@ fn audit_events_go_to_a_file_to_somebody_else_or_to_both() {
     ]);
     let webhook = strict.webhook.unwrap();
     assert_eq!((webhook.mode, webhook.event_bytes_max), (Mode::BlockingStrict, Some(100 << 10)));
-    assert_eq!((strict.log, webhook.pause), (None, Duration::from_secs(3)));
+    assert_eq!((strict.log, webhook.initial_backoff), (None, Duration::from_secs(3)));
 }

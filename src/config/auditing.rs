@@ -8,7 +8,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use keelson_apiserver::audit::{Batches, Mode};
+use keelson_apiserver::audit::{BatchConfig, Mode};
 
 use super::effective::Reader;
 use super::error::ConfigError;
@@ -40,7 +40,7 @@ pub struct AuditWebhook {
     /// The webhook's kubeconfig.
     pub file: PathBuf,
     /// The delay before the first retry.
-    pub pause: Duration,
+    pub initial_backoff: Duration,
     /// Whether requests wait for it.
     pub mode: Mode,
     /// The size limit of an event, if truncation is enabled.
@@ -89,11 +89,11 @@ fn webhook(given: &Given) -> Result<Option<AuditWebhook>, ConfigError> {
     let mode = match read.text("audit-webhook-mode").as_str() {
         "blocking" => Mode::Blocking,
         "blocking-strict" => Mode::BlockingStrict,
-        _ => Mode::Batch(Batches {
-            waiting_max: number("audit-webhook-batch-buffer-size")?,
+        _ => Mode::Batch(BatchConfig {
+            buffer_size: number("audit-webhook-batch-buffer-size")?,
             events_max: number("audit-webhook-batch-max-size")?,
             time_max: read.duration("audit-webhook-batch-max-wait"),
-            pace: if read.switch("audit-webhook-batch-throttle-enable") {
+            throttle: if read.switch("audit-webhook-batch-throttle-enable") {
                 let burst = number("audit-webhook-batch-throttle-burst")?;
                 Some((
                     time_of_batch(&read.text("audit-webhook-batch-throttle-qps"))?,
@@ -115,7 +115,7 @@ fn webhook(given: &Given) -> Result<Option<AuditWebhook>, ConfigError> {
     let old = "audit-webhook-batch-initial-backoff";
     let pause = if given.is_changed(old) { old } else { "audit-webhook-initial-backoff" };
     let event_bytes_max = read.switch("audit-webhook-truncate-enabled").then_some(event);
-    Ok(Some(AuditWebhook { file, pause: read.duration(pause), mode, event_bytes_max }))
+    Ok(Some(AuditWebhook { file, initial_backoff: read.duration(pause), mode, event_bytes_max }))
 }
 
 /// The interval between batches, from a rate per second that may be fractional.

@@ -9,10 +9,10 @@
 //!
 //! Source: etcd 3.7, server/etcdmain and server/embed.
 
-pub mod access;
 mod admission;
 pub mod apiserver;
 pub mod auditing;
+pub mod auth;
 mod checks;
 pub(crate) mod cluster;
 pub mod compaction;

@@ -13,7 +13,7 @@ use super::given::Given;
 pub struct Protection {
     pub encryption: Option<Encryption>,
     pub audit: Option<Auditing>,
-    pub requests: Requests,
+    pub requests: InflightLimits,
 }
 
 /// `--encryption-provider-config`.
@@ -27,7 +27,7 @@ pub struct Encryption {
 
 /// Limits on requests in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Requests {
+pub struct InflightLimits {
     /// `--max-requests-inflight`.
     pub reads_max: usize,
     /// `--max-mutating-requests-inflight`.
@@ -57,7 +57,7 @@ fn encryption(given: &Given) -> Result<Option<Encryption>, ConfigError> {
     }
 }
 
-fn requests(given: &Given) -> Result<Requests, ConfigError> {
+fn requests(given: &Given) -> Result<InflightLimits, ConfigError> {
     let read = Reader(given);
     let count = |name| usize::try_from(read.unsigned(name)).unwrap_or(usize::MAX);
     let (reads_max, writes_max) = (count("max-requests-inflight"), count("max-mutating-requests-inflight"));
@@ -67,5 +67,5 @@ fn requests(given: &Given) -> Result<Requests, ConfigError> {
             "give one of them",
         ));
     }
-    Ok(Requests { reads_max, writes_max, fair: read.switch("enable-priority-and-fairness") })
+    Ok(InflightLimits { reads_max, writes_max, fair: read.switch("enable-priority-and-fairness") })
 }

@@ -16,7 +16,7 @@ pub(super) async fn examine(api: &ApiServer) -> Finding {
     let endpoint = format!("https://{}", SocketAddr::new(host, api.port));
     let file = |name: &str| Some(api.certificates.join(name));
     let settings = Settings {
-        ca: api.own_certificate.as_ref().map(|(own, _)| own.clone()).or_else(|| file("ca.crt")),
+        ca: api.serving_cert.as_ref().map(|(own, _)| own.clone()).or_else(|| file("ca.crt")),
         cert: file("admin.crt"),
         key: file("admin.key"),
         ..Settings::default()

@@ -28,7 +28,7 @@ pub(super) fn examine(config: &EffectiveConfig) -> Vec<Finding> {
 /// What was given has to be there; the rest is made at the first start, and renewed in time.
 fn of_api(api: &ApiServer, now: i64) -> Vec<Finding> {
     let side = "users of the Kubernetes API";
-    let own = api.own_certificate.as_ref();
+    let own = api.serving_cert.as_ref();
     let given = own.map(|(certificate, _)| certificate.clone()).into_iter().chain(api.client_ca.clone());
     let made = ["ca.crt", "apiserver.crt", "admin.crt", "front-proxy-ca.crt", "front-proxy-client.crt"]
         .map(|name| api.certificates.join(name));

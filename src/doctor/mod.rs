@@ -68,7 +68,7 @@ impl Level {
 /// Makes all checks.
 pub async fn examine(config: &EffectiveConfig, settings: &Settings) -> Vec<Finding> {
     let api = config.api_server.as_ref();
-    let has_store = api.is_none_or(|api| api.elsewhere.is_none());
+    let has_store = api.is_none_or(|api| api.external_store.is_none());
     let mut findings = if has_store { disk::examine(config) } else { Vec::new() };
     findings.extend(machine::limits());
     findings.extend(certificates::examine(config));
@@ -85,7 +85,7 @@ pub async fn examine(config: &EffectiveConfig, settings: &Settings) -> Vec<Findi
 
 /// How a client reaches the member that is configured so.
 pub fn settings_of(config: &EffectiveConfig) -> Settings {
-    if let Some(elsewhere) = config.api_server.as_ref().and_then(|api| api.elsewhere.clone()) {
+    if let Some(elsewhere) = config.api_server.as_ref().and_then(|api| api.external_store.clone()) {
         let (cert, key) = elsewhere.certificate.unzip();
         let endpoints = elsewhere.servers.iter().map(Url::to_string).collect();
         return Settings { endpoints, ca: elsewhere.ca, cert, key, ..Settings::default() };

@@ -14,8 +14,8 @@ use std::thread::JoinHandle;
 
 use keelson_api::AppState;
 use keelson_api::edge::metrics::EtcdMetrics;
-use keelson_edge::tls::PeerConnector;
 use keelson_api::services::WatchCodec;
+use keelson_edge::tls::PeerConnector;
 use keelson_mvcc::{RocksEngine, RocksOptions, Store, StoreOptions};
 use keelson_raftstore::log_store::device::WalDevice;
 use keelson_raftstore::options::{MembershipOptions, NodeOptions, Timing};
@@ -311,9 +311,13 @@ async fn start_here(
         begin: identity.begin(),
         on_fatal: Box::new(end_process),
     };
-    keelson_raftstore::start::<openraft_rt_tokio::TokioRuntime, _>(parts)
-        .await
-        .map_err(|error| StartError::new("start the member", "check that --data-dir and --wal-dir belong to the same member, and the disk with keelson doctor").caused_by(error))
+    keelson_raftstore::start::<openraft_rt_tokio::TokioRuntime, _>(parts).await.map_err(|error| {
+        StartError::new(
+            "start the member",
+            "check that --data-dir and --wal-dir belong to the same member, and the disk with keelson doctor",
+        )
+        .caused_by(error)
+    })
 }
 
 fn node_options(config: &EffectiveConfig, identity: &Identity) -> NodeOptions {

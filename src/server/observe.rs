@@ -13,9 +13,9 @@ use parking_lot::RwLock;
 
 use crate::config::feature_gates::FeatureGates;
 use keelson_api::AppState;
-use keelson_edge::listener::EdgeStats;
 use keelson_api::edge::metrics::{EtcdMetrics, Histogram};
 use keelson_api::measure::name_of;
+use keelson_edge::listener::EdgeStats;
 use keelson_mvcc::ApplyEntry;
 use keelson_mvcc::auth::Login;
 use keelson_mvcc::lessor::LeaseChange;

@@ -86,9 +86,7 @@ pub(super) async fn ask(connector: &PeerConnector, peer_url: &str) -> Result<Ans
     let uri: Uri = format!("{}/members", peer_url.trim_end_matches('/'))
         .parse()
         .map_err(|_| AskError::Address(peer_url.to_owned()))?;
-    keelson_edge::clock::within(ANSWER_WITHIN, exchange(connector, &uri))
-        .await
-        .unwrap_or(Err(AskError::Slow))
+    keelson_edge::clock::within(ANSWER_WITHIN, exchange(connector, &uri)).await.unwrap_or(Err(AskError::Slow))
 }
 
 async fn exchange(connector: &PeerConnector, uri: &Uri) -> Result<Answer, AskError> {

@@ -9,19 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use keelson_api::edge::default_server_options;
 use keelson_api::AppState;
+use keelson_api::edge::default_server_options;
 use keelson_api::edge::dispatch::Dispatch;
 use keelson_api::edge::http::{self, AccessControl, HttpOptions};
+use keelson_api::edge::metrics::edge::{Observed, register};
+use keelson_api::edge::metrics::{EtcdMetrics, GrpcMetrics, Registry, process};
+use keelson_api::edge::tracer::CallTracer;
+use keelson_api::gateway;
 use keelson_edge::listener::{
     BindOptions, Keepalive, ListenError, ListenUrl, Listener, Server, ServerOptions,
 };
-use keelson_api::edge::metrics::edge::{Observed, register};
-use keelson_api::edge::metrics::{EtcdMetrics, GrpcMetrics, Registry, process};
 use keelson_edge::tls::san::SystemResolver;
 use keelson_edge::tls::{PeerConnector, ServerTls};
-use keelson_api::edge::tracer::CallTracer;
-use keelson_api::gateway;
 use keelson_mvcc::RocksEngine;
 use keelson_raftstore::Handle;
 use keelson_raftstore::net::grpc::{Dial, GrpcTransport, PeerGrpc, PeerIo};
@@ -277,5 +277,6 @@ fn in_use(config: &EffectiveConfig) -> StartError {
 }
 
 fn listen_error(error: ListenError) -> StartError {
-    StartError::new("listen", "check the --listen-*-urls flags; keelson doctor tests their ports").caused_by(error)
+    StartError::new("listen", "check the --listen-*-urls flags; keelson doctor tests their ports")
+        .caused_by(error)
 }

@@ -67,7 +67,11 @@ fn serving(settings: &TlsSettings) -> Result<Option<Arc<ServerTls>>, StartError>
 }
 
 fn failed(error: TlsError) -> StartError {
-    StartError::new("load the TLS settings", "check the TLS flags and their files; keelson doctor tests the certificates").caused_by(error)
+    StartError::new(
+        "load the TLS settings",
+        "check the TLS flags and their files; keelson doctor tests the certificates",
+    )
+    .caused_by(error)
 }
 
 /// Settings of the client port.

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName};
-use keelson_edge::listener::RemoteAddress;
 use keelson_api::edge::tracer::{CallSpan, CallTracer};
+use keelson_edge::listener::RemoteAddress;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{Span, SpanKind, Status, Tracer, TracerProvider};
 use opentelemetry::{Context, KeyValue};

@@ -35,9 +35,11 @@ fn secrets_get_a_new_key_while_the_cluster_serves() {
     let before = stored(&program, "one");
     let rotated = program.keelson(&["secrets", "rotate"]);
     assert_eq!((rotated.code, rotated.stderr.as_str()), (Some(0), ""), "{rotated:?}");
-    for part in
-        ["made a new key\n", "encrypted all Secrets with it: 1\n", "keelson.data/certificates/encryption.yaml"]
-    {
+    for part in [
+        "made a new key\n",
+        "encrypted all Secrets with it: 1\n",
+        "keelson.data/certificates/encryption.yaml",
+    ] {
         assert!(rotated.stdout.contains(part), "{part:?} is missing from {}", rotated.stdout);
     }
     let after = stored(&program, "one");

@@ -1,7 +1,7 @@
 //! Upstream's example of an extension API server, behind Keelson and behind a real kube-apiserver: clients see no difference.
 //!
 //! `cargo test -p keelson-tests --test extensions`. Its groups, conditions and certificates are tested without programs in
-//! `controlplane/apiserver/tests/others/extensions.rs`.
+//! `controlplane/apiserver/tests/outgoing/extensions.rs`.
 
 use std::fs::File;
 use std::path::PathBuf;

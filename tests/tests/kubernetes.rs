@@ -10,11 +10,11 @@ use std::time::Duration;
 use keelson_apiserver::access::{Identity, MASTERS};
 use keelson_apiserver::admission::Settings;
 use keelson_apiserver::edge::{Edge, Limits};
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
 use keelson_apiserver::store::Store;
+use keelson_apiserver::store::encryption::{EncryptedStore, Rules};
 use keelson_apiserver::store::remote::Remote;
-use keelson_apiserver::store::sealed::{Rules, Sealed};
 use keelson_schema::Schema;
 use keelson_tests::clock::pause_thread;
 use keelson_tests::kubernetes::RealApiServer;
@@ -104,12 +104,16 @@ async fn ours(store: &str, encryption: Option<&str>) -> String {
     let store = match encryption {
         Some(text) => {
             let rules = Rules::of(text.as_bytes(), "/registry", &(Arc::new(World) as Arc<dyn Ambient>));
-            Arc::new(Sealed::new(remote, rules.unwrap(), Arc::new(World)))
+            Arc::new(EncryptedStore::new(remote, rules.unwrap(), Arc::new(World)))
         }
         None => remote,
     };
     let version = json!({ "major": "1", "minor": "37", "gitVersion": "v1.37.0" }).to_string();
-    let options = Options { offer: Offer::default(), address: String::new(), version: version.into() };
+    let options = Options {
+        served_versions: ServedVersions::default(),
+        address: String::new(),
+        version: version.into(),
+    };
     // As the real one beside it.
     let admission = Settings { disabled: vec!["ServiceAccount".to_owned()], ..Settings::default() };
     let server = Server::new(Schema::current(), store, Arc::new(World), options);

@@ -161,7 +161,9 @@ mod tests {
         assert_eq!(parse(""), Err(r#"time: invalid duration """#.to_owned()));
         assert_eq!(parse_unsigned("1.5s").map(format_unsigned).as_deref(), Some("1.5s"));
         assert_eq!(parse_unsigned("-1s"), None);
-        for (text, milliseconds) in [("0", 0), ("1h15m30.5s", 4_530_500), (".5s", 500), ("1.s", 1000), ("-2s", 0)] {
+        for (text, milliseconds) in
+            [("0", 0), ("1h15m30.5s", 4_530_500), (".5s", 500), ("1.s", 1000), ("-2s", 0)]
+        {
             assert_eq!(parse_clamped(text), Ok(Duration::from_millis(milliseconds)), "{text}");
         }
         for text in ["soon", ".s", "9999999h"] {

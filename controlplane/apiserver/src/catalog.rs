@@ -14,10 +14,10 @@ use keelson_kinds::strategy::{Strategy, internal_types};
 use keelson_schema::table::{Resource, TypeId, groups};
 use keelson_schema::{Object, Schema};
 
-use crate::definitions::Custom;
-use crate::offer::Offer;
-use crate::refusal::Qualified;
+use crate::crd::ServingInfo;
 use crate::selector::selectable::Selectable;
+use crate::served_versions::ServedVersions;
+use crate::status_error::Qualified;
 
 /// A kind with its group and version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -45,14 +45,14 @@ impl From<Kind> for convert::Version<'static> {
 
 /// The key prefix and storage version of a resource.
 #[derive(Clone, Copy, Debug)]
-pub struct Stored {
+pub struct StorageLocation {
     /// Folder below `/registry/`.
     pub path: &'static str,
     /// The kind in the storage version.
     pub kind: Kind,
 }
 
-impl Stored {
+impl StorageLocation {
     /// The key of an object; without a name, the key prefix of all objects (of a namespace).
     pub fn key(&self, namespace: &str, name: &str) -> String {
         match (namespace, name) {
@@ -64,7 +64,7 @@ impl Stored {
 
 /// A resource or subresource that is served.
 #[derive(Clone, Debug)]
-pub struct Served {
+pub struct ServedResource {
     /// Its line in the data.
     pub resource: &'static Resource,
     /// The kind of its objects.
@@ -72,12 +72,12 @@ pub struct Served {
     /// The type of its objects; none where the schema has no such type.
     pub id: Option<TypeId>,
     /// None for a resource that is not stored.
-    pub stored: Option<Stored>,
+    pub stored: Option<StorageLocation>,
     /// Set for a custom resource.
-    pub custom: Option<Arc<Custom>>,
+    pub custom: Option<Arc<ServingInfo>>,
 }
 
-impl Served {
+impl ServedResource {
     /// Group and resource, for errors.
     pub fn qualified(&self) -> Qualified<'static> {
         let name = self.resource.name.split('/').next().unwrap_or_default();
@@ -104,7 +104,7 @@ impl Served {
 
     /// The verbs, in the order of discovery.
     pub fn verbs(&self) -> impl Iterator<Item = &'static str> + use<> {
-        self.resource.word("verbs").unwrap_or_default().split(',')
+        self.resource.attribute("verbs").unwrap_or_default().split(',')
     }
 }
 
@@ -114,14 +114,14 @@ pub struct Version {
     /// Its name.
     pub name: &'static str,
     /// Sorted by name, subresources behind their resource.
-    pub resources: Vec<Served>,
+    pub resources: Vec<ServedResource>,
     /// An extension server's aggregated discovery entry; none for a local version.
-    pub elsewhere: Option<Arc<Object>>,
+    pub remote_discovery: Option<Arc<Object>>,
 }
 
 impl Version {
     /// A resource, or with a slash a subresource.
-    pub fn find(&self, name: &str) -> Option<&Served> {
+    pub fn find(&self, name: &str) -> Option<&ServedResource> {
         self.resources.iter().find(|served| served.resource.name == name)
     }
 }
@@ -143,9 +143,9 @@ pub struct Catalog {
 
 impl Catalog {
     /// The served resources of a schema.
-    pub fn new(schema: Schema, offer: &Offer) -> Catalog {
+    pub fn new(schema: Schema, offer: &ServedVersions) -> Catalog {
         let mut found: Vec<Group> = Vec::new();
-        for resource in schema.resources().filter(|resource| offer.has(resource)) {
+        for resource in schema.resources().filter(|resource| offer.contains(resource)) {
             let served = served(schema, resource);
             let at = position(
                 &mut found,
@@ -156,7 +156,7 @@ impl Catalog {
             let at = position(
                 versions,
                 |version| version.name == resource.version,
-                || Version { name: resource.version, resources: Vec::new(), elsewhere: None },
+                || Version { name: resource.version, resources: Vec::new(), remote_discovery: None },
             );
             versions[at].resources.push(served);
         }
@@ -176,7 +176,7 @@ impl Catalog {
     }
 
     /// A copy with the groups of CRDs; an existing group gets their versions.
-    pub(crate) fn with(&self, defined: Vec<Group>) -> Catalog {
+    pub(crate) fn with_crd_groups(&self, defined: Vec<Group>) -> Catalog {
         let mut groups = self.groups.clone();
         for group in defined {
             match groups.iter_mut().find(|known| known.name == group.name) {
@@ -218,16 +218,17 @@ impl Catalog {
     }
 
     /// A resource, or with a slash a subresource.
-    pub fn find(&self, group: &str, version: &str, name: &str) -> Option<&Served> {
+    pub fn find(&self, group: &str, version: &str, name: &str) -> Option<&ServedResource> {
         self.version(group, version)?.find(name)
     }
 
     /// Other resources or subresources with the same stored objects.
-    pub fn equivalents<'a>(&'a self, served: &Served) -> impl Iterator<Item = &'a Served> {
-        let whole = |served: &Served| {
-            let (name, below) = served.resource.name.split_once('/').unwrap_or((served.resource.name, ""));
+    pub fn equivalents<'a>(&'a self, served: &ServedResource) -> impl Iterator<Item = &'a ServedResource> {
+        let whole = |served: &ServedResource| {
+            let (name, subresource) =
+                served.resource.name.split_once('/').unwrap_or((served.resource.name, ""));
             let whole = self.find(served.resource.group, served.resource.version, name);
-            Some((whole?.stored?.path, below))
+            Some((whole?.stored?.path, subresource))
         };
         let (own, wanted) = (served.resource, whole(served));
         let all = self.groups.iter().flat_map(|group| &group.versions).flat_map(|version| &version.resources);
@@ -237,14 +238,14 @@ impl Catalog {
     }
 
     /// The strategy of a resource's kind.
-    pub fn strategy(&self, served: &Served) -> &'static Strategy {
+    pub fn strategy(&self, served: &ServedResource) -> &'static Strategy {
         if let Some(custom) = &served.custom {
-            return Strategy::extension(custom.has_status);
+            return Strategy::for_custom_resource(custom.has_status);
         }
         Strategy::of(served.kind.group, served.kind.kind).unwrap_or_else(|| {
             let status = format!("{}/status", served.resource.name);
             let found = self.find(served.resource.group, served.resource.version, &status);
-            Strategy::extension(found.is_some())
+            Strategy::for_custom_resource(found.is_some())
         })
     }
 }
@@ -257,7 +258,7 @@ fn position<T>(found: &mut Vec<T>, is: impl Fn(&T) -> bool, make: impl FnOnce() 
 }
 
 /// A resource from a line of the schema's data, or from the equivalent of a CRD.
-pub(crate) fn served(schema: Schema, resource: &'static Resource) -> Served {
+pub(crate) fn served(schema: Schema, resource: &'static Resource) -> ServedResource {
     let kind = match resource.kind.rsplit_once('.') {
         Some((group_version, kind)) => {
             let (group, version) = split(group_version, "");
@@ -266,11 +267,12 @@ pub(crate) fn served(schema: Schema, resource: &'static Resource) -> Served {
         None => Kind { group: resource.group, version: resource.version, kind: resource.kind },
     };
     let id = schema.kind(kind.group, kind.version, kind.kind);
-    let stored = resource.word("path").map(|path| {
-        let (group, version) = split(resource.word("storage").unwrap_or(resource.version), resource.group);
-        Stored { path, kind: Kind { group, version, ..kind } }
+    let stored = resource.attribute("path").map(|path| {
+        let (group, version) =
+            split(resource.attribute("storage").unwrap_or(resource.version), resource.group);
+        StorageLocation { path, kind: Kind { group, version, ..kind } }
     });
-    Served { resource, kind, id, stored, custom: None }
+    ServedResource { resource, kind, id, stored, custom: None }
 }
 
 /// `group/version`, or a version of the group `otherwise`; `core` is the empty group.

@@ -15,8 +15,8 @@ use http::StatusCode;
 use keelson_schema::go::quoted;
 use tokio::sync::watch;
 
-use crate::answer::{self, Answer};
 use crate::request::Query;
+use crate::response::{self, ApiResponse};
 use crate::server::Ambient;
 use crate::store::Store;
 
@@ -24,7 +24,7 @@ use crate::store::Store;
 const STORE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The result of a check: success, or the reason of its failure.
-pub type Finding = BoxFuture<'static, Result<(), String>>;
+pub type CheckResult = BoxFuture<'static, Result<(), String>>;
 
 /// A named health check.
 pub struct Check {
@@ -32,20 +32,20 @@ pub struct Check {
     /// A second name, by which `exclude` covers several checks.
     group: &'static str,
     /// Whether it affects only readiness, not liveness.
-    of_readiness: bool,
-    find: Box<dyn Fn() -> Finding + Send + Sync>,
+    readiness_only: bool,
+    run: Box<dyn Fn() -> CheckResult + Send + Sync>,
 }
 
 impl Check {
     /// A check of all three pages, e.g. `poststarthook/rbac/bootstrap-roles`.
-    pub fn new(name: impl Into<String>, find: impl Fn() -> Finding + Send + Sync + 'static) -> Check {
-        Check { name: name.into(), group: "", of_readiness: false, find: Box::new(find) }
+    pub fn new(name: impl Into<String>, find: impl Fn() -> CheckResult + Send + Sync + 'static) -> Check {
+        Check { name: name.into(), group: "", readiness_only: false, run: Box::new(find) }
     }
 
     /// The same for `/readyz` alone.
     #[must_use]
-    pub fn of_readiness(mut self) -> Check {
-        self.of_readiness = true;
+    pub fn readiness_only(mut self) -> Check {
+        self.readiness_only = true;
         self
     }
 
@@ -54,8 +54,8 @@ impl Check {
         self
     }
 
-    fn concerns(&self, page: &str) -> bool {
-        page == "readyz" || !self.of_readiness
+    fn applies_to(&self, page: &str) -> bool {
+        page == "readyz" || !self.readiness_only
     }
 }
 
@@ -78,21 +78,21 @@ impl Health {
     pub(crate) fn new(
         store: &Arc<dyn Store>,
         ambient: &Arc<dyn Ambient>,
-        leaving: watch::Receiver<bool>,
+        shutting_down: watch::Receiver<bool>,
     ) -> Health {
         let ask = |group| {
             let (store, ambient) = (Arc::clone(store), Arc::clone(ambient));
-            Check::new(group, move || answers(Arc::clone(&store), &ambient)).in_group(group)
+            Check::new(group, move || check_store(Arc::clone(&store), &ambient)).in_group(group)
         };
         let ping = Check::new("ping", || Box::pin(future::ready(Ok(()))));
         let shutdown = Check::new("shutdown", move || {
-            let leaves = *leaving.borrow();
+            let leaves = *shutting_down.borrow();
             let found = if leaves { Err("process is shutting down".to_owned()) } else { Ok(()) };
             Box::pin(future::ready(found))
         });
         Health {
-            checks: vec![ping, ask("etcd"), ask("etcd-readiness").of_readiness()],
-            shutdown: shutdown.of_readiness(),
+            checks: vec![ping, ask("etcd"), ask("etcd-readiness").readiness_only()],
+            shutdown: shutdown.readiness_only(),
         }
     }
 
@@ -100,70 +100,72 @@ impl Health {
         self.checks.push(check);
     }
 
-    fn of<'a>(&'a self, page: &'a str) -> impl Iterator<Item = &'a Check> {
-        self.checks.iter().chain([&self.shutdown]).filter(move |check| check.concerns(page))
+    fn checks_of<'a>(&'a self, page: &'a str) -> impl Iterator<Item = &'a Check> {
+        self.checks.iter().chain([&self.shutdown]).filter(move |check| check.applies_to(page))
     }
 
     /// All health paths.
     pub(crate) fn paths(&self) -> Vec<String> {
-        let below = |page| self.of(page).map(move |check| format!("/{page}/{}", check.name));
+        let subresource = |page| self.checks_of(page).map(move |check| format!("/{page}/{}", check.name));
         ["healthz", "livez", "readyz"]
             .into_iter()
-            .flat_map(|page| std::iter::once(format!("/{page}")).chain(below(page)))
+            .flat_map(|page| std::iter::once(format!("/{page}")).chain(subresource(page)))
             .collect()
     }
 
     /// One check.
-    pub(crate) async fn one(&self, page: &str, name: &str) -> Answer {
-        let Some(check) = self.of(page).find(|check| check.name == name) else { return answer::no_page() };
-        match (check.find)().await {
-            Ok(()) => answer::bytes(StatusCode::OK, "text/plain; charset=utf-8", "ok"),
+    pub(crate) async fn run_check(&self, page: &str, name: &str) -> ApiResponse {
+        let Some(check) = self.checks_of(page).find(|check| check.name == name) else {
+            return response::page_not_found();
+        };
+        match (check.run)().await {
+            Ok(()) => response::bytes(StatusCode::OK, "text/plain; charset=utf-8", "ok"),
             Err(why) => {
-                answer::text(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {why}\n"))
+                response::text(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {why}\n"))
             }
         }
     }
 
     /// All checks of a page.
-    pub(crate) async fn page(&self, page: &str, query: Query<'_>) -> Answer {
+    pub(crate) async fn run_all(&self, page: &str, query: Query<'_>) -> ApiResponse {
         let mut excluded = query.all("exclude");
         excluded.sort_unstable();
         excluded.dedup();
         let mut unknown = excluded.clone();
-        let (mut told, mut failed) = (String::new(), false);
-        for check in self.of(page) {
+        let (mut report, mut failed) = (String::new(), false);
+        for check in self.checks_of(page) {
             let Check { name, group, .. } = check;
             if excluded.contains(name) {
                 unknown.retain(|unknown| unknown != name);
-                told += &format!("[+]{name} excluded: ok\n");
+                report += &format!("[+]{name} excluded: ok\n");
             } else if !group.is_empty() && excluded.iter().any(|excluded| excluded == group) {
                 unknown.retain(|unknown| unknown != group);
-                told += &format!("[+]{name} excluded with {group}: ok\n");
-            } else if let Err(why) = (check.find)().await {
+                report += &format!("[+]{name} excluded with {group}: ok\n");
+            } else if let Err(why) = (check.run)().await {
                 tracing::warn!(page, check = name, %why, "a health check failed");
                 failed = true;
-                told += &format!("[-]{name} failed: reason withheld\n");
+                report += &format!("[-]{name} failed: reason withheld\n");
             } else {
-                told += &format!("[+]{name} ok\n");
+                report += &format!("[+]{name} ok\n");
             }
         }
         if !unknown.is_empty() {
             let unknown: Vec<_> = unknown.iter().map(|name| quoted(name)).collect();
             let unknown = unknown.join(",");
-            told += &format!("warn: some health checks cannot be excluded: no matches for {unknown}\n");
+            report += &format!("warn: some health checks cannot be excluded: no matches for {unknown}\n");
         }
         match (failed, query.first("verbose")) {
             (true, _) => {
-                answer::text(StatusCode::INTERNAL_SERVER_ERROR, format!("{told}{page} check failed\n"))
+                response::text(StatusCode::INTERNAL_SERVER_ERROR, format!("{report}{page} check failed\n"))
             }
-            (false, None) => answer::text(StatusCode::OK, "ok"),
-            (false, Some(_)) => answer::text(StatusCode::OK, format!("{told}{page} check passed\n")),
+            (false, None) => response::text(StatusCode::OK, "ok"),
+            (false, Some(_)) => response::text(StatusCode::OK, format!("{report}{page} check passed\n")),
         }
     }
 }
 
 /// Whether the store answers in time.
-fn answers(store: Arc<dyn Store>, ambient: &Arc<dyn Ambient>) -> Finding {
+fn check_store(store: Arc<dyn Store>, ambient: &Arc<dyn Ambient>) -> CheckResult {
     let late = ambient.sleep(STORE_TIME_MAX);
     Box::pin(async move {
         match future::select(store.get("/registry/health"), late).await {

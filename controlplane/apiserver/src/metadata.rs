@@ -7,7 +7,7 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::server::Ambient;
 
 /// The alphabet of name suffixes: no vowels, so no words, and no look-alikes.
@@ -16,7 +16,7 @@ const SUFFIX_BYTES: usize = 5;
 /// Bytes of a generated name at most.
 const GENERATED_BYTES_MAX: usize = 63;
 
-pub(crate) fn wipe(metadata: &mut Object) {
+pub(crate) fn wipe_system_fields(metadata: &mut Object) {
     for name in ["creationTimestamp", "uid", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
         metadata.remove(name);
     }
@@ -26,7 +26,7 @@ pub(crate) fn wipe(metadata: &mut Object) {
 ///
 /// # Errors
 /// An object that names another one.
-pub(crate) fn settle_namespace(metadata: &mut Object, namespace: &str) -> Result<(), Refusal> {
+pub(crate) fn ensure_namespace(metadata: &mut Object, namespace: &str) -> Result<(), StatusError> {
     match metadata.str("namespace").unwrap_or_default() {
         held if held == namespace => Ok(()),
         "" => {
@@ -39,7 +39,7 @@ pub(crate) fn settle_namespace(metadata: &mut Object, namespace: &str) -> Result
         }
         _ => {
             let why = "the namespace of the provided object does not match the namespace sent on the request";
-            Err(Refusal::bad_request(why))
+            Err(StatusError::bad_request(why))
         }
     }
 }
@@ -78,7 +78,7 @@ pub(crate) fn of(object: &mut Object) -> &mut Object {
     object.child("metadata")
 }
 
-pub(crate) fn at(mut object: Object, revision: u64) -> Object {
+pub(crate) fn with_resource_version(mut object: Object, revision: u64) -> Object {
     of(&mut object).set("resourceVersion", Value::from(revision.to_string().as_str()));
     object
 }

@@ -16,11 +16,11 @@ use keelson_metrics::text::to_f64;
 use keelson_metrics::{Counter, Gauge, Histogram, Labeled, Registry, process};
 use parking_lot::Mutex;
 
-use crate::answer::word;
-use crate::asked::Asked;
-use crate::definitions;
-use crate::flow;
-use crate::lifecycle;
+use crate::crd;
+use crate::deprecation;
+use crate::flowcontrol;
+use crate::request_head::RequestHead;
+use crate::response::header_value;
 use crate::server::Server;
 use crate::store::{Keys, Range};
 
@@ -30,7 +30,7 @@ const SECONDS: [f64; 23] = [
     0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0,
     20.0, 30.0, 45.0, 60.0,
 ];
-const ANSWER_BYTES: [f64; 7] = [1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
+const RESPONSE_BYTES: [f64; 7] = [1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
 /// How old the count of objects may be.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(60);
 
@@ -50,11 +50,16 @@ pub(crate) struct Series {
 
 impl Series {
     /// The series of a request, if it is for something that is served and counted.
-    pub(crate) fn of(server: &Server, asked: &Asked, method: &Method, headers: &HeaderMap) -> Option<Series> {
-        let info = &asked.info;
-        let verb = verb(asked, method, headers);
+    pub(crate) fn of(
+        server: &Server,
+        head: &RequestHead,
+        method: &Method,
+        headers: &HeaderMap,
+    ) -> Option<Series> {
+        let info = &head.info;
+        let verb = verb(head, method, headers);
         if !info.is_resource {
-            let page = ["/healthz", "/livez", "/readyz"].into_iter().find(|page| *page == asked.path)?;
+            let page = ["/healthz", "/livez", "/readyz"].into_iter().find(|page| *page == head.path)?;
             let (group, version, resource, scope) = ("", "", "", "");
             return Some(Series {
                 verb,
@@ -68,29 +73,28 @@ impl Series {
             });
         }
         // Only cached CRDs: reading the store for a label would cost more than the request.
-        let own = server.catalog.find(&info.group, &info.version, &asked.resource()).cloned();
-        let defined =
-            || server.definitions.known(info)?.version(&info.version)?.find(&asked.resource()).cloned();
+        let own = server.catalog.find(&info.group, &info.version, &head.resource()).cloned();
+        let defined = || server.crds.cached(info)?.version(&info.version)?.find(&head.resource()).cloned();
         let served = &own.or_else(defined)?;
         let (resource, subresource) =
             served.resource.name.split_once('/').unwrap_or((served.resource.name, ""));
-        let removed = lifecycle::is_deprecated(server.catalog.schema(), served)
-            .then(|| served.resource.word("removed").unwrap_or_default());
+        let removed = deprecation::is_deprecated(server.catalog.schema(), served)
+            .then(|| served.resource.attribute("removed").unwrap_or_default());
         Some(Series {
             verb,
-            dry_run: dry_run(asked),
+            dry_run: dry_run(head),
             group: served.resource.group,
             version: served.resource.version,
             resource,
             subresource,
-            scope: scope(asked),
+            scope: scope(head),
             removed,
         })
     }
 }
 
-fn scope(asked: &Asked) -> &'static str {
-    match &asked.info {
+fn scope(head: &RequestHead) -> &'static str {
+    match &head.info {
         info if !info.name.is_empty() || info.verb == "create" => "resource",
         info if !info.namespace.is_empty() => "namespace",
         _ => "cluster",
@@ -98,11 +102,11 @@ fn scope(asked: &Asked) -> &'static str {
 }
 
 /// The `verb` label: the method, or a more specific verb.
-fn verb(asked: &Asked, method: &Method, headers: &HeaderMap) -> &'static str {
-    let applies = || word(headers, header::CONTENT_TYPE.as_str()) == "application/apply-patch+yaml";
-    match asked.info.verb.as_str() {
+fn verb(head: &RequestHead, method: &Method, headers: &HeaderMap) -> &'static str {
+    let applies = || header_value(headers, header::CONTENT_TYPE.as_str()) == "application/apply-patch+yaml";
+    match head.info.verb.as_str() {
         "watch" => return "WATCH",
-        _ if asked.info.is_resource && asked.is_long_running() => return "CONNECT",
+        _ if head.info.is_resource && head.is_long_running() => return "CONNECT",
         "list" => return "LIST",
         _ => {}
     }
@@ -117,8 +121,8 @@ fn verb(asked: &Asked, method: &Method, headers: &HeaderMap) -> &'static str {
     }
 }
 
-fn dry_run(asked: &Asked) -> &'static str {
-    match asked.query().all("dryRun") {
+fn dry_run(head: &RequestHead) -> &'static str {
+    match head.query().all("dryRun") {
         values if values.is_empty() => "",
         values if values.iter().all(|value| value == "All") => "All",
         _ => "invalid",
@@ -130,8 +134,8 @@ pub struct Metrics {
     registry: Registry,
     requests: Arc<Labeled<Counter>>,
     durations: Arc<Labeled<Histogram>>,
-    own_durations: Arc<Labeled<Histogram>>,
-    answer_bytes: Arc<Labeled<Histogram>>,
+    sli_durations: Arc<Labeled<Histogram>>,
+    response_bytes: Arc<Labeled<Histogram>>,
     long_running: Arc<Labeled<Gauge>>,
     in_flight: Arc<Labeled<Gauge>>,
     terminations: Arc<Labeled<Counter>>,
@@ -139,16 +143,16 @@ pub struct Metrics {
     events: Arc<Labeled<Counter>>,
     event_bytes: Arc<Labeled<Histogram>>,
     objects: Arc<Labeled<Gauge>>,
-    objects_by_one_name: Arc<Labeled<Gauge>>,
+    storage_objects: Arc<Labeled<Gauge>>,
     /// Unavailable APIServices, by name.
     pub(crate) unavailable: Arc<Labeled<Gauge>>,
     /// Transitions to unavailable, by name and reason.
     pub(crate) unavailable_total: Arc<Labeled<Counter>>,
     /// When objects were counted last.
     counted: Mutex<Option<Duration>>,
-    pub(crate) definitions: Arc<definitions::Numbers>,
+    pub(crate) crds: Arc<crd::CrdMetrics>,
     /// API Priority and Fairness.
-    pub(crate) flows: flow::Numbers,
+    pub(crate) flow_control: flowcontrol::FlowMetrics,
 }
 
 const SERIES: &[&str] = &["component", "group", "resource", "scope", "subresource", "verb", "version"];
@@ -181,17 +185,17 @@ impl Default for Metrics {
                 &["component", "dry_run", "group", "resource", "scope", "subresource", "verb", "version"],
                 seconds,
             ),
-            own_durations: registry.histograms(
+            sli_durations: registry.histograms(
                 "apiserver_request_sli_duration_seconds",
                 "Request latency in seconds, excluding dry runs.",
                 SERIES,
                 own,
             ),
-            answer_bytes: registry.histograms(
+            response_bytes: registry.histograms(
                 "apiserver_response_sizes",
                 "Response sizes of GET and LIST requests in bytes.",
                 SERIES,
-                Box::from(ANSWER_BYTES),
+                Box::from(RESPONSE_BYTES),
             ),
             long_running: registry.gauges(
                 "apiserver_longrunning_requests",
@@ -225,7 +229,7 @@ impl Default for Metrics {
                 "Objects in the store at the last count; -1 where it failed.",
                 &["group", "resource"],
             ),
-            objects_by_one_name: registry.gauges(
+            storage_objects: registry.gauges(
                 "apiserver_storage_objects",
                 "Stored objects at the last count; the older name of apiserver_resource_objects.",
                 &["resource"],
@@ -241,8 +245,8 @@ impl Default for Metrics {
                 &["name", "reason"],
             ),
             counted: Mutex::default(),
-            definitions: Arc::new(definitions::Numbers::new(&registry)),
-            flows: flow::Numbers::new(&registry),
+            crds: Arc::new(crd::CrdMetrics::new(&registry)),
+            flow_control: flowcontrol::FlowMetrics::new(&registry),
             registry,
         }
     }
@@ -280,10 +284,10 @@ impl Metrics {
             .with(&[COMPONENT, dry_run, group, resource, scope, subresource, verb, version])
             .observe_duration(time);
         if dry_run.is_empty() {
-            self.own_durations.with(&labels).observe_duration(time);
+            self.sli_durations.with(&labels).observe_duration(time);
         }
         if matches!(verb, "GET" | "LIST") {
-            self.answer_bytes.with(&labels).observe(to_f64(bytes));
+            self.response_bytes.with(&labels).observe(to_f64(bytes));
         }
         if let Some(release) = removed {
             self.deprecated.with(&[group, release, resource, subresource, version]).set(1.0);
@@ -316,7 +320,7 @@ impl Metrics {
 
 impl Server {
     /// The text of `/metrics`.
-    pub(crate) async fn numbers(&self) -> String {
+    pub(crate) async fn metrics_text(&self) -> String {
         if self.is_count_old() {
             self.count_objects().await;
         }
@@ -335,9 +339,10 @@ impl Server {
     }
 
     async fn count_objects(&self) {
-        let defined = self.definitions.all().await.unwrap_or_default();
+        let defined = self.crds.all().await.unwrap_or_default();
         let versions = self.catalog.groups().iter().flat_map(|group| &group.versions);
-        let versions = versions.chain(defined.iter().filter_map(|definition| definition.kept.as_ref()));
+        let versions =
+            versions.chain(defined.iter().filter_map(|definition| definition.storage_version.as_ref()));
         let (mut seen, mut counted) = (Vec::new(), Vec::new());
         for served in versions.flat_map(|version| &version.resources) {
             // Several versions, and the events of both groups, share one key prefix.
@@ -346,19 +351,19 @@ impl Server {
                 continue;
             }
             seen.push(stored.path);
-            let one = Range { limit: 1, ..Range::of(Keys::Under(stored.key("", ""))) };
+            let one = Range { limit: 1, ..Range::of(Keys::Prefix(stored.key("", ""))) };
             let count = match self.store.list(one).await {
-                Ok(read) => to_f64(read.found.kept.len() as u64 + read.found.left),
+                Ok(read) => to_f64(read.found.items.len() as u64 + read.found.remaining),
                 Err(_) => -1.0,
             };
             counted.push((served.qualified(), count));
         }
         // Drops the series of deleted CRDs.
         self.metrics.objects.clear();
-        self.metrics.objects_by_one_name.clear();
+        self.metrics.storage_objects.clear();
         for (name, count) in counted {
             self.metrics.objects.with(&[name.group, name.name]).set(count);
-            self.metrics.objects_by_one_name.with(&[&name.to_string()]).set(count);
+            self.metrics.storage_objects.with(&[&name.to_string()]).set(count);
         }
     }
 }

@@ -17,7 +17,7 @@ use memchr::memchr;
 use tokio::sync::Semaphore;
 
 /// The largest body decoded inline: about half a millisecond of JSON.
-const AT_ONCE_BYTES: usize = 64 << 10;
+const INLINE_BYTES_MAX: usize = 64 << 10;
 /// The cost of YAML relative to JSON.
 const YAML_FACTOR: usize = 8;
 
@@ -32,17 +32,17 @@ pub(crate) fn length(format: Format, body: &[u8]) -> usize {
 }
 
 /// Half of the kernel's range: such a thread gets a tenth of the CPU time of a serving thread.
-const BEHIND_OTHERS: i32 = 10;
+const NICENESS: i32 = 10;
 
 pub(crate) struct Offload {
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Default for Offload {
     /// Half of the CPUs, so that the other half serves requests.
     fn default() -> Offload {
         let processors = thread::available_parallelism().map_or(1, usize::from);
-        Offload { turns: Arc::new(Semaphore::new((processors / 2).max(1))) }
+        Offload { permits: Arc::new(Semaphore::new((processors / 2).max(1))) }
     }
 }
 
@@ -52,14 +52,14 @@ impl Offload {
     where
         T: Send + 'static,
     {
-        if length <= AT_ONCE_BYTES {
+        if length <= INLINE_BYTES_MAX {
             return work();
         }
-        let turn = Arc::clone(&self.turns).acquire_owned().await.expect("it is never closed");
+        let turn = Arc::clone(&self.permits).acquire_owned().await.expect("it is never closed");
         let (tell, told) = oneshot::channel();
         let compute = move || {
             // A new thread, since niceness cannot be lowered again. If the call is forbidden, the priority stays equal.
-            let _ = rustix::process::nice(BEHIND_OTHERS);
+            let _ = rustix::process::nice(NICENESS);
             let done = panic::catch_unwind(AssertUnwindSafe(work));
             drop(turn);
             // The receiver is gone if the request was cancelled.

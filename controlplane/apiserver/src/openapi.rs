@@ -10,19 +10,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
-use keelson_openapi::{Document, Form, Group, Publisher, Resource, Version};
+use keelson_openapi::{Document, DocumentFormat, Group, Publisher, Resource, Version};
 
-use crate::Refusal;
-use crate::answer::{self, Answer, Payload, word};
-use crate::catalog::{Catalog, Served};
-use crate::request::{Query, media};
+use crate::StatusError;
+use crate::catalog::{Catalog, ServedResource};
+use crate::request::{Query, negotiation};
+use crate::response::{self, ApiResponse, Payload, header_value};
 use crate::server::Server;
 
 /// Media subtypes under `application/`. The protobuf one has an old and a new spelling.
-const FORMS: [(&str, Form); 3] = [
-    ("json", Form::Json),
-    ("com.github.proto-openapi.spec.v{}.v1.0+protobuf", Form::Protobuf),
-    ("com.github.proto-openapi.spec.v{}@v1.0+protobuf", Form::Protobuf),
+const FORMATS: [(&str, DocumentFormat); 3] = [
+    ("json", DocumentFormat::Json),
+    ("com.github.proto-openapi.spec.v{}.v1.0+protobuf", DocumentFormat::Protobuf),
+    ("com.github.proto-openapi.spec.v{}@v1.0+protobuf", DocumentFormat::Protobuf),
 ];
 
 /// The publisher of the served resources. `version` is the body of `/version`.
@@ -42,46 +42,46 @@ pub(crate) fn publisher(catalog: &Catalog, version: &Bytes) -> Publisher {
     Publisher::new(catalog.schema(), version, groups.collect())
 }
 
-/// The OpenAPI description of a resource. `is_returned`: whether a deletion responds with the object.
-pub(crate) fn resource(served: &Served, is_returned: bool) -> Option<Resource> {
+/// The OpenAPI description of a resource. `returns_deleted_object`: whether a deletion responds with the object.
+pub(crate) fn resource(served: &ServedResource, is_returned: bool) -> Option<Resource> {
     Some(Resource {
         name: served.resource.name,
         kind: [served.kind.group, served.kind.version, served.kind.kind],
         id: served.id?,
         namespaced: served.resource.namespaced,
-        verbs: served.resource.word("verbs").unwrap_or_default(),
-        is_returned,
+        verbs: served.resource.attribute("verbs").unwrap_or_default(),
+        returns_deleted_object: is_returned,
     })
 }
 
 /// `path` is the part after `/openapi`.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     server: &Server,
     path: &[&str],
     headers: &HeaderMap,
     query: Query<'_>,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, StatusError> {
     Ok(match path {
         ["v2"] => {
-            let Some(chosen) = chosen(headers, "2") else { return Ok(empty(StatusCode::NOT_ACCEPTABLE)) };
-            let document = whole(server, chosen.form).await?;
-            with_form(headers, &chosen, Some(document))
+            let Some(chosen) = negotiate(headers, "2") else { return Ok(empty(StatusCode::NOT_ACCEPTABLE)) };
+            let document = v2_document(server, chosen.form).await?;
+            document_response(headers, &chosen, Some(document))
         }
         // Upstream lets Go guess the type of the list.
-        ["v3"] => answer::bytes(StatusCode::OK, "text/plain; charset=utf-8", index(server).await?),
+        ["v3"] => response::bytes(StatusCode::OK, "text/plain; charset=utf-8", index(server).await?),
         ["v3", name @ ..] => {
             let name = name.join("/");
-            let Some(chosen) = chosen(headers, "3") else { return Ok(empty(StatusCode::NOT_ACCEPTABLE)) };
+            let Some(chosen) = negotiate(headers, "3") else { return Ok(empty(StatusCode::NOT_ACCEPTABLE)) };
             let document = match server.openapi.v3(&name, chosen.form) {
                 Some(own) => Some(own),
-                None => server.definitions.document(&name, chosen.form).await?,
+                None => server.crds.document(&name, chosen.form).await?,
             };
-            let mut found = with_form(headers, &chosen, document);
+            let mut found = document_response(headers, &chosen, document);
             let hash = query.first("hash").filter(|hash| !hash.is_empty());
             let tag = found.headers().get(header::ETAG).and_then(|tag| tag.to_str().ok());
             if let (Some(hash), Some(tag)) = (hash, tag.map(|tag| tag.trim_matches('"').to_owned())) {
                 if hash != tag {
-                    return Ok(moved(&format!("/openapi/v3/{name}?hash={tag}")));
+                    return Ok(redirect(&format!("/openapi/v3/{name}?hash={tag}")));
                 }
                 let headers = found.headers_mut();
                 headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("public, immutable"));
@@ -91,19 +91,20 @@ pub(crate) async fn answer(
             }
             found
         }
-        _ => answer::no_page(),
+        _ => response::page_not_found(),
     })
 }
 
 /// The v2 document, which covers local resources and those of extension servers.
-async fn whole(server: &Server, form: Form) -> Result<Document, Refusal> {
-    let elsewhere = if server.aggregation.is_used() { server.aggregation.described() } else { Vec::new() };
+async fn v2_document(server: &Server, form: DocumentFormat) -> Result<Document, StatusError> {
+    let elsewhere =
+        if server.aggregation.is_used() { server.aggregation.openapi_specs() } else { Vec::new() };
     if elsewhere.is_empty() {
-        return server.definitions.whole(&server.openapi, form).await;
+        return server.crds.v2_document(&server.openapi, form).await;
     }
-    let own = server.definitions.whole(&server.openapi, Form::Json).await?;
+    let own = server.crds.v2_document(&server.openapi, DocumentFormat::Json).await?;
     let state: String = elsewhere.iter().map(|described| described.tag.as_str()).collect();
-    if let Some(made) = server.openapi.v2_merged_before(form, &own, &state) {
+    if let Some(made) = server.openapi.v2_merged_cached(form, &own, &state) {
         return Ok(made);
     }
     let others = || elsewhere.into_iter().map(|described| described.document).collect();
@@ -113,8 +114,8 @@ async fn whole(server: &Server, form: Form) -> Result<Document, Refusal> {
 }
 
 /// The list of all documents of version 3.
-async fn index(server: &Server) -> Result<Bytes, Refusal> {
-    let (own, defined) = (server.openapi.index(), server.definitions.documents().await?);
+async fn index(server: &Server) -> Result<Bytes, StatusError> {
+    let (own, defined) = (server.openapi.index(), server.crds.documents().await?);
     let elsewhere = if server.aggregation.is_used() { server.aggregation.documents() } else { Vec::new() };
     if defined.is_empty() && elsewhere.is_empty() {
         return Ok(own);
@@ -130,31 +131,35 @@ async fn index(server: &Server) -> Result<Bytes, Refusal> {
     Ok(index.to_string().into())
 }
 
-struct Chosen {
-    form: Form,
+struct NegotiatedFormat {
+    form: DocumentFormat,
     media_type: String,
 }
 
 /// The client's preferred format for a version of OpenAPI; none if it accepts neither.
-fn chosen(headers: &HeaderMap, version: &str) -> Option<Chosen> {
-    let names = FORMS.map(|(name, _)| name.replace("{}", version));
-    let at = media::chosen(word(headers, header::ACCEPT.as_str()), &names)?;
-    Some(Chosen { form: FORMS[at].1, media_type: format!("application/{}", names[at.min(1)]) })
+fn negotiate(headers: &HeaderMap, version: &str) -> Option<NegotiatedFormat> {
+    let names = FORMATS.map(|(name, _)| name.replace("{}", version));
+    let at = negotiation::preferred_subtype(header_value(headers, header::ACCEPT.as_str()), &names)?;
+    Some(NegotiatedFormat { form: FORMATS[at].1, media_type: format!("application/{}", names[at.min(1)]) })
 }
 
 /// A document, or 304 if the client's ETag matches.
-fn with_form(headers: &HeaderMap, chosen: &Chosen, document: Option<Document>) -> Answer {
+fn document_response(
+    headers: &HeaderMap,
+    chosen: &NegotiatedFormat,
+    document: Option<Document>,
+) -> ApiResponse {
     let Some(document) = document else { return empty(StatusCode::NOT_FOUND) };
-    let tag = format!("\"{}\"", document.tag);
-    let known = word(headers, header::IF_NONE_MATCH.as_str());
+    let tag = format!("\"{}\"", document.etag);
+    let known = header_value(headers, header::IF_NONE_MATCH.as_str());
     let is_known = known.split(',').any(|known| ["*", &tag].contains(&known.trim().trim_start_matches("W/")));
 
     let mut found = if is_known {
         empty(StatusCode::NOT_MODIFIED)
     } else {
-        let is_packed = takes_gzip(word(headers, header::ACCEPT_ENCODING.as_str()));
-        let body = if is_packed { document.packed.clone() } else { document.unpacked() };
-        let mut found = answer::bytes(StatusCode::OK, &chosen.media_type, body);
+        let is_packed = accepts_gzip(header_value(headers, header::ACCEPT_ENCODING.as_str()));
+        let body = if is_packed { document.gzipped.clone() } else { document.decompressed() };
+        let mut found = response::bytes(StatusCode::OK, &chosen.media_type, body);
         if is_packed {
             found.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
@@ -167,28 +172,28 @@ fn with_form(headers: &HeaderMap, chosen: &Chosen, document: Option<Document>) -
     found
 }
 
-fn takes_gzip(header: &str) -> bool {
+fn accepts_gzip(header: &str) -> bool {
     header.split(',').any(|coding| {
         let (name, quality) = coding.split_once(";q=").unwrap_or((coding, "1"));
         name.trim() == "gzip" && quality.trim().parse::<f32>().is_ok_and(|quality| quality > 0.0)
     })
 }
 
-fn empty(code: StatusCode) -> Answer {
-    let mut answer = Response::new(Payload::Whole(Bytes::new()));
-    *answer.status_mut() = code;
-    answer.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
-    answer
+fn empty(code: StatusCode) -> ApiResponse {
+    let mut response = Response::new(Payload::Full(Bytes::new()));
+    *response.status_mut() = code;
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+    response
 }
 
 /// Redirects a stale hash to the current one.
-fn moved(address: &str) -> Answer {
+fn redirect(address: &str) -> ApiResponse {
     let page = format!("<a href=\"{address}\">Moved Permanently</a>.\n\n");
-    let mut answer = answer::bytes(StatusCode::MOVED_PERMANENTLY, "text/html; charset=utf-8", page);
+    let mut response = response::bytes(StatusCode::MOVED_PERMANENTLY, "text/html; charset=utf-8", page);
     if let Ok(address) = address.parse() {
-        answer.headers_mut().insert(header::LOCATION, address);
+        response.headers_mut().insert(header::LOCATION, address);
     }
-    answer
+    response
 }
 
 /// The day a year after a time in RFC 3339, as HTTP writes it.
@@ -235,11 +240,11 @@ mod tests {
     }
 
     #[test]
-    fn packed_bytes_are_for_those_who_unpack_them() {
+    fn gzip_is_sent_only_if_accepted() {
         for (header, expected) in
             [("gzip", true), ("br, gzip;q=0.5", true), ("gzip;q=0", false), ("identity", false), ("", false)]
         {
-            assert_eq!(takes_gzip(header), expected, "{header}");
+            assert_eq!(accepts_gzip(header), expected, "{header}");
         }
     }
 }

@@ -10,73 +10,79 @@ use keelson_metrics::text;
 use keelson_schema::Object;
 use keelson_schema::codec::{self, Format};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::access::authenticate;
-use crate::answer::{self, Answer, Payload, Wanted, word};
 use crate::catalog::Catalog;
 use crate::discovery::aggregated;
 use crate::discovery::legacy;
 use crate::openapi;
 use crate::request::Query;
-use crate::request::media::{self, Choice};
+use crate::request::negotiation::{self, ResponseKind};
+use crate::response::{self, ApiResponse, Negotiated, Payload, header_value};
 use crate::server::Server;
 
 /// Handles a non-resource request.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     server: &Server,
     method: &Method,
     path: &str,
     headers: &HeaderMap,
     query: Query<'_>,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, StatusError> {
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
     match parts.as_slice() {
         ["" | "index.html"] => {
-            let offered = server.offered().await?;
+            let offered = server.current_catalog().await?;
             Ok(index(server, &offered))
         }
         ["version"] => {
             only_get(method)?;
-            Ok(answer::bytes(StatusCode::OK, "application/json", server.version.clone()))
+            Ok(response::bytes(StatusCode::OK, "application/json", server.version.clone()))
         }
-        [page @ ("healthz" | "livez" | "readyz")] => Ok(server.health.page(page, query).await),
+        [page @ ("healthz" | "livez" | "readyz")] => Ok(server.health.run_all(page, query).await),
         [page @ ("healthz" | "livez" | "readyz"), check @ ..] => {
-            Ok(server.health.one(page, &check.join("/")).await)
+            Ok(server.health.run_check(page, &check.join("/")).await)
         }
-        ["metrics"] => Ok(answer::bytes(StatusCode::OK, text::CONTENT_TYPE, server.numbers().await)),
+        ["metrics"] => Ok(response::bytes(StatusCode::OK, text::CONTENT_TYPE, server.metrics_text().await)),
         ["api"] => {
-            if let Some(found) = aggregated_answer(&server.catalog, true, headers) {
+            if let Some(found) = aggregated_response(&server.catalog, true, headers) {
                 return Ok(found);
             }
             only_get(method)?;
-            media::routed(word(headers, header::ACCEPT.as_str()), false)?;
-            shared(server, headers, query, "APIVersions", &legacy::versions(&server.catalog, &server.address))
+            negotiation::check_route_accepts(header_value(headers, header::ACCEPT.as_str()), false)?;
+            discovery_response(
+                server,
+                headers,
+                query,
+                "APIVersions",
+                &legacy::versions(&server.catalog, &server.address),
+            )
         }
         ["apis"] => {
-            let offered = server.offered().await?;
-            if let Some(found) = aggregated_answer(&offered, false, headers) {
+            let offered = server.current_catalog().await?;
+            if let Some(found) = aggregated_response(&offered, false, headers) {
                 return Ok(found);
             }
-            let groups = server.aggregation.by_services(offered.groups());
-            shared(server, headers, query, "APIGroupList", &legacy::groups(&groups))
+            let groups = server.aggregation.sorted_by_api_service(offered.groups());
+            discovery_response(server, headers, query, "APIGroupList", &legacy::groups(&groups))
         }
-        ["apis", group] => match server.offered().await?.group(group) {
+        ["apis", group] => match server.current_catalog().await?.group(group) {
             Some(group) if !group.name.is_empty() => {
-                shared(server, headers, query, "APIGroup", &legacy::group(group))
+                discovery_response(server, headers, query, "APIGroup", &legacy::group(group))
             }
-            _ => Ok(answer::no_page()),
+            _ => Ok(response::page_not_found()),
         },
-        ["openapi", rest @ ..] => openapi::answer(server, rest, headers, query).await,
+        ["openapi", rest @ ..] => openapi::handle(server, rest, headers, query).await,
         [".well-known", "openid-configuration"] | ["openid", "v1", "jwks"] => {
             only_get(method)?;
-            authenticate::answer(server, parts[0] == "openid", headers).await
+            authenticate::serve_openid_metadata(server, parts[0] == "openid", headers).await
         }
         ["api", version] => resources(server, &server.catalog, method, headers, query, "", version),
         ["apis", group, version] => {
-            let offered = server.offered().await?;
+            let offered = server.current_catalog().await?;
             resources(server, &offered, method, headers, query, group, version)
         }
-        _ => Ok(answer::no_page()),
+        _ => Ok(response::page_not_found()),
     }
 }
 
@@ -88,35 +94,35 @@ fn resources(
     query: Query<'_>,
     group: &str,
     version: &str,
-) -> Result<Answer, Refusal> {
-    let Some(group) = catalog.group(group) else { return Ok(answer::no_page()) };
+) -> Result<ApiResponse, StatusError> {
+    let Some(group) = catalog.group(group) else { return Ok(response::page_not_found()) };
     let version = match group.versions.iter().find(|known| known.name == version) {
         Some(version) => version,
-        None if server.catalog.group(group.name).is_some() => return Err(Refusal::no_resource()),
-        None => return Ok(answer::no_page()),
+        None if server.catalog.group(group.name).is_some() => return Err(StatusError::no_resource()),
+        None => return Ok(response::page_not_found()),
     };
     only_get(method)?;
-    media::routed(word(headers, header::ACCEPT.as_str()), false)?;
-    shared(server, headers, query, "APIResourceList", &legacy::resources(group, version))
+    negotiation::check_route_accepts(header_value(headers, header::ACCEPT.as_str()), false)?;
+    discovery_response(server, headers, query, "APIResourceList", &legacy::resources(group, version))
 }
 
 /// A document of a kind that all groups share.
-fn shared(
+fn discovery_response(
     server: &Server,
     headers: &HeaderMap,
     query: Query<'_>,
     kind: &str,
     object: &Object,
-) -> Result<Answer, Refusal> {
-    let wanted = Wanted::new(headers, query, Choice::Plain)?;
+) -> Result<ApiResponse, StatusError> {
+    let negotiated = Negotiated::new(headers, query, ResponseKind::Plain)?;
     let schema = server.catalog.schema();
     let id = schema.kind("", "v1", kind).expect("the schema has the kinds of discovery");
-    Ok(answer::object(schema, &wanted, StatusCode::OK, id, object))
+    Ok(response::object(schema, &negotiated, StatusCode::OK, id, object))
 }
 
 /// All groups in one document, if the client asks for that before anything else it would take.
-fn aggregated_answer(catalog: &Catalog, core: bool, headers: &HeaderMap) -> Option<Answer> {
-    let (format, edition) = media::aggregated(word(headers, header::ACCEPT.as_str()))?;
+fn aggregated_response(catalog: &Catalog, core: bool, headers: &HeaderMap) -> Option<ApiResponse> {
+    let (format, edition) = negotiation::aggregated(header_value(headers, header::ACCEPT.as_str()))?;
     let schema = catalog.schema();
     let id = schema.kind("apidiscovery.k8s.io", edition.name(), "APIGroupDiscoveryList")?;
     let object = aggregated::groups(catalog, core, edition);
@@ -125,11 +131,11 @@ fn aggregated_answer(catalog: &Catalog, core: bool, headers: &HeaderMap) -> Opti
         format.media_type(),
         edition.name()
     );
-    let mut found = answer::bytes(StatusCode::OK, &media_type, codec::encode(schema, format, id, &object));
-    let tag = aggregated::tag(schema, object);
-    if word(headers, header::IF_NONE_MATCH.as_str()) == tag {
+    let mut found = response::bytes(StatusCode::OK, &media_type, codec::encode(schema, format, id, &object));
+    let tag = aggregated::etag(schema, object);
+    if header_value(headers, header::IF_NONE_MATCH.as_str()) == tag {
         (*found.status_mut(), *found.body_mut()) =
-            (StatusCode::NOT_MODIFIED, Payload::Whole(bytes::Bytes::new()));
+            (StatusCode::NOT_MODIFIED, Payload::Full(bytes::Bytes::new()));
         found.headers_mut().remove(header::CONTENT_TYPE);
     }
     let known = found.headers_mut();
@@ -140,7 +146,7 @@ fn aggregated_answer(catalog: &Catalog, core: bool, headers: &HeaderMap) -> Opti
 }
 
 /// The list of paths at `/`.
-fn index(server: &Server, catalog: &Catalog) -> Answer {
+fn index(server: &Server, catalog: &Catalog) -> ApiResponse {
     let mut paths = vec!["/api".to_owned(), "/apis".to_owned(), "/apis/".to_owned()];
     for group in catalog.groups() {
         let base = if group.name.is_empty() { "/api".to_owned() } else { format!("/apis/{}", group.name) };
@@ -156,9 +162,9 @@ fn index(server: &Server, catalog: &Catalog) -> Answer {
     paths.extend(others.map(str::to_owned));
     paths.sort();
     let body = serde_json::to_vec_pretty(&serde_json::json!({ "paths": paths })).expect("strings");
-    answer::bytes(StatusCode::OK, Format::Json.media_type(), body)
+    response::bytes(StatusCode::OK, Format::Json.media_type(), body)
 }
 
-fn only_get(method: &Method) -> Result<(), Refusal> {
-    if *method == Method::GET { Ok(()) } else { Err(Refusal::method_not_allowed()) }
+fn only_get(method: &Method) -> Result<(), StatusError> {
+    if *method == Method::GET { Ok(()) } else { Err(StatusError::method_not_allowed()) }
 }

@@ -21,34 +21,34 @@ use keelson_schema::go::quoted;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use crate::Refusal;
-use crate::access::authenticate::{Issuer, Settings, Tokens};
+use crate::StatusError;
+use crate::access::authenticate::{Authenticator, Issuer, Settings};
 use crate::access::authorize::{self, Authorizer, Roles};
 use crate::access::{Access, Identity};
 use crate::addresses::PortRange;
 use crate::admission::{self, Admission};
 use crate::aggregation::{self, Aggregation};
-use crate::answer::{self, Answer, Wanted};
-use crate::asked::Asked;
-use crate::audit::{Audit, Trail};
-use crate::catalog::{Catalog, Served, Version};
-use crate::definitions::Definitions;
+use crate::audit::{Audit, AuditContext};
+use crate::cached_lists::ListCache;
+use crate::canonical_cache::CanonicalCache;
+use crate::catalog::{Catalog, ServedResource, Version};
+use crate::crd::CrdRegistry;
+use crate::deprecation;
+use crate::event_cache::EventCache;
 use crate::health::{Check, Health};
-use crate::lifecycle;
-use crate::lists::Lists;
-use crate::marks::Marks;
 use crate::metadata;
 use crate::metrics::Metrics;
-use crate::offer::Offer;
 use crate::offload::Offload;
 use crate::openapi;
 use crate::outgoing::{self, Credentials, IsSimulated, Network, Outgoing};
-use crate::recent::Recent;
-use crate::request::media::{self, Choice};
+use crate::request::negotiation::{self, ResponseKind};
 use crate::request::{Query, RequestInfo};
-use crate::rest::{self, Form, LongList, Wishes};
+use crate::request_head::RequestHead;
+use crate::response::{self, ApiResponse, Negotiated};
+use crate::rest::{self, EventEncoding, ListKey, SharedWatches};
 use crate::routes;
 use crate::selector::terms::Terms;
+use crate::served_versions::ServedVersions;
 use crate::store::{Leases, Store};
 use crate::streams::{self, Streams};
 
@@ -56,7 +56,7 @@ use crate::streams::{self, Streams};
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Which versions are served.
-    pub offer: Offer,
+    pub served_versions: ServedVersions,
     /// Host and port at which clients reach it.
     pub address: String,
     /// The document of `/version`.
@@ -71,7 +71,7 @@ pub trait Ambient: Send + Sync {
     /// The time, as RFC 3339 in UTC and whole seconds.
     fn now(&self) -> String;
     /// The same to the microsecond.
-    fn now_exactly(&self) -> String {
+    fn now_micros(&self) -> String {
         self.now().replace('Z', ".000000Z")
     }
     /// A monotonic clock, for measuring durations.
@@ -86,18 +86,18 @@ pub struct Server {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) ambient: Arc<dyn Ambient>,
     pub(crate) catalog: Catalog,
-    pub(crate) definitions: Definitions,
+    pub(crate) crds: CrdRegistry,
     /// The groups that extension servers serve.
     pub(crate) aggregation: Aggregation,
     /// The index terms for selectors.
     pub(crate) terms: Arc<Terms>,
     /// Stored values that can be served without decoding.
-    pub(crate) marks: Arc<Marks>,
+    pub(crate) canonical: Arc<CanonicalCache>,
     /// Store leases for objects with a TTL.
     pub(crate) leases: Leases,
-    pub(crate) recent: Arc<Recent<Form>>,
-    pub(crate) wishes: Arc<Wishes>,
-    pub(crate) lists: Arc<Lists<LongList>>,
+    pub(crate) event_cache: Arc<EventCache<EventEncoding>>,
+    pub(crate) shared_watches: Arc<SharedWatches>,
+    pub(crate) list_cache: Arc<ListCache<ListKey>>,
     pub(crate) address: String,
     pub(crate) version: Bytes,
     pub(crate) openapi: Arc<Publisher>,
@@ -118,39 +118,39 @@ pub struct Server {
     pub(crate) node_ports: PortRange,
     /// Client credentials for admission webhooks.
     pub(crate) credentials: Arc<Credentials>,
-    leaving: watch::Sender<bool>,
+    shutting_down: watch::Sender<bool>,
 }
 
 impl Server {
     /// A server of the kinds of a schema.
     pub fn new(schema: Schema, store: Arc<dyn Store>, ambient: Arc<dyn Ambient>, options: Options) -> Server {
-        let Options { offer, address, version } = options;
-        let leaving = watch::Sender::new(false);
-        let health = Health::new(&store, &ambient, leaving.subscribe());
-        let catalog = Catalog::new(schema, &offer);
+        let Options { served_versions, address, version } = options;
+        let shutting_down = watch::Sender::new(false);
+        let health = Health::new(&store, &ambient, shutting_down.subscribe());
+        let catalog = Catalog::new(schema, &served_versions);
         let openapi = Arc::new(openapi::publisher(&catalog, &version));
         let metrics = Metrics::default();
         let access = Access {
             roles: Roles::new(schema, Arc::clone(&store)),
-            authorizers: RwLock::new(Authorizer::usual().into()),
-            tokens: Tokens::new(Settings::default()),
+            authorizers: RwLock::new(Authorizer::defaults().into()),
+            authenticator: Authenticator::new(Settings::default()),
         };
-        let definitions = Definitions::new(schema, Arc::clone(&store));
+        let definitions = CrdRegistry::new(schema, Arc::clone(&store));
         let terms = Arc::new(Terms::new(&catalog));
-        let (marks, recent, lists, leases) =
+        let (canonical, recent, lists, leases) =
             (Arc::default(), Arc::default(), Arc::default(), Leases::default());
         Server {
             store,
             ambient,
             catalog,
-            definitions,
+            crds: definitions,
             aggregation: Aggregation::default(),
             terms,
-            marks,
+            canonical,
             leases,
-            recent,
-            wishes: Arc::default(),
-            lists,
+            event_cache: recent,
+            shared_watches: Arc::default(),
+            list_cache: lists,
             address,
             version,
             openapi,
@@ -165,14 +165,14 @@ impl Server {
             admission: Admission::new(&admission::Settings::default()),
             node_ports: PortRange::default(),
             credentials: Arc::default(),
-            leaving,
+            shutting_down,
         }
     }
 
     /// Configures authentication.
     #[must_use]
     pub fn with_authentication(mut self, settings: Settings) -> Server {
-        self.access.tokens = Tokens::new(settings);
+        self.access.authenticator = Authenticator::new(settings);
         self
     }
 
@@ -193,23 +193,23 @@ impl Server {
     /// Sets the authorizers, which are consulted in this order.
     #[must_use]
     pub fn with_authorization(self, authorizers: Vec<Authorizer>) -> Server {
-        self.judge_by(authorizers);
+        self.set_authorizers(authorizers);
         self
     }
 
     /// Replaces the authorizers at run time.
-    pub fn judge_by(&self, authorizers: Vec<Authorizer>) {
+    pub fn set_authorizers(&self, authorizers: Vec<Authorizer>) {
         *self.access.authorizers.write() = authorizers.into();
     }
 
     /// Replaces the accepted JWT issuers at run time.
-    pub fn accept_issuers(&self, issuers: Vec<Arc<Issuer>>) {
-        self.access.tokens.accept(issuers);
+    pub fn set_issuers(&self, issuers: Vec<Arc<Issuer>>) {
+        self.access.authenticator.set_issuers(issuers);
     }
 
     /// The anonymous access setting of the authentication configuration file, if it has one.
     pub fn anonymous_by_file(&self) -> Option<(bool, Vec<String>)> {
-        self.access.tokens.settings.anonymous_by_file.clone()
+        self.access.authenticator.settings.anonymous_by_file.clone()
     }
 
     /// Sets the network for calls to webhooks and token issuers.
@@ -265,20 +265,20 @@ impl Server {
     }
 
     /// Begins a graceful shutdown: readiness fails, watches end, connections close after their last request.
-    pub fn leave(&self) {
-        self.leaving.send_replace(true);
+    pub fn begin_shutdown(&self) {
+        self.shutting_down.send_replace(true);
     }
 
-    pub(crate) fn is_leaving(&self) -> bool {
-        *self.leaving.borrow()
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        *self.shutting_down.borrow()
     }
 
     /// Completes when shutdown begins.
-    pub(crate) fn left(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut leaving = self.leaving.subscribe();
+    pub(crate) fn shutdown_signal(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut shutting_down = self.shutting_down.subscribe();
         async move {
             // An error means that the server was dropped.
-            leaving.wait_for(|leaving| *leaving).await.ok();
+            shutting_down.wait_for(|shutting_down| *shutting_down).await.ok();
         }
     }
 
@@ -286,99 +286,112 @@ impl Server {
     ///
     /// Boxed, or the compiler would generate the whole future again in each calling crate.
     #[inline(never)]
-    pub fn answer<'a>(&'a self, request: &'a Request<Bytes>) -> BoxFuture<'a, Answer> {
-        Box::pin(self.answer_seen(request))
+    pub fn handle<'a>(&'a self, request: &'a Request<Bytes>) -> BoxFuture<'a, ApiResponse> {
+        Box::pin(self.handle_audited(request))
     }
 
-    async fn answer_seen(&self, request: &Request<Bytes>) -> Answer {
-        let Some(audit) = &self.audit else { return self.answer_unseen(request).await };
-        let trail = Trail::begin(audit, request, &metadata::new_uid(&*self.ambient));
+    async fn handle_audited(&self, request: &Request<Bytes>) -> ApiResponse {
+        let Some(audit) = &self.audit else { return self.run_handler_chain(request).await };
+        let audit_context = AuditContext::begin(audit, request, &metadata::new_uid(&*self.ambient));
         let mut request = request.clone();
-        request.extensions_mut().insert(trail.clone());
-        let answer = trail.answered(self.answer_unseen(&request).await);
-        trail.delivered().await;
-        answer
+        request.extensions_mut().insert(audit_context.clone());
+        let response = audit_context.log_response(self.run_handler_chain(&request).await);
+        audit_context.delivered().await;
+        response
     }
 
-    async fn answer_unseen(&self, request: &Request<Bytes>) -> Answer {
-        let asked = match Asked::new(request) {
-            Ok(asked) => asked,
-            Err(why) => return answer::text(StatusCode::INTERNAL_SERVER_ERROR, why),
+    async fn run_handler_chain(&self, request: &Request<Bytes>) -> ApiResponse {
+        let head = match RequestHead::new(request) {
+            Ok(head) => head,
+            Err(why) => return response::text(StatusCode::INTERNAL_SERVER_ERROR, why),
         };
-        if let Err(refusal) = asked.timeout() {
-            return self.refused(&refusal, request.headers(), asked.query());
+        if let Err(error) = head.timeout() {
+            return self.error_response(&error, request.headers(), head.query());
         }
-        let who = match self.known(&asked, request.headers(), request.extensions()).await {
-            Ok(who) => who,
-            Err(answer) => return answer,
+        let user = match self.require_authenticated(&head, request.headers(), request.extensions()).await {
+            Ok(user) => user,
+            Err(response) => return response,
         };
-        if let Err(answer) = self.permitted(&who, &asked, request.headers(), request.extensions()).await {
-            return answer;
+        if let Err(response) =
+            self.require_authorized(&user, &head, request.headers(), request.extensions()).await
+        {
+            return response;
         }
-        if request.extensions().get() == Some(&who) {
-            return self.act(&asked, request).await;
+        if request.extensions().get() == Some(&user) {
+            return self.dispatch(&head, request).await;
         }
         let mut request = request.clone();
-        request.extensions_mut().insert(who);
-        self.act(&asked, &request).await
+        request.extensions_mut().insert(user);
+        self.dispatch(&head, &request).await
     }
 
     /// The effective user of a request, or the error response.
-    pub(crate) async fn known(
+    pub(crate) async fn require_authenticated(
         &self,
-        asked: &Asked,
+        head: &RequestHead,
         headers: &HeaderMap,
         extensions: &Extensions,
-    ) -> Result<Identity, Answer> {
-        let who = self.recognised(asked, headers, extensions).await;
-        let who = who.map_err(|refusal| self.turned_away(&refusal, asked, headers))?;
-        match extensions.get::<Trail>() {
-            Some(trail) if !trail.delivered().await => {
-                let why =
-                    format!("Internal Server Error: {}: failed to store audit event\n", quoted(&trail.uri()));
-                Err(answer::text(StatusCode::INTERNAL_SERVER_ERROR, why))
+    ) -> Result<Identity, ApiResponse> {
+        let user = self.authenticate_and_impersonate(head, headers, extensions).await;
+        let user = user.map_err(|error| self.access_error_response(&error, head, headers))?;
+        match extensions.get::<AuditContext>() {
+            Some(audit_context) if !audit_context.delivered().await => {
+                let why = format!(
+                    "Internal Server Error: {}: failed to store audit event\n",
+                    quoted(&audit_context.uri())
+                );
+                Err(response::text(StatusCode::INTERNAL_SERVER_ERROR, why))
             }
-            _ => Ok(who),
+            _ => Ok(user),
         }
     }
 
     /// The error response if the request is not authorized.
-    pub(crate) async fn permitted(
+    pub(crate) async fn require_authorized(
         &self,
-        who: &Identity,
-        asked: &Asked,
+        user: &Identity,
+        head: &RequestHead,
         headers: &HeaderMap,
         extensions: &Extensions,
-    ) -> Result<(), Answer> {
-        let judged = authorize::check(self, who, asked, extensions.get()).await;
-        judged.map_err(|refusal| self.turned_away(&refusal, asked, headers))
+    ) -> Result<(), ApiResponse> {
+        let decision = authorize::check(self, user, head, extensions.get()).await;
+        decision.map_err(|error| self.access_error_response(&error, head, headers))
     }
 
-    fn turned_away(&self, refusal: &Refusal, asked: &Asked, headers: &HeaderMap) -> Answer {
-        let mut answer = self.refused(refusal, headers, asked.query());
-        if refusal.code != 401 {
-            answer::forbid_sniffing(&mut answer);
+    fn access_error_response(
+        &self,
+        error: &StatusError,
+        head: &RequestHead,
+        headers: &HeaderMap,
+    ) -> ApiResponse {
+        let mut response = self.error_response(error, headers, head.query());
+        if error.code != 401 {
+            response::forbid_sniffing(&mut response);
         }
-        answer
+        response
     }
 
     /// Routes an authorized request; the [`Identity`] is in its extensions.
-    pub(crate) async fn act(&self, asked: &Asked, request: &Request<Bytes>) -> Answer {
-        if let Some(remote) = self.aggregation.find(asked) {
-            return aggregation::pass(self, &remote, asked, request).await;
+    pub(crate) async fn dispatch(&self, head: &RequestHead, request: &Request<Bytes>) -> ApiResponse {
+        if let Some(remote) = self.aggregation.find(head) {
+            return aggregation::forward(self, &remote, head, request).await;
         }
-        let answer = self.acted(asked, request).await;
-        answer.unwrap_or_else(|refusal| self.refused(&refusal, request.headers(), asked.query()))
+        let response = self.dispatch_local(head, request).await;
+        response.unwrap_or_else(|error| self.error_response(&error, request.headers(), head.query()))
     }
 
-    async fn acted(&self, asked: &Asked, request: &Request<Bytes>) -> Result<Answer, Refusal> {
-        let Asked { path, info, .. } = asked;
+    async fn dispatch_local(
+        &self,
+        head: &RequestHead,
+        request: &Request<Bytes>,
+    ) -> Result<ApiResponse, StatusError> {
+        let RequestHead { path, info, .. } = head;
         if !info.is_resource {
-            return routes::answer(self, request.method(), path, request.headers(), asked.query()).await;
+            return routes::handle(self, request.method(), path, request.headers(), head.query()).await;
         }
         let defined = match self.catalog.version(&info.group, &info.version) {
             Some(_) => None,
-            None => self.definitions.find(info).await?,
+            None => self.crds.find(info).await?,
         };
         let group = self.catalog.group(&info.group);
         let versions = match &defined {
@@ -386,98 +399,115 @@ impl Server {
             None => group.map(|group| group.versions.as_slice()).unwrap_or_default(),
         };
         let Some(version) = versions.iter().find(|version| version.name == info.version) else {
-            return if group.is_some() { Err(Refusal::no_resource()) } else { Ok(answer::no_page()) };
+            return if group.is_some() {
+                Err(StatusError::no_resource())
+            } else {
+                Ok(response::page_not_found())
+            };
         };
-        let served = version.find(&asked.resource()).filter(|served| leads_to(info, served));
+        let served = version.find(&head.resource()).filter(|served| path_exists(info, served));
         let served = served.ok_or_else(|| match version.resources.first() {
             // For a custom resource, upstream reports the object as missing, not the subresource.
-            Some(whole) if whole.custom.is_some() => Refusal::not_found(whole.qualified(), &info.name),
-            _ => Refusal::no_resource(),
+            Some(whole) if whole.custom.is_some() => StatusError::not_found(whole.qualified(), &info.name),
+            _ => StatusError::no_resource(),
         })?;
         let warning = match &served.custom {
             Some(custom) => {
                 // A CRD from before schemas had to be structural may have an unreadable one.
                 if custom.structure().is_none() {
-                    return Err(Refusal::internal("error resolving resource"));
+                    return Err(StatusError::internal("error resolving resource"));
                 }
                 rest::check_custom_route(served, info, request)?;
                 custom.warning.clone()
             }
             None => {
-                is_routed(served, info, request)?;
-                lifecycle::warning(self.catalog.schema(), served)
+                check_route(served, info, request)?;
+                deprecation::warning(self.catalog.schema(), served)
             }
         };
-        let goes = warning.is_some() && served.custom.is_none();
-        if let Some(trail) = request.extensions().get::<Trail>().filter(|_| goes) {
-            trail.remark("k8s.io/deprecated", "true");
-            if let Some(release) = served.resource.word("removed") {
-                trail.remark("k8s.io/removed-release", release);
+        let is_deprecated = warning.is_some() && served.custom.is_none();
+        if let Some(audit_context) = request.extensions().get::<AuditContext>().filter(|_| is_deprecated) {
+            audit_context.annotate("k8s.io/deprecated", "true");
+            if let Some(release) = served.resource.attribute("removed") {
+                audit_context.annotate("k8s.io/removed-release", release);
             }
         }
-        let answer = self.of_resource(versions, served, info, asked.query(), request).await;
-        let answer =
-            answer.unwrap_or_else(|refusal| self.refused(&refusal, request.headers(), asked.query()));
-        Ok(answer::with_first_warning(answer, warning.as_deref()))
+        let response = self.handle_resource(versions, served, info, head.query(), request).await;
+        let response =
+            response.unwrap_or_else(|error| self.error_response(&error, request.headers(), head.query()));
+        Ok(response::with_first_warning(response, warning.as_deref()))
     }
 
     /// The catalog with the groups of CRDs and extension servers.
-    pub(crate) async fn offered(&self) -> Result<Cow<'_, Catalog>, Refusal> {
-        let defined = self.definitions.groups().await?;
+    pub(crate) async fn current_catalog(&self) -> Result<Cow<'_, Catalog>, StatusError> {
+        let defined = self.crds.groups().await?;
         // The catalog is large: it is copied only if there are CRDs or extension servers.
         let here = match defined.is_empty() {
             true => Cow::Borrowed(&self.catalog),
-            false => Cow::Owned(self.catalog.with(defined)),
+            false => Cow::Owned(self.catalog.with_crd_groups(defined)),
         };
-        Ok(if self.aggregation.is_used() { Cow::Owned(self.aggregation.joined(&here)) } else { here })
+        Ok(if self.aggregation.is_used() { Cow::Owned(self.aggregation.merged_catalog(&here)) } else { here })
     }
 
     /// An error in the negotiated format.
-    pub(crate) fn refused(&self, refusal: &Refusal, headers: &HeaderMap, query: Query<'_>) -> Answer {
-        let wanted = Wanted::new(headers, query, Choice::Plain).unwrap_or_else(|_| Wanted::fallback());
-        answer::refusal(self.catalog.schema(), &wanted, refusal)
+    pub(crate) fn error_response(
+        &self,
+        error: &StatusError,
+        headers: &HeaderMap,
+        query: Query<'_>,
+    ) -> ApiResponse {
+        let negotiated =
+            Negotiated::new(headers, query, ResponseKind::Plain).unwrap_or_else(|_| Negotiated::fallback());
+        response::error(self.catalog.schema(), &negotiated, error)
     }
 
-    async fn of_resource(
+    async fn handle_resource(
         &self,
         versions: &[Version],
-        served: &Served,
+        served: &ServedResource,
         info: &RequestInfo,
         query: Query<'_>,
         request: &Request<Bytes>,
-    ) -> Result<Answer, Refusal> {
-        if is_unwatched(served, info) {
-            return Err(Refusal::method_not_supported(served.qualified(), "watch"));
+    ) -> Result<ApiResponse, StatusError> {
+        if is_unsupported_watch(served, info) {
+            return Err(StatusError::method_not_supported(served.qualified(), "watch"));
         }
         if streams::is_stream(&info.subresource) {
-            return streams::answer(self, served, info, query, request).await;
+            return streams::handle(self, served, info, query, request).await;
         }
-        rest::answer(self, versions, served, info, query, request).await
+        rest::handle(self, versions, served, info, query, request).await
     }
 }
 
 /// The checks of upstream's router, before any handler: the method and media types.
-fn is_routed(served: &Served, info: &RequestInfo, request: &Request<Bytes>) -> Result<(), Refusal> {
+fn check_route(
+    served: &ServedResource,
+    info: &RequestInfo,
+    request: &Request<Bytes>,
+) -> Result<(), StatusError> {
     if streams::is_stream(&info.subresource) {
-        let is_taken = info.parts.len() >= 3 && streams::takes(&info.subresource, request.method());
-        return if is_taken { Ok(()) } else { Err(Refusal::method_not_allowed()) };
+        let is_taken = info.parts.len() >= 3 && streams::allows_method(&info.subresource, request.method());
+        return if is_taken { Ok(()) } else { Err(StatusError::method_not_allowed()) };
     }
-    if !takes(served, info, request.method()) && !is_unwatched(served, info) {
-        return Err(Refusal::method_not_allowed());
+    if !allows_method(served, info, request.method()) && !is_unsupported_watch(served, info) {
+        return Err(StatusError::method_not_allowed());
     }
     let events = matches!(info.verb.as_str(), "list" | "watch");
-    media::routed(answer::word(request.headers(), header::ACCEPT.as_str()), events)?;
-    if info.verb == "patch" { rest::is_patch(request.headers()) } else { Ok(()) }
+    negotiation::check_route_accepts(
+        response::header_value(request.headers(), header::ACCEPT.as_str()),
+        events,
+    )?;
+    if info.verb == "patch" { rest::check_patch_type(request.headers()) } else { Ok(()) }
 }
 
 /// Whether this is a watch of a resource that can only be listed.
-fn is_unwatched(served: &Served, info: &RequestInfo) -> bool {
+fn is_unsupported_watch(served: &ServedResource, info: &RequestInfo) -> bool {
     let has = |verb| served.verbs().any(|known| known == verb);
     info.verb == "watch" && has("list") && !has("watch")
 }
 
 /// The request was authorized in the namespace of its path, so a cluster-scoped object must not be reachable through a namespace.
-fn leads_to(info: &RequestInfo, served: &Served) -> bool {
+fn path_exists(info: &RequestInfo, served: &ServedResource) -> bool {
     let is_collection = info.parts.len() == 1;
     let in_scope =
         if served.resource.namespaced { info.namespaced || is_collection } else { !info.namespaced };
@@ -492,7 +522,7 @@ fn leads_to(info: &RequestInfo, served: &Served) -> bool {
 
 /// Whether a path takes a method: one object can be read, replaced, patched and deleted; of a collection in all
 /// namespaces there is only the list.
-fn takes(served: &Served, info: &RequestInfo, method: &Method) -> bool {
+fn allows_method(served: &ServedResource, info: &RequestInfo, method: &Method) -> bool {
     let named = info.parts.len() > 1;
     let fits = match info.verb.as_str() {
         "list" | "watch" => !named || info.verb == "watch",

@@ -25,7 +25,7 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use keelson_apiserver::access::Identity;
 use keelson_apiserver::edge::{Edge, Limits};
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
@@ -239,7 +239,8 @@ async fn polite(address: SocketAddr) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[allow(clippy::disallowed_methods, reason = "the world of this test")]
 async fn a_polite_client_is_answered_whatever_others_do() {
-    let options = Options { offer: Offer::default(), address: String::new(), version: "{}".into() };
+    let options =
+        Options { served_versions: ServedVersions::default(), address: String::new(), version: "{}".into() };
     let server = Arc::new(Server::new(
         Schema::current(),
         Arc::new(Memory::default()),
@@ -247,7 +248,7 @@ async fn a_polite_client_is_answered_whatever_others_do() {
         options,
     ));
     let edge = Edge::new(server, Limits::default());
-    tokio::spawn(Arc::clone(&edge).follow());
+    tokio::spawn(Arc::clone(&edge).sync_flow_control());
     let (master, _) = port(&edge, common::admin()).await;
     let create = |path: &'static str, object: serde_json::Value| async move {
         ask(master, "POST", path, "application/json", object.to_string().into()).await

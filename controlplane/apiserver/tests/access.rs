@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use http::Request;
-use keelson_apiserver::access::authenticate::{Settings, table};
-use keelson_apiserver::access::authorize::{Attributes, Missing, Roles, Rule, excess};
+use keelson_apiserver::access::authenticate::{Settings, parse_token_file};
+use keelson_apiserver::access::authorize::{Attributes, MissingRole, Roles, Rule, escalation_error};
 use keelson_apiserver::access::{Identity, boot};
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::Store;
@@ -78,7 +78,7 @@ async fn roles_allow_what_upstream_allows() {
                 path: text("p"),
                 ..Attributes::default()
             };
-            let found = roles.judge(&who(question), &attributes).await.unwrap();
+            let found = roles.authorize(&who(question), &attributes).await.unwrap();
             let found = format!("{}{}", if found.allowed { "+" } else { "" }, found.reason);
             asked += 1;
             allowed += usize::from(found.starts_with('+'));
@@ -90,9 +90,11 @@ async fn roles_allow_what_upstream_allows() {
             let rules: Vec<Rule> =
                 grant["rules"].as_array().unwrap().iter().map(|rule| Rule::of(&object(rule))).collect();
             let namespace = grant["ns"].as_str().unwrap_or_default();
-            let text = |missing: &Missing| missing.found_by_itself();
-            let found =
-                excess(&roles, &who(grant), namespace, &rules, text).await.unwrap().unwrap_or_default();
+            let text = |missing: &MissingRole| missing.not_found_message();
+            let found = escalation_error(&roles, &who(grant), namespace, &rules, text)
+                .await
+                .unwrap()
+                .unwrap_or_default();
             asked += 1;
             if grant["="] != found {
                 wrong.push(format!("{grant}: {found}"));
@@ -133,7 +135,7 @@ async fn send(
     if let Some(who) = who {
         request.extensions_mut().insert(who);
     }
-    let answer = server.answer(&request).await;
+    let answer = server.handle(&request).await;
     let status = answer.status().as_u16();
     let body = answer.into_body().collected().await;
     (status, serde_json::from_slice(&body).unwrap_or_default())
@@ -212,7 +214,7 @@ const REQUESTS: &str = "/apis/certificates.k8s.io/v1/namespaces/default/podcerti
 
 /// The right to write the status is not enough: whoever has it alone could let others be whom they like.
 #[tokio::test]
-async fn who_answers_a_pods_request_must_have_the_right_to_sign() {
+async fn issuing_a_pod_certificate_needs_the_sign_permission() {
     let store = Arc::new(Memory::default());
     let server = cluster(&store).await;
     let stub = CertificateParams::default().serialize_request(&KeyPair::generate().unwrap()).unwrap();
@@ -267,7 +269,7 @@ async fn robot(server: &Server) {
 
 /// The errors are those of a kube-apiserver 1.37 for the same tokens.
 #[tokio::test]
-async fn a_token_is_worth_what_it_is_bound_to() {
+async fn a_token_is_valid_only_with_its_bound_object() {
     let store = Arc::new(Memory::default());
     let (server, other) = (cluster(&store).await, common::server(store.clone(), "{}"));
     robot(&server).await;
@@ -312,7 +314,7 @@ async fn a_token_is_worth_what_it_is_bound_to() {
 #[tokio::test]
 async fn files_and_secrets_name_users_by_their_tokens() {
     let store = Arc::new(Memory::default());
-    let tokens = table("abc,jane,7,dev\n").unwrap();
+    let tokens = parse_token_file("abc,jane,7,dev\n").unwrap();
     let settings = Settings { tokens, bootstrap: true, anonymous: true, ..Settings::default() };
     let server = cluster(&store).await.with_authentication(settings);
     assert_eq!(review(&server, "abc", &[]).await["user"]["groups"], json!(["dev", "system:authenticated"]));

@@ -17,11 +17,11 @@ use futures::future::{Either, join_all, select};
 use http::Request;
 use keelson_apiserver::addresses::PortRange;
 use keelson_apiserver::addresses::repair::Repair;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Ambient, Server, Sleep};
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{
-    At, Committed, Found, Kept, Keys, Lease, Pages, Range, Store, StoreError, Then, Watch, Write,
+    At, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoredObject, Watch, Write, WriteOp,
 };
 use keelson_schema::special::time::{self, Precision};
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ async fn send(server: &Server, method: &str, path: &str, body: Value) -> (u16, V
     let media_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
     let request = Request::builder().method(method).uri(path).header("Content-Type", media_type);
     let request = request.extension(common::admin()).body(body).unwrap();
-    let answer = server.answer(&request).await;
+    let answer = server.handle(&request).await;
     let status = answer.status().as_u16();
     (status, serde_json::from_slice(&answer.into_body().collected().await).unwrap())
 }
@@ -148,7 +148,7 @@ async fn fifty_clients_on_three_servers_get_every_address_once() {
 }
 
 #[tokio::test]
-async fn a_service_gives_back_what_its_new_type_does_not_need() {
+async fn a_type_change_releases_unneeded_allocations() {
     let store = Memory::default();
     let server = cluster(&store, json!(["10.96.0.0/16", "fd00::/112"])).await;
     let one = format!("{SERVICES}/web");
@@ -179,7 +179,7 @@ async fn a_service_gives_back_what_its_new_type_does_not_need() {
 
 /// The words are upstream's (`ipallocator/interfaces.go`, `portallocator/allocator.go`).
 #[tokio::test]
-async fn what_is_another_s_or_outside_is_refused() {
+async fn allocated_or_out_of_range_requests_are_rejected() {
     let store = Memory::default();
     let server = cluster(&store, json!(["10.96.0.0/16"])).await;
     make(&server, "web", json!({ "clusterIP": "10.96.0.9", "type": "NodePort", "ports": [{ "port": 80, "nodePort": 30_001 }] })).await;
@@ -217,7 +217,7 @@ async fn what_is_another_s_or_outside_is_refused() {
 }
 
 #[tokio::test]
-async fn what_others_left_wrong_is_put_right() {
+async fn repair_fixes_inconsistent_allocations() {
     let store = Memory::default();
     let server = cluster(&store, json!(["10.96.0.0/16"])).await;
     make(&server, "web", json!({ "clusterIP": "10.96.0.9", "type": "NodePort", "ports": [{ "port": 80, "nodePort": 30_001 }] })).await;
@@ -242,8 +242,8 @@ async fn what_others_left_wrong_is_put_right() {
         ]
     );
     assert_eq!(check_exact(&server).await, 1);
-    let all = store.list(Range::of(Keys::Under("/registry/ranges/".to_owned()))).await.unwrap();
-    assert_eq!(all.found.kept.len(), 1);
+    let all = store.list(Range::of(Keys::Prefix("/registry/ranges/".to_owned()))).await.unwrap();
+    assert_eq!(all.found.items.len(), 1);
 }
 
 /// `tests/fixtures/kubernetes/node_ports.json`: what a real kube-apiserver takes as a range, and what one with ten ports answers.
@@ -306,7 +306,7 @@ struct Troubled {
 
 #[async_trait]
 impl Store for Troubled {
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
         self.inner.read(key, at).await
     }
 
@@ -315,7 +315,7 @@ impl Store for Troubled {
     }
 
     async fn commit(&self, writes: Vec<Write>) -> Result<Committed, StoreError> {
-        let is_service = writes[0].key.contains("/services/specs/") && writes[0].then != Then::Keep;
+        let is_service = writes[0].key.contains("/services/specs/") && writes[0].op != WriteOp::Compare;
         match self.trouble {
             Trouble::Crash if is_service => future::pending().await,
             Trouble::Deletion(key) if is_service => {
@@ -377,7 +377,7 @@ async fn with_leaked_addresses() -> Memory {
 async fn addresses_of_a_crashed_request_come_free_after_the_grace_period() {
     let store = with_leaked_addresses().await;
     let later = Arc::new(Later::default());
-    let server = common::within(later.clone(), Offer::default(), Arc::new(store), "{}");
+    let server = common::within(later.clone(), ServedVersions::default(), Arc::new(store), "{}");
     let leaked = ["10.96.0.9", "fd00::9"];
     for seconds in [0, 60] {
         later.0.store(seconds, Ordering::Relaxed);
@@ -414,7 +414,7 @@ async fn the_service_for_which_an_address_is_reserved_gets_it_at_once() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_refused_leaves_no_address() {
+async fn a_rejected_service_leaks_no_address() {
     let store = Memory::default();
     let server = cluster(&store, json!(["10.96.0.0/16", "fd00::/112"])).await;
     make(&server, "web", json!({})).await;

@@ -9,7 +9,7 @@ use http::Request;
 use keelson_apiserver::access::Identity;
 use keelson_apiserver::admission::Settings;
 use keelson_apiserver::catalog::Catalog;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
@@ -29,7 +29,7 @@ async fn send_as(
     body: String,
 ) -> (u16, String) {
     let request = Request::builder().method(method).uri(path).header("Content-Type", kind);
-    let answer = server.answer(&request.extension(who.clone()).body(body.into()).unwrap()).await;
+    let answer = server.handle(&request.extension(who.clone()).body(body.into()).unwrap()).await;
     let status = answer.status().as_u16();
     (status, String::from_utf8_lossy(&answer.into_body().collected().await).into_owned())
 }
@@ -50,7 +50,7 @@ async fn server(store: &Memory) -> Server {
 
 /// CVE-2015-5305 and the audit of 2021: a namespace or name with a path in it reached other keys of the store.
 #[tokio::test]
-async fn no_name_leads_out_of_its_place() {
+async fn no_name_escapes_its_storage_prefix() {
     let store = Memory::default();
     let server = server(&store).await;
     let before = store.get("/registry/").await.unwrap().revision;
@@ -103,8 +103,8 @@ async fn no_name_leads_out_of_its_place() {
 
 /// CVE-2022-3162: who might list one resource read another one, whose keys began alike.
 #[test]
-fn no_resource_is_kept_where_another_one_is_looked_for() {
-    let catalog = Catalog::new(Schema::current(), &"api/all=true".parse::<Offer>().unwrap());
+fn storage_prefixes_do_not_overlap() {
+    let catalog = Catalog::new(Schema::current(), &"api/all=true".parse::<ServedVersions>().unwrap());
     let versions = catalog.groups().iter().flat_map(|group| &group.versions);
     let served = versions.flat_map(|version| &version.resources);
     let folders: BTreeSet<String> =

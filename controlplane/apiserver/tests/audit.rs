@@ -101,7 +101,7 @@ async fn requests_are_written_down_as_upstream() {
     for name in ["default", "kube-system", "kube-public"] {
         let body = Bytes::from(json!({"metadata": {"name": name}}).to_string());
         let request = Request::post("/api/v1/namespaces").header("Content-Type", "application/json");
-        let made = server.answer(&request.extension(common::admin()).body(body).unwrap()).await;
+        let made = server.handle(&request.extension(common::admin()).body(body).unwrap()).await;
         assert!(made.status().is_success());
     }
     boot::run(&server).await.unwrap();
@@ -131,7 +131,7 @@ async fn requests_are_written_down_as_upstream() {
 }
 
 #[tokio::test]
-async fn who_leaves_early_is_written_down_too() {
+async fn a_request_is_audited_when_its_client_disconnects() {
     let lines = Lines::default();
     let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [{"level": "Metadata"}]});
     let policy = Policy::parse(policy.to_string().as_bytes()).unwrap();
@@ -151,7 +151,7 @@ async fn who_leaves_early_is_written_down_too() {
 
 /// The words are those of upstream's `audit/policy` and `apis/audit/validation`.
 #[test]
-fn policies_are_refused_in_upstreams_words() {
+fn invalid_policies_get_upstreams_messages() {
     let read = |rules: Value| {
         let text = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules}).to_string();
         Policy::parse(text.as_bytes()).map(drop).map_err(|error| error.to_string())

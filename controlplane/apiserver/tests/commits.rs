@@ -11,7 +11,7 @@ use keelson_apiserver::Fence;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{
-    At, Committed, Found, Kept, Keys, Lease, Pages, Range, Store, StoreError, Then, Watch, Write,
+    At, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoredObject, Watch, Write, WriteOp,
 };
 use serde_json::{Value, json};
 
@@ -22,12 +22,12 @@ const QUOTAS: &str = "/api/v1/namespaces/a/resourcequotas";
 struct Meddled {
     inner: Memory,
     key: &'static str,
-    then: Then,
+    then: WriteOp,
 }
 
 #[async_trait]
 impl Store for Meddled {
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
         self.inner.read(key, at).await
     }
 
@@ -37,11 +37,12 @@ impl Store for Meddled {
 
     async fn commit(&self, writes: Vec<Write>) -> Result<Committed, StoreError> {
         if writes[0].key.contains("/configmaps/")
-            && writes[0].then != Then::Keep
+            && writes[0].op != WriteOp::Compare
             && let Some(held) = self.inner.get(self.key).await?.found
             && held.value != Bytes::from_static(b"meddled")
         {
-            let write = Write { key: self.key.to_owned(), after: held.revision, then: self.then.clone() };
+            let write =
+                Write { key: self.key.to_owned(), mod_revision: held.revision, op: self.then.clone() };
             self.inner.commit(vec![write]).await?;
         }
         self.inner.commit(writes).await
@@ -67,7 +68,7 @@ async fn send(server: &Server, method: &str, path: &str, body: Value, fence: Opt
     if let Some(fence) = fence {
         request.extensions_mut().insert(fence);
     }
-    let answer = server.answer(&request).await;
+    let answer = server.handle(&request).await;
     let status = answer.status().as_u16();
     (status, serde_json::from_slice(&answer.into_body().collected().await).unwrap())
 }
@@ -87,7 +88,7 @@ async fn with_namespace(store: Arc<dyn Store>) -> Server {
 async fn nothing_is_made_in_a_namespace_that_went_meanwhile() {
     let inner = Memory::default();
     let key = "/registry/namespaces/a";
-    let server = with_namespace(Arc::new(Meddled { inner: inner.clone(), key, then: Then::Delete })).await;
+    let server = with_namespace(Arc::new(Meddled { inner: inner.clone(), key, then: WriteOp::Delete })).await;
     let (status, answer) = send(&server, "POST", CONFIGMAPS, object("ConfigMap", "b"), None).await;
     assert_eq!((status, &answer["message"]), (404, &json!("namespaces \"a\" not found")));
     assert!(inner.get("/registry/configmaps/a/b").await.unwrap().found.is_none());
@@ -95,7 +96,7 @@ async fn nothing_is_made_in_a_namespace_that_went_meanwhile() {
 
 #[tokio::test]
 async fn a_namespace_that_only_changed_holds_nobody_up() {
-    let then = Then::Put(Bytes::from_static(b"meddled"), 0);
+    let then = WriteOp::Put(Bytes::from_static(b"meddled"), 0);
     let inner = Memory::default();
     let server =
         with_namespace(Arc::new(Meddled { inner: inner.clone(), key: "/registry/namespaces/a", then })).await;
@@ -104,7 +105,7 @@ async fn a_namespace_that_only_changed_holds_nobody_up() {
 }
 
 #[tokio::test]
-async fn who_does_not_lead_any_more_writes_nothing() {
+async fn a_former_leader_cannot_write() {
     let server = with_namespace(Arc::new(Memory::default())).await;
     send(&server, "POST", "/api/v1/namespaces", object("Namespace", "kube-system"), None).await;
     let mut lease = object("Lease", "leader");
@@ -168,7 +169,7 @@ async fn several_quotas_are_charged_at_a_revision_each() {
 async fn an_object_that_is_not_written_charges_no_quota() {
     let inner = Memory::default();
     let key = "/registry/namespaces/a";
-    let server = with_namespace(Arc::new(Meddled { inner: inner.clone(), key, then: Then::Delete })).await;
+    let server = with_namespace(Arc::new(Meddled { inner: inner.clone(), key, then: WriteOp::Delete })).await;
     for name in ["a", "b", "c"] {
         with_quota(&server, name, json!({ "configmaps": "2" })).await;
     }

@@ -27,7 +27,7 @@ const ROUNDS: usize = 4;
 async fn send(server: &Server, method: &str, path: &str, kind: &str, body: &Value) -> (u16, Value) {
     let request = Request::builder().method(method).uri(path).header("Content-Type", kind);
     let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-    let answer = server.answer(&request.extension(common::admin()).body(body).unwrap()).await;
+    let answer = server.handle(&request.extension(common::admin()).body(body).unwrap()).await;
     let status = answer.status().as_u16();
     (status, serde_json::from_slice(&answer.into_body().collected().await).unwrap())
 }
@@ -89,7 +89,7 @@ async fn step(server: &Server, store: &Far, client: usize, round: usize) -> Done
 async fn history(server: &Server, since: u64) -> BTreeMap<u64, Value> {
     let query = format!("{ALL}?watch=true&resourceVersion={}", since - 1);
     let request = Request::get(query).header("Accept", "application/json").extension(common::admin());
-    let events = server.answer(&request.body(Bytes::new()).unwrap()).await.into_body().collected().await;
+    let events = server.handle(&request.body(Bytes::new()).unwrap()).await.into_body().collected().await;
     let events = serde_json::Deserializer::from_slice(&events).into_iter::<Value>();
     let objects = events.map(|event| event.unwrap()["object"].take());
     objects.filter(|object| object["kind"] == "ConfigMap").map(|object| (version(&object), object)).collect()

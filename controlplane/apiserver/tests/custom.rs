@@ -12,8 +12,8 @@ use bytes::Bytes;
 use http::Request;
 use keelson_apiserver::access::{Identity, boot};
 use keelson_apiserver::admission::Settings;
-use keelson_apiserver::definitions::settle;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::crd::controller;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{Keys, Range, Store};
@@ -25,12 +25,12 @@ use replay::{agree, masked, request};
 async fn server() -> (Server, Arc<Memory>) {
     let store = Arc::new(Memory::default());
     let world = Arc::new(common::World::default());
-    let server = common::within(world, Offer::default(), store.clone(), "{}");
+    let server = common::within(world, ServedVersions::default(), store.clone(), "{}");
     for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
         let body = format!(r#"{{"apiVersion":"v1","kind":"Namespace","metadata":{{"name":"{name}"}}}}"#);
         let request = Request::post("/api/v1/namespaces").header("Content-Type", "application/json");
         let answer =
-            server.answer(&request.extension(common::admin()).body(Bytes::from(body)).unwrap()).await;
+            server.handle(&request.extension(common::admin()).body(Bytes::from(body)).unwrap()).await;
         assert_eq!(answer.status(), 201);
     }
     boot::run(&server).await.unwrap();
@@ -50,7 +50,7 @@ async fn custom_objects_are_what_upstream_makes_of_them() {
 const DEFINITIONS_WAITING: &[(&str, &str)] = &[];
 
 #[tokio::test]
-async fn definitions_are_served_as_upstream_does() {
+async fn crds_are_served_as_upstream_does() {
     let (server, store) = server().await;
     let record = include_str!("../../../tests/fixtures/kubernetes/definitions.json");
     compare(&server, &store, record, DEFINITIONS_WAITING).await;
@@ -58,7 +58,7 @@ async fn definitions_are_served_as_upstream_does() {
 
 /// Definitions that were kept before their schemas had to be structural are served on, and say what is wrong with them.
 #[tokio::test]
-async fn old_definitions_tell_that_their_schemas_are_not_structural() {
+async fn old_crds_report_non_structural_schemas() {
     let (server, store) = server().await;
     compare(&server, &store, include_str!("../../../tests/fixtures/kubernetes/old_definitions.json"), &[])
         .await;
@@ -85,7 +85,7 @@ async fn compare(server: &Server, store: &Memory, record: &str, waiting: &[(&str
     for exchange in &exchanges {
         let name = exchange["name"].as_str().unwrap();
         let difference = difference(server, store, exchange).await;
-        settle::settle(server).await.unwrap();
+        controller::reconcile(server).await.unwrap();
         match (difference, waiting.iter().any(|(waiting, _)| name == *waiting)) {
             (Some(difference), false) => wrong.push(format!("{name}: {difference}")),
             (None, true) => wrong.push(format!("{name}: agrees, and is listed as waiting")),
@@ -115,7 +115,7 @@ async fn difference(server: &Server, store: &Memory, exchange: &Value) -> Option
         Some(user) => drop(asked.extensions_mut().insert(Identity::new(user, []))),
         None => drop(asked.extensions_mut().insert(common::admin())),
     }
-    let (answer, body) = server.answer(&asked).await.into_parts();
+    let (answer, body) = server.handle(&asked).await.into_parts();
     let body = body.collected().await;
     if answer.status.as_u16() != expected["status"] {
         return Some(format!("{} instead of {}: {}", answer.status, expected["status"], body.escape_ascii()));
@@ -161,21 +161,21 @@ fn told(found: &[u8], wanted: &[u8]) -> Option<String> {
 
 /// Whatever a store has, so that it is told where a test fails.
 async fn kept(store: &Memory, prefix: &str) -> Vec<String> {
-    let range = Range::of(Keys::Under(prefix.to_owned()));
+    let range = Range::of(Keys::Prefix(prefix.to_owned()));
     let page = store.list(range).await.unwrap().found;
-    page.kept.iter().map(|kept| String::from_utf8_lossy(&kept.key).into_owned()).collect()
+    page.items.iter().map(|kept| String::from_utf8_lossy(&kept.key).into_owned()).collect()
 }
 
 #[tokio::test]
-async fn a_definition_goes_after_its_objects() {
+async fn a_crd_is_deleted_after_its_objects() {
     let (server, store) = server().await;
     let send = async |method: &str, path: &str, body: &str| {
         let request = Request::builder().method(method).uri(path).header("Content-Type", "application/json");
         let request = request.extension(common::admin()).body(Bytes::from(body.to_owned())).unwrap();
-        let (answer, body) = server.answer(&request).await.into_parts();
+        let (answer, body) = server.handle(&request).await.into_parts();
         let body = body.collected().await;
         assert!(answer.status.is_success(), "{method} {path}: {}", body.escape_ascii());
-        settle::settle(&server).await.unwrap()
+        controller::reconcile(&server).await.unwrap()
     };
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let definition = r#"{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition","metadata":{"name":"toys.example.org"},
@@ -193,27 +193,27 @@ async fn a_definition_goes_after_its_objects() {
     }
     let seen = send("DELETE", &format!("{definitions}/toys.example.org"), "").await;
     assert_eq!(kept(&store, "/registry/example.org/").await, ["/registry/example.org/toys/b"]);
-    assert!(seen.waits, "one object is held");
+    assert!(seen.requeue, "one object is held");
     let free = r#"[{"op":"remove","path":"/metadata/finalizers"}]"#;
     let request = Request::patch(format!("{toys}/b")).header("Content-Type", "application/json-patch+json");
     let request = request.extension(common::admin()).body(Bytes::from(free)).unwrap();
-    assert_eq!(server.answer(&request).await.status(), 200);
-    assert!(!settle::settle(&server).await.unwrap().waits);
+    assert_eq!(server.handle(&request).await.status(), 200);
+    assert!(!controller::reconcile(&server).await.unwrap().requeue);
     let left = kept(&store, "/registry/apiextensions.k8s.io/").await;
     assert!(left.is_empty(), "{left:?}");
 }
 
 /// Clients of before 1.27 know of kinds by the document of version 2 alone.
 #[tokio::test]
-async fn what_is_defined_is_in_every_document_until_it_goes() {
+async fn a_crd_is_in_every_document_until_it_is_deleted() {
     let (server, _) = server().await;
     let ask = async |method: &str, path: &str, accept: &str, body: &str| {
         let request = Request::builder().method(method).uri(path).header("Accept", accept);
         let request = request.header("Content-Type", "application/json").extension(common::admin());
-        let answer = server.answer(&request.body(Bytes::from(body.to_owned())).unwrap()).await;
+        let answer = server.handle(&request.body(Bytes::from(body.to_owned())).unwrap()).await;
         let tag = answer.headers().get("etag").map(|tag| tag.to_str().unwrap().to_owned());
         assert!(answer.status().is_success(), "{method} {path}: {}", answer.status());
-        settle::settle(&server).await.unwrap();
+        controller::reconcile(&server).await.unwrap();
         (answer.into_body().collected().await, tag)
     };
     let has = |document: &[u8], word: &str| document.windows(word.len()).any(|part| part == word.as_bytes());

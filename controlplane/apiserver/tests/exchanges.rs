@@ -63,7 +63,7 @@ async fn server_on(store: Arc<Memory>, version: &str) -> Server {
             .header("Content-Type", "application/json")
             .header("User-Agent", "kube-apiserver")
             .extension(common::admin());
-        let answer = server.answer(&request.body(Bytes::from(body)).unwrap()).await;
+        let answer = server.handle(&request.body(Bytes::from(body)).unwrap()).await;
         assert_eq!(answer.status(), 201);
     }
     common::with_addresses(&server).await;
@@ -101,7 +101,7 @@ const ACCESS_WAITING: &[(&str, &str)] = &[
 ];
 
 #[tokio::test]
-async fn who_may_what_is_upstreams() {
+async fn authorization_matches_upstream() {
     let record = include_str!("../../../tests/fixtures/kubernetes/access.json");
     let exchanges: Vec<Value> = serde_json::from_str(record).unwrap();
     let server = server("{}").await;
@@ -165,13 +165,13 @@ async fn columns_are_upstreams() {
             let mut request = request(&exchange["request"]);
             request.extensions_mut().insert(common::admin());
             *request.body_mut() = Bytes::from(completed(exchange["answer"]["body"].as_str().unwrap(), at));
-            let answer = server.answer(&request).await;
+            let answer = server.handle(&request).await;
             let (status, body) = (answer.status(), answer.into_body().collected().await);
             assert_eq!(status, 201, "{name}: {}", body.escape_ascii());
         } else if name.starts_with("status of ") {
             let mut request = request(&exchange["request"]);
             request.extensions_mut().insert(common::admin());
-            assert_eq!(server.answer(&request).await.status(), 200, "{name}");
+            assert_eq!(server.handle(&request).await.status(), 200, "{name}");
         } else if name.contains("columns") {
             columns.push(exchange.clone());
         }
@@ -196,7 +196,7 @@ fn completed(answer: &str, at: usize) -> String {
 }
 
 #[tokio::test]
-async fn admission_and_what_stands_below_objects_are_upstreams() {
+async fn admission_and_subresources_match_upstream() {
     let record = include_str!("../../../tests/fixtures/kubernetes/admission.json");
     let exchanges: Vec<Value> = serde_json::from_str(record).unwrap();
     let server = server("{}").await;
@@ -250,7 +250,7 @@ async fn objects_begin_and_change_as_upstream() {
 const REFUSALS_WAITING: &[(&str, &str)] = &[("who am I", "reviews")];
 
 #[tokio::test]
-async fn objects_with_faults_are_refused_as_upstream() {
+async fn invalid_objects_are_rejected_as_upstream() {
     let record = include_str!("../../../tests/fixtures/kubernetes/validation.json");
     let exchanges: Vec<Value> = serde_json::from_str(record).unwrap();
     compare(&server("{}").await, &exchanges, REFUSALS_WAITING).await;
@@ -259,7 +259,7 @@ async fn objects_with_faults_are_refused_as_upstream() {
 const POLICIES_WAITING: &[(&str, &str)] = &[];
 
 #[tokio::test]
-async fn policies_judge_as_upstreams() {
+async fn admission_policies_match_upstream() {
     let record = include_str!("../../../tests/fixtures/kubernetes/policies.json");
     let exchanges: Vec<Value> = serde_json::from_str(record).unwrap();
     let server = server("{}").await;
@@ -316,7 +316,7 @@ async fn difference(server: &Server, exchange: &Value) -> Option<String> {
             asked.extensions_mut().insert(who);
         }
     }
-    let (answer, body) = server.answer(&asked).await.into_parts();
+    let (answer, body) = server.handle(&asked).await.into_parts();
     let body = body.collected().await;
     let expected = &exchange["answer"];
     if answer.status.as_u16() != expected["status"] {

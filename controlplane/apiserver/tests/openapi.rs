@@ -9,7 +9,7 @@ use std::process::Command;
 use bytes::Bytes;
 use common::admin;
 use http::{Request, Response};
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
 use serde_json::Value;
@@ -21,11 +21,11 @@ async fn ask(server: &Server, path: &str, headers: &[(&str, &str)]) -> Response<
     }
     let mut request = request.body(Bytes::new()).expect("a request");
     request.extensions_mut().insert(admin());
-    let (parts, body) = server.answer(&request).await.into_parts();
+    let (parts, body) = server.handle(&request).await.into_parts();
     Response::from_parts(parts, body.collected().await)
 }
 
-fn served(offer: Offer) -> Server {
+fn served(offer: ServedVersions) -> Server {
     common::offering(offer, std::sync::Arc::new(Memory::default()), r#"{"gitVersion":"unversioned"}"#)
 }
 
@@ -40,7 +40,7 @@ async fn index(server: &Server) -> BTreeMap<String, String> {
 }
 
 #[tokio::test]
-async fn an_address_with_a_hash_can_be_kept_for_ever() {
+async fn a_url_with_a_hash_can_be_cached_forever() {
     let server = common::server(std::sync::Arc::new(Memory::default()), r#"{"gitVersion":"v1.37.0"}"#);
     let address = &index(&server).await["apis/apps/v1"];
     let header = |answer: &Response<Bytes>, name: &str| {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Request;
-use keelson_apiserver::answer::Payload;
+use keelson_apiserver::response::Payload;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
@@ -39,7 +39,7 @@ impl Kit {
         let request = Request::builder().method(method).uri(path).header("Accept", "application/json");
         let request = request.header("Content-Type", "application/json").extension(common::admin());
         let body = body.map_or(Bytes::new(), |body| body.to_string().into());
-        let (parts, payload) = self.server.answer(&request.body(body).unwrap()).await.into_parts();
+        let (parts, payload) = self.server.handle(&request.body(body).unwrap()).await.into_parts();
         (parts.status.as_u16(), serde_json::from_slice(&payload.collected().await).unwrap())
     }
 
@@ -128,7 +128,7 @@ async fn a_page_says_the_same_in_protobuf_as_in_json() {
     let (_, expected) = kit.ask("GET", path, None).await;
     let media = Format::Protobuf.media_type();
     let request = Request::get(path).header("Accept", media).extension(common::admin());
-    let answer = kit.server.answer(&request.body(Bytes::new()).unwrap()).await;
+    let answer = kit.server.handle(&request.body(Bytes::new()).unwrap()).await;
     assert_eq!(answer.headers()["Content-Type"], media);
     let (schema, body) = (Schema::current(), answer.into_body().collected().await);
     let list = codec::decode(schema, Format::Protobuf, &body, None, true).unwrap();
@@ -143,7 +143,7 @@ async fn watches_through_two_groups_select_by_their_own_fields() {
     let watch = async |path: &str| {
         let request = Request::get(format!("{path}&watch=true&resourceVersion=1"));
         let request = request.header("Accept", "application/json").extension(common::admin());
-        kit.server.answer(&request.body(Bytes::new()).unwrap()).await.into_body()
+        kit.server.handle(&request.body(Bytes::new()).unwrap()).await.into_body()
     };
     let core = watch("/api/v1/events?fieldSelector=involvedObject.name=p").await;
     let newer = watch("/apis/events.k8s.io/v1/events?fieldSelector=regarding.name=p").await;
@@ -175,8 +175,8 @@ async fn a_long_list_in_protobuf_is_sent_in_parts_that_show_one_revision() {
     }
     let request = Request::builder().uri("/api/v1/namespaces/n/configmaps").extension(common::admin());
     let request = request.header("Accept", Format::Protobuf.media_type()).body(Bytes::new()).unwrap();
-    let payload = kit.server.answer(&request).await.into_body();
-    assert!(matches!(payload, Payload::Parts(_)));
+    let payload = kit.server.handle(&request).await.into_body();
+    assert!(matches!(payload, Payload::Chunks(_)));
     assert_eq!(kit.ask("DELETE", "/api/v1/namespaces/n/configmaps/c5", None).await.0, 200);
     let sent = payload.collected().await;
     let list = codec::decode(Schema::current(), Format::Protobuf, &sent, None, true).unwrap();

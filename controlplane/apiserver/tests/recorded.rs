@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use http::Method;
 use keelson_apiserver::field::FieldError;
 use keelson_apiserver::names;
-use keelson_apiserver::request::media;
-use keelson_apiserver::request::options::{DeleteOptions, ListOptions, WriteOptions, Writing};
+use keelson_apiserver::request::negotiation;
+use keelson_apiserver::request::options::{DeleteOptions, ListOptions, WriteKind, WriteOptions};
 use keelson_apiserver::request::{Query, RequestInfo};
 use keelson_apiserver::selector::{fields, labels};
 use serde_json::{Value, json};
@@ -50,7 +50,7 @@ fn pairs(line: &Value) -> Vec<(String, String)> {
 }
 
 fn faults(errors: &[FieldError]) -> Value {
-    errors.iter().map(|error| json!([error.fault.reason(), error.path, error.body()])).collect()
+    errors.iter().map(|error| json!([error.error_type.reason(), error.path, error.body()])).collect()
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn names_have_upstreams_forms() {
 }
 
 #[test]
-fn options_are_read_and_judged_as_upstream() {
+fn options_are_parsed_and_validated_as_upstream() {
     replay(include_str!("recorded/options.jsonl"), 700, |line| {
         if let Some(query) = line.get("list") {
             return match ListOptions::parse(Query(&pairs(query))) {
@@ -133,7 +133,7 @@ fn options_are_read_and_judged_as_upstream() {
                     "limit": options.limit,
                     "timeout": options.timeout_seconds,
                     "initial": options.initial_events,
-                    "faults": faults(&options.faults()),
+                    "faults": faults(&options.validate()),
                 }),
             };
         }
@@ -141,9 +141,9 @@ fn options_are_read_and_judged_as_upstream() {
             let options = WriteOptions::parse(Query(&pairs(query)));
             return json!({
                 "force": options.force,
-                "whole": faults(&options.faults(Writing::Whole)),
-                "patch": faults(&options.faults(Writing::Patch)),
-                "apply": faults(&options.faults(Writing::Apply)),
+                "whole": faults(&options.validate(WriteKind::CreateOrUpdate)),
+                "patch": faults(&options.validate(WriteKind::Patch)),
+                "apply": faults(&options.validate(WriteKind::Apply)),
             });
         }
         match DeleteOptions::parse(Query(&pairs(&line["delete"]))) {
@@ -153,7 +153,7 @@ fn options_are_read_and_judged_as_upstream() {
                 "orphan": options.orphan_dependents,
                 "policy": options.propagation_policy,
                 "conditional": options.uid.is_some() || options.resource_version.is_some(),
-                "faults": faults(&options.faults()),
+                "faults": faults(&options.validate()),
             }),
         }
     });
@@ -178,16 +178,18 @@ fn paths_mean_what_they_mean_upstream() {
 fn forms_are_chosen_as_upstream() {
     replay(include_str!("recorded/media.jsonl"), 500, |line| {
         if let Some(header) = line.get("sent") {
-            return match media::sent(header.as_str().unwrap()) {
+            return match negotiation::request_format(header.as_str().unwrap()) {
                 Err(refusal) => json!({ "error": refusal.message }),
                 Ok(format) => json!({ "found": format.media_type() }),
             };
         }
-        let found = media::accepted(text(line, "accept"), media::Choice::Shaped).ok().map(|found| {
-            let shape =
-                found.shape.map(|(shape, version)| format!("{version}.{shape:?}")).unwrap_or_default();
-            json!([found.format.media_type(), shape, found.pretty])
-        });
+        let found = negotiation::accepted(text(line, "accept"), negotiation::ResponseKind::Transformable)
+            .ok()
+            .map(|found| {
+                let shape =
+                    found.shape.map(|(shape, version)| format!("{version}.{shape:?}")).unwrap_or_default();
+                json!([found.format.media_type(), shape, found.pretty])
+            });
         json!({ "found": found })
     });
 }

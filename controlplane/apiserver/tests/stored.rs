@@ -36,7 +36,7 @@ fn value(exchange: &Value) -> Bytes {
 }
 
 #[tokio::test]
-async fn what_a_real_server_keeps_is_served_as_it_serves_it() {
+async fn objects_stored_by_upstream_are_served_identically() {
     let exchanges = exchanges();
     let store = Arc::new(Memory::default());
     let server = common::server(store.clone(), "{}");
@@ -55,9 +55,9 @@ async fn what_a_real_server_keeps_is_served_as_it_serves_it() {
             .extension(common::admin())
             .body(Bytes::new())
             .unwrap();
-        let body = server.answer(&request).await.into_body().collected().await;
+        let body = server.handle(&request).await.into_body().collected().await;
         // The second time it may come straight from the stored bytes.
-        assert_eq!(server.answer(&request).await.into_body().collected().await, body, "{what}");
+        assert_eq!(server.handle(&request).await.into_body().collected().await, body, "{what}");
         let found = masked(std::str::from_utf8(&body).unwrap());
         seen += 1;
         let waits = WAITING.iter().any(|(waiting, _)| *waiting == what);
@@ -97,7 +97,7 @@ async fn a_status_is_patched_as_a_real_server_patches_it() {
             request = request.header(name, value.as_str().unwrap());
         }
         let body = Bytes::from(asked["body"].as_str().unwrap().to_owned());
-        let answer = server.answer(&request.body(body).unwrap()).await.into_body().collected().await;
+        let answer = server.handle(&request.body(body).unwrap()).await.into_body().collected().await;
         let found: Value = serde_json::from_slice(&answer).unwrap();
         // What the record hides stands bare where a field was.
         let expected = exchange["answer"]["body"].as_str().unwrap().replace(",<any>", "");
@@ -116,7 +116,7 @@ const KEPT_WAITING: &[(&str, &str)] =
     &[("certificatesigningrequests jane", "the id of the certificate that asks")];
 
 #[tokio::test]
-async fn what_is_created_is_kept_as_a_real_server_keeps_it() {
+async fn created_objects_are_stored_as_upstream_stores_them() {
     let exchanges = exchanges();
     let store = Arc::new(Memory::default());
     let server = common::server(store.clone(), "{}");
@@ -124,7 +124,7 @@ async fn what_is_created_is_kept_as_a_real_server_keeps_it() {
         let body = format!(r#"{{"apiVersion":"v1","kind":"Namespace","metadata":{{"name":"{name}"}}}}"#);
         let request = Request::post("/api/v1/namespaces").extension(common::admin());
         let request = request.header("Content-Type", "application/json").body(Bytes::from(body)).unwrap();
-        assert_eq!(server.answer(&request).await.status(), 201);
+        assert_eq!(server.handle(&request).await.status(), 201);
     }
     let (mut wrong, mut seen) = (Vec::new(), 0);
     for (what, exchange) in stored(&exchanges) {
@@ -135,7 +135,7 @@ async fn what_is_created_is_kept_as_a_real_server_keeps_it() {
             .extension(common::admin())
             .body(Bytes::from(asked["body"].as_str().unwrap().to_owned()))
             .unwrap();
-        let _ = server.answer(&request).await;
+        let _ = server.handle(&request).await;
         let kept = store.get(exchange["request"]["path"].as_str().unwrap()).await.unwrap();
         let found = kept.found.map_or_else(String::new, |kept| shown(&kept.value));
         let expected = shown(&value(exchange));
@@ -169,7 +169,7 @@ fn shown(value: &Bytes) -> String {
 }
 
 #[test]
-fn what_a_real_server_keeps_is_written_back_byte_for_byte() {
+fn objects_stored_by_upstream_round_trip_byte_for_byte() {
     let schema = Schema::current();
     for (what, exchange) in stored(&exchanges()) {
         let value = value(exchange);

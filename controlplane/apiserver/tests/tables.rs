@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Request;
-use keelson_apiserver::catalog::{Catalog, Served};
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::catalog::{Catalog, ServedResource};
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ const DIFFERENT: [(&str, &str); 1] =
 
 #[tokio::test]
 async fn every_kind_has_upstreams_columns() {
-    let offer: Offer = "api/all=true".parse().unwrap();
+    let offer: ServedVersions = "api/all=true".parse().unwrap();
     let server = common::offering(offer.clone(), Arc::new(Memory::default()), "{}");
     let catalog = Catalog::new(Schema::current(), &offer);
     let (mut wrong, mut seen) = (Vec::new(), 0);
@@ -35,7 +35,7 @@ async fn every_kind_has_upstreams_columns() {
         let request = Request::get(&path)
             .header("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
             .extension(common::admin());
-        let answer = server.answer(&request.body(Bytes::new()).unwrap()).await;
+        let answer = server.handle(&request.body(Bytes::new()).unwrap()).await;
         let body = answer.into_body().collected().await;
         let table: Value = serde_json::from_slice(&body).unwrap();
         let columns: Vec<_> =
@@ -52,7 +52,8 @@ async fn every_kind_has_upstreams_columns() {
 
 /// Where all objects of a kind are.
 fn path(catalog: &Catalog, group: &str, kind: &str) -> String {
-    let is_its = |served: &&Served| served.kind.kind == kind && served.verbs().any(|verb| verb == "list");
+    let is_its =
+        |served: &&ServedResource| served.kind.kind == kind && served.verbs().any(|verb| verb == "list");
     let versions = &catalog.group(group).unwrap().versions;
     let served = versions.iter().find_map(|version| version.resources.iter().find(is_its));
     let served = served.unwrap_or_else(|| panic!("{kind} of {group} is not served"));

@@ -39,7 +39,7 @@ async fn ask(server: &Server, method: &str, media_type: &str, path: &str, body: 
     let request = Request::builder().method(method).uri(path).header("Accept", "application/json");
     let request = request.header("Content-Type", media_type).extension(common::admin());
     let request = request.body(Bytes::from(body.to_string())).unwrap();
-    let (parts, payload) = server.answer(&request).await.into_parts();
+    let (parts, payload) = server.handle(&request).await.into_parts();
     let text = payload.collected().await;
     assert!(parts.status.is_success(), "{method} {path} {body}: {}", String::from_utf8_lossy(&text));
     serde_json::from_slice(&text).unwrap()
@@ -92,7 +92,7 @@ fn objects() -> Vec<(&'static str, Value)> {
 }
 
 #[tokio::test]
-async fn who_sends_an_object_again_writes_nothing() {
+async fn resending_an_object_writes_nothing() {
     let store = Arc::new(Memory::default());
     let server = common::server(store.clone(), "{}");
     let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "n" } });

@@ -5,7 +5,7 @@
 //!
 //! Source: k8s.io/apiserver, pkg/admission/plugin/cel/compile.go, composition.go.
 
-use crate::declare::{Age, Environment, Fields};
+use crate::environment::{EnvType, Environment, Fields};
 use crate::types::Type;
 
 /// The optional declarations.
@@ -63,8 +63,8 @@ pub(crate) fn fields(text: &'static str) -> Fields {
 }
 
 /// The environment of expressions without variables.
-pub fn environment(age: Age, options: Options) -> Environment {
-    let mut made = Environment::new(age)
+pub fn environment(env_type: EnvType, options: Options) -> Environment {
+    let mut made = Environment::new(env_type)
         .with("object", Type::Dyn)
         .with("oldObject", Type::Dyn)
         .with("namespaceObject", Type::object("kubernetes.Namespace"))

@@ -5,16 +5,20 @@
 //!
 //! Source: cel-go, common/decls/decls.go.
 
-use crate::declare::Overload;
+use crate::environment::Overload;
 use crate::functions::operators;
 use crate::map::Map;
 use crate::types::Type;
-use crate::value::{Outcome, Value, error, no_overload};
+use crate::value::{Value, ValueResult, error, no_overload};
 
 pub(crate) use crate::functions::{Run, run};
 
 /// Calls the first overload that accepts the values; `name` is for the error if there is none.
-pub(crate) fn dispatch<'a>(name: &str, overloads: &[&'static Overload], values: &[Value<'a>]) -> Outcome<'a> {
+pub(crate) fn dispatch<'a>(
+    name: &str,
+    overloads: &[&'static Overload],
+    values: &[Value<'a>],
+) -> ValueResult<'a> {
     if let Some((run, takes)) = operators::operator(name) {
         return match &values[0] {
             first if takes(first) => run(values),

@@ -5,10 +5,10 @@
 //!
 //! Source: cel-go, cel/env.go.
 
-use crate::check::{self, Knowledge};
-use crate::declare::Environment;
+use crate::check::{self, TypeInfo};
+use crate::environment::Environment;
 use crate::program::{Program, plan};
-use crate::source::{Findings, Issues, Source};
+use crate::source::{Errors, Issues, Source};
 use crate::syntax::{Parsed, parse};
 use crate::types::Type;
 
@@ -16,7 +16,7 @@ use crate::types::Type;
 #[derive(Debug)]
 pub struct Checked {
     pub(crate) parsed: Parsed,
-    pub(crate) knowledge: Knowledge,
+    pub(crate) type_info: TypeInfo,
 }
 
 impl Environment {
@@ -26,17 +26,17 @@ impl Environment {
     /// All syntax or type errors.
     pub fn check(&self, text: &str) -> Result<Checked, Issues> {
         let parsed = parse(text, self.binds())?;
-        let mut findings = Findings::default();
-        let knowledge = check::check(self, &parsed, &mut findings);
-        findings.report(&Source::new(text))?;
-        Ok(Checked { parsed, knowledge })
+        let mut errors = Errors::default();
+        let type_info = check::check(self, &parsed, &mut errors);
+        errors.report(&Source::new(text))?;
+        Ok(Checked { parsed, type_info })
     }
 }
 
 impl Checked {
     /// The type of the value.
     pub fn output(&self) -> &Type {
-        self.knowledge.of(&self.parsed.tree)
+        self.type_info.type_of(&self.parsed.tree)
     }
 
     /// Whether it selects a field of a variable, by `variable.field` or `variable.?field`.
@@ -45,8 +45,8 @@ impl Checked {
     }
 
     /// Whether it references a variable.
-    pub fn names(&self, variable: &str) -> bool {
-        self.parsed.tree.names(variable)
+    pub fn references(&self, variable: &str) -> bool {
+        self.parsed.tree.references(variable)
     }
 
     /// Plans the program; `environment` is the one it was checked in.
@@ -54,7 +54,7 @@ impl Checked {
     /// # Errors
     /// Constant folding fails.
     pub fn program(&self, environment: &Environment) -> Result<Program, String> {
-        plan(environment, &self.knowledge, &self.parsed.tree)
+        plan(environment, &self.type_info, &self.parsed.tree)
     }
 }
 
@@ -69,30 +69,31 @@ pub struct Compiled {
 
 /// A compilation error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum CompileError {
     /// A syntax or type error.
     Invalid(String),
     /// It type-checks, but constant folding fails.
     Internal(String),
 }
 
-impl std::fmt::Display for Refusal {
+impl std::fmt::Display for CompileError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Refusal::Invalid(text) | Refusal::Internal(text)) = self;
+        let (CompileError::Invalid(text) | CompileError::Internal(text)) = self;
         out.write_str(text)
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for CompileError {}
 
 impl Environment {
     /// Compiles an expression that must evaluate to one of some types; to anything if none is given.
     ///
     /// # Errors
     /// Upstream's text.
-    pub fn compile(&self, text: &str, wanted: &[Type]) -> Result<Compiled, Refusal> {
-        let checked =
-            self.check(text).map_err(|issues| Refusal::Invalid(format!("compilation failed: {issues}")))?;
+    pub fn compile(&self, text: &str, wanted: &[Type]) -> Result<Compiled, CompileError> {
+        let checked = self
+            .check(text)
+            .map_err(|issues| CompileError::Invalid(format!("compilation failed: {issues}")))?;
         let found = checked.output();
         if !wanted.is_empty() && !wanted.contains(found) {
             let text = match wanted {
@@ -102,11 +103,11 @@ impl Environment {
                     format!("must evaluate to one of [{}] but got {found}", names.join(" "))
                 }
             };
-            return Err(Refusal::Invalid(text));
+            return Err(CompileError::Invalid(text));
         }
         let program = checked.program(self);
         let program =
-            program.map_err(|why| Refusal::Internal(format!("program instantiation failed: {why}")))?;
+            program.map_err(|why| CompileError::Internal(format!("program instantiation failed: {why}")))?;
         Ok(Compiled { program, checked })
     }
 }

@@ -9,17 +9,17 @@ use std::sync::LazyLock;
 
 use keelson_schema::Text;
 
-use crate::compile::Refusal;
-use crate::declare::{Age, Environment};
-use crate::estimate::{Range, Sizes};
-use crate::program::COST_MOST;
+use crate::compile::CompileError;
+use crate::environment::{EnvType, Environment};
+use crate::estimate::{Range, SizeEstimator};
+use crate::program::PER_CALL_COST_LIMIT;
 use crate::types::Type;
 
 /// Attributes of a device, and its capacities.
-const ENTRIES_MOST: u64 = 32;
-const DOMAIN_LETTERS_MOST: u64 = 63;
-const NAME_LETTERS_MOST: u64 = 32;
-const VALUE_LETTERS_MOST: u64 = 64;
+const ENTRIES_MAX: u64 = 32;
+const DOMAIN_LENGTH_MAX: u64 = 63;
+const NAME_LENGTH_MAX: u64 = 32;
+const VALUE_LENGTH_MAX: u64 = 64;
 
 /// The environment of selectors.
 pub fn environment() -> Environment {
@@ -32,7 +32,7 @@ pub fn environment() -> Environment {
     ];
     let fields = fields.map(|(name, of)| (name.to_owned(), of)).into_iter().collect();
     let device = "kubernetes.DRADevice";
-    Environment::new(Age::New)
+    Environment::new(EnvType::NewExpressions)
         .with("device", Type::object(device))
         .with_object(device, fields)
         .with_bindings()
@@ -42,18 +42,18 @@ pub fn environment() -> Environment {
 #[derive(Clone, Copy, Debug)]
 struct Device;
 
-impl Sizes for Device {
+impl SizeEstimator for Device {
     fn size(&self, path: &[Text]) -> Option<Range> {
         let path: Vec<&str> = path.iter().map(|part| &**part).collect();
         let max = match path[..] {
             ["device"] => 0,
-            ["device", "driver"] => DOMAIN_LETTERS_MOST,
+            ["device", "driver"] => DOMAIN_LENGTH_MAX,
             ["device", "allowMultipleAllocations"] => 1,
             ["device", "attributes" | "capacity"]
-            | ["device", "attributes" | "capacity", "@values" | "@items"] => ENTRIES_MOST,
-            ["device", "attributes" | "capacity", "@keys"] => DOMAIN_LETTERS_MOST,
-            ["device", "attributes" | "capacity", "@values" | "@items", "@keys"] => NAME_LETTERS_MOST,
-            ["device", "attributes", "@values" | "@items", _] => VALUE_LETTERS_MOST,
+            | ["device", "attributes" | "capacity", "@values" | "@items"] => ENTRIES_MAX,
+            ["device", "attributes" | "capacity", "@keys"] => DOMAIN_LENGTH_MAX,
+            ["device", "attributes" | "capacity", "@values" | "@items", "@keys"] => NAME_LENGTH_MAX,
+            ["device", "attributes", "@values" | "@items", _] => VALUE_LENGTH_MAX,
             ["device", "capacity", "@values" | "@items", "@values" | "@items"] => 0,
             _ => return None,
         };
@@ -63,9 +63,9 @@ impl Sizes for Device {
 
 /// Why a selector is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum SelectorError {
     /// It does not compile.
-    Refused(Refusal),
+    Compile(CompileError),
     /// Its estimated cost exceeds the limit.
     TooComplex,
 }
@@ -74,13 +74,17 @@ pub enum Fault {
 ///
 /// # Errors
 /// It does not compile, or could cost too much.
-pub fn check(text: &str) -> Result<(), Fault> {
+pub fn check(text: &str) -> Result<(), SelectorError> {
     static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(environment);
-    let compiled = ENVIRONMENT.compile(text, &[]).map_err(Fault::Refused)?;
+    let compiled = ENVIRONMENT.compile(text, &[]).map_err(SelectorError::Compile)?;
     let found = compiled.checked.output();
     if !matches!(found, Type::Bool | Type::Any) {
         let text = format!("must evaluate to bool or the unknown type, not {found}");
-        return Err(Fault::Refused(Refusal::Invalid(text)));
+        return Err(SelectorError::Compile(CompileError::Invalid(text)));
     }
-    if compiled.checked.cost(&Device).max > COST_MOST { Err(Fault::TooComplex) } else { Ok(()) }
+    if compiled.checked.cost(&Device).max > PER_CALL_COST_LIMIT {
+        Err(SelectorError::TooComplex)
+    } else {
+        Ok(())
+    }
 }

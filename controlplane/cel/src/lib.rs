@@ -7,42 +7,42 @@
 //!
 //! Source: github.com/google/cel-go; k8s.io/apiserver, pkg/cel.
 
-pub mod access;
 pub mod admission;
+mod ast;
+pub mod auth;
 mod call;
 mod check;
 mod compile;
-mod declare;
-mod declared;
+mod decl_type;
 pub mod devices;
+mod environment;
+mod escaping;
 mod estimate;
-mod expression;
 mod functions;
 mod map;
 mod program;
 mod source;
-mod spelled;
 mod syntax;
 mod tree;
 mod types;
 mod value;
 
-pub use compile::{Checked, Compiled, Refusal};
-pub use declare::{Age, Environment, Fields as FieldTypes};
-pub use declared::{Declared, Identity};
-pub use estimate::{Range, Sizes};
+pub use compile::{Checked, CompileError, Compiled};
+pub use decl_type::{DeclType, ListSemantics};
+pub use environment::{EnvType, Environment, Fields as FieldTypes};
+pub use estimate::{Range, SizeEstimator};
 /// String formats shared with CRD schema validation.
-pub mod forms {
-    pub use crate::functions::named::{is_date, is_datetime, is_uuid};
-    pub use crate::functions::wordy::nanoseconds;
+pub mod formats {
+    pub use crate::functions::named_format::{is_date, is_datetime, is_uuid};
+    pub use crate::functions::strfmt::parse_duration;
 }
-pub use functions::authorize::{Authorization, Decision, Judge, Question};
-pub use functions::regular::pattern;
+pub use escaping::escape_identifier;
+pub use functions::authz::{Authorization, AuthzCheck, CelAuthorizer, Decision};
+pub use functions::regexp::pattern;
 pub use map::Map;
-pub use program::{COST_MOST, Evaluation, Program, Scope};
+pub use program::{CelActivation, Evaluation, PER_CALL_COST_LIMIT, Program};
 pub use source::Issues;
-pub use spelled::identifier_of;
 pub use syntax::RESERVED;
-pub use tree::{Fields, Items, misnamed, tree_of};
+pub use tree::{Fields, Items, check_type_names, to_tree};
 pub use types::Type;
-pub use value::{Failure, List, Outcome, Value};
+pub use value::{EvalError, List, Value, ValueResult};

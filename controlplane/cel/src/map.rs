@@ -11,23 +11,23 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use keelson_schema::Text;
 
-use crate::spelled::{self, Named};
+use crate::escaping::{self, Named};
 use crate::tree::Fields;
-use crate::value::{Failure, Value, error, no_overload};
+use crate::value::{EvalError, Value, error, no_overload};
 
 /// A map.
 #[derive(Clone, Debug)]
 pub enum Map<'a> {
     /// Made by an expression.
-    Made(Arc<Entries<'a>>),
+    Owned(Arc<Entries<'a>>),
     /// An object, or a part of one.
     Tree(Fields<'a>),
     /// A policy's `variables`, by count; each is evaluated on demand by [`crate::CelActivation::variable`].
-    Late(usize),
+    Lazy(usize),
     /// A variable whose keys are looked up by escaped name.
     Named(Arc<Named<'a>>),
     /// A map nested in such a variable.
-    Spelled(Arc<Entries<'a>>),
+    Escaped(Arc<Entries<'a>>),
 }
 
 /// A hashable key.
@@ -80,8 +80,8 @@ pub struct Entries<'a> {
 impl<'a> Entries<'a> {
     /// Sets an entry.
     pub(crate) fn set(&mut self, key: Value<'a>, value: Value<'a>) {
-        let place = Key::of(&key).map(|key| *self.known.entry(key).or_insert(self.list.len()));
-        match place.and_then(|at| self.list.get_mut(at)) {
+        let location = Key::of(&key).map(|key| *self.known.entry(key).or_insert(self.list.len()));
+        match location.and_then(|at| self.list.get_mut(at)) {
             Some(entry) => entry.1 = value,
             None => self.list.push((key, value)),
         }
@@ -104,19 +104,19 @@ impl<'a> Entries<'a> {
 
 impl<'a> Map<'a> {
     /// A map of these entries.
-    pub fn made(entries: impl IntoIterator<Item = (Value<'a>, Value<'a>)>) -> Map<'a> {
+    pub fn from_entries(entries: impl IntoIterator<Item = (Value<'a>, Value<'a>)>) -> Map<'a> {
         let mut held = Entries::default();
         entries.into_iter().for_each(|(key, value)| held.set(key, value));
-        Map::Made(Arc::new(held))
+        Map::Owned(Arc::new(held))
     }
 
     /// How many entries it has.
     pub fn len(&self) -> usize {
         match self {
-            Map::Made(entries) | Map::Spelled(entries) => entries.list.len(),
+            Map::Owned(entries) | Map::Escaped(entries) => entries.list.len(),
             Map::Named(named) => named.entries.list.len(),
             Map::Tree(fields) => fields.len(),
-            Map::Late(count) => *count,
+            Map::Lazy(count) => *count,
         }
     }
 
@@ -128,7 +128,7 @@ impl<'a> Map<'a> {
     /// The name of its type, if it is no plain map.
     pub(crate) fn name(&self) -> Option<&'static str> {
         match self {
-            Map::Late(_) => Some("kubernetes.variables"),
+            Map::Lazy(_) => Some("kubernetes.variables"),
             Map::Named(named) => Some(named.kind),
             _ => None,
         }
@@ -136,33 +136,33 @@ impl<'a> Map<'a> {
 
     /// Whether comparing it with a non-map is an error.
     pub(crate) fn is_strict(&self) -> bool {
-        !matches!(self, Map::Made(_) | Map::Spelled(_))
+        !matches!(self, Map::Owned(_) | Map::Escaped(_))
     }
 
     /// The value of a key; none if it has no such key.
     ///
     /// # Errors
     /// The key has an unsupported type, or the map is lazy.
-    pub fn get(&self, key: &Value<'_>) -> Result<Option<Value<'a>>, Failure> {
+    pub fn get(&self, key: &Value<'_>) -> Result<Option<Value<'a>>, EvalError> {
         match self {
-            Map::Made(entries) => Ok(entries.get(key).cloned()),
+            Map::Owned(entries) => Ok(entries.get(key).cloned()),
             Map::Tree(fields) => match key {
                 Value::String(name) => Ok(fields.get(name)),
                 other if !fields.is_typed() => Ok(other.as_str().and_then(|name| fields.get(name))),
                 other => error(format!("unsupported map key type: {}", other.go_type())),
             },
-            Map::Late(_) => no_overload(),
+            Map::Lazy(_) => no_overload(),
             Map::Named(named) => key.as_str().map_or_else(no_overload, |name| Ok(named.get(name))),
-            Map::Spelled(entries) => Ok(spelled::entry(entries, key)),
+            Map::Escaped(entries) => Ok(escaping::entry(entries, key)),
         }
     }
 
     /// The `in` operator, which does not unescape the key.
-    pub(crate) fn has(&self, key: &Value<'_>) -> Result<bool, Failure> {
+    pub(crate) fn has(&self, key: &Value<'_>) -> Result<bool, EvalError> {
         match self {
-            Map::Spelled(entries) => Ok(entries.get(key).is_some()),
+            Map::Escaped(entries) => Ok(entries.get(key).is_some()),
             _ => match self.get(key)? {
-                Some(Value::Wrong(why)) => error(&*why),
+                Some(Value::Error(why)) => error(&*why),
                 found => Ok(found.is_some()),
             },
         }
@@ -171,20 +171,20 @@ impl<'a> Map<'a> {
     /// The keys; empty for a lazy map.
     pub fn keys(&self) -> Vec<Value<'a>> {
         match self {
-            Map::Made(entries) | Map::Spelled(entries) => {
+            Map::Owned(entries) | Map::Escaped(entries) => {
                 entries.list.iter().map(|(key, _)| key.clone()).collect()
             }
             // Upstream's iterator yields the values.
             Map::Named(named) => named.entries.list.iter().map(|(_, value)| value.clone()).collect(),
             Map::Tree(fields) => fields.names().into_iter().map(Value::String).collect(),
-            Map::Late(_) => Vec::new(),
+            Map::Lazy(_) => Vec::new(),
         }
     }
 
     /// The entries.
     pub fn entries(&self) -> Vec<(Value<'a>, Value<'a>)> {
         match self {
-            Map::Made(entries) | Map::Spelled(entries) => entries.list.clone(),
+            Map::Owned(entries) | Map::Escaped(entries) => entries.list.clone(),
             Map::Named(named) => named.entries.list.clone(),
             _ => {
                 let value = |key: &Value<'a>| self.get(key).ok().flatten().unwrap_or(Value::Null);
@@ -193,7 +193,7 @@ impl<'a> Map<'a> {
         }
     }
 
-    pub(crate) fn equals(&self, other: &Map<'a>) -> Result<bool, Failure> {
+    pub(crate) fn equals(&self, other: &Map<'a>) -> Result<bool, EvalError> {
         if let Map::Named(named) = self {
             let Map::Named(other) = other else { return no_overload() };
             return Ok(Arc::ptr_eq(named, other));

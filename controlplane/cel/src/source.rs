@@ -10,16 +10,16 @@ use std::fmt;
 
 /// A one-based line and a zero-based column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     line: i32,
     column: i32,
 }
 
-impl Place {
+impl Location {
     /// For errors about the whole expression.
-    pub(crate) const NOWHERE: Place = Place { line: -1, column: -1 };
+    pub(crate) const NONE: Location = Location { line: -1, column: -1 };
     /// For a missing node.
-    pub(crate) const LOST: Place = Place { line: 1, column: -1 };
+    pub(crate) const MISSING: Location = Location { line: 1, column: -1 };
 }
 
 /// The text of an expression with the offsets of its lines.
@@ -42,12 +42,12 @@ impl<'a> Source<'a> {
     }
 
     /// A character's location. An empty source has none, not even for its end.
-    pub(crate) fn place(&self, offset: i32) -> Place {
+    pub(crate) fn location(&self, offset: i32) -> Location {
         if self.text.is_empty() {
-            return Place { line: 1, column: -1 };
+            return Location { line: 1, column: -1 };
         }
         let after = self.lines.partition_point(|&(start, _)| start <= offset).max(1);
-        Place { line: after as i32, column: offset - self.lines[after - 1].0 }
+        Location { line: after as i32, column: offset - self.lines[after - 1].0 }
     }
 
     fn line(&self, number: i32) -> Option<&'a str> {
@@ -72,21 +72,21 @@ impl std::error::Error for Issues {}
 
 /// Collects errors.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
-    found: Vec<(Place, String)>,
+pub(crate) struct Errors {
+    found: Vec<(Location, String)>,
     count: usize,
 }
 
 /// More are counted only.
-const SHOWN_MOST: usize = 100;
+const ERRORS_MAX: usize = 100;
 /// A longer line is not shown.
-const LINE_BYTES_MOST: usize = 16_384;
+const LINE_BYTES_MAX: usize = 16_384;
 
-impl Findings {
-    pub(crate) fn add(&mut self, place: Place, text: impl Into<String>) {
+impl Errors {
+    pub(crate) fn add(&mut self, location: Location, text: impl Into<String>) {
         self.count += 1;
-        if self.count <= SHOWN_MOST {
-            self.found.push((place, text.into()));
+        if self.count <= ERRORS_MAX {
+            self.found.push((location, text.into()));
         }
     }
 
@@ -99,24 +99,26 @@ impl Findings {
         if self.is_empty() {
             return Ok(());
         }
-        self.found.sort_by_key(|(place, _)| *place);
+        self.found.sort_by_key(|(location, _)| *location);
         let mut lines: Vec<String> =
-            self.found.iter().map(|(place, text)| shown(source, *place, text)).collect();
-        if self.count > SHOWN_MOST {
-            lines.push(format!("{} more errors were truncated", self.count - SHOWN_MOST));
+            self.found.iter().map(|(location, text)| format_error(source, *location, text)).collect();
+        if self.count > ERRORS_MAX {
+            lines.push(format!("{} more errors were truncated", self.count - ERRORS_MAX));
         }
         Err(Issues(lines.join("\n")))
     }
 }
 
-fn shown(source: &Source<'_>, place: Place, text: &str) -> String {
-    let mut out = format!("ERROR: <input>:{}:{}: {text}", place.line, place.column + 1);
-    let Some(line) = source.line(place.line).filter(|line| line.len() <= LINE_BYTES_MOST) else { return out };
+fn format_error(source: &Source<'_>, location: Location, text: &str) -> String {
+    let mut out = format!("ERROR: <input>:{}:{}: {text}", location.line, location.column + 1);
+    let Some(line) = source.line(location.line).filter(|line| line.len() <= LINE_BYTES_MAX) else {
+        return out;
+    };
     out.push_str("\n | ");
     out.push_str(&line.replace('\t', " "));
     out.push_str("\n | ");
     let mut characters = line.chars();
-    let before = characters.by_ref().take(usize::try_from(place.column).unwrap_or_default());
+    let before = characters.by_ref().take(usize::try_from(location.column).unwrap_or_default());
     out.extend(before.map(|character| if character.is_ascii() { '.' } else { '\u{ff0e}' }));
     out.push(if characters.next().is_none_or(|character| character.is_ascii()) { '^' } else { '\u{ff3e}' });
     out

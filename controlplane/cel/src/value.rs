@@ -13,14 +13,14 @@ use bytes::Bytes;
 use keelson_schema::Text;
 use keelson_schema::go::url::Url;
 
-use crate::declared::{self, Identity};
-use crate::functions::authorize::Authorization;
-use crate::functions::named::Format;
+use crate::decl_type::{self, ListSemantics};
+use crate::escaping::with_unescaping;
+use crate::functions::authz::Authorization;
+use crate::functions::named_format::Format;
 use crate::functions::quantity::Quantity;
 use crate::functions::semver::Version;
-use crate::functions::time::Moment;
+use crate::functions::time::Time;
 use crate::map::Map;
-use crate::spelled::spelled;
 use crate::tree::Items;
 use crate::types::Type;
 
@@ -44,7 +44,7 @@ pub enum Value<'a> {
     /// Nanoseconds.
     Duration(i64),
     /// A timestamp.
-    Timestamp(Moment),
+    Timestamp(Time),
     /// A list.
     List(List<'a>),
     /// A map, or an object of the API.
@@ -68,7 +68,7 @@ pub enum Value<'a> {
     /// A format with a name.
     Format(&'static Format),
     /// A value that violates its schema: using it is an error with this message.
-    Wrong(Arc<str>),
+    Error(Arc<str>),
     /// An authorization check being built, or its decision.
     Authorization(Arc<Authorization<'a>>),
 }
@@ -77,54 +77,54 @@ pub enum Value<'a> {
 #[derive(Clone, Debug)]
 pub enum List<'a> {
     /// Made by an expression.
-    Made(Arc<Vec<Value<'a>>>),
+    Owned(Arc<Vec<Value<'a>>>),
     /// Borrowed from an object.
     Tree(Items<'a>),
     /// A list whose elements allow escaped lookup; see `escaping.rs`.
-    Spelled(Arc<Vec<Value<'a>>>),
+    Escaped(Arc<Vec<Value<'a>>>),
     /// The concatenation of set or map lists.
-    Joined(Arc<Vec<Value<'a>>>, &'a Identity),
+    Joined(Arc<Vec<Value<'a>>>, &'a ListSemantics),
 }
 
 /// Why an evaluation has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum EvalError {
     /// An error that `||` and `&&` may absorb.
     Error(String),
     /// The cost limit was exceeded.
     Cancelled,
     /// An authorization decision is needed first; see [`Authorization`].
-    Asks,
+    AuthzPending,
 }
 
-impl std::fmt::Display for Failure {
+impl std::fmt::Display for EvalError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Failure::Error(text) => out.write_str(text),
-            Failure::Cancelled => out.write_str("operation cancelled: actual cost limit exceeded"),
-            Failure::Asks => out.write_str("authorization decision is pending"),
+            EvalError::Error(text) => out.write_str(text),
+            EvalError::Cancelled => out.write_str("operation cancelled: actual cost limit exceeded"),
+            EvalError::AuthzPending => out.write_str("authorization decision is pending"),
         }
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for EvalError {}
 
-impl From<String> for Failure {
-    fn from(text: String) -> Failure {
-        Failure::Error(text)
+impl From<String> for EvalError {
+    fn from(text: String) -> EvalError {
+        EvalError::Error(text)
     }
 }
 
 /// A value, or why there is none.
-pub type Outcome<'a> = Result<Value<'a>, Failure>;
+pub type ValueResult<'a> = Result<Value<'a>, EvalError>;
 
 /// An error with a message.
-pub(crate) fn error<T>(text: impl Into<String>) -> Result<T, Failure> {
-    Err(Failure::Error(text.into()))
+pub(crate) fn error<T>(text: impl Into<String>) -> Result<T, EvalError> {
+    Err(EvalError::Error(text.into()))
 }
 
 /// The error for unsupported operand types.
-pub(crate) fn no_overload<T>() -> Result<T, Failure> {
+pub(crate) fn no_overload<T>() -> Result<T, EvalError> {
     error("no such overload")
 }
 
@@ -132,7 +132,7 @@ impl<'a> List<'a> {
     /// How many elements it has.
     pub fn len(&self) -> usize {
         match self {
-            List::Made(list) | List::Spelled(list) | List::Joined(list, _) => list.len(),
+            List::Owned(list) | List::Escaped(list) | List::Joined(list, _) => list.len(),
             List::Tree(items) => items.len(),
         }
     }
@@ -145,9 +145,9 @@ impl<'a> List<'a> {
     /// An element.
     pub fn get(&self, at: usize) -> Option<Value<'a>> {
         match self {
-            List::Made(list) | List::Joined(list, _) => list.get(at).cloned(),
+            List::Owned(list) | List::Joined(list, _) => list.get(at).cloned(),
             List::Tree(items) => items.get(at),
-            List::Spelled(list) => list.get(at).cloned().map(spelled),
+            List::Escaped(list) => list.get(at).cloned().map(with_unescaping),
         }
     }
 
@@ -161,7 +161,7 @@ impl<'a> List<'a> {
     }
 
     /// The list type, unless it is atomic.
-    pub(crate) fn identity(&self) -> Option<&'a Identity> {
+    pub(crate) fn identity(&self) -> Option<&'a ListSemantics> {
         match self {
             List::Tree(items) => items.identity(),
             List::Joined(_, identity) => Some(identity),
@@ -172,7 +172,7 @@ impl<'a> List<'a> {
     /// The elements.
     pub fn iter(&self) -> impl Iterator<Item = Value<'a>> + '_ {
         (0..self.len()).filter_map(|at| match self {
-            List::Spelled(list) => list.get(at).cloned(),
+            List::Escaped(list) => list.get(at).cloned(),
             _ => self.get(at),
         })
     }
@@ -181,11 +181,11 @@ impl<'a> List<'a> {
 impl<'a> Value<'a> {
     /// A list of these.
     pub fn list(elements: Vec<Value<'a>>) -> Value<'a> {
-        Value::List(List::Made(Arc::new(elements)))
+        Value::List(List::Owned(Arc::new(elements)))
     }
 
     /// A string.
-    pub fn text(text: impl Into<Text>) -> Value<'a> {
+    pub fn string(text: impl Into<Text>) -> Value<'a> {
         Value::String(text.into())
     }
 
@@ -241,15 +241,15 @@ impl<'a> Value<'a> {
             Value::Ip(_) => Type::Opaque("net.IP"),
             Value::Cidr(..) => Type::Opaque("net.CIDR"),
             Value::Format(_) => Type::object("kubernetes.NamedFormat"),
-            Value::Wrong(_) => Type::Error,
+            Value::Error(_) => Type::Error,
             Value::Authorization(one) => Type::object(one.name()),
         }
     }
 
     /// Whether two values are equal. For some library types, comparing with another type is an error.
-    pub(crate) fn equals(&self, other: &Value<'a>) -> Result<bool, Failure> {
+    pub(crate) fn equals(&self, other: &Value<'a>) -> Result<bool, EvalError> {
         Ok(match (self, other) {
-            (Value::Wrong(why), _) | (_, Value::Wrong(why)) => return error(&**why),
+            (Value::Error(why), _) | (_, Value::Error(why)) => return error(&**why),
             (Value::Null, other) | (other, Value::Null) => {
                 matches!((self, other), (Value::Null, Value::Null))
             }
@@ -298,9 +298,9 @@ impl<'a> Value<'a> {
     }
 }
 
-fn lists_equal<'a>(one: &List<'a>, other: &List<'a>) -> Result<bool, Failure> {
+fn lists_equal<'a>(one: &List<'a>, other: &List<'a>) -> Result<bool, EvalError> {
     if one.is_declared() {
-        return declared::lists_equal(one, other);
+        return decl_type::lists_equal(one, other);
     }
     let strict = matches!(one, List::Tree(_));
     let equal = |(one, other): (Value<'_>, Value<'_>)| match one.equals(&other) {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use keelson_cel::{
-    Age, COST_MOST, Decision, Environment, Judge, Map, Outcome, Question, Scope, Type, Value, admission,
+    AuthzCheck, CelActivation, CelAuthorizer, Decision, EnvType, Environment, Map, PER_CALL_COST_LIMIT, Type,
+    Value, ValueResult, admission,
 };
 use keelson_schema::{Object, Schema, json};
 use serde_json::Value as Json;
@@ -13,9 +14,9 @@ use serde_json::Value as Json;
 #[derive(Debug)]
 struct Reader;
 
-impl Judge for Reader {
-    fn judge(&self, asked: &Question) -> Option<Decision> {
-        let who = match &asked.account {
+impl CelAuthorizer for Reader {
+    fn authorize(&self, asked: &AuthzCheck) -> Option<Decision> {
+        let who = match &asked.service_account {
             Some((namespace, name)) => format!("system:serviceaccount:{namespace}:{name}"),
             None => "alice".to_owned(),
         };
@@ -66,34 +67,34 @@ impl Inputs {
     }
 }
 
-impl<'a> Scope<'a> for &'a Inputs {
+impl<'a> CelActivation<'a> for &'a Inputs {
     fn value(&self, name: &str) -> Option<Value<'a>> {
         let typed = |kind: &str| {
             let id = Schema::current().kind("", "v1", kind)?;
             Some(Value::object(id, self.objects.get(name)?))
         };
-        let pods = || Question {
+        let pods = || AuthzCheck {
             resource: "pods".into(),
             namespace: "shop".into(),
             name: "web".into(),
-            ..Question::default()
+            ..AuthzCheck::default()
         };
         match name {
             "object" | "oldObject" => typed("Pod"),
             "params" => typed("ConfigMap"),
             "namespaceObject" => typed("Namespace"),
             "request" => Some(Value::untyped(self.objects.get(name)?)),
-            "variables" => Some(Value::Map(Map::Late(3))),
+            "variables" => Some(Value::Map(Map::Lazy(3))),
             "authorizer" => Some(Value::authorizer(&Reader)),
             "authorizer.requestResource" => Some(Value::request_authorizer(&Reader, pods())),
             _ => None,
         }
     }
 
-    fn variable(&self, name: &str) -> Option<Outcome<'a>> {
+    fn variable(&self, name: &str) -> Option<ValueResult<'a>> {
         Some(Ok(match name {
             "count" => Value::Int(7),
-            "names" => Value::list(vec![Value::text("a"), Value::text("b")]),
+            "names" => Value::list(vec![Value::string("a"), Value::string("b")]),
             "any" => Value::Null,
             _ => return None,
         }))
@@ -101,7 +102,7 @@ impl<'a> Scope<'a> for &'a Inputs {
 }
 
 fn environment(name: &str) -> Environment {
-    let age = if name == "stored" { Age::Stored } else { Age::New };
+    let age = if name == "stored" { EnvType::StoredExpressions } else { EnvType::NewExpressions };
     let options = admission::Options { parameters: true, authorizer: true, patches: name == "patch" };
     let variables = [("count", Type::Int), ("names", Type::list(Type::String)), ("any", Type::Dyn)];
     let variables = variables.map(|(name, of)| (name.to_owned(), of));
@@ -165,7 +166,7 @@ fn differences(
     if !line["program"].is_null() {
         return found;
     }
-    let evaluation = program.run(&inputs, COST_MOST);
+    let evaluation = program.run(&inputs, PER_CALL_COST_LIMIT);
     let (ours, error) = match &evaluation.outcome {
         Ok(value) => (format!("{} {value}", value.type_name()), String::new()),
         Err(failure) => (String::new(), failure.to_string()),

@@ -23,7 +23,7 @@ struct Pods(usize);
 
 #[async_trait]
 impl Api for Pods {
-    async fn answer(&self, _: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, _: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let end = json!({ "type": "BOOKMARK", "object": { "metadata": {
             "resourceVersion": "9999999", "annotations": { "k8s.io/initial-events-end": "true" },
         } } });

@@ -21,21 +21,21 @@ pub trait Api: Send + Sync {
     ///
     /// # Errors
     /// No response arrived. An error status is a response.
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError>;
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError>;
 }
 
 /// A response body.
 pub enum Body {
-    Whole(Bytes),
+    Full(Bytes),
     /// A streamed body; it ends with the connection.
     Stream(BoxStream<'static, Bytes>),
 }
 
 impl Body {
     /// Reads the body to its end.
-    pub async fn collected(self) -> Bytes {
+    pub async fn into_bytes(self) -> Bytes {
         match self {
-            Body::Whole(bytes) => bytes,
+            Body::Full(bytes) => bytes,
             Body::Stream(mut pieces) => {
                 let mut all = BytesMut::new();
                 while let Some(piece) = pieces.next().await {
@@ -50,7 +50,7 @@ impl Body {
 impl fmt::Debug for Body {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Body::Whole(bytes) => bytes.fmt(out),
+            Body::Full(bytes) => bytes.fmt(out),
             Body::Stream(_) => out.write_str("Stream"),
         }
     }

@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use crate::clock::Clock;
 
-const FIRST: Duration = Duration::from_millis(5);
+const BASE_DELAY: Duration = Duration::from_millis(5);
 /// The longest that the server takes to recover by itself.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 
 /// The time to wait after some failures in a row.
-pub fn after(failures: u32, clock: &dyn Clock) -> Duration {
+pub fn delay(failures: u32, clock: &dyn Clock) -> Duration {
     let mut random = [0; 2];
     clock.random(&mut random);
-    let whole = FIRST.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(LONGEST);
+    let whole = BASE_DELAY.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(MAX_DELAY);
     whole - whole / 2 * u32::from(u16::from_be_bytes(random)) / u32::from(u16::MAX)
 }
 
@@ -42,7 +42,7 @@ impl Backoff {
     /// Completes when the next attempt may be made; the first one may at once.
     pub async fn wait(&mut self) {
         if self.attempts > 0 {
-            self.clock.sleep(after(self.attempts, &*self.clock)).await;
+            self.clock.sleep(delay(self.attempts, &*self.clock)).await;
         }
         self.attempts += 1;
     }

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::api::{Api, Body, Fence, User};
 use crate::error::{ApiError, IgnoreNotFound};
-use crate::views::{Metadata, Partial, Uid};
+use crate::views::{Metadata, PartialObjectMetadata, Uid};
 
 /// The media type of full objects.
 pub(crate) const JSON: &str = "application/json";
@@ -32,7 +32,7 @@ pub struct Client {
     api: Arc<dyn Api>,
     user: User,
     /// Program name and version. Servers take the part before the slash as the field manager.
-    agent: &'static str,
+    user_agent: &'static str,
     /// The leader lease of this process; none if writes need no leadership.
     fence: Option<watch::Receiver<Fence>>,
 }
@@ -40,18 +40,18 @@ pub struct Client {
 impl Client {
     /// `agent` is the user agent, such as `kube-scheduler/v1.37.0`.
     pub fn new(api: Arc<dyn Api>, user: User, agent: &'static str) -> Client {
-        Client { api, user, agent, fence: None }
+        Client { api, user, user_agent: agent, fence: None }
     }
 
     /// A client for a controller's service account in `kube-system`.
     #[must_use]
-    pub fn as_account(&self, name: &str) -> Client {
+    pub fn as_service_account(&self, name: &str) -> Client {
         Client { user: User::service_account("kube-system", name), ..self.clone() }
     }
 
     /// A client whose writes are fenced by the latest version of a Lease.
     #[must_use]
-    pub(crate) fn under(&self, fence: watch::Receiver<Fence>) -> Client {
+    pub(crate) fn with_fence(&self, fence: watch::Receiver<Fence>) -> Client {
         Client { fence: Some(fence), ..self.clone() }
     }
 
@@ -70,22 +70,22 @@ impl Client {
 
     /// Reads a document in the form that `accept` names.
     pub(crate) async fn get_as<T: DeserializeOwned>(&self, path: &str, accept: &str) -> Result<T, ApiError> {
-        read(path, &self.get_bytes(path, accept).await?)
+        decode(path, &self.get_bytes(path, accept).await?)
     }
 
     pub(crate) async fn get_bytes(&self, path: &str, accept: &str) -> Result<Bytes, ApiError> {
-        self.send(Asked { accept, ..Asked::get(path) }).await
+        self.send(RequestParts { accept, ..RequestParts::get(path) }).await
     }
 
     /// The metadata of an object of any kind.
     pub async fn get_metadata(&self, path: &str) -> Result<Metadata, ApiError> {
-        Ok(self.get_as::<Partial>(path, METADATA).await?.metadata)
+        Ok(self.get_as::<PartialObjectMetadata>(path, METADATA).await?.metadata)
     }
 
     /// The metadata of all objects at a path.
     pub async fn list_metadata(&self, path: &str) -> Result<Vec<Metadata>, ApiError> {
         let accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-        let List { items }: List<Partial> = self.get_as(path, accept).await?;
+        let List { items }: List<PartialObjectMetadata> = self.get_as(path, accept).await?;
         Ok(items.into_iter().map(|item| item.metadata).collect())
     }
 
@@ -96,7 +96,7 @@ impl Client {
 
     /// Reads one object through a list, for users who may `list` but not `get`.
     pub async fn find_listed(&self, all: &str, name: &str) -> Result<Option<Value>, ApiError> {
-        let mut list: Value = self.get(&only(all, name)).await?;
+        let mut list: Value = self.get(&list_path_for_name(all, name)).await?;
         let Some(mut found) = list["items"].as_array_mut().and_then(Vec::pop) else { return Ok(None) };
         found["kind"] = list["kind"].as_str().unwrap_or_default().trim_end_matches("List").into();
         found["apiVersion"] = list["apiVersion"].take();
@@ -105,7 +105,7 @@ impl Client {
 
     /// The same as the tree that strategies and evaluators of [`keelson_kinds`] read.
     pub async fn find_tree_listed(&self, all: &str, name: &str) -> Result<Option<Tree>, ApiError> {
-        let mut list = self.get_tree(&only(all, name)).await?;
+        let mut list = self.get_tree(&list_path_for_name(all, name)).await?;
         let Some(TreeValue::List(mut items)) = list.remove("items") else { return Ok(None) };
         let Some(TreeValue::Object(mut found)) = items.pop() else { return Ok(None) };
         found.set("kind", TreeValue::from(list.kind().trim_end_matches("List")));
@@ -115,7 +115,7 @@ impl Client {
 
     /// An object, or a list of some, as such a tree.
     pub async fn get_tree(&self, path: &str) -> Result<Tree, ApiError> {
-        match tree::decode_any(&self.send(Asked::get(path)).await?) {
+        match tree::decode_any(&self.send(RequestParts::get(path)).await?) {
             Ok(TreeValue::Object(object)) => Ok(object),
             _ => Err(ApiError::new(format!("the response from {path} is not an object"))),
         }
@@ -123,22 +123,30 @@ impl Client {
 
     /// Creates an object in the collection at a path; returns the stored object.
     pub async fn create(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
-        let answer =
-            self.send(Asked { method: Method::POST, body: object.to_string().into(), ..Asked::get(path) });
-        read(path, &answer.await?)
+        let response = self.send(RequestParts {
+            method: Method::POST,
+            body: object.to_string().into(),
+            ..RequestParts::get(path)
+        });
+        decode(path, &response.await?)
     }
 
     /// Replaces an object; returns the stored object.
     pub async fn update(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
-        let answer =
-            self.send(Asked { method: Method::PUT, body: object.to_string().into(), ..Asked::get(path) });
-        read(path, &answer.await?)
+        let response = self.send(RequestParts {
+            method: Method::PUT,
+            body: object.to_string().into(),
+            ..RequestParts::get(path)
+        });
+        decode(path, &response.await?)
     }
 
     /// The same for an object that was read as a tree.
     pub async fn update_tree(&self, path: &str, object: Tree) -> Result<(), ApiError> {
         let body = tree::encode_any(&TreeValue::Object(object)).into();
-        self.send(Asked { method: Method::PUT, accept: METADATA, body, ..Asked::get(path) }).await.map(drop)
+        self.send(RequestParts { method: Method::PUT, accept: METADATA, body, ..RequestParts::get(path) })
+            .await
+            .map(drop)
     }
 
     /// Sends a strategic merge patch.
@@ -159,17 +167,23 @@ impl Client {
     }
 
     async fn send_patch(&self, path: &str, media_type: &str, body: Bytes) -> Result<(), ApiError> {
-        let asked = Asked { method: Method::PATCH, accept: METADATA, media_type, body, ..Asked::get(path) };
-        self.send(asked).await.map(drop)
+        let parts = RequestParts {
+            method: Method::PATCH,
+            accept: METADATA,
+            media_type,
+            body,
+            ..RequestParts::get(path)
+        };
+        self.send(parts).await.map(drop)
     }
 
     /// Deletes an object, or those of a whole collection.
     pub async fn delete(&self, path: &str, options: &DeleteOptions) -> Result<(), ApiError> {
         let mut body = json!({ "kind": "DeleteOptions", "apiVersion": "v1" });
-        if !options.policy.is_empty() {
-            body["propagationPolicy"] = options.policy.into();
+        if !options.propagation_policy.is_empty() {
+            body["propagationPolicy"] = options.propagation_policy.into();
         }
-        if let Some(seconds) = options.grace_seconds {
+        if let Some(seconds) = options.grace_period_seconds {
             body["gracePeriodSeconds"] = seconds.into();
         }
         if let Some(uid) = &options.uid {
@@ -179,36 +193,37 @@ impl Client {
             body["preconditions"]["resourceVersion"] = version.to_string().into();
         }
         let body = body.to_string().into();
-        self.send(Asked { method: Method::DELETE, body, ..Asked::get(path) }).await.map(drop)
+        self.send(RequestParts { method: Method::DELETE, body, ..RequestParts::get(path) }).await.map(drop)
     }
 
     /// Opens a watch.
     pub(crate) async fn watch(&self, path: &str, accept: &str) -> Result<Body, ApiError> {
-        let answer = self.api.answer(self.request(&Asked { accept, ..Asked::get(path) })).await?;
-        let status = answer.status();
+        let response =
+            self.api.round_trip(self.request(&RequestParts { accept, ..RequestParts::get(path) })).await?;
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer.into_body());
+            return Ok(response.into_body());
         }
-        Err(ApiError::read(status.as_u16(), &answer.into_body().collected().await))
+        Err(ApiError::from_response(status.as_u16(), &response.into_body().into_bytes().await))
     }
 
-    async fn send(&self, asked: Asked<'_>) -> Result<Bytes, ApiError> {
-        let mut lease = self.fence.clone().filter(|_| asked.method != Method::GET);
+    async fn send(&self, parts: RequestParts<'_>) -> Result<Bytes, ApiError> {
+        let mut lease = self.fence.clone().filter(|_| parts.method != Method::GET);
         loop {
-            let mut request = self.request(&asked);
+            let mut request = self.request(&parts);
             let fence = lease.as_mut().map(|lease| *lease.borrow_and_update());
             if let Some(fence) = fence {
                 request.extensions_mut().insert(fence);
             }
-            let answer = self.api.answer(request).await?;
-            let status = answer.status();
-            let body = answer.into_body().collected().await;
+            let response = self.api.round_trip(request).await?;
+            let status = response.status();
+            let body = response.into_body().into_bytes().await;
             if status.is_success() {
                 return Ok(body);
             }
-            let error = ApiError::read(status.as_u16(), &body);
+            let error = ApiError::from_response(status.as_u16(), &body);
             let is_fenced =
-                fence.is_some_and(|fence| error.is_conflict() && *error.about == ["leases", fence.lease]);
+                fence.is_some_and(|fence| error.is_conflict() && *error.details == ["leases", fence.lease]);
             let is_renewed = match &mut lease {
                 Some(lease) if is_fenced => lease.changed().await.is_ok(),
                 _ => false,
@@ -219,20 +234,20 @@ impl Client {
         }
     }
 
-    fn request(&self, asked: &Asked<'_>) -> Request<Bytes> {
+    fn request(&self, parts: &RequestParts<'_>) -> Request<Bytes> {
         Request::builder()
-            .method(asked.method.clone())
-            .uri(asked.path)
-            .header(header::ACCEPT, asked.accept)
-            .header(header::CONTENT_TYPE, asked.media_type)
-            .header(header::USER_AGENT, self.agent)
+            .method(parts.method.clone())
+            .uri(parts.path)
+            .header(header::ACCEPT, parts.accept)
+            .header(header::CONTENT_TYPE, parts.media_type)
+            .header(header::USER_AGENT, self.user_agent)
             .extension(self.user.clone())
-            .body(asked.body.clone())
+            .body(parts.body.clone())
             .expect("paths are of names that the server has checked")
     }
 }
 
-struct Asked<'a> {
+struct RequestParts<'a> {
     method: Method,
     path: &'a str,
     accept: &'a str,
@@ -240,42 +255,44 @@ struct Asked<'a> {
     body: Bytes,
 }
 
-impl<'a> Asked<'a> {
-    fn get(path: &'a str) -> Asked<'a> {
-        Asked { method: Method::GET, path, accept: JSON, media_type: JSON, body: Bytes::new() }
+impl<'a> RequestParts<'a> {
+    fn get(path: &'a str) -> RequestParts<'a> {
+        RequestParts { method: Method::GET, path, accept: JSON, media_type: JSON, body: Bytes::new() }
     }
 }
 
-fn read<T: DeserializeOwned>(path: &str, answer: &[u8]) -> Result<T, ApiError> {
-    let read = serde_json::from_slice(answer);
+fn decode<T: DeserializeOwned>(path: &str, response: &[u8]) -> Result<T, ApiError> {
+    let read = serde_json::from_slice(response);
     read.map_err(|error| ApiError::new(format!("cannot decode the response from {path}: {error}")))
 }
 
 /// The path of the list in which only the object of a name is.
-fn only(all: &str, name: &str) -> String {
+fn list_path_for_name(all: &str, name: &str) -> String {
     format!("{all}?fieldSelector=metadata.name%3D{name}")
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
     /// `Background`, `Foreground` or `Orphan`; empty for the kind's default.
-    pub policy: &'static str,
+    pub propagation_policy: &'static str,
     /// A precondition.
     pub uid: Option<Uid>,
     /// A precondition.
     pub resource_version: Option<u64>,
     /// None for the object's own grace period.
-    pub grace_seconds: Option<u32>,
+    pub grace_period_seconds: Option<u32>,
 }
 
 #[derive(Deserialize)]
 #[serde(bound(deserialize = "T: Deserialize<'de>"))]
 struct List<T> {
-    #[serde(default = "Vec::new", deserialize_with = "made")]
+    #[serde(default = "Vec::new", deserialize_with = "null_as_empty")]
     items: Vec<T>,
 }
 
 /// Decodes a list that may be null, as extension servers in Go write an empty one.
-pub(crate) fn made<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
+pub(crate) fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+) -> Result<Vec<T>, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }

@@ -16,7 +16,7 @@ use crate::discovery::Resource;
 use crate::informers::{Event, Informers, Subscription};
 
 /// After this time a controller that watches all resources starts with unsynced caches; as upstream's garbage collector.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub trait Controller: Send + Sync {
     /// Whether it receives the events of a resource.
@@ -27,7 +27,7 @@ pub trait Controller: Send + Sync {
 
     /// Whether it watches every resource. Then one that cannot be listed, since its webhook or server is broken, must not block
     /// the others.
-    fn is_for_all_kinds(&self) -> bool {
+    fn watches_all_resources(&self) -> bool {
         false
     }
 
@@ -50,9 +50,9 @@ pub async fn run(
         async move {
             let own = watched.iter().filter(|(resource, _)| controller.watches(resource));
             let synced = Box::pin(future::join_all(own.map(|(_, subscription)| subscription.synced())));
-            if !controller.is_for_all_kinds() {
+            if !controller.watches_all_resources() {
                 synced.await;
-            } else if let Either::Right(_) = future::select(synced, clock.sleep(PATIENCE)).await {
+            } else if let Either::Right(_) = future::select(synced, clock.sleep(SYNC_TIMEOUT)).await {
                 tracing::warn!(
                     "timed out waiting for caches to sync; starting the controller without some resources"
                 );
@@ -71,7 +71,7 @@ pub fn subscribe(
 ) -> Vec<Watched> {
     let can_be_watched = |resource: &&Resource| {
         let verbs = ["list", "watch", "delete"];
-        resource.preferred && !resource.is_away && verbs.iter().all(|verb| resource.takes(verb))
+        resource.preferred && !resource.is_stale && verbs.iter().all(|verb| resource.has_verb(verb))
     };
     let watchers = |resource: &Resource| -> Vec<Arc<dyn Controller>> {
         controllers.iter().filter(|one| one.watches(resource)).cloned().collect()

@@ -4,7 +4,7 @@
 
 use serde::Deserialize;
 
-use crate::client::{Client, made};
+use crate::client::{Client, null_as_empty};
 use crate::error::ApiError;
 use crate::views::View;
 
@@ -25,9 +25,9 @@ pub struct Resource {
     /// Whether this is the preferred version.
     pub preferred: bool,
     /// Whether its extension server is unavailable: its objects exist but cannot be listed.
-    pub is_away: bool,
+    pub is_stale: bool,
     verbs: Vec<String>,
-    parts: Vec<String>,
+    subresources: Vec<String>,
 }
 
 impl Resource {
@@ -36,12 +36,12 @@ impl Resource {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    pub fn takes(&self, verb: &str) -> bool {
+    pub fn has_verb(&self, verb: &str) -> bool {
         self.verbs.iter().any(|known| known == verb)
     }
 
-    pub fn has(&self, part: &str) -> bool {
-        self.parts.iter().any(|known| known == part)
+    pub fn has_subresource(&self, part: &str) -> bool {
+        self.subresources.iter().any(|known| known == part)
     }
 
     /// Whether it is this one, in whatever version.
@@ -51,11 +51,11 @@ impl Resource {
 
     /// The resource of a kind that has a view, without asking a server.
     pub fn of<T: View>() -> Resource {
-        Resource::known(T::RESOURCE, T::NAMESPACED)
+        Resource::builtin(T::RESOURCE, T::NAMESPACED)
     }
 
     /// A built-in resource, by group, version, plural name and kind.
-    pub fn known(names: [&str; 4], namespaced: bool) -> Resource {
+    pub fn builtin(names: [&str; 4], namespaced: bool) -> Resource {
         let [group, version, name, kind] = names.map(str::to_owned);
         let verbs = ["get", "list", "watch", "create", "update", "patch", "delete"].map(str::to_owned).into();
         Resource {
@@ -65,9 +65,9 @@ impl Resource {
             kind,
             namespaced,
             preferred: true,
-            is_away: false,
+            is_stale: false,
             verbs,
-            parts: Vec::new(),
+            subresources: Vec::new(),
         }
     }
 
@@ -96,7 +96,7 @@ pub struct Discovered {
     /// The preferred version of a group comes first.
     pub resources: Vec<Resource>,
     /// Group versions of unavailable extension servers whose resources are unknown.
-    pub unknown: Vec<String>,
+    pub failed_group_versions: Vec<String>,
 }
 
 /// Fetches the discovery documents.
@@ -113,7 +113,7 @@ pub async fn discover(client: &Client) -> Result<Discovered, ApiError> {
 
 impl Discovered {
     fn add(&mut self, groups: Groups) {
-        let Discovered { resources: found, unknown } = self;
+        let Discovered { resources: found, failed_group_versions: unknown } = self;
         for group in groups.items {
             for version in group.versions {
                 if version.freshness == "Stale" && version.resources.is_empty() {
@@ -130,9 +130,9 @@ impl Discovered {
                         kind: kind.kind,
                         namespaced: served.scope == "Namespaced",
                         preferred,
-                        is_away: version.freshness == "Stale",
+                        is_stale: version.freshness == "Stale",
                         verbs: served.verbs,
-                        parts: served.subresources.into_iter().map(|part| part.subresource).collect(),
+                        subresources: served.subresources.into_iter().map(|part| part.subresource).collect(),
                     });
                 }
             }
@@ -163,24 +163,24 @@ struct Version {
     version: String,
     #[serde(default)]
     freshness: String,
-    #[serde(default, deserialize_with = "made")]
-    resources: Vec<Served>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    resources: Vec<ApiResource>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Served {
+struct ApiResource {
     resource: String,
     response_kind: Option<Kind>,
     scope: String,
-    #[serde(default, deserialize_with = "made")]
+    #[serde(default, deserialize_with = "null_as_empty")]
     verbs: Vec<String>,
-    #[serde(default, deserialize_with = "made")]
-    subresources: Vec<Part>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    subresources: Vec<Subresource>,
 }
 
 #[derive(Deserialize)]
-struct Part {
+struct Subresource {
     subresource: String,
 }
 
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_knows_is_told_apart_from_what_is_away() {
+    fn failed_group_versions_differ_from_stale_resources() {
         let served = r#"[{"resource":"a","responseKind":{"kind":"A"},"scope":"Namespaced"}]"#;
         let group = |name: &str, resources: &str| {
             format!(
@@ -204,8 +204,11 @@ mod tests {
         let text = format!(r#"{{"items":[{},{}]}}"#, group("known", served), group("new", "null"));
         let mut discovered = Discovered::default();
         discovered.add(serde_json::from_str(&text).unwrap());
-        assert!(discovered.resources.iter().all(|resource| resource.is("known", "a") && resource.is_away));
-        assert_eq!((discovered.resources.len(), discovered.unknown), (1, vec!["new/v1".to_owned()]));
+        assert!(discovered.resources.iter().all(|resource| resource.is("known", "a") && resource.is_stale));
+        assert_eq!(
+            (discovered.resources.len(), discovered.failed_group_versions),
+            (1, vec!["new/v1".to_owned()])
+        );
     }
 
     /// As an extension server in Go tells of a resource that is not served by itself.

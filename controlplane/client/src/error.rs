@@ -15,7 +15,7 @@ pub struct ApiError {
     /// The reasons in `details.causes`.
     pub causes: Vec<String>,
     /// Resource and name of the object that it is about.
-    pub about: Box<[String; 2]>,
+    pub details: Box<[String; 2]>,
 }
 
 impl ApiError {
@@ -41,7 +41,7 @@ impl ApiError {
     }
 
     /// Decodes an error response.
-    pub(crate) fn read(code: u16, body: &[u8]) -> ApiError {
+    pub(crate) fn from_response(code: u16, body: &[u8]) -> ApiError {
         #[derive(Default, Deserialize)]
         #[serde(default)]
         struct Status {
@@ -72,7 +72,7 @@ impl ApiError {
             reason: status.reason,
             message: status.message,
             causes,
-            about: Box::new([kind, name]),
+            details: Box::new([kind, name]),
         }
     }
 }

@@ -36,8 +36,8 @@ use crate::api::{Api, Body};
 use crate::error::ApiError;
 
 /// Idle time before an HTTP/2 ping, and the ping's timeout; as client-go's.
-const SILENT_FOR: Duration = Duration::from_secs(30);
-const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
+const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+const PING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Streams per connection. A server allows a hundred, and further requests would wait for a watch to end.
 const STREAMS_MAX: usize = 64;
@@ -59,16 +59,17 @@ impl Https {
     /// # Errors
     /// The CA, client certificate or key is invalid.
     pub fn new(connection: Connection) -> Result<Https, ApiError> {
-        let Connection { server, authority, server_name, certificate, token } = connection;
-        let unfit =
-            |what: &str, error: &dyn Error| ApiError::new(format!("invalid {what} in the kubeconfig: {error}"));
+        let Connection { server, ca: authority, server_name, certificate, token } = connection;
+        let invalid = |what: &str, error: &dyn Error| {
+            ApiError::new(format!("invalid {what} in the kubeconfig: {error}"))
+        };
         let mut roots = RootCertStore::empty();
         if authority.is_empty() {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         } else {
             for certificate in CertificateDer::pem_slice_iter(&authority) {
-                let certificate = certificate.map_err(|error| unfit("certificate-authority", &error))?;
-                roots.add(certificate).map_err(|error| unfit("certificate-authority", &error))?;
+                let certificate = certificate.map_err(|error| invalid("certificate-authority", &error))?;
+                roots.add(certificate).map_err(|error| invalid("certificate-authority", &error))?;
             }
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -80,11 +81,12 @@ impl Https {
             None => settings.with_no_client_auth(),
             Some((chain, key)) => {
                 let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&chain).collect();
-                let chain = chain.map_err(|error| unfit("client-certificate", &error))?;
-                let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| unfit("client-key", &error))?;
+                let chain = chain.map_err(|error| invalid("client-certificate", &error))?;
+                let key =
+                    PrivateKeyDer::from_pem_slice(&key).map_err(|error| invalid("client-key", &error))?;
                 settings
                     .with_client_auth_cert(chain, key)
-                    .map_err(|error| unfit("client-certificate", &error))?
+                    .map_err(|error| invalid("client-certificate", &error))?
             }
         };
         settings.alpn_protocols = vec![b"h2".to_vec()];
@@ -103,8 +105,8 @@ impl Https {
             .http2_only(true)
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
-            .http2_keep_alive_interval(SILENT_FOR)
-            .http2_keep_alive_timeout(ANSWERS_WITHIN)
+            .http2_keep_alive_interval(READ_IDLE_TIMEOUT)
+            .http2_keep_alive_timeout(PING_TIMEOUT)
             .build(self.connector.clone());
         clients.push(Arc::new(client));
         Arc::clone(&clients[clients.len() - 1])
@@ -118,7 +120,9 @@ impl Https {
                 .map_err(|error| ApiError::new(format!("cannot read {}: {error}", file.display())))?,
         };
         let value = HeaderValue::from_str(&format!("Bearer {}", token.trim()));
-        let mut value = value.map_err(|_| ApiError::new("the kubeconfig's token has characters that an HTTP header cannot hold"))?;
+        let mut value = value.map_err(|_| {
+            ApiError::new("the kubeconfig's token has characters that an HTTP header cannot hold")
+        })?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
@@ -126,16 +130,17 @@ impl Https {
 
 #[async_trait]
 impl Api for Https {
-    async fn answer(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let uri = format!("{}{}", self.server, request.uri()).parse::<Uri>();
         *request.uri_mut() = uri.map_err(|error| ApiError::new(format!("{}: {error}", self.server)))?;
         if let Some(value) = self.authorization()? {
             request.headers_mut().insert(header::AUTHORIZATION, value);
         }
         let client = self.client();
-        let answer = client.request(request.map(Full::new)).await;
-        let answer = answer.map_err(|error| ApiError::new(format!("{}: {}", self.server, chain(&error))))?;
-        Ok(answer.map(|body| {
+        let response = client.request(request.map(Full::new)).await;
+        let response =
+            response.map_err(|error| ApiError::new(format!("{}: {}", self.server, chain(&error))))?;
+        Ok(response.map(|body| {
             let pieces = BodyDataStream::new(body).take_while(|piece| ready(piece.is_ok()));
             let piece = move |piece: Result<Bytes, _>| {
                 let _held = &client;

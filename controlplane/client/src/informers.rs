@@ -25,7 +25,7 @@ use crate::reflector::{Change, Reflector};
 use crate::store::{Applied, Store};
 use crate::views::{Object, Reader, Uid, View};
 
-const TOLD_IN_A_ROW: u64 = 32;
+const EVENTS_PER_YIELD: u64 = 32;
 
 /// An informer notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,8 +79,8 @@ pub struct Informers {
     clock: Arc<dyn Clock>,
     known: Mutex<HashMap<(String, Selection), Weak<Informer>>>,
     /// Reflectors that have not been polled yet.
-    opened: Mutex<Vec<BoxFuture<'static, ()>>>,
-    is_opened: Notify,
+    unstarted: Mutex<Vec<BoxFuture<'static, ()>>>,
+    informer_added: Notify,
     /// Locked by the caller that drives the reflectors.
     running: tokio::sync::Mutex<FuturesUnordered<BoxFuture<'static, ()>>>,
 }
@@ -91,8 +91,8 @@ impl Informers {
             client,
             clock,
             known: Mutex::default(),
-            opened: Mutex::default(),
-            is_opened: Notify::new(),
+            unstarted: Mutex::default(),
+            informer_added: Notify::new(),
             running: tokio::sync::Mutex::default(),
         })
     }
@@ -103,10 +103,10 @@ impl Informers {
     pub async fn run(&self) {
         let mut running = self.running.lock().await;
         loop {
-            running.extend(self.opened.lock().drain(..));
+            running.extend(self.unstarted.lock().drain(..));
             tokio::select! {
                 biased;
-                () = self.is_opened.notified() => {}
+                () = self.informer_added.notified() => {}
                 Some(()) = running.next() => {}
             }
         }
@@ -166,8 +166,8 @@ impl Informers {
             is_synced: watch::Sender::new(false),
             _is_used: is_used,
         });
-        self.opened.lock().push(Box::pin(reflect(reflector, Arc::downgrade(&informer), unused)));
-        self.is_opened.notify_one();
+        self.unstarted.lock().push(Box::pin(reflect(reflector, Arc::downgrade(&informer), unused)));
+        self.informer_added.notify_one();
         known.insert(key, Arc::downgrade(&informer));
         informer
     }
@@ -175,18 +175,18 @@ impl Informers {
 
 /// Feeds an informer until it is dropped.
 async fn reflect(mut reflector: Reflector, informer: Weak<Informer>, unused: oneshot::Receiver<()>) {
-    let told = async {
+    let forward = async {
         for number in 1_u64.. {
             let change = reflector.next().await;
             let Some(informer) = informer.upgrade() else { return };
-            informer.hear(change);
+            informer.process(change);
             // A long list must not starve other tasks.
-            if number.is_multiple_of(TOLD_IN_A_ROW) {
+            if number.is_multiple_of(EVENTS_PER_YIELD) {
                 tokio::task::yield_now().await;
             }
         }
     };
-    future::select(Box::pin(told), unused).await;
+    future::select(Box::pin(forward), unused).await;
 }
 
 /// The cache of a resource and its event handlers.
@@ -200,33 +200,33 @@ struct Informer {
 }
 
 impl Informer {
-    fn hear(&self, change: Change) {
+    fn process(&self, change: Change) {
         let handlers = self.handlers.lock();
-        let tell = |event: &Event| handlers.iter().for_each(|on_event| on_event(event));
+        let notify = |event: &Event| handlers.iter().for_each(|on_event| on_event(event));
         match change {
-            Change::Restarted => self.store.write().restart(),
+            Change::Restarted => self.store.write().begin_relist(),
             Change::Applied(new) => {
                 let applied = self.store.write().apply(new.clone());
                 match applied {
-                    Applied::Added => tell(&Event::Applied { old: None, new }),
+                    Applied::Added => notify(&Event::Applied { old: None, new }),
                     // Deleted and recreated while the watch was down.
                     Applied::Replaced(old) if old.metadata().uid != new.metadata().uid => {
-                        tell(&Event::Deleted(old));
-                        tell(&Event::Applied { old: None, new });
+                        notify(&Event::Deleted(old));
+                        notify(&Event::Applied { old: None, new });
                     }
-                    Applied::Replaced(old) => tell(&Event::Applied { old: Some(old), new }),
+                    Applied::Replaced(old) => notify(&Event::Applied { old: Some(old), new }),
                     Applied::Same => {}
                 }
             }
             Change::Deleted(gone) => {
                 let known = self.store.write().remove(gone.metadata());
-                known.into_iter().for_each(|known| tell(&Event::Deleted(known)));
+                known.into_iter().for_each(|known| notify(&Event::Deleted(known)));
             }
             Change::Synced => {
-                let gone = self.store.write().finish();
-                gone.into_iter().for_each(|gone| tell(&Event::Deleted(gone)));
+                let gone = self.store.write().finish_relist();
+                gone.into_iter().for_each(|gone| notify(&Event::Deleted(gone)));
                 self.is_synced.send_replace(true);
-                tell(&Event::Synced);
+                notify(&Event::Synced);
             }
         }
     }

@@ -18,7 +18,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Error, Unexpected, Visitor};
 
 /// Smaller pools are never swept.
-const SWEPT_FROM: usize = 1024;
+const SWEEP_THRESHOLD_MIN: usize = 1024;
 
 /// A type of values that are shared.
 pub(crate) trait Interned: Eq + Hash + Send + Sync + 'static {
@@ -26,9 +26,9 @@ pub(crate) trait Interned: Eq + Hash + Send + Sync + 'static {
 }
 
 /// The values of one type.
-pub(crate) struct Pool<T: ?Sized>(Mutex<Held<T>>);
+pub(crate) struct Pool<T: ?Sized>(Mutex<PoolState<T>>);
 
-struct Held<T: ?Sized> {
+struct PoolState<T: ?Sized> {
     values: HashSet<Arc<T>>,
     /// The size at which unused values are swept next.
     swept_at: usize,
@@ -36,7 +36,7 @@ struct Held<T: ?Sized> {
 
 impl<T: ?Sized> Default for Pool<T> {
     fn default() -> Pool<T> {
-        Pool(Mutex::new(Held { values: HashSet::new(), swept_at: SWEPT_FROM }))
+        Pool(Mutex::new(PoolState { values: HashSet::new(), swept_at: SWEEP_THRESHOLD_MIN }))
     }
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn intern<T: Interned + ?Sized>(value: impl Borrow<T> + Into<Arc<T>>)
     }
     if held.values.len() >= held.swept_at {
         held.values.retain(|known| Arc::strong_count(known) > 1);
-        held.swept_at = (held.values.len() * 2).max(SWEPT_FROM);
+        held.swept_at = (held.values.len() * 2).max(SWEEP_THRESHOLD_MIN);
     }
     let new: Arc<T> = value.into();
     held.values.insert(Arc::clone(&new));
@@ -124,8 +124,8 @@ mod tests {
     fn equal_values_are_one_and_those_that_nobody_has_are_forgotten() {
         let one = intern::<str>("kept");
         assert!(Arc::ptr_eq(&one, &intern::<str>("kept")));
-        (0..10 * SWEPT_FROM).for_each(|number| drop(intern::<str>(number.to_string().as_str())));
+        (0..10 * SWEEP_THRESHOLD_MIN).for_each(|number| drop(intern::<str>(number.to_string().as_str())));
         assert!(Arc::ptr_eq(&one, &intern::<str>("kept")));
-        assert!(str::pool().0.lock().values.len() < 5 * SWEPT_FROM);
+        assert!(str::pool().0.lock().values.len() < 5 * SWEEP_THRESHOLD_MIN);
     }
 }

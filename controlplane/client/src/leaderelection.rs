@@ -24,9 +24,9 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 /// The lease duration, as upstream's.
 const LEASE_SECONDS: u64 = 15;
 /// Three chances to renew it. Upstream takes two seconds; each renewal is a write, and wakes disks.
-const RENEWED_EVERY: Duration = Duration::from_secs(5);
+const RENEW_PERIOD: Duration = Duration::from_secs(5);
 /// After a renewal that failed.
-const RETRIED_AFTER: Duration = Duration::from_secs(1);
+const RETRY_PERIOD: Duration = Duration::from_secs(1);
 /// A leader that cannot renew for this long stops its work, as upstream: before another can acquire the Lease.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const _: () = assert!(RENEW_DEADLINE.as_secs() < LEASE_SECONDS);
@@ -41,7 +41,7 @@ pub struct LeaderElector {
 }
 
 /// A Lease as it was read or written.
-struct Held {
+struct ObservedLease {
     object: Value,
     version: u64,
     /// When this version was first observed.
@@ -61,17 +61,17 @@ impl LeaderElector {
 
     /// A client for the work that only the leader may do.
     pub fn client(&self) -> Client {
-        self.client.under(self.fence.subscribe())
+        self.client.with_fence(self.fence.subscribe())
     }
 
     /// Runs `work` while this process is the leader, and cancels it when leadership is lost; never returns.
     pub async fn run<F: Future<Output = ()>>(&self, work: impl Fn() -> F) {
         loop {
-            let held = self.elected().await;
+            let observed = self.acquire().await;
             tracing::info!(lease = self.lease(), identity = self.identity, "acquired leader lease");
             tokio::select! {
                 biased;
-                () = self.renewed(held) => {}
+                () = self.renew_until_lost(observed) => {}
                 () = work() => {}
             }
             tracing::info!(lease = self.lease(), identity = self.identity, "lost leader lease");
@@ -79,10 +79,10 @@ impl LeaderElector {
     }
 
     /// Releases the Lease, so that other candidates need not wait for it to expire.
-    pub async fn resign(&self) {
-        let Ok(Some(held)) = self.read(None).await else { return };
-        if holder(&held.object) == self.identity {
-            let mut object = held.object;
+    pub async fn release(&self) {
+        let Ok(Some(observed)) = self.read(None).await else { return };
+        if holder(&observed.object) == self.identity {
+            let mut object = observed.object;
             object["spec"]["holderIdentity"] = "".into();
             object["spec"]["leaseDurationSeconds"] = 1.into();
             // If this fails, the Lease expires.
@@ -91,31 +91,31 @@ impl LeaderElector {
     }
 
     /// Waits until the Lease is acquired.
-    async fn elected(&self) -> Held {
+    async fn acquire(&self) -> ObservedLease {
         let mut seen = None;
         loop {
-            match self.attempt(seen).await {
-                Ok((held, true)) => return held,
-                Ok((held, false)) => seen = Some((held.version, held.since)),
+            match self.try_acquire(seen).await {
+                Ok((observed, true)) => return observed,
+                Ok((observed, false)) => seen = Some((observed.version, observed.since)),
                 Err(error) => tracing::debug!(%error, "cannot acquire leader lease"),
             }
-            self.clock.sleep(RENEWED_EVERY).await;
+            self.clock.sleep(RENEW_PERIOD).await;
         }
     }
 
     /// Returns when the Lease is lost or the renew deadline passes.
-    async fn renewed(&self, mut held: Held) {
-        let mut pause = RENEWED_EVERY;
+    async fn renew_until_lost(&self, mut observed: ObservedLease) {
+        let mut pause = RENEW_PERIOD;
         loop {
             self.clock.sleep(pause).await;
-            let left = (held.since + RENEW_DEADLINE).saturating_sub(self.clock.uptime());
-            let renew = Box::pin(self.renew(held.object.clone()));
+            let left = (observed.since + RENEW_DEADLINE).saturating_sub(self.clock.uptime());
+            let renew = Box::pin(self.renew(observed.object.clone()));
             match future::select(renew, self.clock.sleep(left)).await {
-                Either::Left((Ok(renewed), _)) => (held, pause) = (renewed, RENEWED_EVERY),
+                Either::Left((Ok(renewed), _)) => (observed, pause) = (renewed, RENEW_PERIOD),
                 Either::Left((Err(error), _)) if error.is_conflict() || error.is_not_found() => return,
                 Either::Left((Err(error), _)) => {
                     tracing::warn!(%error, "cannot renew leader lease");
-                    pause = RETRIED_AFTER;
+                    pause = RETRY_PERIOD;
                 }
                 Either::Right(_) => return,
             }
@@ -124,11 +124,11 @@ impl LeaderElector {
 
     /// Renews the Lease. After a conflict it may still be ours: a renewal's response was lost, or another client changed other
     /// fields.
-    async fn renew(&self, object: Value) -> Result<Held, ApiError> {
+    async fn renew(&self, object: Value) -> Result<ObservedLease, ApiError> {
         let acquired = object["spec"]["acquireTime"].clone();
         match self.take(object).await {
             Err(error) if error.is_conflict() => match self.read(None).await? {
-                Some(Held { object, .. })
+                Some(ObservedLease { object, .. })
                     if holder(&object) == self.identity && object["spec"]["acquireTime"] == acquired =>
                 {
                     self.take(object).await
@@ -140,36 +140,36 @@ impl LeaderElector {
     }
 
     /// Acquires the Lease if it is free; returns its state and whether it was acquired.
-    async fn attempt(&self, seen: Option<(u64, Duration)>) -> Result<(Held, bool), ApiError> {
-        let Some(held) = self.read(seen).await? else {
+    async fn try_acquire(&self, seen: Option<(u64, Duration)>) -> Result<(ObservedLease, bool), ApiError> {
+        let Some(observed) = self.read(seen).await? else {
             let new = json!({
                 "apiVersion": "coordination.k8s.io/v1",
                 "kind": "Lease",
                 "metadata": { "name": self.lease(), "namespace": "kube-system" },
                 "spec": self.spec(0, &self.clock.now().micro()),
             });
-            return Ok((self.leads(self.client.create(LEASES, &new).await?), true));
+            return Ok((self.record_acquired(self.client.create(LEASES, &new).await?), true));
         };
-        let spec = &held.object["spec"];
+        let spec = &observed.object["spec"];
         let seconds = spec["leaseDurationSeconds"].as_u64().unwrap_or_default();
-        let is_over = self.clock.uptime() >= held.since + Duration::from_secs(seconds);
-        let holder = holder(&held.object);
-        if holder != self.identity && !holder.is_empty() && !is_over {
-            return Ok((held, false));
+        let is_expired = self.clock.uptime() >= observed.since + Duration::from_secs(seconds);
+        let holder = holder(&observed.object);
+        if holder != self.identity && !holder.is_empty() && !is_expired {
+            return Ok((observed, false));
         }
-        Ok((self.take(held.object).await?, true))
+        Ok((self.take(observed.object).await?, true))
     }
 
     /// The Lease as it is, if there is one; `seen` is the version that was seen last, and since when.
-    async fn read(&self, seen: Option<(u64, Duration)>) -> Result<Option<Held>, ApiError> {
+    async fn read(&self, seen: Option<(u64, Duration)>) -> Result<Option<ObservedLease>, ApiError> {
         let Some(object) = self.client.find(&self.path()).await? else { return Ok(None) };
         let version = version(&object);
         let since = seen.filter(|(seen, _)| *seen == version).map_or(self.clock.uptime(), |(_, since)| since);
-        Ok(Some(Held { object, version, since }))
+        Ok(Some(ObservedLease { object, version, since }))
     }
 
     /// Updates the Lease with this process as holder, conditional on the resource version of `object`.
-    async fn take(&self, mut object: Value) -> Result<Held, ApiError> {
+    async fn take(&self, mut object: Value) -> Result<ObservedLease, ApiError> {
         let old = &object["spec"];
         let (transitions, since) =
             (old["leaseTransitions"].as_u64().unwrap_or_default(), &old["acquireTime"]);
@@ -177,13 +177,13 @@ impl LeaderElector {
             Some(since) => self.spec(transitions, since),
             None => self.spec(transitions + 1, &self.clock.now().micro()),
         };
-        Ok(self.leads(self.client.update(&self.path(), &object).await?))
+        Ok(self.record_acquired(self.client.update(&self.path(), &object).await?))
     }
 
-    fn leads(&self, object: Value) -> Held {
+    fn record_acquired(&self, object: Value) -> ObservedLease {
         let version = version(&object);
         self.fence.send_modify(|fence| fence.version = version);
-        Held { object, version, since: self.clock.uptime() }
+        ObservedLease { object, version, since: self.clock.uptime() }
     }
 
     fn spec(&self, transitions: u64, since: &str) -> Value {

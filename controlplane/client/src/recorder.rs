@@ -29,29 +29,29 @@ const SIMILAR_MAX: usize = 10;
 /// Aggregation ends after this many seconds without an Event.
 const SIMILAR_FOR: f64 = 600.0;
 /// The caches are cleared at this size.
-const REMEMBERED_MAX: usize = 4096;
+const CACHE_ENTRIES_MAX: usize = 4096;
 
 pub struct EventRecorder {
     client: Client,
     clock: Arc<dyn Clock>,
     /// The reporting component.
     source: &'static str,
-    past: Mutex<Past>,
+    correlator: Mutex<EventCorrelator>,
 }
 
 #[derive(Default)]
-struct Past {
+struct EventCorrelator {
     /// The path and count of each Event, by its content.
-    told: HashMap<String, (String, u64)>,
+    recorded: HashMap<String, (String, u64)>,
     /// A token bucket per object: tokens left, and the last refill in seconds.
-    left: HashMap<String, (f64, f64)>,
+    tokens: HashMap<String, (f64, f64)>,
     /// By object, type and reason.
-    similar: HashMap<String, Similar>,
+    similar: HashMap<String, AggregateRecord>,
 }
 
 /// Recent messages with one reason.
 #[derive(Default)]
-struct Similar {
+struct AggregateRecord {
     messages: VecDeque<String>,
     /// When, in seconds.
     last: f64,
@@ -65,7 +65,12 @@ pub enum EventType {
 
 impl EventRecorder {
     pub fn new(client: &Client, clock: &Arc<dyn Clock>, source: &'static str) -> EventRecorder {
-        EventRecorder { client: client.clone(), clock: Arc::clone(clock), source, past: Mutex::default() }
+        EventRecorder {
+            client: client.clone(),
+            clock: Arc::clone(clock),
+            source,
+            correlator: Mutex::default(),
+        }
     }
 
     /// Records an Event about an object.
@@ -76,16 +81,16 @@ impl EventRecorder {
         let mut message = message.to_owned();
         let (now, seconds) = (self.clock.now(), self.clock.uptime().as_secs_f64());
         let again = {
-            let mut past = self.past.lock();
-            if past.combines(&key, &message, seconds) {
+            let mut correlator = self.correlator.lock();
+            if correlator.aggregates(&key, &message, seconds) {
                 message = format!("(combined from similar events): {message}");
             } else {
                 key.push_str(&message);
             }
-            if !past.allow(&object, seconds) {
+            if !correlator.allow(&object, seconds) {
                 return;
             }
-            past.told.get_mut(&key).map(|(path, count)| {
+            correlator.recorded.get_mut(&key).map(|(path, count)| {
                 *count += 1;
                 (path.clone(), *count)
             })
@@ -115,7 +120,7 @@ impl EventRecorder {
             "count": 1,
         });
         match self.client.create(&all, &event).await {
-            Ok(_) => drop(self.past.lock().told.insert(key, (format!("{all}/{name}"), 1))),
+            Ok(_) => drop(self.correlator.lock().recorded.insert(key, (format!("{all}/{name}"), 1))),
             Err(error) => tracing::debug!(%error, "cannot create an Event"),
         }
     }
@@ -172,13 +177,13 @@ impl Regarding for (&Resource, &Metadata) {
     }
 }
 
-impl Past {
+impl EventCorrelator {
     /// Whether a message is aggregated with others of its reason.
-    fn combines(&mut self, reason: &str, message: &str, now: f64) -> bool {
-        if self.similar.len() >= REMEMBERED_MAX {
+    fn aggregates(&mut self, reason: &str, message: &str, now: f64) -> bool {
+        if self.similar.len() >= CACHE_ENTRIES_MAX {
             self.similar.clear();
         }
-        let Similar { messages, last } = self.similar.entry(reason.to_owned()).or_default();
+        let AggregateRecord { messages, last } = self.similar.entry(reason.to_owned()).or_default();
         if now - *last > SIMILAR_FOR {
             messages.clear();
         }
@@ -195,10 +200,10 @@ impl Past {
 
     /// Takes a token from the object's bucket, if there is one.
     fn allow(&mut self, object: &str, now: f64) -> bool {
-        if self.told.len() >= REMEMBERED_MAX || self.left.len() >= REMEMBERED_MAX {
-            *self = Past::default();
+        if self.recorded.len() >= CACHE_ENTRIES_MAX || self.tokens.len() >= CACHE_ENTRIES_MAX {
+            *self = EventCorrelator::default();
         }
-        let (left, since) = self.left.entry(object.to_owned()).or_insert((BURST, now));
+        let (left, since) = self.tokens.entry(object.to_owned()).or_insert((BURST, now));
         *left = (*left + (now - *since) * PER_SECOND).min(BURST);
         *since = now;
         let may = *left >= 1.0;
@@ -214,23 +219,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn about_one_object_only_so_much_is_said_in_a_row() {
-        let mut past = Past::default();
-        let said = |past: &mut Past, now| (0..100).filter(|_| past.allow("a", now)).count();
-        assert_eq!(said(&mut past, 0.0), 25);
-        assert!(past.allow("b", 0.0));
-        assert_eq!((said(&mut past, 299.0), said(&mut past, 301.0), said(&mut past, 1e9)), (0, 1, 25));
+    fn events_are_rate_limited_per_object() {
+        let mut correlator = EventCorrelator::default();
+        let said =
+            |correlator: &mut EventCorrelator, now| (0..100).filter(|_| correlator.allow("a", now)).count();
+        assert_eq!(said(&mut correlator, 0.0), 25);
+        assert!(correlator.allow("b", 0.0));
+        assert_eq!(
+            (said(&mut correlator, 299.0), said(&mut correlator, 301.0), said(&mut correlator, 1e9)),
+            (0, 1, 25)
+        );
     }
 
     #[test]
     fn from_the_tenth_text_with_one_reason_on_they_share_an_event() {
-        let mut past = Past::default();
-        let combined = |past: &mut Past, texts: std::ops::Range<u32>, now| -> Vec<bool> {
-            texts.map(|text| past.combines("a", &text.to_string(), now)).collect()
+        let mut correlator = EventCorrelator::default();
+        let combined = |correlator: &mut EventCorrelator, texts: std::ops::Range<u32>, now| -> Vec<bool> {
+            texts.map(|text| correlator.aggregates("a", &text.to_string(), now)).collect()
         };
-        assert_eq!(combined(&mut past, 0..9, 0.0), [false; 9]);
-        assert_eq!(combined(&mut past, 8..12, 600.0), [false, true, true, true]);
-        assert!(!past.combines("b", "12", 600.0));
-        assert_eq!(combined(&mut past, 12..13, 1201.0), [false]);
+        assert_eq!(combined(&mut correlator, 0..9, 0.0), [false; 9]);
+        assert_eq!(combined(&mut correlator, 8..12, 600.0), [false, true, true, true]);
+        assert!(!correlator.aggregates("b", "12", 600.0));
+        assert_eq!(combined(&mut correlator, 12..13, 1201.0), [false]);
     }
 }

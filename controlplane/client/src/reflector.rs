@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use crate::api::Body;
 use crate::backoff::Backoff;
-use crate::client::{Client, JSON, METADATA, made};
+use crate::client::{Client, JSON, METADATA, null_as_empty};
 use crate::clock::Clock;
 use crate::error::ApiError;
 use crate::views::{Object, Reader};
@@ -60,13 +60,13 @@ pub(crate) struct Reflector {
 enum Cursor {
     /// A watch with `sendInitialEvents` is to be opened.
     #[default]
-    Anew,
+    Relist,
     /// A paginated list, at this continue token.
-    Listed(String),
+    Listing(String),
     /// A watch is sending its initial events.
     Initial,
     /// All changes up to this resource version are delivered.
-    Told(u64),
+    Watching(u64),
 }
 
 impl Reflector {
@@ -102,14 +102,14 @@ impl Reflector {
                 continue;
             };
             match lines.next().await {
-                Some(line) => self.hear(&line),
+                Some(line) => self.handle_line(&line),
                 None => self.lines = None,
             }
         }
     }
 
     async fn open(&mut self) -> Result<(), ApiError> {
-        if let Cursor::Listed(page) = &self.cursor
+        if let Cursor::Listing(page) = &self.cursor
             && !page.is_empty()
         {
             return self.list().await;
@@ -117,11 +117,11 @@ impl Reflector {
         // The backoff grows until a watch delivers something.
         self.backoff.wait().await;
         let begins = match &self.cursor {
-            Cursor::Listed(_) => return self.list().await,
-            Cursor::Anew | Cursor::Initial => {
+            Cursor::Listing(_) => return self.list().await,
+            Cursor::Relist | Cursor::Initial => {
                 "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan".to_owned()
             }
-            Cursor::Told(version) => format!("&resourceVersion={version}"),
+            Cursor::Watching(version) => format!("&resourceVersion={version}"),
         };
         let path = format!("{}?watch=1&allowWatchBookmarks=true{begins}{}", self.path, self.selection);
         match self.client.watch(&path, self.accept(METADATA)).await {
@@ -129,16 +129,16 @@ impl Reflector {
             Err(error) => {
                 match (&self.cursor, error.code) {
                     // The server does not support `sendInitialEvents`.
-                    (Cursor::Anew | Cursor::Initial, 400 | 422) => {
-                        self.cursor = Cursor::Listed(String::new())
+                    (Cursor::Relist | Cursor::Initial, 400 | 422) => {
+                        self.cursor = Cursor::Listing(String::new())
                     }
-                    (_, 410) => self.cursor = Cursor::Anew,
+                    (_, 410) => self.cursor = Cursor::Relist,
                     _ => {}
                 }
                 return Err(error);
             }
         }
-        if matches!(self.cursor, Cursor::Anew | Cursor::Initial) {
+        if matches!(self.cursor, Cursor::Relist | Cursor::Initial) {
             self.cursor = Cursor::Initial;
             self.ready.push_back(Change::Restarted);
         }
@@ -147,19 +147,20 @@ impl Reflector {
 
     /// Reads one page of the list.
     async fn list(&mut self) -> Result<(), ApiError> {
-        let Cursor::Listed(page) = &self.cursor else { return Ok(()) };
+        let Cursor::Listing(page) = &self.cursor else { return Ok(()) };
         let mut path = format!("{}?limit={PAGE}{}", self.path, self.selection);
         if !page.is_empty() {
             path.push_str("&continue=");
             path.push_str(page);
         }
         let metadata = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-        let answer = self.client.get_bytes(&path, self.accept(metadata)).await;
-        let read = |answer: Bytes| self.read_page(&answer).map_err(|error| ApiError::new(error.to_string()));
-        let List { metadata, items } = match answer.and_then(read) {
+        let response = self.client.get_bytes(&path, self.accept(metadata)).await;
+        let read =
+            |response: Bytes| self.read_page(&response).map_err(|error| ApiError::new(error.to_string()));
+        let List { metadata, items } = match response.and_then(read) {
             Ok(list) => list,
             Err(error) => {
-                self.cursor = Cursor::Listed(String::new());
+                self.cursor = Cursor::Listing(String::new());
                 return Err(error);
             }
         };
@@ -170,9 +171,9 @@ impl Reflector {
         if metadata.r#continue.is_empty() {
             self.ready.push_back(Change::Synced);
             self.backoff.reset();
-            self.cursor = Cursor::Told(metadata.resource_version.parse().unwrap_or_default());
+            self.cursor = Cursor::Watching(metadata.resource_version.parse().unwrap_or_default());
         } else {
-            self.cursor = Cursor::Listed(metadata.r#continue);
+            self.cursor = Cursor::Listing(metadata.r#continue);
         }
         Ok(())
     }
@@ -193,9 +194,9 @@ impl Reflector {
     }
 
     /// Decodes a list page, with the same fallback.
-    fn read_page(&self, answer: &[u8]) -> serde_json::Result<List<Object>> {
-        self.reader.list(answer).or_else(|_| {
-            let List::<Value> { metadata, items } = serde_json::from_slice(answer)?;
+    fn read_page(&self, response: &[u8]) -> serde_json::Result<List<Object>> {
+        self.reader.list(response).or_else(|_| {
+            let List::<Value> { metadata, items } = serde_json::from_slice(response)?;
             let read = |item: Value| {
                 let event = self.read(format!(r#"{{"type":"ADDED","object":{item}}}"#).as_bytes())?;
                 Ok(event.object())
@@ -205,21 +206,21 @@ impl Reflector {
         })
     }
 
-    fn hear(&mut self, line: &[u8]) {
+    fn handle_line(&mut self, line: &[u8]) {
         match self.read(line) {
             Ok(event) => {
                 self.ready.extend(self.cursor.step(event));
                 // Not during the initial events, which may end in one that cannot be decoded.
-                if let Cursor::Told(_) = self.cursor {
+                if let Cursor::Watching(_) = self.cursor {
                     self.backoff.reset();
                 }
             }
             Err(error) => {
                 tracing::warn!(path = self.path, %error, "cannot decode a watch event; relisting");
-                self.cursor = Cursor::Anew;
+                self.cursor = Cursor::Relist;
             }
         }
-        if self.cursor == Cursor::Anew {
+        if self.cursor == Cursor::Relist {
             self.lines = None;
         }
     }
@@ -235,18 +236,20 @@ impl Cursor {
                 let is_end = metadata.annotations.contains_key(INITIAL_EVENTS_END);
                 let was_initial = *self == Cursor::Initial;
                 if !was_initial || is_end {
-                    *self = metadata.resource_version.parse().map_or(Cursor::Anew, Cursor::Told);
+                    *self = metadata.resource_version.parse().map_or(Cursor::Relist, Cursor::Watching);
                 }
                 return (was_initial && is_end).then_some(Change::Synced);
             }
             // Mostly 410: the resource version has expired.
             WatchEvent::Error(Status { message }) => {
                 tracing::debug!(message, "watch ended with an error; relisting");
-                *self = Cursor::Anew;
+                *self = Cursor::Relist;
                 return None;
             }
         };
-        if let (Cursor::Told(version), Change::Applied(object) | Change::Deleted(object)) = (self, &change) {
+        if let (Cursor::Watching(version), Change::Applied(object) | Change::Deleted(object)) =
+            (self, &change)
+        {
             *version = object.metadata().resource_version;
         }
         Some(change)
@@ -288,7 +291,7 @@ pub(crate) struct Status {
 #[serde(bound(deserialize = "T: Deserialize<'de>"))]
 pub(crate) struct List<T> {
     metadata: ListMetadata,
-    #[serde(default = "Vec::new", deserialize_with = "made")]
+    #[serde(default = "Vec::new", deserialize_with = "null_as_empty")]
     items: Vec<T>,
 }
 
@@ -335,7 +338,7 @@ impl<T: Into<Object>> List<T> {
 /// Splits a response into lines, however it is chunked.
 fn lines(body: Body) -> BoxStream<'static, Bytes> {
     let pieces = match body {
-        Body::Whole(bytes) => stream::once(future::ready(bytes)).boxed(),
+        Body::Full(bytes) => stream::once(future::ready(bytes)).boxed(),
         Body::Stream(pieces) => pieces,
     };
     let cut = |rest: &mut BytesMut, mut piece: Bytes| {
@@ -370,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_goes_on_where_it_was_and_begins_anew_where_that_is_forgotten() {
+    fn a_watch_resumes_and_relists_when_its_resource_version_expired() {
         let mut cursor = Cursor::Initial;
         assert!(matches!(step(&mut cursor, "ADDED", 3, ""), Some(Change::Applied(_))));
         assert!(matches!(step(&mut cursor, "DELETED", 9, ""), Some(Change::Deleted(_))));
@@ -381,11 +384,11 @@ mod tests {
         );
         let end = r#","annotations":{"k8s.io/initial-events-end":"true"}"#;
         assert_eq!(step(&mut cursor, "BOOKMARK", 10, end), Some(Change::Synced));
-        assert_eq!(cursor, Cursor::Told(10));
+        assert_eq!(cursor, Cursor::Watching(10));
         assert!(matches!(step(&mut cursor, "MODIFIED", 11, ""), Some(Change::Applied(_))));
-        assert_eq!(cursor, Cursor::Told(11));
-        assert_eq!((step(&mut cursor, "BOOKMARK", 15, ""), &cursor), (None, &Cursor::Told(15)));
-        assert_eq!((step(&mut cursor, "ERROR", 0, ""), &cursor), (None, &Cursor::Anew));
+        assert_eq!(cursor, Cursor::Watching(11));
+        assert_eq!((step(&mut cursor, "BOOKMARK", 15, ""), &cursor), (None, &Cursor::Watching(15)));
+        assert_eq!((step(&mut cursor, "ERROR", 0, ""), &cursor), (None, &Cursor::Relist));
     }
 
     #[test]

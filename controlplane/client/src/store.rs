@@ -33,7 +33,7 @@ pub(crate) struct Store {
     /// By namespace and labels: a selector is compared with each set of labels once.
     labels: HashMap<Arc<str>, HashMap<Arc<Labels>, Slots>>,
     /// During a relist: the objects not seen again yet.
-    untold: HashSet<u32>,
+    not_relisted: HashSet<u32>,
     /// The newest resource version observed.
     revision: u64,
 }
@@ -92,13 +92,13 @@ impl Store {
         self.revision
     }
 
-    pub(crate) fn restart(&mut self) {
-        self.untold = self.objects.iter().map(|(slot, _)| place(slot)).collect();
+    pub(crate) fn begin_relist(&mut self) {
+        self.not_relisted = self.objects.iter().map(|(slot, _)| to_slot(slot)).collect();
     }
 
     /// Removes and returns the objects that the relist did not contain.
-    pub(crate) fn finish(&mut self) -> Vec<Object> {
-        let mut gone: Vec<u32> = std::mem::take(&mut self.untold).into_iter().collect();
+    pub(crate) fn finish_relist(&mut self) -> Vec<Object> {
+        let mut gone: Vec<u32> = std::mem::take(&mut self.not_relisted).into_iter().collect();
         gone.sort_unstable();
         gone.into_iter().map(|slot| self.take(slot)).collect()
     }
@@ -117,7 +117,7 @@ impl Store {
         let (slot, old) = match found {
             Entry::Occupied(entry) => {
                 let slot = *entry.get();
-                self.untold.remove(&slot);
+                self.not_relisted.remove(&slot);
                 let held = objects[slot as usize].metadata();
                 if held.uid == metadata.uid
                     && held.resource_version == metadata.resource_version
@@ -128,7 +128,7 @@ impl Store {
                 (slot, Some(std::mem::replace(&mut objects[slot as usize], object.clone())))
             }
             Entry::Vacant(entry) => {
-                let slot = place(objects.vacant_key());
+                let slot = to_slot(objects.vacant_key());
                 entry.insert(slot);
                 objects.insert(object.clone());
                 (slot, None)
@@ -147,7 +147,7 @@ impl Store {
         let hash = hash(&self.hasher, &gone.namespace, &gone.name);
         let is_it = |slot: &u32| is(self.objects[*slot as usize].metadata(), &gone.namespace, &gone.name);
         let slot = *self.keys.find(hash, is_it)?;
-        self.untold.remove(&slot);
+        self.not_relisted.remove(&slot);
         Some(self.take(slot))
     }
 
@@ -213,7 +213,7 @@ fn is(metadata: &Metadata, namespace: &str, name: &str) -> bool {
     *metadata.name == *name && *metadata.namespace == *namespace
 }
 
-fn place(slot: usize) -> u32 {
+fn to_slot(slot: usize) -> u32 {
     u32::try_from(slot).expect("a cluster has fewer objects of a resource than 2^32")
 }
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_found_by_all_that_they_are() {
+    fn objects_are_found_by_every_index() {
         let mut store = Store::default();
         let owned =
             json!({ "ownerReferences": [{ "uid": "o", "controller": true }], "labels": { "app": "x" } });
@@ -288,15 +288,15 @@ mod tests {
     }
 
     #[test]
-    fn what_vanished_while_nobody_listened_is_found() {
+    fn a_relist_finds_missed_deletions() {
         let mut store = Store::default();
         for name in ["a", "b", "c"] {
             store.apply(pod(name, 1, json!({})));
         }
-        store.restart();
+        store.begin_relist();
         store.apply(pod("b", 1, json!({})));
         store.apply(pod("d", 2, json!({})));
-        assert_eq!(names(store.finish().iter()), "ac");
-        assert_eq!((names(store.iter()), store.finish()), ("bd".into(), Vec::new()));
+        assert_eq!(names(store.finish_relist().iter()), "ac");
+        assert_eq!((names(store.iter()), store.finish_relist()), ("bd".into(), Vec::new()));
     }
 }

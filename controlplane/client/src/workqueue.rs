@@ -76,7 +76,7 @@ impl<K: Clone + Debug + Eq + Hash + Send> WorkQueue<K> {
         if let Err(error) = &done {
             tracing::debug!(?key, %error, "sync failed; requeuing");
         }
-        let after = |failures| backoff::after(failures, &*self.clock);
+        let after = |failures| backoff::delay(failures, &*self.clock);
         self.schedule.lock().end(key, self.clock.uptime(), done.is_ok(), after);
     }
 }
@@ -86,24 +86,24 @@ impl<K: Clone + Debug + Eq + Hash + Send> WorkQueue<K> {
 struct Schedule<K> {
     keys: HashMap<K, State>,
     /// By time and by the order in which they came.
-    turns: BTreeMap<Turn, K>,
+    waiting: BTreeMap<Due, K>,
     count: u64,
 }
 
-type Turn = (Duration, u64);
+type Due = (Duration, u64);
 
 #[derive(Debug, Default)]
 struct State {
-    turn: Option<Turn>,
-    runs: bool,
+    due: Option<Due>,
+    is_processing: bool,
     /// The due time of an add that came while the key was being processed.
-    again: Option<Duration>,
+    dirty: Option<Duration>,
     failures: u32,
 }
 
 impl<K> Default for Schedule<K> {
     fn default() -> Schedule<K> {
-        Schedule { keys: HashMap::new(), turns: BTreeMap::new(), count: 0 }
+        Schedule { keys: HashMap::new(), waiting: BTreeMap::new(), count: 0 }
     }
 }
 
@@ -111,37 +111,37 @@ impl<K: Clone + Eq + Hash> Schedule<K> {
     /// Schedules a key, unless it is due no later already.
     fn add(&mut self, key: K, at: Duration) {
         let state = self.keys.entry(key.clone()).or_default();
-        if state.runs {
-            state.again = Some(state.again.map_or(at, |held| held.min(at)));
+        if state.is_processing {
+            state.dirty = Some(state.dirty.map_or(at, |held| held.min(at)));
             return;
         }
-        if state.turn.is_some_and(|(held, _)| held <= at) {
+        if state.due.is_some_and(|(held, _)| held <= at) {
             return;
         }
-        if let Some(held) = state.turn.take() {
-            self.turns.remove(&held);
+        if let Some(held) = state.due.take() {
+            self.waiting.remove(&held);
         }
         self.count += 1;
-        state.turn = Some((at, self.count));
-        self.turns.insert((at, self.count), key);
+        state.due = Some((at, self.count));
+        self.waiting.insert((at, self.count), key);
     }
 
     /// Pops the next due key; it is being processed until [`Self::end`].
     fn begin(&mut self, now: Duration) -> Option<K> {
-        let turn = self.turns.first_entry().filter(|turn| turn.key().0 <= now)?;
+        let turn = self.waiting.first_entry().filter(|turn| turn.key().0 <= now)?;
         let key = turn.remove();
         let state = self.keys.get_mut(&key).expect("a waiting key has a state");
-        assert!(!state.runs, "a key is processed by one worker at a time");
-        (state.turn, state.runs) = (None, true);
+        assert!(!state.is_processing, "a key is processed by one worker at a time");
+        (state.due, state.is_processing) = (None, true);
         Some(key)
     }
 
     /// Finishes a key. `after` gives the backoff for a number of failures.
     fn end(&mut self, key: &K, now: Duration, is_done: bool, after: impl FnOnce(u32) -> Duration) {
         let state = self.keys.get_mut(key).expect("a key being processed has a state");
-        state.runs = false;
+        state.is_processing = false;
         state.failures = if is_done { 0 } else { state.failures + 1 };
-        let again = state.again.take();
+        let again = state.dirty.take();
         let retry = (!is_done).then(|| now + after(state.failures));
         match again.into_iter().chain(retry).min() {
             Some(at) => self.add(key.clone(), at),
@@ -151,7 +151,7 @@ impl<K: Clone + Eq + Hash> Schedule<K> {
 
     /// When the next key is due.
     fn next(&self) -> Option<Duration> {
-        self.turns.first_key_value().map(|((at, _), _)| *at)
+        self.waiting.first_key_value().map(|((at, _), _)| *at)
     }
 }
 
@@ -181,7 +181,7 @@ mod tests {
         schedule.end(&"b", seconds(2), true, after);
         assert_eq!((schedule.begin(seconds(2)), schedule.begin(seconds(2))), (Some("a"), None));
         schedule.end(&"a", seconds(2), true, after);
-        assert!(schedule.keys.is_empty() && schedule.turns.is_empty(), "what is done leaves nothing");
+        assert!(schedule.keys.is_empty() && schedule.waiting.is_empty(), "what is done leaves nothing");
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn who_fails_waits_longer_each_time_unless_something_happens() {
+    fn a_failing_key_backs_off_unless_it_is_added_again() {
         let mut schedule = Schedule::default();
         schedule.add("a", seconds(0));
         for (now, next) in [(0, 10), (10, 30), (30, 60)] {

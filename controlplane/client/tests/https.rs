@@ -96,7 +96,7 @@ async fn a_server_elsewhere_is_asked_as_the_kubeconfig_says() {
 async fn watches_without_end_leave_room_for_requests() {
     let (port, certificate) = serve().await;
     let api = https(port, &certificate);
-    let ask = |path: &str| api.answer(Request::get(path).body(Bytes::new()).unwrap());
+    let ask = |path: &str| api.round_trip(Request::get(path).body(Bytes::new()).unwrap());
     let mut watches = Vec::new();
     for _ in 0..250 {
         watches.push(ask("/watch").await.unwrap());

@@ -52,11 +52,11 @@ struct Server(Arc<Script>);
 
 #[async_trait]
 impl Api for Server {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         self.0.asked.lock().push(request.uri().query().unwrap_or_default().to_owned());
         let step = self.0.steps.lock().pop_front().expect("no request is expected");
         let (status, body) = match step {
-            Step::Answer(status, body) => (status, Body::Whole(body.into())),
+            Step::Answer(status, body) => (status, Body::Full(body.into())),
             Step::Watch(lines) => (200, Body::Stream(lines.boxed())),
         };
         Ok(Response::builder().status(status).body(body).expect("an answer"))
@@ -129,7 +129,7 @@ fn settle(mut running: std::pin::Pin<&mut impl Future<Output = ()>>) {
 }
 
 #[test]
-fn who_comes_late_misses_nothing_and_what_nobody_uses_is_not_watched() {
+fn late_subscribers_miss_nothing_and_unused_informers_stop() {
     let script = Arc::new(Script::default());
     let informers = informers(&script);
     let mut running = pin!(informers.run());
@@ -161,7 +161,7 @@ fn who_comes_late_misses_nothing_and_what_nobody_uses_is_not_watched() {
 }
 
 #[test]
-fn what_vanished_while_nobody_listened_is_told_once_the_place_is_forgotten() {
+fn missed_deletions_are_delivered_after_a_relist() {
     let script = Arc::new(Script::default());
     let informers = informers(&script);
     let mut running = pin!(informers.run());
@@ -191,7 +191,7 @@ fn what_vanished_while_nobody_listened_is_told_once_the_place_is_forgotten() {
 }
 
 #[test]
-fn a_server_that_cannot_begin_a_watch_with_what_exists_is_asked_for_lists() {
+fn falls_back_to_lists_without_send_initial_events() {
     let script = Arc::new(Script::default());
     let informers = informers(&script);
     let mut running = pin!(informers.run());

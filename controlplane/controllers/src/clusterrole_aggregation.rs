@@ -8,7 +8,7 @@
 
 use futures::future::BoxFuture;
 use keelson_client::{ApiError, Client, Controller, Event, Resource, WorkQueue};
-use keelson_kinds::selector::written;
+use keelson_kinds::selector::label_selector;
 use keelson_schema::{Object, Text, Value, json};
 
 use crate::Context;
@@ -51,19 +51,19 @@ impl ClusterRoleAggregation {
 fn outdated(list: &Object) -> Vec<(String, Vec<Value>)> {
     let roles: Vec<&Object> = list.list("items").iter().filter_map(Value::as_object).collect();
     let wrong = |role: &&Object| {
-        let rules = collected(role, &roles).filter(|rules| *rules != role.list("rules"))?;
+        let rules = aggregated_rules(role, &roles).filter(|rules| *rules != role.list("rules"))?;
         Some((name(role).to_owned(), rules))
     };
     roles.iter().filter_map(wrong).collect()
 }
 
 /// The rules a role should have; none without an `aggregationRule`.
-fn collected(role: &Object, roles: &[&Object]) -> Option<Vec<Value>> {
+fn aggregated_rules(role: &Object, roles: &[&Object]) -> Option<Vec<Value>> {
     let selectors = role.object("aggregationRule")?.list("clusterRoleSelectors");
     let mut rules: Vec<Value> = Vec::new();
     for selector in selectors.iter().filter_map(Value::as_object) {
         // An invalid selector matches nothing.
-        let Ok(selector) = written::of_object(selector) else { continue };
+        let Ok(selector) = label_selector::of_object(selector) else { continue };
         for other in roles.iter().filter(|other| name(other) != name(role)) {
             if selector.matches_object(other) {
                 let new = other.list("rules").iter().filter(|rule| !rules.contains(rule)).cloned();

@@ -22,12 +22,12 @@ pub(crate) struct ConsistencyStore<T> {
     client: Client,
     clock: Arc<dyn Clock>,
     cache: Cache<T>,
-    owners: Mutex<HashMap<Uid, Awaited>>,
+    owners: Mutex<HashMap<Uid, Expectations>>,
 }
 
 /// Writes that the cache has not observed yet.
 #[derive(Debug, Default)]
-struct Awaited {
+struct Expectations {
     /// Whether `writes` is complete, as confirmed by a live list.
     is_known: bool,
     since: Duration,
@@ -45,7 +45,7 @@ pub(crate) enum Write {
 
 /// Whether a cache has observed a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Told {
+enum Observed {
     Yes,
     NotYet,
     /// The cache is newer but lacks the write: the object was deleted again, or a relist is under way.
@@ -53,12 +53,12 @@ enum Told {
 }
 
 impl Write {
-    fn told<T: View>(&self, owner: &Metadata, cache: &Cache<T>) -> Told {
+    fn observed<T: View>(&self, owner: &Metadata, cache: &Cache<T>) -> Observed {
         match self {
             Write::Applied(name, revision) => match cache.get(&owner.namespace, name) {
-                Some(known) if known.metadata().resource_version >= *revision => Told::Yes,
-                _ if cache.revision() >= *revision => Told::Unclear,
-                _ => Told::NotYet,
+                Some(known) if known.metadata().resource_version >= *revision => Observed::Yes,
+                _ if cache.revision() >= *revision => Observed::Unclear,
+                _ => Observed::NotYet,
             },
             Write::Deleted(name, uid) => {
                 let is_there = |known: &Metadata| {
@@ -66,8 +66,8 @@ impl Write {
                     known.uid == *uid && is_owned && !known.is_deleting()
                 };
                 match cache.get(&owner.namespace, name) {
-                    Some(known) if is_there(known.metadata()) => Told::NotYet,
-                    _ => Told::Yes,
+                    Some(known) if is_there(known.metadata()) => Observed::NotYet,
+                    _ => Observed::Yes,
                 }
             }
         }
@@ -84,15 +84,15 @@ impl<T: View> ConsistencyStore<T> {
     /// Something was written for an owner.
     pub(crate) fn wrote(&self, owner: &Uid, write: Write) {
         let mut owners = self.owners.lock();
-        let awaited = owners.entry(owner.clone()).or_default();
-        if awaited.writes.is_empty() {
-            awaited.since = self.clock.uptime();
+        let expectations = owners.entry(owner.clone()).or_default();
+        if expectations.writes.is_empty() {
+            expectations.since = self.clock.uptime();
         }
-        awaited.writes.push(write);
+        expectations.writes.push(write);
     }
 
     /// Forces a live list before the next action, since a write's response was lost.
-    pub(crate) fn lost(&self, owner: &Uid) {
+    pub(crate) fn invalidate(&self, owner: &Uid) {
         self.owners.lock().entry(owner.clone()).or_default().is_known = false;
     }
 
@@ -105,17 +105,19 @@ impl<T: View> ConsistencyStore<T> {
     /// write requeues the owner, or [`RECHECKED_AFTER`] does.
     pub(crate) async fn ensure_ready(&self, owner: &Metadata, selector: &Selector) -> Result<bool, ApiError> {
         let now = self.clock.uptime();
-        if let Some(awaited) = self.owners.lock().get_mut(&owner.uid).filter(|awaited| awaited.is_known) {
+        if let Some(expectations) =
+            self.owners.lock().get_mut(&owner.uid).filter(|expectations| expectations.is_known)
+        {
             let mut is_clear = true;
-            awaited.writes.retain(|write| {
-                let told = write.told(owner, &self.cache);
-                is_clear &= told != Told::Unclear;
-                told != Told::Yes
+            expectations.writes.retain(|write| {
+                let observed = write.observed(owner, &self.cache);
+                is_clear &= observed != Observed::Unclear;
+                observed != Observed::Yes
             });
-            if awaited.writes.is_empty() {
+            if expectations.writes.is_empty() {
                 return Ok(true);
             }
-            if is_clear && now < awaited.since + RECHECKED_AFTER {
+            if is_clear && now < expectations.since + RECHECKED_AFTER {
                 return Ok(false);
             }
         }
@@ -124,7 +126,7 @@ impl<T: View> ConsistencyStore<T> {
         let listed = self.client.list_metadata(&path).await?;
         let writes = self.missed(owner, selector, &listed);
         let is_ready = writes.is_empty();
-        self.owners.lock().insert(owner.uid.clone(), Awaited { is_known: true, since: now, writes });
+        self.owners.lock().insert(owner.uid.clone(), Expectations { is_known: true, since: now, writes });
         Ok(is_ready)
     }
 
@@ -140,7 +142,7 @@ impl<T: View> ConsistencyStore<T> {
         let gone = known
             .filter(|known| selector.matches(|name| known.labels.get(name)) && !there.contains(&known.uid));
         let gone = gone.map(|known| Write::Deleted(Arc::clone(&known.name), known.uid.clone()));
-        let missed = |write: &Write| write.told(owner, &self.cache) != Told::Yes;
+        let missed = |write: &Write| write.observed(owner, &self.cache) != Observed::Yes;
         applied.chain(gone).filter(missed).collect()
     }
 }

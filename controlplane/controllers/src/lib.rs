@@ -12,7 +12,6 @@
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-controller-manager`.
 
-pub mod authority;
 mod bootstrap;
 mod certificates;
 mod clusterrole_aggregation;
@@ -36,6 +35,7 @@ mod replicaset;
 mod resource_quota;
 mod service_cidr;
 mod serviceaccount;
+pub mod signing;
 mod tainteviction;
 mod ttl;
 mod ttl_after_finished;
@@ -47,32 +47,32 @@ use std::time::Duration;
 use futures::future;
 use keelson_client::backoff::Backoff;
 use keelson_client::{
-    Api, Client, Clock, Controller, Counterpart, Informers, LeaderElector, Resource, Subscription, User,
-    controller, discovery,
+    Api, Client, Clock, Controller, Informers, LeaderElector, Resource, Subscription, UpstreamComponent,
+    User, controller, discovery,
 };
 use tokio::sync::Notify;
 
-use authority::Authority;
 use controller::Watched;
 use registry::Registration;
+use signing::ClusterSigner;
 
 /// The leader lease. It is not kube-controller-manager's: the real one must not wait for a leader that does less.
 const LEASE: &str = "keelson-controllers";
-const COUNTERPART: &str = "kube-controller-manager";
+const UPSTREAM_LEASE: &str = "kube-controller-manager";
 const AGENT: &str = "kube-controller-manager/v1.37.0";
 /// Resources whose objects change discovery.
-const DEFINING: [(&str, &str); 2] =
+const API_EXTENSIONS: [(&str, &str); 2] =
     [("apiextensions.k8s.io", "customresourcedefinitions"), ("apiregistration.k8s.io", "apiservices")];
 /// The delay between such a change and the next discovery.
-const SETTLED_AFTER: Duration = Duration::from_secs(1);
+const DISCOVERY_DEBOUNCE: Duration = Duration::from_secs(1);
 /// As upstream.
-const ASKED_EVERY: Duration = Duration::from_secs(30);
+const DISCOVERY_PERIOD: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub struct Options {
     /// The leader election identity: unique, and stable across restarts.
     pub identity: String,
-    pub authority: Arc<dyn Authority>,
+    pub signer: Arc<dyn ClusterSigner>,
     /// As `--controllers`: `*` for the default set, `name` to enable, `-name` to disable.
     pub enabled: Vec<String>,
     /// As `--cluster-cidr`, one per IP family; empty if something else allocates pod CIDRs.
@@ -81,7 +81,7 @@ pub struct Options {
 
 pub struct Controllers {
     leader: LeaderElector,
-    counterpart: Counterpart,
+    upstream: UpstreamComponent,
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
     options: Options,
@@ -95,7 +95,7 @@ struct Context {
     reader: Client,
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
-    authority: Arc<dyn Authority>,
+    signer: Arc<dyn ClusterSigner>,
     /// Everything that is served.
     resources: Arc<[Resource]>,
     /// See [`Options`].
@@ -115,8 +115,8 @@ impl Controllers {
         options: Options,
     ) -> Controllers {
         let leader = LeaderElector::new(client, Arc::clone(&clock), LEASE, options.identity.clone());
-        let counterpart = Counterpart::new(&informers, &clock, COUNTERPART);
-        Controllers { leader, counterpart, informers, clock, options }
+        let upstream = UpstreamComponent::new(&informers, &clock, UPSTREAM_LEASE);
+        Controllers { leader, upstream, informers, clock, options }
     }
 
     /// Runs the controllers whenever this process is the leader; never returns.
@@ -126,41 +126,46 @@ impl Controllers {
     }
 
     /// Releases the leader lease. Call it after [`Self::run`] has been dropped.
-    pub async fn resign(&self) {
-        self.leader.resign().await;
+    pub async fn release_lease(&self) {
+        self.leader.release().await;
     }
 
     async fn work(&self) {
         let reader = self.leader.client();
         let resources = self.resources(&reader).await;
-        future::join(self.known(&reader, &resources), self.general(&reader, Arc::clone(&resources))).await;
+        future::join(
+            self.run_builtin(&reader, &resources),
+            self.run_dynamic(&reader, Arc::clone(&resources)),
+        )
+        .await;
     }
 
     /// Runs the controllers of built-in kinds, and restarts them when a kube-controller-manager appears or disappears. Discovery
     /// changes do not restart them, since that would reset the nodes' grace periods.
-    async fn known(&self, reader: &Client, resources: &Arc<[Resource]>) {
-        let mut gives_way = self.counterpart.works().await;
-        let mut held = Vec::new();
+    async fn run_builtin(&self, reader: &Client, resources: &Arc<[Resource]>) {
+        let mut is_yielding = self.upstream.is_active().await;
+        let mut watched = Vec::new();
         loop {
-            let is_due = |known: &Registration| !(known.is_general || gives_way && known.gives_way);
-            let run = self.run_those(reader, resources, is_due, &mut held);
+            let is_due =
+                |known: &Registration| !(known.is_dynamic || is_yielding && known.yields_to_upstream);
+            let run = self.run_selected(reader, resources, is_due, &mut watched);
             tokio::select! {
                 biased;
-                () = self.counterpart.until(!gives_way) => {}
+                () = self.upstream.until(!is_yielding) => {}
                 () = run => return,
             }
-            gives_way = !gives_way;
+            is_yielding = !is_yielding;
         }
     }
 
     /// Runs the controllers that depend on discovery, and restarts them when it changes.
-    async fn general(&self, reader: &Client, mut resources: Arc<[Resource]>) {
-        let mut held = Vec::new();
+    async fn run_dynamic(&self, reader: &Client, mut resources: Arc<[Resource]>) {
+        let mut watched = Vec::new();
         loop {
-            let run = self.run_those(reader, &resources, |known| known.is_general, &mut held);
+            let run = self.run_selected(reader, &resources, |known| known.is_dynamic, &mut watched);
             let changed = tokio::select! {
                 biased;
-                changed = self.changed(reader, &resources) => changed,
+                changed = self.discovery_changed(reader, &resources) => changed,
                 () = run => return,
             };
             resources = changed;
@@ -168,36 +173,36 @@ impl Controllers {
     }
 
     /// Runs the selected controllers. `watched` has the previous subscriptions, and receives the new ones.
-    async fn run_those(
+    async fn run_selected(
         &self,
         reader: &Client,
         resources: &Arc<[Resource]>,
-        are_meant: impl Fn(&Registration) -> bool,
-        held: &mut Vec<Watched>,
+        is_selected: impl Fn(&Registration) -> bool,
+        watched: &mut Vec<Watched>,
     ) {
-        let controllers = self.controllers(reader, resources, are_meant);
+        let controllers = self.controllers(reader, resources, is_selected);
         // The old subscriptions are dropped after the new ones exist, so shared caches survive.
-        *held = controller::subscribe(&controllers, resources, &self.informers);
-        controller::run(&controllers, held, &self.informers, &*self.clock).await;
+        *watched = controller::subscribe(&controllers, resources, &self.informers);
+        controller::run(&controllers, watched, &self.informers, &*self.clock).await;
     }
 
     /// Waits until discovery changes; returns the new resources.
-    async fn changed(&self, client: &Client, known: &Arc<[Resource]>) -> Arc<[Resource]> {
-        let is_told = Arc::new(Notify::new());
+    async fn discovery_changed(&self, client: &Client, known: &Arc<[Resource]>) -> Arc<[Resource]> {
+        let notify = Arc::new(Notify::new());
         let defining =
-            known.iter().filter(|known| DEFINING.iter().any(|(group, name)| known.is(group, name)));
+            known.iter().filter(|known| API_EXTENSIONS.iter().any(|(group, name)| known.is(group, name)));
         let subscribe = |resource| {
-            let is_told = Arc::clone(&is_told);
-            self.informers.subscribe(resource, move |_| is_told.notify_one())
+            let notify = Arc::clone(&notify);
+            self.informers.subscribe(resource, move |_| notify.notify_one())
         };
         let _subscriptions: Vec<Subscription> = defining.map(subscribe).collect();
         loop {
             tokio::select! {
                 biased;
                 // They mostly come several at once, and each changes several times.
-                () = is_told.notified() => self.clock.sleep(SETTLED_AFTER).await,
+                () = notify.notified() => self.clock.sleep(DISCOVERY_DEBOUNCE).await,
                 // An upgraded extension server causes no event.
-                () = self.clock.sleep(ASKED_EVERY) => {}
+                () = self.clock.sleep(DISCOVERY_PERIOD) => {}
             }
             let found = self.resources(client).await;
             if found != *known {
@@ -221,24 +226,24 @@ impl Controllers {
         &self,
         reader: &Client,
         resources: &Arc<[Resource]>,
-        are_meant: impl Fn(&Registration) -> bool,
+        is_selected: impl Fn(&Registration) -> bool,
     ) -> Vec<Arc<dyn Controller>> {
         let make = |known: &registry::Registration| {
             (known.new)(&Context {
                 client: if known.account.is_empty() {
                     reader.clone()
                 } else {
-                    reader.as_account(known.account)
+                    reader.as_service_account(known.account)
                 },
                 reader: reader.clone(),
                 informers: Arc::clone(&self.informers),
                 clock: Arc::clone(&self.clock),
-                authority: Arc::clone(&self.options.authority),
+                signer: Arc::clone(&self.options.signer),
                 resources: Arc::clone(resources),
                 cluster_cidrs: self.options.cluster_cidrs.clone(),
             })
         };
         let enabled = registry::REGISTRY.iter().filter(|known| known.is_enabled(&self.options.enabled));
-        enabled.filter(|known| are_meant(known)).map(make).collect()
+        enabled.filter(|known| is_selected(known)).map(make).collect()
     }
 }

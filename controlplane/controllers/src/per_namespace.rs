@@ -30,7 +30,7 @@ pub(crate) struct PerNamespace {
     /// The object to create.
     object: Value,
     /// Restores the managed fields of an existing object.
-    settle: fn(&mut Value, &Value),
+    repair: fn(&mut Value, &Value),
     /// The active namespaces.
     namespaces: Mutex<BTreeSet<Arc<str>>>,
     queue: WorkQueue<Arc<str>>,
@@ -50,16 +50,16 @@ pub(crate) fn root_ca_certificate_publisher(context: &Context) -> PerNamespace {
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": { "name": name, "annotations": { "kubernetes.io/description": DESCRIPTION } },
-        "data": { "ca.crt": context.authority.known_by() },
+        "data": { "ca.crt": context.signer.ca_bundle() },
     });
-    let settle = |found: &mut Value, wanted: &Value| {
+    let repair = |found: &mut Value, wanted: &Value| {
         found["data"] = wanted["data"].clone();
-        let said = &mut found["metadata"]["annotations"]["kubernetes.io/description"];
-        if said.as_str().unwrap_or_default().is_empty() {
-            *said = DESCRIPTION.into();
+        let description = &mut found["metadata"]["annotations"]["kubernetes.io/description"];
+        if description.as_str().unwrap_or_default().is_empty() {
+            *description = DESCRIPTION.into();
         }
     };
-    PerNamespace::new(context, ("configmaps", name), object, settle)
+    PerNamespace::new(context, ("configmaps", name), object, repair)
 }
 
 impl PerNamespace {
@@ -67,7 +67,7 @@ impl PerNamespace {
         context: &Context,
         (resource, name): (&'static str, &'static str),
         object: Value,
-        settle: fn(&mut Value, &Value),
+        repair: fn(&mut Value, &Value),
     ) -> PerNamespace {
         PerNamespace {
             reader: context.reader.clone(),
@@ -75,7 +75,7 @@ impl PerNamespace {
             resource,
             name,
             object,
-            settle,
+            repair,
             namespaces: Mutex::default(),
             queue: WorkQueue::new(context.clock.clone()),
         }
@@ -96,12 +96,12 @@ impl PerNamespace {
                 {
                     Ok(())
                 }
-                made => made.map(drop),
+                created => created.map(drop),
             };
         };
-        let mut settled = found.clone();
-        (self.settle)(&mut settled, &self.object);
-        if settled == found { Ok(()) } else { self.writer.update(&one, &settled).await.map(drop) }
+        let mut repaired = found.clone();
+        (self.repair)(&mut repaired, &self.object);
+        if repaired == found { Ok(()) } else { self.writer.update(&one, &repaired).await.map(drop) }
     }
 }
 
@@ -118,9 +118,9 @@ impl Controller for PerNamespace {
             }
             return;
         }
-        let stays = matches!(event, Event::Applied { .. }) && !object.is_deleting();
+        let is_active = matches!(event, Event::Applied { .. }) && !object.is_deleting();
         let mut namespaces = self.namespaces.lock();
-        if !stays {
+        if !is_active {
             namespaces.remove(&object.name);
         } else if namespaces.insert(Arc::clone(&object.name)) {
             self.queue.add(Arc::clone(&object.name));

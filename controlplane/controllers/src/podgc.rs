@@ -25,10 +25,10 @@ use crate::pod_status::with_condition;
 
 const WORKERS: usize = 5;
 /// A node may come back.
-const GONE_AFTER: Duration = Duration::from_secs(40);
-const ENDED_MAX: usize = 12_500;
+const QUARANTINE_TIME: Duration = Duration::from_secs(40);
+const TERMINATED_POD_THRESHOLD: usize = 12_500;
 /// Finding the oldest takes a scan of all pods, so it is batched.
-const ENDED_EVERY: Duration = Duration::from_secs(20);
+const GC_CHECK_PERIOD: Duration = Duration::from_secs(20);
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(crate) struct PodGc {
@@ -37,7 +37,7 @@ pub(crate) struct PodGc {
     pods: Cache<Pod>,
     nodes: Cache<Node>,
     /// The number of terminated pods.
-    ended: AtomicUsize,
+    terminated: AtomicUsize,
     queue: WorkQueue<Work>,
 }
 
@@ -47,7 +47,7 @@ enum Work {
     Node(Arc<str>),
     /// A terminating pod.
     Pod(NamespacedName),
-    Ended,
+    Terminated,
 }
 
 impl PodGc {
@@ -57,28 +57,28 @@ impl PodGc {
             clock: Arc::clone(&context.clock),
             pods: context.informers.cache(),
             nodes: context.informers.cache(),
-            ended: AtomicUsize::new(0),
+            terminated: AtomicUsize::new(0),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
         }
     }
 
     async fn reconcile(&self, work: Work) -> Result<(), ApiError> {
         match work {
-            Work::Node(name) => self.node(&name).await,
+            Work::Node(name) => self.gc_orphaned(&name).await,
             Work::Pod(NamespacedName { namespace, name }) => {
                 let pod = self.pods.get(&namespace, &name);
-                match pod.filter(|pod| pod.metadata.is_deleting() && self.is_left_alone(pod)) {
-                    Some(pod) => self.end(&pod, None).await,
+                match pod.filter(|pod| pod.metadata.is_deleting() && self.has_no_kubelet(pod)) {
+                    Some(pod) => self.mark_failed_and_delete(&pod, None).await,
                     None => Ok(()),
                 }
             }
-            Work::Ended => self.ended().await,
+            Work::Terminated => self.terminated().await,
         }
     }
 
-    async fn node(&self, name: &str) -> Result<(), ApiError> {
+    async fn gc_orphaned(&self, name: &str) -> Result<(), ApiError> {
         let node: Option<Node> = self.client.find(&Node::path("", name)).await?;
-        let is_out = node.as_ref().is_some_and(is_out);
+        let is_out = node.as_ref().is_some_and(is_out_of_service);
         if node.is_some() && !is_out {
             return Ok(());
         }
@@ -86,38 +86,38 @@ impl PodGc {
         // A pod that cannot be deleted must not block the others.
         let mut done = Ok(());
         for pod in self.pods.on_node(name).iter().filter(|pod| !is_out || pod.metadata.is_deleting()) {
-            done = done.and(self.end(pod, why).await);
+            done = done.and(self.mark_failed_and_delete(pod, why).await);
         }
         done
     }
 
     /// Whether a pod is unscheduled or on an out-of-service node.
-    fn is_left_alone(&self, pod: &Pod) -> bool {
+    fn has_no_kubelet(&self, pod: &Pod) -> bool {
         let node = pod.node_name.as_ref().map(|node| self.nodes.get("", node));
-        node.is_none_or(|node| node.is_some_and(|node| is_out(&node)))
+        node.is_none_or(|node| node.is_some_and(|node| is_out_of_service(&node)))
     }
 
     /// Deletes terminated pods beyond the threshold: evicted ones first, then the oldest.
-    async fn ended(&self) -> Result<(), ApiError> {
+    async fn terminated(&self) -> Result<(), ApiError> {
         let mut ended = self.pods.list();
-        ended.retain(|pod| pod.has_ended());
+        ended.retain(|pod| pod.is_terminal());
         ended.sort_by_cached_key(|pod| {
             let is_evicted = pod.status.reason.as_deref() == Some("Evicted");
             (!is_evicted, pod.metadata.creation_timestamp, Arc::clone(&pod.metadata.name))
         });
         let mut done = Ok(());
-        for pod in &ended[..ended.len().saturating_sub(ENDED_MAX)] {
-            done = done.and(self.end(pod, None).await);
+        for pod in &ended[..ended.len().saturating_sub(TERMINATED_POD_THRESHOLD)] {
+            done = done.and(self.mark_failed_and_delete(pod, None).await);
         }
         done
     }
 
     /// `why` is the message of the `DisruptionTarget` condition, if the pod is to get one.
-    async fn end(&self, pod: &Pod, why: Option<&str>) -> Result<(), ApiError> {
+    async fn mark_failed_and_delete(&self, pod: &Pod, why: Option<&str>) -> Result<(), ApiError> {
         let metadata = &pod.metadata;
         let path = Pod::path(&metadata.namespace, &metadata.name);
         tracing::info!(pod = %metadata.key(), "force deleting pod: it has terminated, or its node is missing or out of service");
-        if !pod.has_ended() {
+        if !pod.is_terminal() {
             let mut status = json!({});
             if let Some(why) = why {
                 let held = pod.condition("DisruptionTarget").filter(|held| held.is_true());
@@ -140,7 +140,7 @@ impl PodGc {
             }
         }
         let uid = Some(metadata.uid.clone());
-        let options = DeleteOptions { grace_seconds: Some(0), uid, ..DeleteOptions::default() };
+        let options = DeleteOptions { grace_period_seconds: Some(0), uid, ..DeleteOptions::default() };
         self.client.delete(&path, &options).await.ignore_not_found().map(drop)
     }
 
@@ -148,10 +148,10 @@ impl PodGc {
         if let Some(node) = &pod.node_name
             && self.nodes.get("", node).is_none()
         {
-            self.queue.add_after(Work::Node(Arc::clone(node)), GONE_AFTER);
+            self.queue.add_after(Work::Node(Arc::clone(node)), QUARANTINE_TIME);
         }
         // Otherwise the kubelet finishes the deletion.
-        if pod.metadata.is_deleting() && self.is_left_alone(pod) {
+        if pod.metadata.is_deleting() && self.has_no_kubelet(pod) {
             self.queue.add(Work::Pod(pod.metadata.key()));
         }
     }
@@ -159,23 +159,23 @@ impl PodGc {
     /// Updates the count of terminated pods.
     fn count(&self, before: Option<&Object>, after: Option<&Object>) {
         let has_ended = |object: Option<&Object>| match object {
-            Some(Object::Pod(pod)) => pod.has_ended(),
+            Some(Object::Pod(pod)) => pod.is_terminal(),
             _ => false,
         };
         let (was, is) = (has_ended(before), has_ended(after));
         if is && !was {
-            let others = self.ended.fetch_add(1, Ordering::Relaxed);
-            if others >= ENDED_MAX {
-                self.queue.add_after(Work::Ended, ENDED_EVERY);
+            let others = self.terminated.fetch_add(1, Ordering::Relaxed);
+            if others >= TERMINATED_POD_THRESHOLD {
+                self.queue.add_after(Work::Terminated, GC_CHECK_PERIOD);
             }
         } else if was && !is {
-            self.ended.fetch_sub(1, Ordering::Relaxed);
+            self.terminated.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
 
 /// Whether a node has the out-of-service taint and is not ready.
-fn is_out(node: &Node) -> bool {
+fn is_out_of_service(node: &Node) -> bool {
     node.taint(OUT_OF_SERVICE).is_some() && !node.is_ready()
 }
 
@@ -186,11 +186,11 @@ impl Controller for PodGc {
 
     fn on_event(&self, _: &Resource, event: &Event) {
         match event {
-            Event::Applied { new: Object::Node(node), .. } if is_out(node) => {
+            Event::Applied { new: Object::Node(node), .. } if is_out_of_service(node) => {
                 self.queue.add(Work::Node(Arc::clone(&node.metadata.name)));
             }
             Event::Deleted(Object::Node(node)) => {
-                self.queue.add_after(Work::Node(Arc::clone(&node.metadata.name)), GONE_AFTER);
+                self.queue.add_after(Work::Node(Arc::clone(&node.metadata.name)), QUARANTINE_TIME);
             }
             Event::Applied { old, new: new @ Object::Pod(pod) } => {
                 self.count(old.as_ref(), Some(new));

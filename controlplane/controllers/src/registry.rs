@@ -28,7 +28,7 @@ use crate::podgc::PodGc;
 use crate::replicaset::ReplicaSetController;
 use crate::resource_quota::ResourceQuotaController;
 use crate::service_cidr::ServiceCidrController;
-use crate::serviceaccount::{LegacyTokenCleaner, Tokens};
+use crate::serviceaccount::{LegacyTokenCleaner, TokensController};
 use crate::tainteviction::TaintEviction;
 use crate::ttl::Ttl;
 use crate::ttl_after_finished::TtlAfterFinished;
@@ -44,9 +44,9 @@ pub struct Registration {
     pub by_default: bool,
     /// Whether it stops while a kube-controller-manager runs, since two instances would undo each other's work. The others
     /// continue, since that one may lack the keys or flags that they need.
-    pub(crate) gives_way: bool,
+    pub(crate) yields_to_upstream: bool,
     /// Whether it depends on discovery, and restarts when that changes.
-    pub(crate) is_general: bool,
+    pub(crate) is_dynamic: bool,
     /// Its service account; empty if it acts as kube-controller-manager itself.
     pub(crate) account: &'static str,
     pub(crate) new: fn(&Context) -> Arc<dyn Controller>,
@@ -59,16 +59,16 @@ const fn entry(
     account: &'static str,
     new: fn(&Context) -> Arc<dyn Controller>,
 ) -> Registration {
-    Registration { name, alias, by_default, gives_way: false, is_general: false, account, new }
+    Registration { name, alias, by_default, yields_to_upstream: false, is_dynamic: false, account, new }
 }
 
-const fn general(
+const fn dynamic(
     name: &'static str,
     alias: &'static str,
     account: &'static str,
     new: fn(&Context) -> Arc<dyn Controller>,
 ) -> Registration {
-    Registration { is_general: true, ..entry(name, alias, true, account, new) }
+    Registration { is_dynamic: true, ..entry(name, alias, true, account, new) }
 }
 
 const fn yielding(
@@ -77,7 +77,7 @@ const fn yielding(
     account: &'static str,
     new: fn(&Context) -> Arc<dyn Controller>,
 ) -> Registration {
-    Registration { gives_way: true, ..entry(name, alias, true, account, new) }
+    Registration { yields_to_upstream: true, ..entry(name, alias, true, account, new) }
 }
 
 /// All controllers, by name.
@@ -95,7 +95,7 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(ClusterRoleAggregation::new(context))),
     yielding("deployment-controller", "deployment", "deployment-controller",
         |context| Arc::new(DeploymentController::new(context))),
-    general("disruption-controller", "disruption", "disruption-controller",
+    dynamic("disruption-controller", "disruption", "disruption-controller",
         |context| Arc::new(Disruption::new(context))),
     yielding("endpoints-controller", "endpoint", "endpoint-controller",
         |context| Arc::new(EndpointsController::new(context))),
@@ -103,11 +103,11 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(EndpointSliceController::new(context))),
     yielding("endpointslice-mirroring-controller", "endpointslicemirroring", "endpointslicemirroring-controller",
         |context| Arc::new(EndpointSliceMirroringController::new(context))),
-    general("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
+    dynamic("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
         |context| Arc::new(GarbageCollector::new(context))),
     entry("legacy-serviceaccount-token-cleaner-controller", "legacy-service-account-token-cleaner", true,
         "legacy-service-account-token-cleaner", |context| Arc::new(LegacyTokenCleaner::new(context))),
-    general("namespace-controller", "namespace", "namespace-controller",
+    dynamic("namespace-controller", "namespace", "namespace-controller",
         |context| Arc::new(NamespaceController::new(context))),
     yielding("node-ipam-controller", "nodeipam", "node-controller",
         |context| Arc::new(NodeIpam::new(context))),
@@ -123,7 +123,7 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(ReplicaSetController::<ReplicaSet>::new(context))),
     yielding("replicationcontroller-controller", "replicationcontroller", "replication-controller",
         |context| Arc::new(ReplicaSetController::<ReplicationController>::new(context))),
-    general("resourcequota-controller", "resourcequota", "resourcequota-controller",
+    dynamic("resourcequota-controller", "resourcequota", "resourcequota-controller",
         |context| Arc::new(ResourceQuotaController::new(context))),
     entry("root-ca-certificate-publisher-controller", "root-ca-cert-publisher", true, "root-ca-cert-publisher",
         |context| Arc::new(root_ca_certificate_publisher(context))),
@@ -132,7 +132,7 @@ pub const REGISTRY: &[Registration] = &[
     entry("serviceaccount-controller", "serviceaccount", true, "service-account-controller",
         |context| Arc::new(serviceaccount(context))),
     entry("serviceaccount-token-controller", "serviceaccount-token", true, "",
-        |context| Arc::new(Tokens::new(context))),
+        |context| Arc::new(TokensController::new(context))),
     yielding("taint-eviction-controller", "", "node-controller",
         |context| Arc::new(TaintEviction::new(context))),
     entry("token-cleaner-controller", "tokencleaner", false, "token-cleaner",
@@ -152,13 +152,13 @@ impl Registration {
     }
 
     /// Evaluates `--controllers`: `*` for the default set, `name` to enable, `-name` to disable. The first match wins.
-    pub(crate) fn is_enabled(&self, said: &[String]) -> bool {
-        let chosen = said.iter().find_map(|word| match word.strip_prefix('-') {
+    pub(crate) fn is_enabled(&self, flags: &[String]) -> bool {
+        let chosen = flags.iter().find_map(|word| match word.strip_prefix('-') {
             Some(word) if self.is(word) => Some(false),
             None if self.is(word) => Some(true),
             _ => None,
         });
-        chosen.unwrap_or_else(|| self.by_default && said.iter().any(|word| word == "*"))
+        chosen.unwrap_or_else(|| self.by_default && flags.iter().any(|word| word == "*"))
     }
 }
 
@@ -177,10 +177,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_first_counts_and_some_have_to_be_named() {
-        let runs = |said: &[&str], name: &str| {
-            let said: Vec<String> = said.iter().map(|word| (*word).to_owned()).collect();
-            REGISTRY.iter().find(|known| known.is(name)).unwrap().is_enabled(&said)
+    fn the_first_match_wins_and_some_are_disabled_by_default() {
+        let runs = |flags: &[&str], name: &str| {
+            let flags: Vec<String> = flags.iter().map(|word| (*word).to_owned()).collect();
+            REGISTRY.iter().find(|known| known.is(name)).unwrap().is_enabled(&flags)
         };
         let (namespaces, signer) = ("namespace-controller", "bootstrap-signer-controller");
         assert!(runs(&["*"], namespaces) && !runs(&["*"], signer));

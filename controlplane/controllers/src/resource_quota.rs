@@ -13,20 +13,20 @@ use futures::FutureExt;
 use futures::future::{self, BoxFuture};
 use keelson_client::views::{Condition, NamespacedName, Object, Pod, ResourceQuota};
 use keelson_client::{ApiError, Cache, Client, Clock, Controller, Event, Resource, Selector, WorkQueue};
-use keelson_kinds::quota::{Amount, Amounts, Around, Evaluator, Scope};
+use keelson_kinds::quota::{Evaluator, Quantity, ResourceList, Scope, UsageContext};
 use keelson_schema::{Object as Tree, Text, Value};
 
 use crate::Context;
 
 const WORKERS: usize = 5;
-const COUNTED_AGAIN_AFTER: Duration = Duration::from_secs(300);
+const RESYNC_PERIOD: Duration = Duration::from_secs(300);
 const QUOTAS: &str = "resourcequotas";
 
 pub(crate) struct ResourceQuotaController {
     client: Client,
     clock: Arc<dyn Clock>,
     quotas: Cache<ResourceQuota>,
-    counted: Vec<(Resource, Evaluator)>,
+    evaluators: Vec<(Resource, Evaluator)>,
     queue: WorkQueue<NamespacedName>,
 }
 
@@ -34,7 +34,7 @@ impl ResourceQuotaController {
     pub(crate) fn new(context: &Context) -> ResourceQuotaController {
         let is_counted = |resource: &&Resource| {
             let verbs = ["create", "list", "watch", "delete"];
-            resource.namespaced && resource.preferred && verbs.iter().all(|verb| resource.takes(verb))
+            resource.namespaced && resource.preferred && verbs.iter().all(|verb| resource.has_verb(verb))
         };
         let evaluator = |resource: &Resource| {
             Evaluator::of(&resource.group, &resource.name).map(|evaluator| (resource.clone(), evaluator))
@@ -43,26 +43,26 @@ impl ResourceQuotaController {
             client: context.client.clone(),
             clock: Arc::clone(&context.clock),
             quotas: context.informers.cache(),
-            counted: context.resources.iter().filter(is_counted).filter_map(evaluator).collect(),
+            evaluators: context.resources.iter().filter(is_counted).filter_map(evaluator).collect(),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
         }
     }
 
     fn evaluator(&self, resource: &Resource) -> Option<&Evaluator> {
-        let found = self.counted.iter().find(|(known, _)| known.is(&resource.group, &resource.name));
+        let found = self.evaluators.iter().find(|(known, _)| known.is(&resource.group, &resource.name));
         found.map(|(_, evaluator)| evaluator)
     }
 
     async fn reconcile(&self, NamespacedName { namespace, name }: NamespacedName) -> Result<(), ApiError> {
         let all = format!("/api/v1/namespaces/{namespace}/{QUOTAS}");
         let Some(mut quota) = self.client.find_tree_listed(&all, &name).await? else { return Ok(()) };
-        let hard = Amounts::read(quota.at(&["spec", "hard"]));
+        let hard = ResourceList::read(quota.at(&["spec", "hard"]));
         let status = quota.object("status");
         let before =
             [status.and_then(|status| status.get("hard")), status.and_then(|status| status.get("used"))];
-        let [hard_before, used_before] = before.map(Amounts::read);
+        let [hard_before, used_before] = before.map(ResourceList::read);
         let is_new = before.iter().any(Option::is_none);
-        let (mut used, counted) = self.count(&namespace, &hard, &Scope::of_quota(&quota)).await?;
+        let (mut used, counted) = self.calculate_usage(&namespace, &hard, &Scope::of_quota(&quota)).await?;
         // A resource without an evaluator here keeps its previous usage.
         for (name, amount) in used_before.iter().filter(|(name, _)| hard.get(name).is_some()) {
             if used.get(name).is_none() {
@@ -81,23 +81,23 @@ impl ResourceQuotaController {
 
     /// The usage of a namespace by objects in all scopes, as far as `hard` limits it; with the error of those that could not be
     /// listed, whose resources are left out.
-    async fn count(
+    async fn calculate_usage(
         &self,
         namespace: &str,
-        hard: &Amounts,
+        hard: &ResourceList,
         scopes: &[Scope],
-    ) -> Result<(Amounts, Result<(), ApiError>), ApiError> {
+    ) -> Result<(ResourceList, Result<(), ApiError>), ApiError> {
         let classes = if hard.names().any(|name| name.contains('/')) {
             self.objects("/apis/resource.k8s.io/v1/deviceclasses").await?
         } else {
             Vec::new()
         };
         let now = self.clock.now().to_string();
-        let around = Around { now: &now, classes: &classes, ..Around::default() };
-        let (mut used, mut counted) = (Amounts::default(), Ok(()));
-        for (resource, evaluator) in &self.counted {
+        let around = UsageContext { now: &now, classes: &classes, ..UsageContext::default() };
+        let (mut used, mut counted) = (ResourceList::default(), Ok(()));
+        for (resource, evaluator) in &self.evaluators {
             let mut tracked = hard.clone();
-            tracked.keep(|name| evaluator.tracks(name, around));
+            tracked.retain(|name| evaluator.tracks(name, around));
             if tracked.is_empty() {
                 continue;
             }
@@ -110,21 +110,23 @@ impl ResourceQuotaController {
             };
             tracked.names().for_each(|name| {
                 if used.get(name).is_none() {
-                    used.set(name, Amount::ZERO);
+                    used.set(name, Quantity::ZERO);
                 }
             });
             let pods = match evaluator {
-                Evaluator::Devices => self.objects(&format!("/api/v1/namespaces/{namespace}/pods")).await?,
+                Evaluator::ResourceClaims => {
+                    self.objects(&format!("/api/v1/namespaces/{namespace}/pods")).await?
+                }
                 _ => Vec::new(),
             };
-            let around = Around { pods: &pods, claims: &found, ..around };
+            let around = UsageContext { pods: &pods, claims: &found, ..around };
             for object in found.iter().filter_map(Value::as_object) {
-                if scopes.iter().all(|scope| evaluator.is_in(scope, object)) {
+                if scopes.iter().all(|scope| evaluator.matches_scope(scope, object)) {
                     used.add(&evaluator.usage(object, around));
                 }
             }
         }
-        used.keep(|name| hard.get(name).is_some());
+        used.retain(|name| hard.get(name).is_some());
         Ok((used, counted))
     }
 
@@ -136,29 +138,30 @@ impl ResourceQuotaController {
     }
 
     /// Enqueues the quotas that track a resource; without a namespace, in all namespaces.
-    fn recount(&self, evaluator: &Evaluator, namespace: Option<&str>) {
+    fn replenish(&self, evaluator: &Evaluator, namespace: Option<&str>) {
         let quotas = match namespace {
             Some(namespace) => self.quotas.select(namespace, &Selector::default()),
             None => self.quotas.list(),
         };
         for quota in quotas {
-            let is_tracked = |name: &str| evaluator.tracks(name, Around::default()) || name.contains('/');
+            let is_tracked =
+                |name: &str| evaluator.tracks(name, UsageContext::default()) || name.contains('/');
             if quota.spec.hard.iter().any(|(name, _)| is_tracked(name)) {
                 self.queue.add(quota.metadata.key());
             }
         }
     }
 
-    async fn count_now_and_then(&self) {
+    async fn resync(&self) {
         loop {
-            self.clock.sleep(COUNTED_AGAIN_AFTER).await;
+            self.clock.sleep(RESYNC_PERIOD).await;
             self.quotas.list().iter().for_each(|quota| self.queue.add(quota.metadata.key()));
         }
     }
 }
 
 /// Whether an update may lower usage. Increases were charged at admission.
-fn may_be_less(old: &Object, new: &Object) -> bool {
+fn may_release_quota(old: &Object, new: &Object) -> bool {
     match (old, new) {
         (Object::Pod(old), Object::Pod(new)) => {
             // Resources freed by a resize count until it completes.
@@ -167,7 +170,7 @@ fn may_be_less(old: &Object, new: &Object) -> bool {
                 [of("PodResizePending"), of("PodResizeInProgress")]
             };
             old.spec != new.spec
-                || old.has_ended() != new.has_ended()
+                || old.is_terminal() != new.is_terminal()
                 || old.metadata.deletion_timestamp != new.metadata.deletion_timestamp
                 || resize(old) != resize(new)
         }
@@ -195,22 +198,22 @@ impl Controller for ResourceQuotaController {
         }
         let Some(evaluator) = self.evaluator(resource) else { return };
         match event {
-            Event::Applied { old: Some(old), new } if may_be_less(old, new) => {
-                self.recount(evaluator, Some(&new.metadata().namespace));
+            Event::Applied { old: Some(old), new } if may_release_quota(old, new) => {
+                self.replenish(evaluator, Some(&new.metadata().namespace));
             }
             Event::Applied { .. } => {}
-            Event::Deleted(object) => self.recount(evaluator, Some(&object.metadata().namespace)),
+            Event::Deleted(object) => self.replenish(evaluator, Some(&object.metadata().namespace)),
             // Changes may have been missed while the watch was down.
-            Event::Synced => self.recount(evaluator, None),
+            Event::Synced => self.replenish(evaluator, None),
         }
     }
 
-    fn is_for_all_kinds(&self) -> bool {
+    fn watches_all_resources(&self) -> bool {
         true
     }
 
     fn run(&self) -> BoxFuture<'_, ()> {
         let count = self.queue.run(WORKERS, |key| self.reconcile(key));
-        Box::pin(future::join(count, self.count_now_and_then()).map(drop))
+        Box::pin(future::join(count, self.resync()).map(drop))
     }
 }

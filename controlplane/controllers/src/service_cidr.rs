@@ -38,7 +38,7 @@ pub(crate) struct ServiceCidrController {
     queue: WorkQueue<Arc<str>>,
 }
 
-struct Held {
+struct ServiceCidr {
     name: String,
     ranges: Vec<Cidr>,
 }
@@ -63,21 +63,23 @@ impl ServiceCidrController {
     async fn reconcile(&self, name: Arc<str>) -> Result<(), ApiError> {
         let path = format!("{ALL}/{name}");
         let Some(range) = self.client.find::<Value>(&path).await? else { return Ok(()) };
-        let mut finalizers: Vec<&str> = texts(&range["metadata"]["finalizers"]).collect();
+        let mut finalizers: Vec<&str> = strings(&range["metadata"]["finalizers"]).collect();
         let waits = finalizers.contains(&FINALIZER);
         let Some(since) = range["metadata"]["deletionTimestamp"].as_str() else {
             if !waits {
                 finalizers.push(FINALIZER);
-                self.finalize(&path, &range, &finalizers).await?;
+                self.set_finalizers(&path, &range, &finalizers).await?;
             }
-            return self.say(&path, &range, "True", "", "Kubernetes Service CIDR is ready").await;
+            return self
+                .set_ready_condition(&path, &range, "True", "", "Kubernetes Service CIDR is ready")
+                .await;
         };
         if !waits {
             return Ok(());
         }
         if self.is_needed(&name, &range).await? {
             let why = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
-            return self.say(&path, &range, "False", "Terminating", why).await;
+            return self.set_ready_condition(&path, &range, "False", "Terminating", why).await;
         }
         let end = Timestamp::parse(since).map(|since| since + GRACE);
         let left = end.map(|end| end.since(self.clock.now())).unwrap_or_default();
@@ -87,15 +89,15 @@ impl ServiceCidrController {
             return Ok(());
         }
         finalizers.retain(|finalizer| *finalizer != FINALIZER);
-        self.finalize(&path, &range, &finalizers).await
+        self.set_finalizers(&path, &range, &finalizers).await
     }
 
     /// Whether some service has an address that only this range has.
     async fn is_needed(&self, name: &str, range: &Value) -> Result<bool, ApiError> {
         let others = self.client.list::<Value>(ALL).await?;
-        let others = others.iter().map(Held::read);
-        let others: Vec<Held> = others.filter(|held| held.name != name).collect();
-        let own = Held::read(range);
+        let others = others.iter().map(ServiceCidr::read);
+        let others: Vec<ServiceCidr> = others.filter(|held| held.name != name).collect();
+        let own = ServiceCidr::read(range);
         let is_part =
             |range: &Cidr| others.iter().flat_map(|held| &held.ranges).any(|other| other.covers(range));
         if own.ranges.iter().all(is_part) {
@@ -106,7 +108,7 @@ impl ServiceCidrController {
         Ok(addresses.any(|address| own.has(address) && !others.iter().any(|held| held.has(address))))
     }
 
-    async fn finalize(&self, path: &str, range: &Value, finalizers: &[&str]) -> Result<(), ApiError> {
+    async fn set_finalizers(&self, path: &str, range: &Value, finalizers: &[&str]) -> Result<(), ApiError> {
         // A concurrent change of the finalizers must not be overwritten.
         let version = &range["metadata"]["resourceVersion"];
         let changed = json!({ "finalizers": finalizers, "resourceVersion": version });
@@ -114,7 +116,7 @@ impl ServiceCidrController {
     }
 
     /// Applies the `Ready` condition, if it differs.
-    async fn say(
+    async fn set_ready_condition(
         &self,
         path: &str,
         range: &Value,
@@ -148,10 +150,10 @@ impl ServiceCidrController {
     }
 }
 
-impl Held {
-    fn read(range: &Value) -> Held {
+impl ServiceCidr {
+    fn read(range: &Value) -> ServiceCidr {
         let name = range["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        Held { name, ranges: texts(&range["spec"]["cidrs"]).filter_map(Cidr::parse).collect() }
+        ServiceCidr { name, ranges: strings(&range["spec"]["cidrs"]).filter_map(Cidr::parse).collect() }
     }
 
     fn has(&self, address: IpAddr) -> bool {
@@ -159,7 +161,7 @@ impl Held {
     }
 }
 
-fn texts(list: &Value) -> impl Iterator<Item = &str> {
+fn strings(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 

@@ -53,7 +53,7 @@ impl Ttl {
 
     async fn reconcile(&self, name: Arc<str>) -> Result<(), ApiError> {
         let Some(node) = self.nodes.get("", &name) else { return Ok(()) };
-        if self.is_settled(&node) {
+        if self.is_up_to_date(&node) {
             return Ok(());
         }
         let annotations = json!({ ANNOTATION: self.seconds().to_string() });
@@ -65,7 +65,7 @@ impl Ttl {
         STEPS[self.step.load(Ordering::Relaxed)].2
     }
 
-    fn is_settled(&self, node: &Node) -> bool {
+    fn is_up_to_date(&self, node: &Node) -> bool {
         let held = node.metadata.annotations.get(ANNOTATION).and_then(|text| text.parse().ok());
         held == Some(self.seconds())
     }
@@ -81,7 +81,7 @@ impl Controller for Ttl {
         let step = next(self.step.load(Ordering::Relaxed), self.nodes.len());
         self.step.store(step, Ordering::Relaxed);
         if let Event::Applied { new: Object::Node(node), .. } = event
-            && !self.is_settled(node)
+            && !self.is_up_to_date(node)
         {
             self.queue.add(Arc::clone(&node.metadata.name));
         }

@@ -26,7 +26,7 @@ pub(crate) struct TtlAfterFinished {
 }
 
 /// None if the Job has no TTL or has not finished.
-fn end(job: &Job) -> Option<Timestamp> {
+fn expires_at(job: &Job) -> Option<Timestamp> {
     Some(job.finished_at()? + Duration::from_secs(job.spec.ttl_seconds_after_finished?.into()))
 }
 
@@ -42,7 +42,7 @@ impl TtlAfterFinished {
     async fn reconcile(&self, key: NamespacedName) -> Result<(), ApiError> {
         let path = Job::path(&key.namespace, &key.name);
         let Some(job) = self.client.find::<Job>(&path).await? else { return Ok(()) };
-        let Some(end) = end(&job).filter(|_| !job.metadata.is_deleting()) else { return Ok(()) };
+        let Some(end) = expires_at(&job).filter(|_| !job.metadata.is_deleting()) else { return Ok(()) };
         let left = end.since(self.clock.now());
         if !left.is_zero() {
             self.queue.add_after(key, left);
@@ -50,7 +50,10 @@ impl TtlAfterFinished {
         }
         let uid = Some(job.metadata.uid.clone());
         self.client
-            .delete(&path, &DeleteOptions { policy: "Foreground", uid, ..DeleteOptions::default() })
+            .delete(
+                &path,
+                &DeleteOptions { propagation_policy: "Foreground", uid, ..DeleteOptions::default() },
+            )
             .await
     }
 }
@@ -62,7 +65,7 @@ impl Controller for TtlAfterFinished {
 
     fn on_event(&self, _: &Resource, event: &Event) {
         if let Event::Applied { new: Object::Job(job), .. } = event
-            && end(job).is_some()
+            && expires_at(job).is_some()
         {
             self.queue.add(job.metadata.key());
         }

@@ -7,19 +7,19 @@
 
 use std::borrow::Cow;
 
-use keelson_kinds::columns::{Columns, Document, Now, Row, definition};
+use keelson_kinds::columns::{Columns, FieldDocs, Now, Row, definition};
 use keelson_merge::go;
 use keelson_schema::json::encode_any;
 use keelson_schema::{Object, Text, Value};
 
-use crate::check::truncated;
 use crate::jsonpath::JsonPath;
+use crate::validation::truncated;
 
 const METADATA: &str = "meta.v1.ObjectMeta";
 
 /// The columns of a custom resource.
 #[derive(Debug)]
-pub struct Printed {
+pub struct PrinterColumns {
     columns: Vec<Column>,
 }
 
@@ -29,34 +29,36 @@ struct Column {
     kind: Text,
     format: Text,
     /// None for the age column, which uses the documentation of its field.
-    about: Option<Text>,
+    description: Option<Text>,
     priority: i64,
     path: JsonPath,
 }
 
-impl Printed {
+impl PrinterColumns {
     /// The version's `additionalPrinterColumns`; the age if there are none.
-    pub fn of_version(version: &Object) -> Printed {
-        let asked = version.list("additionalPrinterColumns");
-        if asked.is_empty() {
-            return Printed { columns: Column::age().into_iter().collect() };
+    pub fn of_version(version: &Object) -> PrinterColumns {
+        let declared = version.list("additionalPrinterColumns");
+        if declared.is_empty() {
+            return PrinterColumns { columns: Column::age().into_iter().collect() };
         }
-        Printed { columns: asked.iter().map_while(|column| Column::read(column.as_object()?)).collect() }
+        PrinterColumns {
+            columns: declared.iter().map_while(|column| Column::read(column.as_object()?)).collect(),
+        }
     }
 
     /// The columns of the subresource `scale`.
-    pub fn of_scale() -> Printed {
+    pub fn of_scale() -> PrinterColumns {
         let replicas = |name: &'static str, about: &'static str, path: &str| Column {
             name: Text::fixed(name),
             kind: Text::fixed("integer"),
             format: Text::default(),
-            about: Some(Text::fixed(about)),
+            description: Some(Text::fixed(about)),
             priority: 0,
             path: JsonPath::read(path).expect("a path"),
         };
         let wanted = replicas("Desired", "Number of desired replicas", "{.spec.replicas}");
         let there = replicas("Available", "Number of actual replicas", "{.status.replicas}");
-        Printed { columns: [wanted, there].into_iter().chain(Column::age()).collect() }
+        PrinterColumns { columns: [wanted, there].into_iter().chain(Column::age()).collect() }
     }
 }
 
@@ -64,19 +66,20 @@ impl Column {
     fn age() -> Option<Column> {
         let path = JsonPath::read("{.metadata.creationTimestamp}").ok()?;
         let (name, kind) = (Text::fixed("Age"), Text::fixed("date"));
-        Some(Column { name, kind, format: Text::default(), about: None, priority: 0, path })
+        Some(Column { name, kind, format: Text::default(), description: None, priority: 0, path })
     }
 
     fn read(column: &Object) -> Option<Column> {
         let text = |name: &str| Text::from(column.str(name).unwrap_or_default());
         let path = text("jsonPath");
         let about = Some(text("description")).filter(|about| !about.is_empty());
-        let told = || Text::from(format!("Custom resource definition column (in JSONPath format): {path}"));
+        let fallback =
+            || Text::from(format!("Custom resource definition column (in JSONPath format): {path}"));
         Some(Column {
             name: text("name"),
             kind: text("type"),
             format: text("format"),
-            about: Some(about.unwrap_or_else(told)),
+            description: Some(about.unwrap_or_else(fallback)),
             priority: column.get("priority").and_then(Value::as_i64).unwrap_or_default(),
             path: JsonPath::read(&format!("{{{path}}}")).ok()?,
         })
@@ -89,7 +92,7 @@ impl Column {
             ("string", value @ (Value::List(_) | Value::Object(_))) => {
                 Value::from(&*String::from_utf8_lossy(&encode_any(value)))
             }
-            ("string", value) => Value::from(go::shown(value).as_str()),
+            ("string", value) => Value::from(go::format_value(value).as_str()),
             // An integer literal in the JSONPath has another Go type, which upstream's columns do not handle.
             ("integer" | "number", Value::Int(_)) if matches!(found, Cow::Owned(_)) => Value::Null,
             ("integer", Value::Int(number)) => Value::Int(*number),
@@ -99,7 +102,7 @@ impl Column {
             ("boolean", Value::Bool(value)) => Value::Bool(*value),
             ("date", Value::String(text)) => match &**text {
                 "" | "null" => Value::from("<unknown>"),
-                text if now.knows(text) => Value::from(now.since(Some(text)).as_str()),
+                text if now.is_timestamp(text) => Value::from(now.since(Some(text)).as_str()),
                 _ => Value::from("<invalid>"),
             },
             _ => Value::Null,
@@ -107,11 +110,11 @@ impl Column {
     }
 }
 
-impl Columns for Printed {
-    fn definitions(&self, document: &Document) -> Vec<Object> {
+impl Columns for PrinterColumns {
+    fn definitions(&self, document: &FieldDocs) -> Vec<Object> {
         let name = definition(Text::fixed("Name"), "string", "name", document(METADATA, "name"), 0);
         let column = |column: &Column| {
-            let about = column.about.clone().unwrap_or_else(|| document(METADATA, "creationTimestamp"));
+            let about = column.description.clone().unwrap_or_else(|| document(METADATA, "creationTimestamp"));
             definition(column.name.clone(), &column.kind, &column.format, about, column.priority)
         };
         std::iter::once(name).chain(self.columns.iter().map(column)).collect()

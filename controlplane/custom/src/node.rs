@@ -11,12 +11,12 @@ use keelson_cel::pattern;
 use keelson_schema::{Object, Text, Value};
 use regex::Regex;
 
-use crate::forms::Form;
-use crate::rules::Rule;
+use crate::cel::Rule;
+use crate::formats::KnownFormat;
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum SchemaType {
     /// No `type` is given.
     #[default]
     Any,
@@ -28,17 +28,17 @@ pub(crate) enum Kind {
     String,
 }
 
-impl Kind {
+impl SchemaType {
     /// The name in a schema.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Kind::Any => "",
-            Kind::Array => "array",
-            Kind::Boolean => "boolean",
-            Kind::Integer => "integer",
-            Kind::Number => "number",
-            Kind::Object => "object",
-            Kind::String => "string",
+            SchemaType::Any => "",
+            SchemaType::Array => "array",
+            SchemaType::Boolean => "boolean",
+            SchemaType::Integer => "integer",
+            SchemaType::Number => "number",
+            SchemaType::Object => "object",
+            SchemaType::String => "string",
         }
     }
 }
@@ -57,7 +57,7 @@ pub(crate) enum ListType {
 
 /// `additionalProperties`.
 #[derive(Debug)]
-pub(crate) enum Others {
+pub(crate) enum AdditionalProperties {
     /// A boolean instead of a schema.
     Allowed(bool),
     Schema(Box<Node>),
@@ -66,25 +66,25 @@ pub(crate) enum Others {
 /// The schema of one value.
 #[derive(Debug, Default)]
 pub(crate) struct Node {
-    pub(crate) kind: Kind,
+    pub(crate) kind: SchemaType,
     pub(crate) nullable: bool,
     /// `format` is unset or `byte`.
-    pub(crate) is_plain_text: bool,
+    pub(crate) is_plain_string: bool,
     /// `x-kubernetes-int-or-string`.
     pub(crate) int_or_string: bool,
     /// `x-kubernetes-preserve-unknown-fields`.
-    pub(crate) keeps_unknown: bool,
+    pub(crate) preserve_unknown_fields: bool,
     /// `x-kubernetes-embedded-resource`.
     pub(crate) embedded: bool,
     pub(crate) default: Option<Value>,
     pub(crate) properties: Vec<(Text, Node)>,
-    pub(crate) others: Option<Others>,
+    pub(crate) additional_properties: Option<AdditionalProperties>,
     pub(crate) items: Option<Box<Node>>,
     pub(crate) list_type: ListType,
     /// `x-kubernetes-map-type: atomic`.
     pub(crate) atomic_map: bool,
     /// None if only the type is constrained.
-    pub(crate) conditions: Option<Box<Conditions>>,
+    pub(crate) value_validation: Option<Box<ValueValidation>>,
     pub(crate) rules: Vec<Rule>,
     /// Whether there are rules here or anywhere below.
     pub(crate) has_rules: bool,
@@ -92,7 +92,7 @@ pub(crate) struct Node {
 
 /// The constraints on a value besides its type.
 #[derive(Debug, Default)]
-pub(crate) struct Conditions {
+pub(crate) struct ValueValidation {
     pub(crate) format: Option<Format>,
     pub(crate) maximum: Option<Bound>,
     pub(crate) minimum: Option<Bound>,
@@ -108,16 +108,16 @@ pub(crate) struct Conditions {
     pub(crate) min_properties: Option<i64>,
     pub(crate) required: Vec<Text>,
     /// Empty without an `enum`.
-    pub(crate) values: Vec<Value>,
+    pub(crate) enum_values: Vec<Value>,
     pub(crate) all_of: Vec<Node>,
     pub(crate) any_of: Vec<Node>,
     pub(crate) one_of: Vec<Node>,
     pub(crate) not: Option<Node>,
 }
 
-impl Conditions {
+impl ValueValidation {
     /// No constraints.
-    pub(crate) const NONE: Conditions = Conditions {
+    pub(crate) const NONE: ValueValidation = ValueValidation {
         format: None,
         maximum: None,
         minimum: None,
@@ -131,7 +131,7 @@ impl Conditions {
         max_properties: None,
         min_properties: None,
         required: Vec::new(),
-        values: Vec::new(),
+        enum_values: Vec::new(),
         all_of: Vec::new(),
         any_of: Vec::new(),
         one_of: Vec::new(),
@@ -142,7 +142,7 @@ impl Conditions {
 /// A format, and how the schema spells it.
 #[derive(Clone, Debug)]
 pub(crate) struct Format {
-    pub(crate) form: Form,
+    pub(crate) known: KnownFormat,
     pub(crate) name: Text,
 }
 
@@ -157,29 +157,29 @@ pub(crate) struct Bound {
 #[derive(Debug)]
 pub(crate) struct Pattern {
     pub(crate) text: String,
-    ready: OnceLock<Result<Regex, String>>,
+    compiled: OnceLock<Result<Regex, String>>,
 }
 
 impl Pattern {
     pub(crate) fn new(text: &str) -> Pattern {
-        Pattern { text: text.to_owned(), ready: OnceLock::new() }
+        Pattern { text: text.to_owned(), compiled: OnceLock::new() }
     }
 
     /// Whether it matches anywhere in a string.
     ///
     /// # Errors
     /// The pattern does not compile.
-    pub(crate) fn is_in(&self, text: &str) -> Result<bool, &str> {
-        let ready = self.ready.get_or_init(|| pattern(&self.text));
+    pub(crate) fn is_match(&self, text: &str) -> Result<bool, &str> {
+        let ready = self.compiled.get_or_init(|| pattern(&self.text));
         ready.as_ref().map(|pattern| pattern.is_match(text)).map_err(String::as_str)
     }
 }
 
 impl Node {
     /// The schemas of properties, additional properties and items.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn children(&self) -> impl Iterator<Item = &Node> {
         let properties = self.properties.iter().map(|(_, node)| node);
-        properties.chain(self.other()).chain(self.items.as_deref())
+        properties.chain(self.additional_schema()).chain(self.items.as_deref())
     }
 
     /// The schema of a property.
@@ -189,16 +189,16 @@ impl Node {
     }
 
     /// The schema of `additionalProperties`.
-    pub(crate) fn other(&self) -> Option<&Node> {
-        match &self.others {
-            Some(Others::Schema(node)) => Some(node),
+    pub(crate) fn additional_schema(&self) -> Option<&Node> {
+        match &self.additional_properties {
+            Some(AdditionalProperties::Schema(node)) => Some(node),
             _ => None,
         }
     }
 
     /// The schema of an entry, whether it has a property of its own or not.
     pub(crate) fn entry(&self, name: &str) -> Option<&Node> {
-        self.property(name).or_else(|| self.other())
+        self.property(name).or_else(|| self.additional_schema())
     }
 }
 

@@ -9,12 +9,12 @@ use std::fmt::Write;
 
 use keelson_schema::{Object, Value};
 
-use crate::node::{Node, Others, is_meta, retain};
+use crate::node::{AdditionalProperties, Node, is_meta, retain};
 
 /// Drops unknown fields; returns their sorted paths.
-pub(crate) fn unknown(root: &Node, object: &mut Object) -> Vec<String> {
-    let mut walk = Walk::default();
-    if root.keeps_unknown {
+pub(crate) fn unknown_fields(root: &Node, object: &mut Object) -> Vec<String> {
+    let mut walk = Pruner::default();
+    if root.preserve_unknown_fields {
         walk.known_fields(root, true, object);
     } else {
         walk.fields(Some(root), true, object);
@@ -24,21 +24,21 @@ pub(crate) fn unknown(root: &Node, object: &mut Object) -> Vec<String> {
 }
 
 /// Whether a value has no unknown fields.
-pub(crate) fn is_known(node: &Node, value: &Value) -> bool {
-    let mut walk = Walk::default();
+pub(crate) fn is_pruned(node: &Node, value: &Value) -> bool {
+    let mut walk = Pruner::default();
     walk.value(Some(node), &mut value.clone());
     walk.dropped.is_empty()
 }
 
 #[derive(Default)]
-struct Walk {
+struct Pruner {
     path: String,
     dropped: Vec<String>,
 }
 
-impl Walk {
+impl Pruner {
     /// Runs `run` with the path of a field.
-    fn at_field(&mut self, name: &str, run: impl FnOnce(&mut Walk)) {
+    fn at_field(&mut self, name: &str, run: impl FnOnce(&mut Pruner)) {
         let length = self.path.len();
         if length > 0 {
             self.path.push('.');
@@ -48,7 +48,7 @@ impl Walk {
         self.path.truncate(length);
     }
 
-    fn at_item(&mut self, at: usize, run: impl FnOnce(&mut Walk)) {
+    fn at_item(&mut self, at: usize, run: impl FnOnce(&mut Pruner)) {
         let length = self.path.len();
         write!(self.path, "[{at}]").expect("a string takes all");
         run(self);
@@ -56,7 +56,7 @@ impl Walk {
     }
 
     fn value(&mut self, node: Option<&Node>, value: &mut Value) {
-        if let Some(node) = node.filter(|node| node.keeps_unknown) {
+        if let Some(node) = node.filter(|node| node.preserve_unknown_fields) {
             return self.known(node, value);
         }
         match value {
@@ -74,12 +74,12 @@ impl Walk {
     /// `embedded`: the object is a resource, with type and object metadata.
     fn fields(&mut self, node: Option<&Node>, embedded: bool, object: &mut Object) {
         retain(object, |name, value| match schema_of(node, embedded, name) {
-            Known::Left => true,
-            Known::As(inner) => {
+            FieldSchema::Meta => true,
+            FieldSchema::Specified(inner) => {
                 self.at_field(name, |walk| walk.value(inner, value));
                 true
             }
-            Known::No => {
+            FieldSchema::Unknown => {
                 self.at_field(name, |walk| walk.dropped.push(walk.path.clone()));
                 false
             }
@@ -101,7 +101,7 @@ impl Walk {
 
     fn known_fields(&mut self, node: &Node, embedded: bool, object: &mut Object) {
         retain(object, |name, value| {
-            if let Known::As(inner) = schema_of(Some(node), embedded, name) {
+            if let FieldSchema::Specified(inner) = schema_of(Some(node), embedded, name) {
                 self.at_field(name, |walk| walk.value(inner, value));
             }
             true
@@ -110,23 +110,23 @@ impl Walk {
 }
 
 /// The result of looking up a field in a schema.
-enum Known<'n> {
+enum FieldSchema<'n> {
     /// `apiVersion`, `kind` or `metadata` of a resource: left alone.
-    Left,
+    Meta,
     /// Its schema; none if `additionalProperties` is a boolean.
-    As(Option<&'n Node>),
-    No,
+    Specified(Option<&'n Node>),
+    Unknown,
 }
 
-fn schema_of<'n>(node: Option<&'n Node>, embedded: bool, name: &str) -> Known<'n> {
-    let Some(node) = node else { return Known::No };
+fn schema_of<'n>(node: Option<&'n Node>, embedded: bool, name: &str) -> FieldSchema<'n> {
+    let Some(node) = node else { return FieldSchema::Unknown };
     if embedded && is_meta(name) {
-        return Known::Left;
+        return FieldSchema::Meta;
     }
-    match (node.property(name), &node.others) {
-        (Some(property), _) => Known::As(Some(property)),
-        (None, Some(Others::Schema(inner))) => Known::As(Some(inner)),
-        (None, Some(Others::Allowed(_))) => Known::As(None),
-        (None, None) => Known::No,
+    match (node.property(name), &node.additional_properties) {
+        (Some(property), _) => FieldSchema::Specified(Some(property)),
+        (None, Some(AdditionalProperties::Schema(inner))) => FieldSchema::Specified(Some(inner)),
+        (None, Some(AdditionalProperties::Allowed(_))) => FieldSchema::Specified(None),
+        (None, None) => FieldSchema::Unknown,
     }
 }

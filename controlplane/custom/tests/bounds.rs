@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
-use keelson_custom::{Structure, Terms, faults_of_definition};
+use keelson_custom::{StructuralSchema, ValidationContext, validate_crd};
 use keelson_schema::{Object, Schema, Text, Value, json};
 
-const TERMS: Terms = Terms {
+const TERMS: ValidationContext = ValidationContext {
     api_version: "example.com/v1",
     kind: "Thing",
     namespaced: false,
     scale: None,
-    status_alone: false,
+    status_only: false,
 };
 
 fn decoded(schema: &str) -> Object {
     let current = Schema::current();
-    let id = current.table().named("apiextensions.v1", "JSONSchemaProps").unwrap();
+    let id = current.table().type_by_name("apiextensions.v1", "JSONSchemaProps").unwrap();
     json::decode(current, id, &schema.as_bytes().to_vec().into(), true).unwrap().object
 }
 
-fn structure(schema: &str) -> Structure {
-    Structure::read(Some(&decoded(schema)), false).unwrap()
+fn structure(schema: &str) -> StructuralSchema {
+    StructuralSchema::read(Some(&decoded(schema)), false).unwrap()
 }
 
 /// Processor time of this thread so far. Unlike the time on a clock it does not grow while other programs run.
@@ -34,11 +34,11 @@ fn processor_time() -> Duration {
 }
 
 /// The errors of a CRD with this schema, and the CPU time of its validation.
-fn faults(schema: &str) -> (Vec<String>, Duration) {
+fn crd_errors(schema: &str) -> (Vec<String>, Duration) {
     let within = |name, value: Object| Object::from_entries(vec![(Text::fixed(name), Value::Object(value))]);
     let definition = within("spec", within("validation", within("openAPIV3Schema", decoded(schema))));
     let start = processor_time();
-    let found = faults_of_definition(&definition, None);
+    let found = validate_crd(&definition, None);
     (found.iter().map(ToString::to_string).collect(), processor_time() - start)
 }
 
@@ -53,16 +53,16 @@ fn object(spec: Value) -> Object {
     Object::from_entries(said.into_iter().map(|(name, value)| (Text::fixed(name), value)).collect())
 }
 
-fn checked(structure: &Structure, object: &Object, old: Option<&Object>) -> Vec<String> {
+fn checked(structure: &StructuralSchema, object: &Object, old: Option<&Object>) -> Vec<String> {
     let start = processor_time();
-    let found = structure.check(object, old, &TERMS);
+    let found = structure.validate(object, old, &TERMS);
     let took = processor_time() - start;
     assert!(took < Duration::from_secs(20), "it took {took:?}");
     found.iter().map(ToString::to_string).collect()
 }
 
 #[test]
-fn a_long_list_of_wrong_items_is_told_in_part() {
+fn errors_of_a_long_list_are_capped() {
     let structure =
         structure(r#"{"type":"object","properties":{"spec":{"type":"array","items":{"type":"string"}}}}"#);
     let found = checked(&structure, &object(Value::List(vec![Value::Int(1); 300_000])), None);
@@ -114,14 +114,14 @@ fn a_schema_as_deep_as_a_definition_can_be_costs_no_stack() {
     let schema = around(r#"{"type":"object","properties":{"a":"#, inside, "}}");
     let rule = r#"{"x-kubernetes-validations":[{"rule":"self == self"}],"#;
     let schema = format!(r#"{{"type":"object","properties":{{"spec":{rule}{}}}}}"#, &schema[1..]);
-    let (found, _) = faults(&schema);
+    let (found, _) = crd_errors(&schema);
     assert!(found.len() == 1 && found[0].ends_with("failed rule: self == 'b'"), "{found:?}");
     let structure = structure(&schema);
     let spec = around(r#"{"a":"#, r#""c""#, "}");
     let mut object = object(json::decode_any(&spec.into_bytes().into()).unwrap());
-    assert_eq!(structure.admit(&mut object, false), Ok(Vec::new()));
-    structure.complete(&mut object);
-    structure.form();
+    assert_eq!(structure.coerce(&mut object, false), Ok(Vec::new()));
+    structure.apply_defaults(&mut object);
+    structure.merge_schema();
     let found = checked(&structure, &object, None);
     assert!(found.len() == 1 && found[0].ends_with("failed rule: self == 'b'"), "{found:?}");
     // Unchanged values are ratcheted.
@@ -139,7 +139,7 @@ fn a_definition_with_many_rules_and_defaults_is_checked_in_time() {
     let properties: Vec<String> = (0..500).map(property).collect();
     let rule = r#""x-kubernetes-validations":[{"rule":"has(self.p0)"}]"#;
     let (found, took) =
-        faults(&format!(r#"{{"type":"object","properties":{{{}}},{rule}}}"#, properties.join(",")));
+        crd_errors(&format!(r#"{{"type":"object","properties":{{{}}},{rule}}}"#, properties.join(",")));
     assert!(found.is_empty(), "{:?}", &found[..found.len().min(5)]);
     assert!(took < Duration::from_secs(20), "it took {took:?}");
 }

@@ -1,6 +1,6 @@
 //! The cells of custom objects are those of upstream's tables: see `record/columns.go`.
 
-use keelson_custom::Printed;
+use keelson_custom::PrinterColumns;
 use keelson_kinds::columns::{Columns, Now};
 use keelson_schema::{Object, Schema, Text, Value, json};
 use serde_json::Value as Json;
@@ -16,7 +16,7 @@ fn shown(value: Value) -> Json {
 /// A decoded CRD version with printer columns.
 fn version(asked: &Json) -> Object {
     let schema = Schema::current();
-    let id = schema.table().named("apiextensions.v1", "CustomResourceDefinitionVersion").unwrap();
+    let id = schema.table().type_by_name("apiextensions.v1", "CustomResourceDefinitionVersion").unwrap();
     let text = serde_json::json!({ "additionalPrinterColumns": asked }).to_string();
     json::decode(schema, id, &text.into_bytes().into(), true).unwrap().object
 }
@@ -36,7 +36,7 @@ fn cells_of_custom_objects_are_upstreams() {
         .collect();
     let (mut cells, mut wrong) = (0, Vec::new());
     for line in lines {
-        let columns = Printed::of_version(&version(&line["asked"]));
+        let columns = PrinterColumns::of_version(&version(&line["asked"]));
         let about = |_: &'static str, field: &'static str| Text::from(field);
         let definitions = columns.definitions(&about).into_iter().map(|column| shown(Value::Object(column)));
         // The name column's description comes from the API documentation.

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::sync::LazyLock;
 
-use keelson_custom::faults_of_definition;
+use keelson_custom::validate_crd;
 use keelson_kinds::field::FieldError;
 use keelson_kinds::strategy::Part;
 use keelson_kinds::validate::metadata::subdomain_name;
@@ -33,14 +33,14 @@ fn definition(around: &Json, schema: &Json) -> Object {
         .object
 }
 
-fn told(errors: &[FieldError]) -> Vec<String> {
+fn messages(errors: &[FieldError]) -> Vec<String> {
     // The type of a value has a random name upstream.
     static TYPE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#"([^"])\bobject(\.[\w@-]+)*"#).unwrap());
     let told = |error: &FieldError| {
         let text = error.to_string();
         let text =
             if text.contains("compilation failed") { TYPE.replace_all(&text, "${1}T").into() } else { text };
-        format!("{}|{text}", error.fault.reason())
+        format!("{}|{text}", error.error_type.reason())
     };
     let mut texts: Vec<String> = errors.iter().map(told).collect();
     texts.sort();
@@ -49,7 +49,7 @@ fn told(errors: &[FieldError]) -> Vec<String> {
 }
 
 #[test]
-fn definitions_have_upstreams_faults() {
+fn crd_errors_match_upstream() {
     let mut lines = lines().into_iter();
     let around = lines.next().unwrap();
     let (mut equal, mut skipped, mut wrong) = (0, 0, Vec::new());
@@ -68,7 +68,7 @@ fn definitions_have_upstreams_faults() {
             skipped += 1;
             continue;
         }
-        let ours = told(&faults_of_definition(&object, old.as_ref()));
+        let ours = messages(&validate_crd(&object, old.as_ref()));
         if ours == theirs {
             equal += 1;
             continue;

@@ -3,16 +3,16 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use keelson_custom::Structure;
-use keelson_merge::apply::{ApplyError, Endpoint, Filter, Set, Typed, Versions};
+use keelson_custom::StructuralSchema;
+use keelson_merge::apply::{ApplyError, FieldManager, Filter, Set, TypedValue, VersionConverter};
 use keelson_schema::{Object, Schema, Value, json};
 use serde_json::Value as Json;
 
 /// Each kind has one version.
 struct Alone;
 
-impl Versions for Alone {
-    fn convert(&self, _: &Typed, _: &str) -> Result<Option<Typed>, String> {
+impl VersionConverter for Alone {
+    fn convert(&self, _: &TypedValue, _: &str) -> Result<Option<TypedValue>, String> {
         Ok(None)
     }
 }
@@ -21,26 +21,27 @@ fn bytes(value: &Json) -> Bytes {
     value.to_string().into_bytes().into()
 }
 
-fn structure(schema: &Json) -> Structure {
+fn structure(schema: &Json) -> StructuralSchema {
     let current = Schema::current();
-    let id = current.table().named("apiextensions.v1", "JSONSchemaProps").unwrap();
-    Structure::read(Some(&json::decode(current, id, &bytes(schema), true).unwrap().object), false).unwrap()
+    let id = current.table().type_by_name("apiextensions.v1", "JSONSchemaProps").unwrap();
+    StructuralSchema::read(Some(&json::decode(current, id, &bytes(schema), true).unwrap().object), false)
+        .unwrap()
 }
 
 /// The object after a step, or the error.
-fn after(structure: &Structure, live: Option<&Object>, step: &Json) -> Result<Object, String> {
+fn after(structure: &StructuralSchema, live: Option<&Object>, step: &Json) -> Result<Object, String> {
     let schema = Schema::current().with_custom("example.com");
     let id = schema.table().unstructured();
     let status = step["status"] == true;
-    let endpoint = Endpoint {
+    let endpoint = FieldManager {
         schema,
         id,
-        form: Some(structure.form()),
-        versions: &Alone,
+        merge_schema: Some(structure.merge_schema()),
+        converter: &Alone,
         api_version: "example.com/v1",
         kind: "Thing",
         subresource: if status { "status" } else { "" },
-        filter: &Filter::Without(Set::of(if status { &[&["spec"]] } else { &[&["status"]] })),
+        filter: &Filter::Exclude(Set::from_paths(if status { &[&["spec"]] } else { &[&["status"]] })),
         now: &format!("2020-01-01T00:00:{:02}Z", step["clock"].as_u64().unwrap()),
     };
     let by = step["by"].as_str().unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use bytes::Bytes;
-use keelson_custom::{Scale, Structure, Terms};
+use keelson_custom::{ScalePaths, StructuralSchema, ValidationContext};
 use keelson_schema::{Object, Schema, Value, json};
 use serde_json::Value as Json;
 
@@ -26,12 +26,12 @@ fn object(value: &Json) -> Object {
     json::decode_any(&bytes(value)).unwrap().as_object().unwrap().clone()
 }
 
-fn structure(schema: &Json) -> Structure {
+fn structure(schema: &Json) -> StructuralSchema {
     let current = Schema::current();
-    let id = current.table().named("apiextensions.v1", "JSONSchemaProps").unwrap();
+    let id = current.table().type_by_name("apiextensions.v1", "JSONSchemaProps").unwrap();
     let schema = json::decode(current, id, &bytes(schema), true).unwrap();
     assert_eq!(schema.strict, Vec::<String>::new());
-    Structure::read(Some(&schema.object), false).unwrap()
+    StructuralSchema::read(Some(&schema.object), false).unwrap()
 }
 
 fn texts(value: &Json) -> Vec<String> {
@@ -40,30 +40,30 @@ fn texts(value: &Json) -> Vec<String> {
 }
 
 /// The validation errors, in the recording's format.
-fn errors(structure: &Structure, object: &Object, case: &Json) -> Vec<String> {
-    let scale = Scale {
+fn errors(structure: &StructuralSchema, object: &Object, case: &Json) -> Vec<String> {
+    let scale = ScalePaths {
         spec_replicas: ".spec.replicas".to_owned(),
         status_replicas: ".status.replicas".to_owned(),
         label_selector: Some(".status.selector".to_owned()),
     };
-    let terms = Terms {
+    let terms = ValidationContext {
         api_version: "example.com/v1",
         kind: "Thing",
         namespaced: true,
         scale: Some(&scale),
-        status_alone: case["status"] == true,
+        status_only: case["status"] == true,
     };
     let old = (!case["old"].is_null()).then(|| self::object(&case["old"]));
-    let found = structure.check(object, old.as_ref(), &terms);
+    let found = structure.validate(object, old.as_ref(), &terms);
     let mut found: Vec<String> =
-        found.iter().map(|error| format!("{}|{error}", error.fault.reason())).collect();
+        found.iter().map(|error| format!("{}|{error}", error.error_type.reason())).collect();
     if case["sorted"] == true {
         found.sort();
     }
     found
 }
 
-fn differences(structure: &Structure, case: &Json) -> Vec<Difference> {
+fn differences(structure: &StructuralSchema, case: &Json) -> Vec<Difference> {
     let mut found = Vec::new();
     let mut compare = |aspect, ours: String, theirs: String| {
         if ours != theirs {
@@ -73,7 +73,7 @@ fn differences(structure: &Structure, case: &Json) -> Vec<Difference> {
     let mut object = self::object(&case["object"]);
     if case["old"].is_null() {
         let refused = texts(&case["refused"]);
-        let unknown = match structure.admit(&mut object, false) {
+        let unknown = match structure.coerce(&mut object, false) {
             Ok(unknown) => unknown,
             Err(why) if refused.contains(&why) => return found,
             Err(why) => {
@@ -83,7 +83,7 @@ fn differences(structure: &Structure, case: &Json) -> Vec<Difference> {
         };
         compare("refused", String::new(), refused.join("\n"));
         compare("unknown", unknown.join("\n"), texts(&case["unknown"]).join("\n"));
-        structure.complete(&mut object);
+        structure.apply_defaults(&mut object);
         let kept = if case["kept"].is_null() { &case["object"] } else { &case["kept"] };
         let shown = |object: Object| String::from_utf8(json::encode_any(&Value::Object(object))).unwrap();
         compare("kept", shown(object.clone()), shown(self::object(kept)));
@@ -95,7 +95,7 @@ fn differences(structure: &Structure, case: &Json) -> Vec<Difference> {
 }
 
 #[test]
-fn custom_objects_are_read_completed_and_refused_as_upstream() {
+fn pruning_defaulting_and_validation_match_upstream() {
     let (mut cases, mut wrong) = (0, BTreeMap::<&str, Vec<String>>::new());
     for line in lines() {
         let structure = structure(&line["schema"]);

@@ -14,7 +14,7 @@ use futures::stream;
 use http::{Request, Response};
 use keelson_apiserver::Fence as ServerFence;
 use keelson_apiserver::access::Identity;
-use keelson_apiserver::answer::Payload;
+use keelson_apiserver::response::Payload;
 use keelson_apiserver::server::Server;
 use keelson_client::{Api, ApiError, Body, Fence, User};
 
@@ -22,7 +22,7 @@ pub struct InProcess(pub Arc<Server>);
 
 #[async_trait]
 impl Api for InProcess {
-    async fn answer(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let extensions = request.extensions_mut();
         if let Some(User { name, groups }) = extensions.remove() {
             extensions.insert(Identity::new(&*name, groups.iter().cloned()));
@@ -30,15 +30,15 @@ impl Api for InProcess {
         if let Some(Fence { lease, version }) = extensions.remove() {
             extensions.insert(ServerFence { lease, version });
         }
-        Ok(self.0.answer(&request).await.map(body))
+        Ok(self.0.handle(&request).await.map(body))
     }
 }
 
 fn body(payload: Payload) -> Body {
     match payload {
-        Payload::Whole(bytes) => Body::Whole(bytes),
+        Payload::Full(bytes) => Body::Full(bytes),
         Payload::Events(events) => Body::Stream(events),
-        Payload::Parts(parts) | Payload::Passed(parts) => {
+        Payload::Chunks(parts) | Payload::Proxied(parts) => {
             let parts = parts.take_while(|part| ready(part.is_ok())).filter_map(|part| ready(part.ok()));
             Body::Stream(parts.boxed())
         }

@@ -11,7 +11,7 @@ use keelson_schema::go::quoted;
 
 /// The type of a field error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum ErrorType {
     /// The referenced value does not exist.
     NotFound,
     /// A value is missing.
@@ -38,38 +38,38 @@ pub enum Fault {
     TypeInvalid,
 }
 
-impl Fault {
+impl ErrorType {
     /// The `reason` of a cause.
     pub fn reason(self) -> &'static str {
         match self {
-            Fault::NotFound => "FieldValueNotFound",
-            Fault::Required => "FieldValueRequired",
-            Fault::Duplicate => "FieldValueDuplicate",
-            Fault::Invalid => "FieldValueInvalid",
-            Fault::NotSupported => "FieldValueNotSupported",
-            Fault::Forbidden => "FieldValueForbidden",
-            Fault::TooLong => "FieldValueTooLong",
-            Fault::TooMany => "FieldValueTooMany",
-            Fault::TooFew => "FieldValueTooFew",
-            Fault::TooShort => "FieldValueTooShort",
-            Fault::Internal => "InternalError",
-            Fault::TypeInvalid => "FieldValueTypeInvalid",
+            ErrorType::NotFound => "FieldValueNotFound",
+            ErrorType::Required => "FieldValueRequired",
+            ErrorType::Duplicate => "FieldValueDuplicate",
+            ErrorType::Invalid => "FieldValueInvalid",
+            ErrorType::NotSupported => "FieldValueNotSupported",
+            ErrorType::Forbidden => "FieldValueForbidden",
+            ErrorType::TooLong => "FieldValueTooLong",
+            ErrorType::TooMany => "FieldValueTooMany",
+            ErrorType::TooFew => "FieldValueTooFew",
+            ErrorType::TooShort => "FieldValueTooShort",
+            ErrorType::Internal => "InternalError",
+            ErrorType::TypeInvalid => "FieldValueTypeInvalid",
         }
     }
 
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
-            Fault::NotFound => "Not found",
-            Fault::Required => "Required value",
-            Fault::Duplicate => "Duplicate value",
-            Fault::Invalid | Fault::TypeInvalid => "Invalid value",
-            Fault::NotSupported => "Unsupported value",
-            Fault::Forbidden => "Forbidden",
-            Fault::TooLong => "Too long",
-            Fault::TooMany => "Too many",
-            Fault::TooFew => "Too few",
-            Fault::TooShort => "Too short",
-            Fault::Internal => "Internal error",
+            ErrorType::NotFound => "Not found",
+            ErrorType::Required => "Required value",
+            ErrorType::Duplicate => "Duplicate value",
+            ErrorType::Invalid | ErrorType::TypeInvalid => "Invalid value",
+            ErrorType::NotSupported => "Unsupported value",
+            ErrorType::Forbidden => "Forbidden",
+            ErrorType::TooLong => "Too long",
+            ErrorType::TooMany => "Too many",
+            ErrorType::TooFew => "Too few",
+            ErrorType::TooShort => "Too short",
+            ErrorType::Internal => "Internal error",
         }
     }
 }
@@ -78,39 +78,39 @@ impl Fault {
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldError {
     /// The type of the error.
-    pub fault: Fault,
+    pub error_type: ErrorType,
     /// The field path, e.g. `spec.ports[0].name`; upstream's `<nil>` if unknown.
     pub path: String,
     /// The value as it is shown: a number or JSON as it is, a string quoted; none where upstream shows none.
-    shown: Option<String>,
+    bad_value: Option<String>,
     /// The explanation for the user.
     pub detail: String,
 }
 
 impl FieldError {
     /// An error that shows no value.
-    pub fn new(fault: Fault, path: impl Into<String>, detail: impl Into<String>) -> FieldError {
-        FieldError { fault, path: path.into(), shown: None, detail: detail.into() }
+    pub fn new(error_type: ErrorType, path: impl Into<String>, detail: impl Into<String>) -> FieldError {
+        FieldError { error_type, path: path.into(), bad_value: None, detail: detail.into() }
     }
 
     /// An error about a string.
     pub fn of_str(
-        fault: Fault,
+        error_type: ErrorType,
         path: impl Into<String>,
         value: &str,
         detail: impl Into<String>,
     ) -> FieldError {
-        FieldError { shown: Some(quoted(value)), ..FieldError::new(fault, path, detail) }
+        FieldError { bad_value: Some(quoted(value)), ..FieldError::new(error_type, path, detail) }
     }
 
     /// An error about a number, a boolean or JSON, shown as it is.
     pub fn of(
-        fault: Fault,
+        error_type: ErrorType,
         path: impl Into<String>,
         value: impl fmt::Display,
         detail: impl Into<String>,
     ) -> FieldError {
-        FieldError { shown: Some(value.to_string()), ..FieldError::new(fault, path, detail) }
+        FieldError { bad_value: Some(value.to_string()), ..FieldError::new(error_type, path, detail) }
     }
 
     /// A value that is none of `known`.
@@ -118,13 +118,13 @@ impl FieldError {
         let known: Vec<_> = known.iter().map(|value| quoted(value)).collect();
         let detail =
             if known.is_empty() { String::new() } else { format!("supported values: {}", known.join(", ")) };
-        FieldError::of_str(Fault::NotSupported, path, value, detail)
+        FieldError::of_str(ErrorType::NotSupported, path, value, detail)
     }
 
     /// The message without the field path.
     pub fn body(&self) -> String {
-        let mut text = self.fault.words().to_owned();
-        if let Some(shown) = &self.shown {
+        let mut text = self.error_type.description().to_owned();
+        if let Some(shown) = &self.bad_value {
             text.push_str(": ");
             text.push_str(shown);
         }
@@ -162,10 +162,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_errors_are_told_once() {
-        let one = FieldError::of_str(Fault::Invalid, "metadata.name", "A\"b", "no");
+    fn equal_errors_are_reported_once() {
+        let one = FieldError::of_str(ErrorType::Invalid, "metadata.name", "A\"b", "no");
         assert_eq!(aggregate(&[one.clone(), one.clone()]), r#"metadata.name: Invalid value: "A\"b": no"#);
-        let other = FieldError::new(Fault::Required, "spec", "");
+        let other = FieldError::new(ErrorType::Required, "spec", "");
         let text = r#"[metadata.name: Invalid value: "A\"b": no, spec: Required value]"#;
         assert_eq!(aggregate(&[one.clone(), other, one]), text);
     }

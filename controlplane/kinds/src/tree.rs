@@ -15,7 +15,7 @@ pub(crate) fn items<'a>(
 }
 
 /// The struct or map at a path, to change it.
-pub(crate) fn below<'a>(object: &'a mut Object, path: &[&str]) -> Option<&'a mut Object> {
+pub(crate) fn object_at_mut<'a>(object: &'a mut Object, path: &[&str]) -> Option<&'a mut Object> {
     path.iter().try_fold(object, |object, name| object.get_mut(name)?.as_object_mut())
 }
 

@@ -3,10 +3,10 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use keelson_kinds::requests::Request;
+use keelson_kinds::csr::CertificateRequest;
 use keelson_kinds::strategy::Part;
 use keelson_kinds::validate::metadata::subdomain_name;
-use keelson_kinds::validate::{self, Findings, Rules};
+use keelson_kinds::validate::{self, Rules, ValidationResult};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::special::time::{Instant, Precision, format};
 use keelson_schema::{Object, Schema};
@@ -82,7 +82,7 @@ fn issued(certificate: &Certificate, begin: u64, seconds: u64) -> Value {
     )
 }
 
-fn errors(found: Findings) -> Vec<String> {
+fn errors(found: ValidationResult) -> Vec<String> {
     found.errors.iter().map(ToString::to_string).collect()
 }
 
@@ -139,7 +139,7 @@ fn a_pods_request_is_signed_with_a_strong_key() {
 }
 
 #[test]
-fn a_certificate_that_does_not_fit_its_key_is_told() {
+fn a_mismatched_key_pair_gets_a_warning() {
     let told = |certificate: &str, key: &str| {
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "namespace": "b"},
@@ -178,7 +178,7 @@ fn a_group_counts_in_whatever_alphabet_it_is_written() {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::OrganizationName, group);
         let request = params.serialize_request(&KeyPair::generate().unwrap()).unwrap();
-        Request::read(request.pem().unwrap().as_bytes()).map(|request| request.groups)
+        CertificateRequest::read(request.pem().unwrap().as_bytes()).map(|request| request.organizations)
     };
     let known = [
         DnValue::from(MASTERS),

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use keelson_kinds::quota::{Around, Evaluator, Scope};
+use keelson_kinds::quota::{Evaluator, Scope, UsageContext};
 use keelson_schema::{Object, Value, json};
 
 const RECORD: &[u8] = include_bytes!("recorded/quota.jsonl.gz");
@@ -22,10 +22,10 @@ fn texts(line: &Object, list: &str) -> Vec<String> {
 }
 
 /// An evaluator's results for an object, in the recording's format.
-fn said(evaluator: &Evaluator, object: &Object, first: &Object, around: Around<'_>) -> [String; 4] {
+fn said(evaluator: &Evaluator, object: &Object, first: &Object, around: UsageContext<'_>) -> [String; 4] {
     let scopes = first.list("allScopes").iter().filter_map(Value::as_object).map(Scope::read).enumerate();
     let scopes: Vec<usize> =
-        scopes.filter(|(_, scope)| evaluator.is_in(scope, object)).map(|(at, _)| at).collect();
+        scopes.filter(|(_, scope)| evaluator.matches_scope(scope, object)).map(|(at, _)| at).collect();
     let names = texts(first, "allNames");
     let limited: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut counted = limited.clone();
@@ -34,7 +34,7 @@ fn said(evaluator: &Evaluator, object: &Object, first: &Object, around: Around<'
     [
         written(&evaluator.usage(object, around).write()),
         format!("{scopes:?}"),
-        evaluator.lacks(&limited, object).unwrap_or_default(),
+        evaluator.constraints(&limited, object).unwrap_or_default(),
         format!("{counted:?}"),
     ]
 }
@@ -50,7 +50,7 @@ fn written(amounts: &Object) -> String {
 fn objects_count_for_what_upstream_counts_them() {
     let mut lines = BufReader::new(GzDecoder::new(RECORD)).lines().map(|line| read(line.unwrap()));
     let first = lines.next().unwrap();
-    let around = Around {
+    let around = UsageContext {
         now: "2026-12-01T00:00:00Z",
         classes: first.list("classes"),
         pods: first.list("pods"),

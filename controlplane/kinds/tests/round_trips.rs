@@ -29,13 +29,13 @@ const NOW: &str = "2026-01-02T03:04:05Z";
 
 /// A kind in one version.
 #[derive(Clone, Copy, PartialEq)]
-struct Of {
+struct VersionedKind {
     group: &'static str,
     version: &'static str,
     kind: &'static str,
 }
 
-impl Of {
+impl VersionedKind {
     fn version(self) -> Version<'static> {
         Version { group: self.group, version: self.version }
     }
@@ -47,15 +47,15 @@ impl Of {
         String::from_utf8(out).unwrap()
     }
 
-    fn convert(self, schema: Schema, to: Of, object: &mut Object) -> Result<(), String> {
+    fn convert(self, schema: Schema, to: VersionedKind, object: &mut Object) -> Result<(), String> {
         convert(schema, self.kind, self.version(), to.version(), object)
     }
 }
 
-fn kept() -> Vec<Of> {
-    let mut found: Vec<Of> = Vec::new();
-    for resource in Schema::current().resources().filter(|resource| resource.word("path").is_some()) {
-        let of = Of { group: resource.group, version: resource.version, kind: resource.kind };
+fn kept() -> Vec<VersionedKind> {
+    let mut found: Vec<VersionedKind> = Vec::new();
+    for resource in Schema::current().resources().filter(|resource| resource.attribute("path").is_some()) {
+        let of = VersionedKind { group: resource.group, version: resource.version, kind: resource.kind };
         if !found.contains(&of) {
             found.push(of);
         }
@@ -64,7 +64,7 @@ fn kept() -> Vec<Of> {
 }
 
 /// Whether objects of one are objects of the other.
-fn is_same_kind(one: Of, other: Of) -> bool {
+fn is_same_kind(one: VersionedKind, other: VersionedKind) -> bool {
     let moved = |group: &str| match group {
         "extensions" => one.kind != other.kind || other.group != "policy",
         "events.k8s.io" => other.group.is_empty(),
@@ -74,7 +74,7 @@ fn is_same_kind(one: Of, other: Of) -> bool {
 }
 
 /// An object with its defaults, as a server holds it.
-fn made(schema: Schema, of: Of, random: &mut Random) -> Option<Object> {
+fn made(schema: Schema, of: VersionedKind, random: &mut Random) -> Option<Object> {
     let id = schema.kind(of.group, of.version, of.kind)?;
     let mut maker = Maker { schema, random, wrong_one_in: 0, out: String::new() };
     maker.object(&of.version().api_version(), of.kind, id);
@@ -86,7 +86,7 @@ fn made(schema: Schema, of: Of, random: &mut Random) -> Option<Object> {
 }
 
 /// An object as a client has it that reads and writes a version: some nulls are nothing there.
-fn by_client(schema: Schema, of: Of, object: &Object) -> Object {
+fn by_client(schema: Schema, of: VersionedKind, object: &Object) -> Object {
     let text = Bytes::from(of.text(schema, object));
     codec::decode(schema, Format::Json, &text, None, false).unwrap().object
 }

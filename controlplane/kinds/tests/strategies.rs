@@ -2,11 +2,11 @@
 //! (`controlplane/apiserver/tests/exchanges.rs`).
 
 use bytes::Bytes;
-use keelson_kinds::strategy::{Part, Strategy, World};
+use keelson_kinds::strategy::{Part, Strategy, StrategyContext};
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, json};
 
-const WORLD: World<'_> = World {
+const WORLD: StrategyContext<'_> = StrategyContext {
     now: "2026-01-02T03:04:05Z",
     user: keelson_kinds::strategy::User { name: "", uid: "", groups: &[], extra: &[] },
     is_unlabelled: false,
@@ -23,7 +23,14 @@ fn check(of: (&str, &str, &str), part: Part, old: &str, new: &str, wanted: &str)
     let (group, version, kind) = of;
     let [(id, old), (_, mut object), (_, wanted)] =
         [old, new, wanted].map(|text| read(group, version, kind, text));
-    Strategy::of(group, kind).unwrap().update(Schema::current(), id, part, &mut object, &old, WORLD);
+    Strategy::of(group, kind).unwrap().prepare_for_update(
+        Schema::current(),
+        id,
+        part,
+        &mut object,
+        &old,
+        WORLD,
+    );
     let schema = Schema::current();
     let text = |object: &Object| String::from_utf8(json::encode(schema, id, object)).unwrap();
     assert_eq!(text(&object), text(&wanted), "{kind}");

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use keelson_kinds::strategy::Part;
 use keelson_kinds::validate::metadata::subdomain_name;
-use keelson_kinds::validate::{self, Findings, Rules};
+use keelson_kinds::validate::{self, Rules, ValidationResult};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema};
 use serde_json::Value;
@@ -42,7 +42,7 @@ fn object(schema: Schema, value: &Value) -> Object {
     codec::decode(schema, Format::Json, &body, None, false).unwrap().object
 }
 
-fn findings(schema: Schema, line: &Value) -> Findings {
+fn findings(schema: Schema, line: &Value) -> ValidationResult {
     let new = object(schema, &line["new"]);
     let version = new.api_version();
     let group = line["group"].as_str().unwrap_or(version.split_once('/').map_or("", |(group, _)| group));
@@ -55,9 +55,9 @@ fn findings(schema: Schema, line: &Value) -> Findings {
     }
 }
 
-fn shown(findings: &Findings) -> Vec<String> {
+fn shown(findings: &ValidationResult) -> Vec<String> {
     let error = |error: &keelson_kinds::field::FieldError| {
-        format!("{} {}: {}", error.fault.reason(), error.path, error.body())
+        format!("{} {}: {}", error.error_type.reason(), error.path, error.body())
     };
     findings
         .errors
@@ -83,7 +83,7 @@ fn expected(line: &Value) -> Vec<String> {
 }
 
 #[test]
-fn objects_are_refused_as_upstream_refuses_them() {
+fn validation_errors_match_upstream() {
     let schema = Schema::current();
     let (mut wrong, mut count) = (BTreeMap::<String, Vec<String>>::new(), 0);
     for line in lines() {

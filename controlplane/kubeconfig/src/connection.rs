@@ -21,7 +21,7 @@ pub struct Connection {
     /// E.g. `https://127.0.0.1:6443`, perhaps with a path.
     pub server: String,
     /// The CA bundle, PEM; empty for the system's roots.
-    pub authority: Vec<u8>,
+    pub ca: Vec<u8>,
     /// `tls-server-name`: the name to verify instead of the URL's host.
     pub server_name: Option<String>,
     /// Certificate of the user and its key, PEM.
@@ -85,7 +85,7 @@ impl Connection {
         let file = |user: &Value| text(user, "tokenFile").map(|file| Token::File(folder.join(file)));
         Ok(Connection {
             server: text(cluster, "server").ok_or_else(|| wrong("its cluster has no server".to_owned()))?,
-            authority: content(cluster, "certificate-authority")?.unwrap_or_default(),
+            ca: content(cluster, "certificate-authority")?.unwrap_or_default(),
             server_name: text(cluster, "tls-server-name"),
             certificate: content(user, "client-certificate")?.zip(content(user, "client-key")?),
             token: file(user).or_else(|| text(user, "token").map(Token::Text)),
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_context_says_where_its_server_is_and_who_asks() {
+    fn a_context_names_its_server_and_credentials() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("ca.crt"), "CA").unwrap();
         let file = folder.path().join("config");
@@ -124,7 +124,7 @@ mod tests {
                     - {name: w, user: {exec: {command: x}}}\n";
         std::fs::write(&file, text).unwrap();
         let one = Connection::read(&file, None).unwrap();
-        assert_eq!((one.server.as_str(), &one.authority[..]), ("https://x:1", &b"CA"[..]));
+        assert_eq!((one.server.as_str(), &one.ca[..]), ("https://x:1", &b"CA"[..]));
         assert!(one.certificate == Some((b"a".to_vec(), b"b".to_vec())) && one.token.is_none());
         let other = Connection::read(&file, Some("d")).unwrap();
         assert!(other.token == Some(Token::File(folder.path().join("t"))));

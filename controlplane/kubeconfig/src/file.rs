@@ -30,7 +30,7 @@ impl Lock {
             file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists())
         {
             let made = fs::create_dir_all(folder);
-            made.and_then(|()| give(folder, owner))
+            made.and_then(|()| set_owner(folder, owner))
                 .map_err(|error| failed("create directory", folder, error))?;
         }
         let mut path = file.as_os_str().to_owned();
@@ -73,14 +73,14 @@ fn write(target: &Path, content: &[u8], owner: Option<&Owner>) -> io::Result<()>
         Some(held) => {
             let _ = chown(file.path(), Some(held.uid()), Some(held.gid()));
         }
-        None => give(file.path(), owner)?,
+        None => set_owner(file.path(), owner)?,
     }
     file.as_file().sync_all()?;
     file.persist(target).map_err(|error| error.error)?;
     File::open(folder)?.sync_all()
 }
 
-fn give(path: &Path, owner: Option<&Owner>) -> io::Result<()> {
+fn set_owner(path: &Path, owner: Option<&Owner>) -> io::Result<()> {
     match owner {
         Some(owner) => chown(path, Some(owner.uid), Some(owner.gid)),
         None => Ok(()),

@@ -14,13 +14,13 @@
 mod connection;
 mod document;
 mod file;
-mod places;
+mod loading_rules;
 
 use std::io;
 use std::path::PathBuf;
 
 pub use connection::{Connection, Token};
-pub use places::{Environment, Owner, Places};
+pub use loading_rules::{Environment, LoadingRules, Owner};
 
 /// A cluster and the credentials for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,9 +30,9 @@ pub struct Entry {
     /// E.g. `https://127.0.0.1:6443`.
     pub server: String,
     /// The cluster's CA certificate, PEM.
-    pub authority: Vec<u8>,
+    pub ca: Vec<u8>,
     /// The file that holds the CA while the cluster exists. Once it no longer does, another cluster may reuse the name.
-    pub origin: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// Certificate of the user, PEM.
     pub certificate: Vec<u8>,
     /// The user's private key, PEM.
@@ -41,7 +41,7 @@ pub struct Entry {
 
 /// The outcome of adding a context.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entered {
+pub struct AddedContext {
     /// The context's name.
     pub name: String,
     /// The files that changed.
@@ -54,10 +54,8 @@ pub struct Entered {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Neither `$KUBECONFIG` nor a home directory is set.
-    #[error(
-        "there is no home directory for a kubeconfig: set HOME or KUBECONFIG, or pass --no-kubeconfig"
-    )]
-    NoPlace,
+    #[error("there is no home directory for a kubeconfig: set HOME or KUBECONFIG, or pass --no-kubeconfig")]
+    NoHome,
     /// A file cannot be read or written.
     #[error("cannot {doing} {}: {error}", path.display())]
     Io {

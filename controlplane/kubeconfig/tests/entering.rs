@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
-use keelson_kubeconfig::{Entered, Entry, Environment, Error, Places};
+use keelson_kubeconfig::{AddedContext, Entry, Environment, Error, LoadingRules};
 use keelson_schema::yaml;
 use serde_json::Value;
 
@@ -12,18 +12,18 @@ fn entry() -> Entry {
     Entry {
         name: "keelson".to_owned(),
         server: "https://127.0.0.1:6443".to_owned(),
-        authority: b"authority\n".to_vec(),
-        origin: None,
+        ca: b"authority\n".to_vec(),
+        ca_file: None,
         certificate: b"certificate\n".to_vec(),
         key: b"key\n".to_vec(),
     }
 }
 
-fn places(folder: &Path, files: &[&str]) -> Places {
+fn places(folder: &Path, files: &[&str]) -> LoadingRules {
     let path =
         |file: &&str| if file.is_empty() { String::new() } else { folder.join(file).display().to_string() };
     let listed = files.iter().map(path).collect::<Vec<_>>().join(":");
-    Places::new(Environment { kubeconfig: Some(listed.into()), ..Environment::default() }).unwrap()
+    LoadingRules::new(Environment { kubeconfig: Some(listed.into()), ..Environment::default() }).unwrap()
 }
 
 fn tree(text: &[u8]) -> Value {
@@ -46,7 +46,7 @@ fn files_become_what_kubectl_makes_of_them() {
         }
         let files: Vec<&str> =
             case["places"].as_array().unwrap().iter().map(|place| place.as_str().unwrap()).collect();
-        let entered = places(folder.path(), &files).enter(&entry()).unwrap();
+        let entered = places(folder.path(), &files).add_context(&entry()).unwrap();
         assert_eq!(entered.name, "keelson", "{name}");
         for file in files.iter().filter(|file| !file.is_empty()) {
             let found = fs::read(folder.path().join(file)).ok().map(|text| tree(&text));
@@ -57,12 +57,13 @@ fn files_become_what_kubectl_makes_of_them() {
 }
 
 #[test]
-fn what_is_unknown_stays_and_the_last_context_is_told() {
+fn unknown_fields_stay_and_the_previous_context_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("config");
     let text = "extra: kept\ncurrent-context: old\nclusters:\n- name: old\n  cluster: {server: s, strange: {a: [1, 2.50]}}\n";
     fs::write(&file, text).unwrap();
-    let Entered { previous, files, .. } = places(folder.path(), &["config"]).enter(&entry()).unwrap();
+    let AddedContext { previous, files, .. } =
+        places(folder.path(), &["config"]).add_context(&entry()).unwrap();
     assert_eq!((previous.as_deref(), files), (Some("old"), vec![file.clone()]));
     let tree = tree(&fs::read(&file).unwrap());
     assert_eq!(tree["extra"], "kept");
@@ -74,21 +75,20 @@ fn what_is_unknown_stays_and_the_last_context_is_told() {
 fn entering_again_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let places = places(folder.path(), &["config"]);
-    places.enter(&entry()).unwrap();
-    let again = places.enter(&entry()).unwrap();
-    assert_eq!(again, Entered { name: "keelson".to_owned(), files: Vec::new(), previous: None });
+    places.add_context(&entry()).unwrap();
+    let again = places.add_context(&entry()).unwrap();
+    assert_eq!(again, AddedContext { name: "keelson".to_owned(), files: Vec::new(), previous: None });
 }
 
 #[test]
 fn another_cluster_of_the_name_keeps_it() {
     let folder = tempfile::tempdir().unwrap();
     let places = places(folder.path(), &["config"]);
-    places.enter(&entry()).unwrap();
-    let other =
-        Entry { authority: b"another\n".to_vec(), server: "https://127.0.0.1:6444".to_owned(), ..entry() };
-    assert_eq!(places.enter(&other).unwrap().name, "keelson-2");
-    assert_eq!(places.enter(&entry()).unwrap().name, "keelson");
-    assert_eq!(places.enter(&other).unwrap().previous.as_deref(), Some("keelson"));
+    places.add_context(&entry()).unwrap();
+    let other = Entry { ca: b"another\n".to_vec(), server: "https://127.0.0.1:6444".to_owned(), ..entry() };
+    assert_eq!(places.add_context(&other).unwrap().name, "keelson-2");
+    assert_eq!(places.add_context(&entry()).unwrap().name, "keelson");
+    assert_eq!(places.add_context(&other).unwrap().previous.as_deref(), Some("keelson"));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn the_name_of_a_deleted_cluster_is_free_and_of_a_stopped_one_is_not() {
     let cluster = |name: &str, authority: &str| {
         let origin = folder.path().join(name);
         fs::write(&origin, authority).unwrap();
-        places.enter(&Entry { authority: authority.into(), origin: Some(origin), ..entry() }).unwrap().name
+        places.add_context(&Entry { ca: authority.into(), ca_file: Some(origin), ..entry() }).unwrap().name
     };
     assert_eq!(cluster("one", "first\n"), "keelson");
     assert_eq!(cluster("two", "second\n"), "keelson-2", "the first one may come back");
@@ -121,13 +121,13 @@ fn links_and_rights_stay() {
     fs::write(&target, "kind: Config\n").unwrap();
     fs::set_permissions(&target, fs::Permissions::from_mode(0o640)).unwrap();
     symlink(&target, &link).unwrap();
-    places(folder.path(), &["config"]).enter(&entry()).unwrap();
+    places(folder.path(), &["config"]).add_context(&entry()).unwrap();
     assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
     assert_eq!(fs::metadata(&target).unwrap().permissions().mode() & 0o777, 0o640);
     let fresh = folder.path().join("new").join("config");
-    Places::new(Environment { kubeconfig: Some(fresh.clone().into()), ..Environment::default() })
+    LoadingRules::new(Environment { kubeconfig: Some(fresh.clone().into()), ..Environment::default() })
         .unwrap()
-        .enter(&entry())
+        .add_context(&entry())
         .unwrap();
     assert_eq!(fs::metadata(&fresh).unwrap().permissions().mode() & 0o777, 0o600);
     let left: Vec<_> =
@@ -141,14 +141,14 @@ fn a_file_that_is_locked_or_broken_stays_as_it_is() {
     let file = folder.path().join("config");
     for text in ["a: [", "- a\n", "kind: Pod\n", "clusters: {}\n"] {
         fs::write(&file, text).unwrap();
-        let error = places(folder.path(), &["config"]).enter(&entry()).unwrap_err();
+        let error = places(folder.path(), &["config"]).add_context(&entry()).unwrap_err();
         assert!(matches!(error, Error::Malformed { .. }), "{text:?}: {error}");
         assert!(error.to_string().contains("--no-kubeconfig"), "{error}");
         assert_eq!(fs::read_to_string(&file).unwrap(), text);
     }
     fs::write(&file, "").unwrap();
     fs::write(folder.path().join("config.lock"), "").unwrap();
-    let error = places(folder.path(), &["config"]).enter(&entry()).unwrap_err();
+    let error = places(folder.path(), &["config"]).add_context(&entry()).unwrap_err();
     assert!(matches!(error, Error::Locked { .. }), "{error}");
     assert!(folder.path().join("config.lock").exists(), "the lock is another's");
 }
@@ -157,7 +157,7 @@ fn a_file_that_is_locked_or_broken_stays_as_it_is() {
 fn home_is_that_of_whoever_called_sudo() {
     let folder = tempfile::tempdir().unwrap();
     let home = |name: &str| Some(folder.path().join(name));
-    let own = Places::new(Environment { home: home("root"), ..Environment::default() }).unwrap();
+    let own = LoadingRules::new(Environment { home: home("root"), ..Environment::default() }).unwrap();
     assert_eq!(own.default_file(), folder.path().join("root/.kube/config"));
     let metadata = fs::metadata(folder.path()).unwrap();
     let owner = keelson_kubeconfig::Owner {
@@ -165,7 +165,10 @@ fn home_is_that_of_whoever_called_sudo() {
         gid: std::os::unix::fs::MetadataExt::gid(&metadata),
         home: home("jane").unwrap(),
     };
-    let environment = Environment { home: home("root"), behind_sudo: Some(owner), ..Environment::default() };
-    assert_eq!(Places::new(environment).unwrap().default_file(), folder.path().join("jane/.kube/config"));
-    assert!(matches!(Places::new(Environment::default()), Err(Error::NoPlace)));
+    let environment = Environment { home: home("root"), sudo_user: Some(owner), ..Environment::default() };
+    assert_eq!(
+        LoadingRules::new(environment).unwrap().default_file(),
+        folder.path().join("jane/.kube/config")
+    );
+    assert!(matches!(LoadingRules::new(Environment::default()), Err(Error::NoHome)));
 }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use futures::StreamExt;
 use http::Request;
 use keelson_apiserver::access::{Identity, MASTERS};
-use keelson_apiserver::answer::Payload;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::response::Payload;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
-use keelson_apiserver::store::{Filter, Keys, Range, Store, Then, Write};
+use keelson_apiserver::store::{Filter, Keys, Range, Store, Write, WriteOp};
 use keelson_local::LocalStore;
 use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
@@ -47,8 +47,11 @@ impl Ambient for Patient {
 }
 
 fn api_server(store: &Arc<dyn Store>) -> Arc<Server> {
-    let options =
-        Options { offer: Offer::default(), address: "192.0.2.1:6443".to_owned(), version: Bytes::new() };
+    let options = Options {
+        served_versions: ServedVersions::default(),
+        address: "192.0.2.1:6443".to_owned(),
+        version: Bytes::new(),
+    };
     Arc::new(Server::new(Schema::current(), store.clone(), Arc::new(Patient), options))
 }
 
@@ -101,7 +104,7 @@ async fn fan_out(store: &Arc<dyn Store>, servers: &[Arc<Server>], watches: usize
     let mut tasks = Vec::new();
     for at in 0..watches {
         let request = request(&path, "application/json");
-        let Payload::Events(mut events) = servers[at % servers.len()].answer(&request).await.into_body()
+        let Payload::Events(mut events) = servers[at % servers.len()].handle(&request).await.into_body()
         else {
             panic!("a watch")
         };
@@ -116,8 +119,11 @@ async fn fan_out(store: &Arc<dyn Store>, servers: &[Arc<Server>], watches: usize
     let began = cpu();
     let mut after = 0;
     for round in 0..EVENTS {
-        let writes =
-            vec![Write { key: "/registry/pods/n/pod".into(), after, then: Then::Put(pod(0, round), 0) }];
+        let writes = vec![Write {
+            key: "/registry/pods/n/pod".into(),
+            mod_revision: after,
+            op: WriteOp::Put(pod(0, round), 0),
+        }];
         let keelson_apiserver::store::Committed::Done(revision) = store.commit(writes).await.unwrap() else {
             panic!("nobody else writes")
         };
@@ -162,18 +168,18 @@ async fn run() {
     for first in (0..PODS).step_by(100) {
         let write = |number| Write {
             key: format!("/registry/pods/n/pod-{number:05}"),
-            after: 0,
-            then: Then::Put(pod(number, 0), 0),
+            mod_revision: 0,
+            op: WriteOp::Put(pod(number, 0), 0),
         };
         store.commit((first..first + 100).map(write).collect()).await.unwrap();
     }
     let server = &shared[0];
     println!("{PODS} pods of {} bytes", pod(0, 0).len());
-    let range = || Range::of(Keys::Under("/registry/pods/".to_owned()));
-    timed("read them all", 5, || async { store.list(range()).await.unwrap().found.kept.len() }).await;
+    let range = || Range::of(Keys::Prefix("/registry/pods/".to_owned()));
+    timed("read them all", 5, || async { store.list(range()).await.unwrap().found.items.len() }).await;
     let none = Filter::new(|_| false);
     timed("read them all and drop them", 5, || async {
-        store.list(Range { filter: Some(none.clone()), ..range() }).await.unwrap().found.kept.len()
+        store.list(Range { filter: Some(none.clone()), ..range() }).await.unwrap().found.items.len()
     })
     .await;
     for (what, query, media) in [
@@ -184,7 +190,7 @@ async fn run() {
     ] {
         let path = format!("/api/v1/pods{query}");
         let answer =
-            || async { server.answer(&request(&path, media)).await.into_body().collected().await.len() };
+            || async { server.handle(&request(&path, media)).await.into_body().collected().await.len() };
         println!("{what}: {} bytes", answer().await);
         timed(what, 5, answer).await;
     }

@@ -13,17 +13,17 @@ use keelson_api::backend::View;
 use keelson_api::errors;
 use keelson_apiserver::selector::terms::Terms;
 use keelson_apiserver::store::steps::{Read, Step};
-use keelson_apiserver::store::{Kept, Sought};
+use keelson_apiserver::store::{IndexQuery, StoredObject};
 use keelson_mvcc::types::KeyRange;
 use keelson_mvcc::{Indexer, Selected, Selection, Term};
 use tonic::Status;
 
-use super::{asked_of, kept};
+use super::{read_revision, to_stored};
 
 /// Adapts the API server's terms to the store's [`Indexer`].
-struct Definition(Arc<Terms>);
+struct TermIndexer(Arc<Terms>);
 
-impl Indexer for Definition {
+impl Indexer for TermIndexer {
     fn version(&self) -> u64 {
         self.0.version()
     }
@@ -43,33 +43,33 @@ pub(super) fn read(
     view: &dyn View,
     step: &Step,
     revision: u64,
-    sought: &Sought,
+    index_query: &IndexQuery,
 ) -> Result<Option<Read>, Status> {
     let range = KeyRange { key: step.from.clone(), end: step.end.clone() };
-    let (at, terms) = (asked_of(view, revision), &sought.terms);
-    let wanted = keelson_mvcc::Sought { version: terms.version(), groups: sought.groups.clone() };
+    let (at, terms) = (read_revision(view, revision), &index_query.terms);
+    let wanted = keelson_mvcc::Sought { version: terms.version(), groups: index_query.groups.clone() };
     let Selected { kvs, more } =
         match view.select(&range, at, step.keys, &wanted).map_err(errors::from_read)? {
             Selection::Rows(rows) => rows,
             Selection::Scan => return Ok(None),
             Selection::Missing => {
-                state.build_terms(Arc::new(Definition(terms.clone())));
+                state.build_terms(Arc::new(TermIndexer(terms.clone())));
                 return Ok(None);
             }
         };
-    let kept: Vec<Kept> = kvs.into_iter().map(kept).collect();
-    let last = kept.last().map(|kept| kept.key.clone());
+    let items: Vec<StoredObject> = kvs.into_iter().map(to_stored).collect();
+    let last = items.last().map(|items| items.key.clone());
     // A full page reports whether any key follows, as a scan does.
-    let left = match &last {
+    let remaining = match &last {
         // At the current revision, every key in the index exists.
         Some(_) if more && at == 0 => 1,
         // The query matches every key.
-        Some(_) if !more && sought.groups.is_empty() => 0,
+        Some(_) if !more && index_query.groups.is_empty() => 0,
         Some(last) => {
             let behind = KeyRange { key: [last, &b"\0"[..]].concat().into(), end: range.end };
             view.count(&behind, at).map_err(errors::from_read)?.unsigned_abs()
         }
         None => 0,
     };
-    Ok(Some(Read { kept, last, left, is_over: !more, revision }))
+    Ok(Some(Read { items, last, remaining, is_over: !more, revision }))
 }

@@ -20,7 +20,7 @@ use keelson_api::errors;
 use keelson_apiserver::store::remote::failed;
 use keelson_apiserver::store::steps::{self, Read, Step};
 use keelson_apiserver::store::{
-    At, Committed, Found, Kept, Keys, Lease, Pages, Range, Store, StoreError, Then, Watch, Write,
+    At, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoredObject, Watch, Write, WriteOp,
     check_writes,
 };
 use keelson_mvcc::types::{
@@ -30,7 +30,7 @@ use keelson_mvcc::types::{
 use tonic::Status;
 
 /// Keys read on the serving thread at most: some hundred microseconds.
-const KEYS_HERE: usize = 64;
+const INLINE_KEYS_MAX: usize = 64;
 
 /// The [`Store`] of the member in this process. Cheap to clone.
 #[derive(Clone)]
@@ -49,8 +49,8 @@ impl LocalStore {
         let view = self.state.view_in_process(at == At::Newest).await.map_err(|status| failed(&status, 0))?;
         let newest = number(view.revision());
         match at {
-            At::Since(requested) | At::Exactly(requested) if requested > newest => {
-                Err(StoreError::Ahead { requested, newest })
+            At::NotOlderThan(requested) | At::Exactly(requested) if requested > newest => {
+                Err(StoreError::FutureRevision { requested, newest })
             }
             At::Exactly(revision) => Ok((view, revision)),
             _ => Ok((view, newest)),
@@ -60,29 +60,30 @@ impl LocalStore {
 
 #[async_trait]
 impl Store for LocalStore {
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
         let (view, revision) = self.view(at).await?;
         if let At::Exactly(_) = at {
             let from = Bytes::copy_from_slice(key.as_bytes());
             let only = Step { from, end: Bytes::new(), keys: 1, at };
             let read = read_step(&*view, only, revision).map_err(|status| failed(&status, revision));
-            return Ok(Found { found: read?.kept.pop(), revision });
+            return Ok(Found { found: read?.items.pop(), revision });
         }
         let held = view.get(key.as_bytes()).map_err(|error| failed(&errors::from_read(error), revision))?;
-        Ok(Found { found: held.map(kept), revision })
+        Ok(Found { found: held.map(to_stored), revision })
     }
 
     async fn scan(&self, range: Range) -> Result<Found<Pages>, StoreError> {
         // All steps read this view, so that writes made meanwhile cost them nothing.
         let (view, revision) = self.view(range.at).await?;
         let state = self.state.clone();
-        let sought = range.filter.as_ref().and_then(|filter| filter.sought.clone());
+        let index_query = range.filter.as_ref().and_then(|filter| filter.index_query.clone());
         let read = move |step: Step| {
-            let (view, state, sought) = (view.clone(), state.clone(), sought.clone());
+            let (view, state, index_query) = (view.clone(), state.clone(), index_query.clone());
             async move {
-                let (is_short, member) = (step.keys <= KEYS_HERE, state.clone());
+                let (is_short, member) = (step.keys <= INLINE_KEYS_MAX, state.clone());
                 let read = move || {
-                    let found = sought.map(|sought| indexed::read(&member, &*view, &step, revision, &sought));
+                    let found = index_query
+                        .map(|index_query| indexed::read(&member, &*view, &step, revision, &index_query));
                     match found.transpose()?.flatten() {
                         Some(read) => Ok(read),
                         None => read_step(&*view, step, revision),
@@ -101,7 +102,7 @@ impl Store for LocalStore {
         let txn = Txn {
             compare: writes.iter().map(unchanged).collect(),
             failure: writes.iter().map(read_again).collect(),
-            success: writes.into_iter().filter_map(done).collect(),
+            success: writes.into_iter().filter_map(to_op).collect(),
         };
         let answer = self.state.commit_in_process(txn).await;
         let (revision, reply) = answer.map_err(|status| failed(&status, 0))?;
@@ -109,10 +110,10 @@ impl Store for LocalStore {
             return Ok(Committed::Done(number(revision)));
         }
         let held = |reply| match reply {
-            OpReply::Range(read) => read.kvs.into_iter().next().map(kept),
+            OpReply::Range(read) => read.kvs.into_iter().next().map(to_stored),
             _ => None,
         };
-        Ok(Committed::Other(reply.ops.into_iter().map(held).collect()))
+        Ok(Committed::Conflict(reply.ops.into_iter().map(held).collect()))
     }
 
     async fn watch(&self, keys: Keys, after: u64) -> Result<Watch, StoreError> {
@@ -128,7 +129,7 @@ impl Store for LocalStore {
         let (view, revision) = self.view(at).await?;
         let range = KeyRange { key: Bytes::copy_from_slice(keys.start().as_bytes()), end: keys.end() };
         let read = move || view.changed(&range, signed(after)).map_err(errors::from_read);
-        let is_short = revision.saturating_sub(after) <= KEYS_HERE as u64;
+        let is_short = revision.saturating_sub(after) <= INLINE_KEYS_MAX as u64;
         let changed = if is_short { read() } else { self.state.read_in_process(read).await };
         let changed = changed.map_err(|status| failed(&status, revision))?;
         Ok(changed.map(|found| Found { found, revision }))
@@ -145,18 +146,18 @@ fn read_step(view: &dyn View, step: Step, revision: u64) -> Result<Read, Status>
     let options = RangeOptions {
         range: KeyRange { key: step.from, end: step.end },
         limit: i64::try_from(step.keys).unwrap_or(i64::MAX),
-        revision: asked_of(view, revision),
+        revision: read_revision(view, revision),
         ..RangeOptions::default()
     };
     let reply = view.range(&options).map_err(errors::from_read)?;
-    let left = u64::try_from(reply.count).unwrap_or_default().saturating_sub(reply.kvs.len() as u64);
-    let kept: Vec<Kept> = reply.kvs.into_iter().map(kept).collect();
-    let last = kept.last().map(|kept| kept.key.clone());
-    Ok(Read { last, kept, left, is_over: false, revision })
+    let remaining = u64::try_from(reply.count).unwrap_or_default().saturating_sub(reply.kvs.len() as u64);
+    let items: Vec<StoredObject> = reply.kvs.into_iter().map(to_stored).collect();
+    let last = items.last().map(|items| items.key.clone());
+    Ok(Read { last, items, remaining, is_over: false, revision })
 }
 
 /// The revision argument for a view: 0 for its own revision, which is cheaper.
-fn asked_of(view: &dyn View, revision: u64) -> Revision {
+fn read_revision(view: &dyn View, revision: u64) -> Revision {
     if number(view.revision()) == revision { 0 } else { signed(revision) }
 }
 
@@ -165,7 +166,7 @@ fn unchanged(write: &Write) -> Compare {
     Compare {
         range: KeyRange::single(Bytes::copy_from_slice(write.key.as_bytes())),
         result: CompareResult::Equal,
-        target: CompareTarget::Mod(signed(write.after)),
+        target: CompareTarget::Mod(signed(write.mod_revision)),
     }
 }
 
@@ -174,19 +175,19 @@ fn read_again(write: &Write) -> TxnOp {
     TxnOp::Range(RangeOptions { range, ..RangeOptions::default() })
 }
 
-fn done(write: Write) -> Option<TxnOp> {
+fn to_op(write: Write) -> Option<TxnOp> {
     let key = Bytes::from(write.key);
-    Some(match write.then {
-        Then::Put(value, lease) => TxnOp::Put(Put { key, value, lease, ..Put::default() }),
-        Then::Delete => {
+    Some(match write.op {
+        WriteOp::Put(value, lease) => TxnOp::Put(Put { key, value, lease, ..Put::default() }),
+        WriteOp::Delete => {
             TxnOp::DeleteRange(DeleteRange { range: KeyRange::single(key), ..DeleteRange::default() })
         }
-        Then::Keep => return None,
+        WriteOp::Compare => return None,
     })
 }
 
-fn kept(kv: KeyValue) -> Kept {
-    Kept { key: kv.key, value: kv.value, revision: number(kv.mod_revision) }
+fn to_stored(kv: KeyValue) -> StoredObject {
+    StoredObject { key: kv.key, value: kv.value, revision: number(kv.mod_revision) }
 }
 
 fn number(revision: Revision) -> u64 {

@@ -10,11 +10,11 @@ use std::task::{Context, Poll, ready};
 
 use futures::{Stream, StreamExt};
 use keelson_api::AppState;
-use keelson_apiserver::store::{Change, Keys, StoreError, Told, Watch};
+use keelson_apiserver::store::{Change, Keys, StoreError, StoreEvent, Watch};
 use keelson_mvcc::types::{Event, EventKind, KeyRange};
 use keelson_watch::{Frame, StreamEnd, WatchRequest, WatchStream};
 
-use super::{kept, number, signed};
+use super::{number, signed, to_stored};
 
 /// Opens a watch of the changes after a revision.
 pub(super) fn open(state: &AppState, keys: &Keys, after: u64) -> Result<Watch, StoreError> {
@@ -27,12 +27,12 @@ pub(super) fn open(state: &AppState, keys: &Keys, after: u64) -> Result<Watch, S
         ..WatchRequest::default()
     };
     control.try_create(&request).map_err(|error| StoreError::Failed(error.to_string()))?;
-    let cursor = Cursor { stream, after, told: VecDeque::new(), is_over: false };
+    let cursor = Cursor { stream, after, pending: VecDeque::new(), is_over: false };
     // Fails only if the watch has ended.
-    let ask = move || {
+    let request_progress = move || {
         let _ = control.progress();
     };
-    Ok(Watch { changes: cursor.boxed(), ask: Box::new(ask) })
+    Ok(Watch { changes: cursor.boxed(), request_progress: Box::new(request_progress) })
 }
 
 /// The changes of one watch. `Stream` is implemented directly, since each change may poll a thousand watches.
@@ -40,25 +40,25 @@ struct Cursor {
     stream: WatchStream,
     after: u64,
     /// Events taken from the log and not yet delivered.
-    told: VecDeque<Result<Told, StoreError>>,
+    pending: VecDeque<Result<StoreEvent, StoreError>>,
     /// An error ends the stream.
     is_over: bool,
 }
 
 impl Stream for Cursor {
-    type Item = Result<Told, StoreError>;
+    type Item = Result<StoreEvent, StoreError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let cursor = &mut *self;
         while !cursor.is_over {
-            if let Some(told) = cursor.told.pop_front() {
-                cursor.is_over = told.is_err();
-                return Poll::Ready(Some(told));
+            if let Some(event) = cursor.pending.pop_front() {
+                cursor.is_over = event.is_err();
+                return Poll::Ready(Some(event));
             }
             match ready!(cursor.stream.poll_next(context)) {
                 Ok(frames) => frames.into_iter().for_each(|frame| cursor.take(frame)),
                 Err(StreamEnd::Closed) => cursor.is_over = true,
-                Err(StreamEnd::Source(why)) => cursor.told.push_back(Err(StoreError::Failed(why))),
+                Err(StreamEnd::Source(why)) => cursor.pending.push_back(Err(StoreError::Failed(why))),
             }
         }
         Poll::Ready(None)
@@ -71,10 +71,11 @@ impl Cursor {
         let told = match frame {
             Frame::Created { .. } => return,
             Frame::Events { events, .. } => {
-                self.told.extend(events.events().map(|event| change(event, after).map(Told::Change)));
+                self.pending
+                    .extend(events.events().map(|event| change(event, after).map(StoreEvent::Change)));
                 return;
             }
-            Frame::Progress { revision, .. } => Ok(Told::Reached(number(revision))),
+            Frame::Progress { revision, .. } => Ok(StoreEvent::Progress(number(revision))),
             Frame::Canceled { compact_revision: 0, reason, .. } => {
                 Err(StoreError::Failed(format!("the watch was cancelled: {reason}")))
             }
@@ -82,7 +83,7 @@ impl Cursor {
                 Err(StoreError::Compacted { requested: after, oldest: number(compact_revision) })
             }
         };
-        self.told.push_back(told);
+        self.pending.push_back(told);
     }
 }
 
@@ -95,7 +96,7 @@ fn change(event: &Event, after: u64) -> Result<Change, StoreError> {
     }
     Ok(Change {
         revision: number(event.kv.mod_revision),
-        now: is_put.then(|| kept(event.kv.clone())),
-        before: event.prev.clone().map(kept),
+        now: is_put.then(|| to_stored(event.kv.clone())),
+        before: event.prev.clone().map(to_stored),
     })
 }

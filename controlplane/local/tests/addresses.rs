@@ -13,7 +13,7 @@ use futures::StreamExt;
 use http::Request;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::folder;
-use keelson_apiserver::store::{Keys, Store, Told};
+use keelson_apiserver::store::{Keys, Store, StoreEvent};
 use serde_json::{Value, json};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
@@ -22,7 +22,7 @@ async fn send(server: &Server, method: &str, path: &str, body: Value) -> Value {
     let media_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
     let request = Request::builder().method(method).uri(path).header("Content-Type", media_type);
     let request = request.extension(server::admin()).body(Bytes::from(body.to_string())).unwrap();
-    let answer = server.answer(&request).await;
+    let answer = server.handle(&request).await;
     let status = answer.status();
     let answer = serde_json::from_slice(&answer.into_body().collected().await).unwrap();
     assert!(status.is_success(), "{method} {path}: {answer}");
@@ -31,13 +31,14 @@ async fn send(server: &Server, method: &str, path: &str, body: Value) -> Value {
 
 /// Every key that was written or deleted after a revision, by folder and revision.
 async fn written(store: &dyn Store, after: u64) -> HashMap<(String, u64), Vec<String>> {
-    let mut watch = store.watch(Keys::Under("/registry/".to_owned()), after).await.unwrap();
+    let mut watch = store.watch(Keys::Prefix("/registry/".to_owned()), after).await.unwrap();
     let last = "/registry/last";
     let held = store.get(last).await.unwrap().found.map_or(0, |held| held.revision);
     store.put(last, held, Bytes::new()).await.unwrap();
     let mut written = HashMap::<_, Vec<String>>::new();
     loop {
-        let Told::Change(change) = watch.changes.next().await.expect("the watch goes on").unwrap() else {
+        let StoreEvent::Change(change) = watch.changes.next().await.expect("the watch goes on").unwrap()
+        else {
             continue;
         };
         let key = String::from_utf8(change.key().to_vec()).unwrap();

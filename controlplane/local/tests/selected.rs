@@ -14,11 +14,11 @@ use bytes::Bytes;
 use common::members::Member;
 use http::Request;
 use keelson_apiserver::catalog::Catalog;
-use keelson_apiserver::offer::Offer;
 use keelson_apiserver::selector::{fields, labels, terms};
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
-use keelson_apiserver::store::{Filter, Keys, Range, Sought, Store, Written};
+use keelson_apiserver::store::{Filter, IndexQuery, Keys, Range, Store, Written};
 use keelson_local::LocalStore;
 use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
@@ -78,18 +78,18 @@ impl Pair {
 
     /// How many values the local store reads to find one app.
     async fn looked_at(&self) -> usize {
-        let catalog = Catalog::new(Schema::current(), &Offer::default());
+        let catalog = Catalog::new(Schema::current(), &ServedVersions::default());
         let selector = labels::Selector::parse("app=app-3").unwrap();
-        let groups = terms::sought(&selector, None::<&fields::Selector>).into();
-        let sought = Sought { terms: Arc::new(terms::Terms::new(&catalog)), groups };
+        let groups = terms::required(&selector, None::<&fields::Selector>).into();
+        let sought = IndexQuery { terms: Arc::new(terms::Terms::new(&catalog)), groups };
         let looked_at = Arc::new(AtomicUsize::new(0));
         let counted = looked_at.clone();
         let wants = move |_: &Bytes| {
             counted.fetch_add(1, Ordering::Relaxed);
             false
         };
-        let filter = Some(Filter { sought: Some(sought), ..Filter::new(wants) });
-        let range = Range { filter, ..Range::of(Keys::Under("/registry/pods/".to_owned())) };
+        let filter = Some(Filter { index_query: Some(sought), ..Filter::new(wants) });
+        let range = Range { filter, ..Range::of(Keys::Prefix("/registry/pods/".to_owned())) };
         self.stores[0].list(range).await.unwrap();
         looked_at.load(Ordering::Relaxed)
     }
@@ -111,7 +111,7 @@ async fn names_of_all_pages(server: &Server, query: &str) -> Vec<String> {
     loop {
         let request = Request::get(format!("/api/v1/pods?{query}")).header("Accept", "application/json");
         let request = request.extension(server::admin()).body(Bytes::new()).unwrap();
-        let answer = server.answer(&request).await.into_body().collected().await;
+        let answer = server.handle(&request).await.into_body().collected().await;
         let answer: Value = serde_json::from_slice(&answer).unwrap();
         let Some(items) = answer["items"].as_array() else { panic!("{query}: {answer}") };
         names.extend(items.iter().map(|item| item["metadata"]["name"].as_str().unwrap().to_owned()));

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use common::Kit;
 use futures::StreamExt;
 use http::Request;
-use keelson_apiserver::answer::Payload;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::response::Payload;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
 use keelson_apiserver::store::Store;
 use keelson_schema::Schema;
@@ -33,7 +33,7 @@ async fn ask_text(server: &Server, method: &str, path: &str, body: Option<Value>
     let request = Request::builder().method(method).uri(path).header("Accept", "application/json");
     let request = request.header("Content-Type", "application/json").extension(server::admin());
     let body = body.map_or(Bytes::new(), |body| body.to_string().into());
-    let (parts, payload) = server.answer(&request.body(body).unwrap()).await.into_parts();
+    let (parts, payload) = server.handle(&request.body(body).unwrap()).await.into_parts();
     (parts.status.as_u16(), String::from_utf8(payload.collected().await.to_vec()).unwrap())
 }
 
@@ -141,7 +141,7 @@ async fn watches(kit: &Kit, server: &Server, [first, third, newest, future]: [u6
         let patient = patient(kit.store.clone());
         // A server where time does not pass, so that the events of a store behind a network come before the end.
         let _ = server;
-        let Payload::Events(mut events) = patient.answer(&request).await.into_body() else {
+        let Payload::Events(mut events) = patient.handle(&request).await.into_body() else {
             panic!("a watch")
         };
         let mut found = Vec::new();
@@ -183,8 +183,11 @@ impl Ambient for Patient {
 }
 
 fn patient(store: Arc<dyn Store>) -> Server {
-    let options =
-        Options { offer: Offer::default(), address: "192.0.2.1:6443".to_owned(), version: Bytes::new() };
+    let options = Options {
+        served_versions: ServedVersions::default(),
+        address: "192.0.2.1:6443".to_owned(),
+        version: Bytes::new(),
+    };
     Server::new(Schema::current(), store, Arc::new(Patient), options)
 }
 

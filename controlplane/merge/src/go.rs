@@ -8,7 +8,7 @@ use keelson_schema::Value;
 use keelson_schema::go::float;
 
 /// The value as `%v` prints it: `map[a:1 b:[x y]]`.
-pub fn shown(value: &Value) -> String {
+pub fn format_value(value: &Value) -> String {
     let mut out = String::new();
     write(value, &mut out);
     out
@@ -82,6 +82,6 @@ mod tests {
     fn values_are_printed_as_go_does() {
         let value =
             decode_any(&Bytes::from_static(br#"{"b":[1,"x",null,{}],"a":{"c":true,"d":0.5}}"#)).unwrap();
-        assert_eq!(shown(&value), "map[a:map[c:true d:0.5] b:[1 x <nil> map[]]]");
+        assert_eq!(format_value(&value), "map[a:map[c:true d:0.5] b:[1 x <nil> map[]]]");
     }
 }

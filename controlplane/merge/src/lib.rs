@@ -11,9 +11,9 @@
 //! sigs.k8s.io/structured-merge-diff.
 
 pub mod apply;
-pub mod document;
 pub mod go;
-mod restore;
+pub mod json_patch;
 pub mod strategic;
+mod unstructured;
 
-pub use restore::restore;
+pub use unstructured::from_unstructured;

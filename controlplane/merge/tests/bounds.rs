@@ -3,26 +3,36 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use keelson_merge::apply::{Endpoint, Filter, Typed, Versions};
-use keelson_merge::document::JsonPatch;
+use keelson_merge::apply::{FieldManager, Filter, TypedValue, VersionConverter};
+use keelson_merge::json_patch::JsonPatch;
 use keelson_merge::strategic;
-use keelson_schema::json::{self, decode_any, plain};
+use keelson_schema::json::{self, decode_any, to_unstructured};
 use keelson_schema::{Object, Schema, Value};
 
 struct Alone;
 
-impl Versions for Alone {
-    fn convert(&self, _: &Typed, _: &str) -> Result<Option<Typed>, String> {
+impl VersionConverter for Alone {
+    fn convert(&self, _: &TypedValue, _: &str) -> Result<Option<TypedValue>, String> {
         Ok(None)
     }
 }
 
-fn endpoint(api_version: &'static str, kind: &'static str) -> Endpoint<'static> {
+fn endpoint(api_version: &'static str, kind: &'static str) -> FieldManager<'static> {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let schema = Schema::current();
     let id = schema.kind(group, version, kind).unwrap();
     let (subresource, filter, now) = ("", &Filter::All, "2026-01-02T03:04:05Z");
-    Endpoint { schema, id, form: None, versions: &Alone, api_version, kind, subresource, filter, now }
+    FieldManager {
+        schema,
+        id,
+        merge_schema: None,
+        converter: &Alone,
+        api_version,
+        kind,
+        subresource,
+        filter,
+        now,
+    }
 }
 
 fn object(text: String) -> Object {
@@ -49,7 +59,7 @@ fn the_deepest_object_that_is_read_is_merged() {
         let first = endpoint.apply(None, &nested("string"), "one", false).unwrap();
         let mut second = endpoint.apply(Some(&first), &nested("integer"), "one", false).unwrap();
         endpoint.update(Some(&first), &mut second, "two");
-        let held = plain(endpoint.schema, endpoint.id, &first);
+        let held = to_unstructured(endpoint.schema, endpoint.id, &first);
         strategic::patch(endpoint.schema, endpoint.id, held, nested("number")).unwrap();
     });
 }
@@ -82,7 +92,7 @@ fn long_lists_are_not_searched_for_each_element() {
     let live = endpoint.apply(None, &said, "one", false).unwrap();
     let again = endpoint.apply(Some(&live), &said, "two", false).unwrap();
     assert_eq!(again.object("metadata").unwrap().list("managedFields").len(), 2);
-    let held = plain(endpoint.schema, endpoint.id, &live);
+    let held = to_unstructured(endpoint.schema, endpoint.id, &live);
     let merged = strategic::patch(endpoint.schema, endpoint.id, held, said).unwrap();
     assert_eq!(
         merged.get("secrets").map(|list| matches!(list, Value::List(items) if items.len() == count)),
@@ -166,7 +176,7 @@ fn elements_that_are_patched_again_and_again_are_refused() {
     let patch = object(format!(r#"{{"spec":{{"containers":[{patches}]}}}}"#));
     let endpoint = endpoint("v1", "Pod");
     let refused = strategic::patch(endpoint.schema, endpoint.id, pod, patch);
-    assert!(matches!(refused, Err(strategic::Fault::Unsupported(_))));
+    assert!(matches!(refused, Err(strategic::PatchError::Unsupported(_))));
 }
 
 #[test]

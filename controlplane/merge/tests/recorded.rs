@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use keelson_merge::apply::{ApplyError, Endpoint, Filter, Scale, Set, Typed, Versions, manager_of};
+use keelson_merge::apply::{
+    ApplyError, FieldManager, Filter, ScaleHandler, Set, TypedValue, VersionConverter, manager_or_user_agent,
+};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::json::decode_any;
 use keelson_schema::{Object, Schema, Value};
@@ -12,8 +14,8 @@ use keelson_schema::{Object, Schema, Value};
 /// All of these are of one version.
 struct Alone;
 
-impl Versions for Alone {
-    fn convert(&self, _: &Typed, _: &str) -> Result<Option<Typed>, String> {
+impl VersionConverter for Alone {
+    fn convert(&self, _: &TypedValue, _: &str) -> Result<Option<TypedValue>, String> {
         Ok(None)
     }
 }
@@ -34,14 +36,14 @@ fn owners(object: &Object) -> &[Value] {
     object.object("metadata").unwrap().list("managedFields")
 }
 
-fn at<T>(object: &Object, subresource: &str, filter: &Filter, act: impl FnOnce(&Endpoint<'_>) -> T) -> T {
+fn at<T>(object: &Object, subresource: &str, filter: &Filter, act: impl FnOnce(&FieldManager<'_>) -> T) -> T {
     let schema = Schema::current();
     let (group, version) = object.api_version().split_once('/').unwrap_or(("", object.api_version()));
-    act(&Endpoint {
+    act(&FieldManager {
         schema,
         id: schema.kind(group, version, object.kind()).unwrap(),
-        form: None,
-        versions: &Alone,
+        merge_schema: None,
+        converter: &Alone,
         api_version: object.api_version(),
         kind: object.kind(),
         subresource,
@@ -52,7 +54,7 @@ fn at<T>(object: &Object, subresource: &str, filter: &Filter, act: impl FnOnce(&
 
 #[test]
 fn an_update_leaves_the_owners_a_real_server_leaves() {
-    let filter = Filter::Without(Set::of(&[&["status"]]));
+    let filter = Filter::Exclude(Set::from_paths(&[&["status"]]));
     let mut held: BTreeMap<String, Object> = BTreeMap::new();
     let (mut wrong, mut seen) = (Vec::new(), 0);
     for exchange in exchanges() {
@@ -75,7 +77,7 @@ fn an_update_leaves_the_owners_a_real_server_leaves() {
             let mut new = after.clone();
             new.child("metadata").remove("managedFields");
             let manager = query.strip_prefix("fieldManager=").unwrap_or_default();
-            let manager = manager_of(manager, "fixture");
+            let manager = manager_or_user_agent(manager, "fixture");
             at(&after, "", &filter, |endpoint| endpoint.update(before.as_ref(), &mut new, &manager));
             seen += 1;
             if owners(&new) != owners(&after) {
@@ -97,14 +99,14 @@ fn who_scales_owns_the_replicas() {
     let named = |name: &str| exchanges.iter().find(|exchange| exchange["name"] == name).unwrap();
     let mut deployment = object(named("apply: a deployment"));
     let replicas: &[&str] = &["spec", "replicas"];
-    let scale = Scale { versions: &[("apps/v1".to_owned(), replicas)] };
+    let scale = ScaleHandler { versions: &[("apps/v1".to_owned(), replicas)] };
     let mut new = object(named("apply: its scale by another"));
     let mut old = new.clone();
     old.child("spec").set("replicas", Value::Int(2));
-    let entries = scale.of_object(owners(&deployment)).unwrap();
+    let entries = scale.to_subresource(owners(&deployment)).unwrap();
     old.child("metadata").set("managedFields", Value::List(entries));
     at(&old, "scale", &Filter::All, |endpoint| endpoint.update(Some(&old), &mut new, "scaler"));
-    let entries = scale.to_object(owners(&deployment), owners(&new), "apps/v1").unwrap();
+    let entries = scale.to_parent(owners(&deployment), owners(&new), "apps/v1").unwrap();
     deployment.child("metadata").set("managedFields", Value::List(entries));
     deployment.child("spec").set("replicas", Value::Int(3));
 

@@ -4,18 +4,18 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use keelson_merge::apply::{ApplyError, Endpoint, Filter, Set, Typed, Versions};
-use keelson_merge::document::{self, JsonPatch};
-use keelson_merge::{restore, strategic};
-use keelson_schema::json::{self, Cut, decode_any};
+use keelson_merge::apply::{ApplyError, FieldManager, Filter, Set, TypedValue, VersionConverter};
+use keelson_merge::json_patch::{self, JsonPatch};
+use keelson_merge::{from_unstructured, strategic};
+use keelson_schema::json::{self, Shallow, decode_any};
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, Value};
 
 /// One version of each kind is recorded.
 struct Alone;
 
-impl Versions for Alone {
-    fn convert(&self, _: &Typed, _: &str) -> Result<Option<Typed>, String> {
+impl VersionConverter for Alone {
+    fn convert(&self, _: &TypedValue, _: &str) -> Result<Option<TypedValue>, String> {
         Ok(None)
     }
 }
@@ -34,7 +34,7 @@ struct Line(BTreeMap<String, Bytes>);
 
 impl Line {
     fn new(text: &str) -> Line {
-        let Some(Cut::Object(fields)) = Cut::new(&Bytes::copy_from_slice(text.as_bytes())) else {
+        let Some(Shallow::Object(fields)) = Shallow::new(&Bytes::copy_from_slice(text.as_bytes())) else {
             panic!("not an object: {text}");
         };
         Line(fields.into_iter().collect())
@@ -62,15 +62,15 @@ impl History {
     fn step(&self, schema: Schema, line: &Line) -> Result<Object, String> {
         let status = line.str("at") == "status";
         let now = format!("2020-01-01T00:00:{:02}Z", self.clock);
-        let endpoint = Endpoint {
+        let endpoint = FieldManager {
             schema,
             id: self.id,
-            form: None,
-            versions: &Alone,
+            merge_schema: None,
+            converter: &Alone,
             api_version: &self.api_version,
             kind: &self.kind,
             subresource: if status { "status" } else { "" },
-            filter: &Filter::Without(Set::of(if status { &[&["spec"]] } else { &[&["status"]] })),
+            filter: &Filter::Exclude(Set::from_paths(if status { &[&["spec"]] } else { &[&["status"]] })),
             now: &now,
         };
         let by = line.str("by");
@@ -85,11 +85,11 @@ impl History {
             }
             "put" => self.decoded(schema, &line.0["patch"])?,
             "strategic" => {
-                let plain = json::plain(schema, self.id, self.live.as_ref().unwrap());
+                let plain = json::to_unstructured(schema, self.id, self.live.as_ref().unwrap());
                 let merged = strategic::patch(schema, self.id, plain, line.patch());
-                restore(schema, self.id, &merged.map_err(|fault| fault.to_string())?)?.object
+                from_unstructured(schema, self.id, &merged.map_err(|fault| fault.to_string())?)?.object
             }
-            "merge" => self.decoded(schema, &document::merge(&self.text, &line.0["patch"]).into())?,
+            "merge" => self.decoded(schema, &json_patch::merge(&self.text, &line.0["patch"]).into())?,
             "json" => {
                 let patch = JsonPatch::new(&line.0["patch"]).unwrap();
                 let text = patch.apply(&self.text, 1 << 20).map_err(|why| why.to_string())?;

@@ -13,8 +13,8 @@
 
 mod agent;
 pub mod core;
+mod desired_count;
 pub mod runtime;
 mod simulated_nodes;
-mod wanted;
 
 pub use simulated_nodes::{NODES_MAX, Options, SimulatedNodes, is_simulated};

@@ -14,9 +14,9 @@ use keelson_schema::Object;
 
 use crate::agent::Agents;
 use crate::core::addresses::node_address;
-use crate::core::node::Description;
+use crate::core::node::NodeConfig;
+use crate::desired_count::DesiredCount;
 use crate::runtime::{DOMAIN, Simulated};
-use crate::wanted::Wanted;
 
 /// Beyond that they would share addresses of pods.
 pub const NODES_MAX: u32 = 16_384;
@@ -53,7 +53,7 @@ pub struct SimulatedNodes {
     nodes: Cache<Node>,
     runtime: Arc<Simulated>,
     agents: Arc<Agents>,
-    wanted: Wanted,
+    desired: DesiredCount,
     options: Options,
 }
 
@@ -74,9 +74,9 @@ impl SimulatedNodes {
         let (pods, nodes) = (informers.cache(), informers.cache());
         let runtime = Arc::new(Simulated::new(Arc::clone(&clock), pods.clone(), nodes.clone()));
         let admin = admin(&api);
-        let wanted = Wanted::new(admin.clone(), &informers, &clock);
+        let wanted = DesiredCount::new(admin.clone(), &informers, &clock);
         let agents = Agents::new(api, clock, admin, pods, nodes.clone(), runtime.clone());
-        SimulatedNodes { informers, nodes, runtime, agents, wanted, options }
+        SimulatedNodes { informers, nodes, runtime, agents, desired: wanted, options }
     }
 
     /// Runs the nodes; never returns.
@@ -90,39 +90,39 @@ impl SimulatedNodes {
         let usual = self.options.count;
         self.nodes.synced().await;
         // If the ConfigMap is invalid, the count of the earlier process stays.
-        let held = self.simulated().iter().map(|(number, _)| *number).max().unwrap_or(usual);
-        let mut count = self.wanted.next(usual, held).await;
+        let current = self.simulated().iter().map(|(number, _)| *number).max().unwrap_or(usual);
+        let mut count = self.desired.next(usual, current).await;
         self.resize(0, count);
         self.remove_others(count);
         loop {
-            let wanted = self.wanted.next(usual, count).await;
+            let wanted = self.desired.next(usual, count).await;
             self.resize(count, wanted);
             count = wanted;
         }
     }
 
     /// Adds nodes, or takes the last ones away, with their objects.
-    fn resize(&self, held: u32, wanted: u32) {
-        for number in held..wanted {
+    fn resize(&self, current: u32, wanted: u32) {
+        for number in current..wanted {
             let description = self.describe(number);
             self.runtime.boot(&description.name, number);
             self.agents.add(description);
         }
-        for number in wanted..held {
+        for number in wanted..current {
             let name = name(number).into();
             self.agents.remove(&name);
             self.runtime.power_off(&name);
         }
     }
 
-    fn describe(&self, number: u32) -> Description {
+    fn describe(&self, number: u32) -> NodeConfig {
         let Options { zones, cpu, memory_mib, pods, .. } = &self.options;
         let mut labels = vec![(format!("{DOMAIN}/{LABEL}"), "true".to_owned())];
         if !zones.is_empty() {
             let zone = &zones[number as usize % zones.len()];
             labels.push(("topology.kubernetes.io/zone".to_owned(), zone.clone()));
         }
-        Description {
+        NodeConfig {
             name: name(number).into(),
             address: node_address(number),
             labels,

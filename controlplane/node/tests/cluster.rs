@@ -21,28 +21,28 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 /// Runs a scenario in a cluster with simulated nodes, whose requests are looked at by `NodeRestriction`. Whatever a node may not
 /// do fails it.
 fn tell<F: Future<Output = ()>>(options: Options, story: impl FnOnce(Cluster, Arc<SimulatedNodes>) -> F) {
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         let settings = Settings { enabled: vec!["NodeRestriction".to_owned()], ..Settings::default() };
         let served = ServerOptions {
-            offer: Default::default(),
+            served_versions: Default::default(),
             address: "192.0.2.1:6443".to_owned(),
             version: Bytes::from_static(b"{}"),
         };
         let store = Arc::new(cluster.store.clone());
         let server = Server::new(Schema::current(), store, cluster.world.clone(), served);
         let cluster = Cluster { server: Arc::new(server.with_admission(&settings)), ..cluster };
-        cluster.make("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
+        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
         cluster
-            .make("/api/v1/namespaces/default/serviceaccounts", object("v1", "ServiceAccount", "default"))
+            .create("/api/v1/namespaces/default/serviceaccounts", object("v1", "ServiceAccount", "default"))
             .await;
         let nodes = nodes(&cluster, options);
         let running = pin!(nodes.run());
         let story = pin!(async {
-            cluster.pass(1).await;
+            cluster.advance(1).await;
             story(cluster.clone(), nodes.clone()).await;
         });
         assert!(matches!(future::select(running, story).await, Either::Right(_)), "nodes run for ever");
-        assert_eq!(*cluster.refused.lock(), [""; 0], "nodes have the rights that they need");
+        assert_eq!(*cluster.forbidden.lock(), [""; 0], "nodes have the rights that they need");
     });
 }
 
@@ -63,12 +63,12 @@ struct Overloaded {
 
 #[async_trait]
 impl Api for Overloaded {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let ends_pod = request.method() == Method::DELETE && request.uri().path().starts_with(PODS);
         if ends_pod && !self.has_refused.swap(true, Ordering::Relaxed) {
             return Err(ApiError::new("connection reset by peer"));
         }
-        self.api.answer(request).await
+        self.api.round_trip(request).await
     }
 }
 
@@ -81,7 +81,7 @@ async fn run(cluster: &Cluster, name: &str, policy: &str, container: Value) -> V
         "containers": [{ "name": "c", "image": "busybox" }],
     });
     pod["spec"]["containers"][0].as_object_mut().unwrap().extend(container.as_object().unwrap().clone());
-    cluster.make(PODS, pod).await
+    cluster.create(PODS, pod).await
 }
 
 async fn status(cluster: &Cluster, name: &str) -> Value {
@@ -108,13 +108,13 @@ fn a_node_registers_itself_and_shows_that_it_lives() {
         let path = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/simulated-3";
         let first = cluster.get(path).await;
         assert_eq!(first["metadata"]["ownerReferences"][0]["uid"], node["metadata"]["uid"]);
-        cluster.pass(11).await;
+        cluster.advance(11).await;
         let second = cluster.get(path).await;
         assert_ne!(first["spec"]["renewTime"], second["spec"]["renewTime"]);
-        cluster.pass(180).await;
+        cluster.advance(180).await;
         let heartbeat = |node: &Value| node["status"]["conditions"][3]["lastHeartbeatTime"].clone();
         assert_eq!(heartbeat(&cluster.get("/api/v1/nodes/simulated-3").await), heartbeat(&node));
-        cluster.pass(120).await;
+        cluster.advance(120).await;
         assert_ne!(heartbeat(&cluster.get("/api/v1/nodes/simulated-3").await), heartbeat(&node));
     });
 }
@@ -123,7 +123,7 @@ fn a_node_registers_itself_and_shows_that_it_lives() {
 fn a_config_map_says_how_many_nodes_there_are() {
     const MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
     async fn names(cluster: &Cluster) -> String {
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         let nodes = cluster.get("/api/v1/nodes").await;
         let names = nodes["items"].as_array().unwrap().iter().map(|node| node["metadata"]["name"].as_str());
         names.map(|name| name.unwrap().trim_start_matches("simulated-")).collect()
@@ -132,12 +132,12 @@ fn a_config_map_says_how_many_nodes_there_are() {
         assert_eq!(names(&cluster).await, "12");
         let mut map = object("v1", "ConfigMap", "simulated-nodes");
         map["data"] = json!({ "nodes": "4\n" });
-        cluster.make(MAPS, map).await;
+        cluster.create(MAPS, map).await;
         assert_eq!(names(&cluster).await, "1234");
 
         let path = format!("{MAPS}/simulated-nodes");
         let say = async |nodes: &str| {
-            cluster.change(&path, json!({ "data": { "nodes": nodes } })).await;
+            cluster.patch(&path, json!({ "data": { "nodes": nodes } })).await;
             names(&cluster).await
         };
         assert_eq!(say("1").await, "1", "the last ones go first");
@@ -157,13 +157,13 @@ fn a_config_map_says_how_many_nodes_there_are() {
 fn a_bound_pod_runs_until_it_is_deleted() {
     tell(Options::default(), |cluster, _| async move {
         run(&cluster, "web", "Always", json!({})).await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         let pod = cluster.get(&format!("{PODS}/web")).await;
         let status = &pod["status"];
         assert_eq!((&status["phase"], &status["podIP"]), (&json!("Running"), &json!("100.64.0.2")));
         assert_eq!(status["containerStatuses"][0]["image"], "docker.io/library/busybox:latest");
         assert_eq!(events(&cluster, "web").await, ["Created 1", "Pulled 1", "Pulling 1", "Started 1"]);
-        cluster.pass(600).await;
+        cluster.advance(600).await;
         let later = cluster.get(&format!("{PODS}/web")).await;
         assert_eq!(
             later["metadata"]["resourceVersion"], pod["metadata"]["resourceVersion"],
@@ -173,8 +173,8 @@ fn a_bound_pod_runs_until_it_is_deleted() {
         assert_eq!(node["status"]["images"][0]["names"][1], "docker.io/library/busybox:latest");
 
         cluster.delete(&format!("{PODS}/web"), "Background").await;
-        cluster.pass(1).await;
-        assert!(!cluster.has(&format!("{PODS}/web")).await);
+        cluster.advance(1).await;
+        assert!(!cluster.exists(&format!("{PODS}/web")).await);
         assert!(events(&cluster, "web").await.contains(&"Killing 1".to_owned()));
     });
 }
@@ -186,12 +186,12 @@ fn a_pod_whose_end_cannot_be_written_at_once_ends_later() {
         let api = Arc::new(Overloaded { api: cluster.api(), has_refused: AtomicBool::new(false) });
         let nodes = nodes_at(&cluster, api.clone(), Options::default());
         let story = pin!(async {
-            cluster.pass(1).await;
+            cluster.advance(1).await;
             run(&cluster, "web", "Always", json!({})).await;
-            cluster.pass(5).await;
+            cluster.advance(5).await;
             cluster.delete(&format!("{PODS}/web"), "Background").await;
-            cluster.pass(60).await;
-            assert!(api.has_refused.load(Ordering::Relaxed) && !cluster.has(&format!("{PODS}/web")).await);
+            cluster.advance(60).await;
+            assert!(api.has_refused.load(Ordering::Relaxed) && !cluster.exists(&format!("{PODS}/web")).await);
         });
         future::select(nodes.run(), story).await;
     });
@@ -202,9 +202,9 @@ fn pods_end_as_their_commands_say() {
     tell(Options::default(), |cluster, _| async move {
         run(&cluster, "good", "Never", json!({ "command": ["sleep", "5"] })).await;
         run(&cluster, "bad", "Never", json!({ "command": ["sh", "-c", "sleep 2; exit 3"] })).await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         assert_eq!(status(&cluster, "good").await["phase"], "Running");
-        cluster.pass(5).await;
+        cluster.advance(5).await;
         assert_eq!(status(&cluster, "good").await["phase"], "Succeeded");
         let bad = status(&cluster, "bad").await;
         assert_eq!(
@@ -220,7 +220,7 @@ fn a_container_that_keeps_failing_backs_off() {
         run(&cluster, "bad", "Always", json!({ "command": ["exit", "3"] })).await;
         let mut restarts = Vec::new();
         for seconds in [5, 10, 20, 40] {
-            cluster.pass(seconds).await;
+            cluster.advance(seconds).await;
             let container = status(&cluster, "bad").await["containerStatuses"][0].clone();
             assert_eq!(container["state"]["waiting"]["reason"], "CrashLoopBackOff");
             assert_eq!(container["lastState"]["terminated"]["exitCode"], 3);
@@ -241,7 +241,7 @@ fn pods_that_do_not_fit_are_refused() {
         // Both are bound before either is looked at.
         run(&cluster, "first", "Always", asking("1500m")).await;
         run(&cluster, "second", "Always", asking("1")).await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         let mut phases = Vec::new();
         for name in ["first", "second"] {
             phases.push(status(&cluster, name).await["phase"].clone());
@@ -249,7 +249,7 @@ fn pods_that_do_not_fit_are_refused() {
         phases.sort_by_key(Value::to_string);
         assert_eq!(phases, ["Failed", "Running"], "one of them fits");
         run(&cluster, "huge", "Always", asking("3")).await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         let huge = status(&cluster, "huge").await;
         assert_eq!(huge["reason"], "OutOfcpu");
         assert_eq!(events(&cluster, "huge").await, ["OutOfcpu 1"]);
@@ -263,32 +263,32 @@ fn another_process_goes_on_with_running_pods() {
         {
             let running = pin!(first.run());
             let story = pin!(async {
-                cluster.pass(1).await;
+                cluster.advance(1).await;
                 run(&cluster, "web", "Always", json!({})).await;
                 run(&cluster, "job", "Never", json!({ "command": ["sleep", "60"] })).await;
-                cluster.pass(10).await;
+                cluster.advance(10).await;
             });
             future::select(running, story).await;
         }
         drop(first);
         let before = cluster.get(&format!("{PODS}/web")).await;
         assert_eq!(before["status"]["phase"], "Running");
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         let second = nodes(&cluster, Options::default());
         let running = pin!(second.run());
         let story = pin!(async {
-            cluster.pass(20).await;
+            cluster.advance(20).await;
             assert_eq!(cluster.get(&format!("{PODS}/web")).await, before, "nothing changes by a restart");
             assert_eq!(status(&cluster, "job").await["phase"], "Running");
-            cluster.pass(15).await;
+            cluster.advance(15).await;
             assert_eq!(
                 status(&cluster, "job").await["phase"],
                 "Succeeded",
                 "it ends when it would have ended"
             );
             cluster.delete(&format!("{PODS}/web"), "Background").await;
-            cluster.pass(1).await;
-            assert!(!cluster.has(&format!("{PODS}/web")).await);
+            cluster.advance(1).await;
+            assert!(!cluster.exists(&format!("{PODS}/web")).await);
         });
         future::select(running, story).await;
     });
@@ -306,8 +306,8 @@ fn a_pod_waits_for_the_secrets_and_config_maps_that_it_needs() {
             "volumes": [{ "name": "settings", "configMap": { "name": "web" } }],
             "containers": [{ "name": "c", "image": "busybox" }],
         });
-        cluster.make(PODS, mounting).await;
-        cluster.pass(1).await;
+        cluster.create(PODS, mounting).await;
+        cluster.advance(1).await;
         let waiting = status(&cluster, "keyed").await["containerStatuses"][0]["state"]["waiting"].clone();
         assert_eq!(
             waiting,
@@ -319,15 +319,15 @@ fn a_pod_waits_for_the_secrets_and_config_maps_that_it_needs() {
 
         let mut secret = object("v1", "Secret", "db");
         secret["stringData"] = json!({ "user": "x" });
-        cluster.make("/api/v1/namespaces/default/secrets", secret).await;
-        cluster.make("/api/v1/namespaces/default/configmaps", object("v1", "ConfigMap", "web")).await;
-        cluster.pass(12).await;
+        cluster.create("/api/v1/namespaces/default/secrets", secret).await;
+        cluster.create("/api/v1/namespaces/default/configmaps", object("v1", "ConfigMap", "web")).await;
+        cluster.advance(12).await;
         let waiting = status(&cluster, "keyed").await["containerStatuses"][0]["state"]["waiting"].clone();
         assert_eq!(waiting["message"], "couldn't find key password in Secret default/db");
         assert_eq!(status(&cluster, "mounting").await["phase"], "Running");
         let change = json!({ "stringData": { "password": "x" } });
-        cluster.change("/api/v1/namespaces/default/secrets/db", change).await;
-        cluster.pass(12).await;
+        cluster.patch("/api/v1/namespaces/default/secrets/db", change).await;
+        cluster.advance(12).await;
         assert_eq!(status(&cluster, "keyed").await["phase"], "Running");
     });
 }
@@ -337,9 +337,9 @@ fn devices_that_somebody_says_a_node_has_are_for_its_pods() {
     tell(Options::default(), |cluster, _| async move {
         let node = "/api/v1/nodes/simulated-1";
         let devices = json!({ "status": { "capacity": { "nvidia.com/gpu": "8" } } });
-        cluster.change(&format!("{node}/status"), devices).await;
+        cluster.patch(&format!("{node}/status"), devices).await;
         for seconds in [11, 400] {
-            cluster.pass(seconds).await;
+            cluster.advance(seconds).await;
             let status = cluster.get(node).await["status"].clone();
             let [capacity, allocatable] =
                 ["capacity", "allocatable"].map(|list| status[list]["nvidia.com/gpu"].clone());

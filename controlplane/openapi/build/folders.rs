@@ -13,7 +13,7 @@ pub(crate) const MANIFEST: &str = "sources/Cargo.toml";
 
 /// The folders of the packages.
 pub(crate) fn of<const N: usize>(names: [&str; N], out: &Path) -> [PathBuf; N] {
-    let listed = ask(&out.join("sources"));
+    let listed = query_cargo(&out.join("sources"));
     names.map(|name| {
         let folders = listed.split("\"manifest_path\":\"").skip(1).filter_map(|rest| rest.split('"').next());
         let mut folders = folders.filter_map(|manifest| Path::new(manifest).parent());
@@ -27,7 +27,7 @@ pub(crate) fn of<const N: usize>(names: [&str; N], out: &Path) -> [PathBuf; N] {
 }
 
 /// The `cargo metadata` of a scratch package that depends on those two alone.
-fn ask(folder: &Path) -> String {
+fn query_cargo(folder: &Path) -> String {
     let manifest = std::fs::read_to_string(MANIFEST).expect("read the manifest of the sources");
     let (_, wanted) = manifest.split_once("[build-dependencies]\n").expect("it has build dependencies");
     let wanted = wanted.split("\n[").next().unwrap_or_default();

@@ -15,53 +15,53 @@ use crate::texts::{Reader, describe};
 
 /// A version of OpenAPI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum OpenApiVersion {
     /// Swagger 2.0
     V2,
     /// OpenAPI 3.0
     V3,
 }
 
-impl Dialect {
+impl OpenApiVersion {
     /// A reference to a definition.
     pub(crate) fn reference(self, name: &str) -> Value {
         match self {
-            Dialect::V2 => json!({ "$ref": format!("#/definitions/{name}") }),
-            Dialect::V3 => json!({ "$ref": format!("#/components/schemas/{name}") }),
+            OpenApiVersion::V2 => json!({ "$ref": format!("#/definitions/{name}") }),
+            OpenApiVersion::V3 => json!({ "$ref": format!("#/components/schemas/{name}") }),
         }
     }
 }
 
-pub(crate) struct Definer<'a> {
+pub(crate) struct DefinitionBuilder<'a> {
     pub(crate) schema: Schema,
-    pub(crate) dialect: Dialect,
+    pub(crate) dialect: OpenApiVersion,
     /// The document's groups and versions, listed on the kinds common to all of them.
     pub(crate) versions: &'a [(&'static str, &'static str)],
     pub(crate) texts: Reader,
     /// The descriptions of `kind` and `apiVersion`.
-    pub(crate) of_kinds: Vec<(&'static str, String)>,
+    pub(crate) type_meta: Vec<(&'static str, String)>,
 }
 
 /// The descriptions of `kind` and `apiVersion`, which the sources have for one kind only.
-pub(crate) fn of_kinds() -> Vec<(&'static str, String)> {
+pub(crate) fn type_meta_descriptions() -> Vec<(&'static str, String)> {
     let text = |name| Some((name, describe("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions", name)?));
     ["kind", "apiVersion"].into_iter().filter_map(text).collect()
 }
 
-impl Definer<'_> {
+impl DefinitionBuilder<'_> {
     /// The definition of a type.
     pub(crate) fn define(&mut self, name: &str, model: Model) -> Value {
         let mut out = match model {
             Model::Special(special) => self.special(special),
             Model::Type(id) => self.structure(name, id),
         };
-        let text = self.texts.describe(name, "").or_else(|| text_of_list(name, ""));
-        set_text(&mut out, text);
+        let text = self.texts.describe(name, "").or_else(|| list_description(name, ""));
+        set_description(&mut out, text);
         Value::Object(out)
     }
 
     fn special(&self, special: Special) -> Map<String, Value> {
-        let v2 = self.dialect == Dialect::V2;
+        let v2 = self.dialect == OpenApiVersion::V2;
         let value = match special {
             Special::Time | Special::MicroTime => json!({ "type": "string", "format": "date-time" }),
             Special::Duration => json!({ "type": "string" }),
@@ -100,7 +100,7 @@ impl Definer<'_> {
             out.insert("x-kubernetes-group-version-kind".to_owned(), Value::Array(kinds));
         }
         let held = self.schema.table().type_of(id);
-        for word in held.words.split(' ') {
+        for word in held.markers.split(' ') {
             match word.strip_prefix("struct=") {
                 Some(kind) => drop(out.insert("x-kubernetes-map-type".to_owned(), Value::from(kind))),
                 None if word == "union" => {
@@ -137,16 +137,17 @@ impl Definer<'_> {
     /// A field's schema.
     fn property(&mut self, name: &str, field: &'static Field) -> Value {
         let mut out = object(self.shape(field.shape));
-        let mut text = self.texts.describe(name, field.name).or_else(|| text_of_list(name, field.name));
+        let mut text = self.texts.describe(name, field.name).or_else(|| list_description(name, field.name));
         if text.is_none() && ["kind", "apiVersion"].contains(&field.name) {
-            text = self.of_kinds.iter().find(|(known, _)| *known == field.name).map(|(_, text)| text.clone());
+            text =
+                self.type_meta.iter().find(|(known, _)| *known == field.name).map(|(_, text)| text.clone());
         }
         if let Some(Value::Array(values)) = out.get("enum") {
             let listed: String = values.iter().map(|value| format!("\n - `{value}`")).collect();
             let known = text.map_or_else(String::new, |text| text + "\n\n");
             text = Some(format!("{known}Possible enum values:{listed}"));
         }
-        set_text(&mut out, text);
+        set_description(&mut out, text);
         let rules = [
             ("x-kubernetes-list-type", field.rule("list")),
             ("x-kubernetes-map-type", field.rule("map").or_else(|| field.rule("struct"))),
@@ -160,7 +161,7 @@ impl Definer<'_> {
             let keys: Vec<&str> = keys.split(',').collect();
             out.insert("x-kubernetes-list-map-keys".to_owned(), json!(keys));
         }
-        if self.dialect == Dialect::V3 {
+        if self.dialect == OpenApiVersion::V3 {
             if let Some(default) = self.default_of(field) {
                 out.insert("default".to_owned(), default);
             }
@@ -182,7 +183,7 @@ impl Definer<'_> {
             Shape::Int64 | Shape::Uint32 | Shape::Uint64 => json!({ "type": "integer", "format": "int64" }),
             Shape::Uint8 => json!({ "type": "integer", "format": "byte" }),
             Shape::Float64 => json!({ "type": "number", "format": "double" }),
-            Shape::String => match self.schema.values(id) {
+            Shape::String => match self.schema.enum_values(id) {
                 Some(values) => json!({ "type": "string", "enum": values.collect::<Vec<_>>() }),
                 None => json!({ "type": "string" }),
             },
@@ -240,7 +241,7 @@ fn is_discriminator(field: &Field) -> bool {
 }
 
 /// The fallback description of a list kind that the sources lack.
-fn text_of_list(name: &str, field: &str) -> Option<String> {
+fn list_description(name: &str, field: &str) -> Option<String> {
     let list = name.rsplit('.').next()?;
     let kind = list.strip_suffix("List")?;
     Some(match field {
@@ -251,7 +252,7 @@ fn text_of_list(name: &str, field: &str) -> Option<String> {
     })
 }
 
-fn set_text(out: &mut Map<String, Value>, text: Option<String>) {
+fn set_description(out: &mut Map<String, Value>, text: Option<String>) {
     if let Some(text) = text {
         out.insert("description".to_owned(), Value::String(text));
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use keelson_schema::Schema;
 use serde_json::{Map, Value, json};
 
-use crate::definitions::{self, Definer, Dialect, object};
+use crate::definitions::{self, DefinitionBuilder, OpenApiVersion, object};
 use crate::models::Models;
 use crate::parameters::{Parameter, Parameters, shared_name};
 use crate::publisher::{Group, Publisher, Version};
@@ -30,7 +30,7 @@ pub(crate) trait Sink {
 
 /// The root path that one v3 document covers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Part<'a> {
+pub(crate) enum WebService<'a> {
     /// `/api`
     Core,
     /// `/apis`
@@ -40,18 +40,18 @@ pub(crate) enum Part<'a> {
     /// A version of a group.
     Version(&'a Version),
     /// `/version`
-    Program,
+    ServerVersion,
 }
 
-impl Part<'_> {
+impl WebService<'_> {
     /// The name in the index: the path without its first slash.
     pub(crate) fn name(self) -> String {
         let path = match self {
-            Part::Core => return "api".to_owned(),
-            Part::Groups => return "apis".to_owned(),
-            Part::Program => return "version".to_owned(),
-            Part::Group(group) => Names::new(group.name, "").path,
-            Part::Version(version) => Names::new(version.group, version.name).path,
+            WebService::Core => return "api".to_owned(),
+            WebService::Groups => return "apis".to_owned(),
+            WebService::ServerVersion => return "version".to_owned(),
+            WebService::Group(group) => Names::new(group.name, "").path,
+            WebService::Version(version) => Names::new(version.group, version.name).path,
         };
         path[1..].to_owned()
     }
@@ -66,20 +66,20 @@ fn security() -> Value {
 }
 
 /// Writes a document of version 3.
-pub(crate) fn v3(publisher: &Publisher, part: Part<'_>, out: &mut dyn Sink) {
+pub(crate) fn v3(publisher: &Publisher, part: WebService<'_>, out: &mut dyn Sink) {
     out.member("openapi", &json!("3.0.0"));
     out.member("info", &info(publisher));
     out.open("paths");
-    let mut paths = Paths::new(publisher.schema, Dialect::V3);
+    let mut paths = Paths::new(publisher.schema, OpenApiVersion::V3);
     paths.write(part, out);
     out.close();
     let versions = match part {
-        Part::Version(version) => vec![(version.group, version.name)],
+        WebService::Version(version) => vec![(version.group, version.name)],
         _ => Vec::new(),
     };
     out.open("components");
     out.open("schemas");
-    define(publisher.schema, Dialect::V3, &versions, paths.models, out);
+    define(publisher.schema, OpenApiVersion::V3, &versions, paths.models, out);
     out.close();
     out.member("securitySchemes", &security());
     out.close();
@@ -90,8 +90,8 @@ pub(crate) fn v2(publisher: &Publisher, out: &mut dyn Sink) {
     out.member("swagger", &json!("2.0"));
     out.member("info", &info(publisher));
     out.open("paths");
-    let mut paths = Paths::new(publisher.schema, Dialect::V2);
-    for part in publisher.parts() {
+    let mut paths = Paths::new(publisher.schema, OpenApiVersion::V2);
+    for part in publisher.web_services() {
         paths.write(part, out);
     }
     out.close();
@@ -103,7 +103,7 @@ pub(crate) fn v2(publisher: &Publisher, out: &mut dyn Sink) {
     let versions = publisher.groups.iter().flat_map(|group| &group.versions);
     let versions: Vec<_> = versions.map(|version| (version.group, version.name)).collect();
     out.open("definitions");
-    define(publisher.schema, Dialect::V2, &versions, paths.models, out);
+    define(publisher.schema, OpenApiVersion::V2, &versions, paths.models, out);
     out.close();
     out.member("securityDefinitions", &security());
     out.member("security", &json!([{ "BearerToken": [] }]));
@@ -116,13 +116,13 @@ fn info(publisher: &Publisher) -> Value {
 /// Writes the definitions of types.
 pub(crate) fn define(
     schema: Schema,
-    dialect: Dialect,
+    dialect: OpenApiVersion,
     versions: &[(&'static str, &'static str)],
     models: Models,
     out: &mut dyn Sink,
 ) {
-    let of_kinds = definitions::of_kinds();
-    let mut definer = Definer { schema, dialect, versions, texts: Reader::default(), of_kinds };
+    let type_meta = definitions::type_meta_descriptions();
+    let mut definer = DefinitionBuilder { schema, dialect, versions, texts: Reader::default(), type_meta };
     for (name, model) in models.into_sorted() {
         out.member(&name, &definer.define(&name, model));
     }
@@ -130,7 +130,7 @@ pub(crate) fn define(
 
 /// A document's paths, and the types and parameters they reference.
 pub(crate) struct Paths {
-    dialect: Dialect,
+    dialect: OpenApiVersion,
     pub(crate) installer: Installer,
     pub(crate) models: Models,
     /// Parameters that version 2 writes once.
@@ -138,14 +138,14 @@ pub(crate) struct Paths {
 }
 
 impl Paths {
-    pub(crate) fn new(schema: Schema, dialect: Dialect) -> Paths {
+    pub(crate) fn new(schema: Schema, dialect: OpenApiVersion) -> Paths {
         let installer = Installer { schema, parameters: Parameters::new(schema) };
         Paths { dialect, installer, models: Models::new(schema), shared: BTreeMap::new() }
     }
 
-    fn write(&mut self, part: Part<'_>, out: &mut dyn Sink) {
+    fn write(&mut self, part: WebService<'_>, out: &mut dyn Sink) {
         self.write_all(&[self.service(part)], out);
-        if let Part::Version(version) = part {
+        if let WebService::Version(version) = part {
             for resource in &version.resources {
                 self.write_all(&self.installer.routes(version, resource), out);
             }
@@ -164,22 +164,22 @@ impl Paths {
     }
 
     /// A web service's discovery route.
-    fn service(&self, part: Part<'_>) -> Route {
+    fn service(&self, part: WebService<'_>) -> Route {
         let versions = "get available API versions";
         let (names, text, word, kind) = match part {
-            Part::Core => (Names::new("", ""), versions, "APIVersions", "APIVersions"),
-            Part::Groups => {
+            WebService::Core => (Names::new("", ""), versions, "APIVersions", "APIVersions"),
+            WebService::Groups => {
                 let names = Names { path: "/apis".to_owned(), id: String::new(), tag: "apis".to_owned() };
                 (names, versions, "APIVersions", "APIGroupList")
             }
-            Part::Group(group) => {
+            WebService::Group(group) => {
                 (Names::new(group.name, ""), "get information of a group", "APIGroup", "APIGroup")
             }
-            Part::Version(version) => {
+            WebService::Version(version) => {
                 let names = Names::new(version.group, version.name);
                 (names, "get available resources", "APIResources", "APIResourceList")
             }
-            Part::Program => {
+            WebService::ServerVersion => {
                 let names =
                     Names { path: "/version".to_owned(), id: String::new(), tag: "version".to_owned() };
                 (names, "get the version information for this server", "CodeVersion", "")
@@ -192,16 +192,16 @@ impl Paths {
             path: format!("{}/", names.path),
             method: "get",
             action: None,
-            text: text.to_owned(),
-            id: format!("get{}{word}", names.id),
+            description: text.to_owned(),
+            operation_id: format!("get{}{word}", names.id),
             tag: names.tag,
             consumes: forms,
             produces: forms,
             codes: &[200],
-            answer: if is_object {
+            response: if is_object {
                 schema.kind("", "v1", kind).map(Content::Type)
             } else {
-                schema.table().named("version", "Info").map(Content::Type)
+                schema.table().type_by_name("version", "Info").map(Content::Type)
             },
             body: None,
             parameters: Vec::new(),
@@ -211,7 +211,10 @@ impl Paths {
     /// A path item. Parameters common to all its operations are listed at the path.
     fn path(&mut self, routes: &[&Route]) -> Value {
         let takes = |route: &Route, wanted: &Parameter| {
-            route.parameters.iter().any(|known| (known.name, known.place) == (wanted.name, wanted.place))
+            route
+                .parameters
+                .iter()
+                .any(|known| (known.name, known.location) == (wanted.name, wanted.location))
         };
         let is_common = |known: &Parameter| routes.iter().all(|route| takes(route, known));
         let mut out = Map::new();
@@ -228,14 +231,14 @@ impl Paths {
     fn parameters(&mut self, route: &Route, wanted: &dyn Fn(&Parameter) -> bool) -> Vec<Value> {
         let mut found: Vec<&Parameter> =
             route.parameters.iter().map(|known| &**known).filter(|known| wanted(known)).collect();
-        found.sort_by_key(|known| (known.name, known.place));
+        found.sort_by_key(|known| (known.name, known.location));
         found.into_iter().map(|known| self.parameter(known)).collect()
     }
 
     fn parameter(&mut self, parameter: &Parameter) -> Value {
-        let written = parameter.written(self.dialect);
+        let written = parameter.to_json(self.dialect);
         match &parameter.shared {
-            Some(name) if self.dialect == Dialect::V2 => self.share(name.clone(), written),
+            Some(name) if self.dialect == OpenApiVersion::V2 => self.share(name.clone(), written),
             _ => written,
         }
     }
@@ -248,8 +251,8 @@ impl Paths {
 
     fn operation(&mut self, route: &Route, wanted: &dyn Fn(&Parameter) -> bool) -> Value {
         let mut out = object(json!({
-            "description": route.text,
-            "operationId": route.id,
+            "description": route.description,
+            "operationId": route.operation_id,
             "tags": [route.tag],
         }));
         let mut parameters = self.parameters(route, wanted);
@@ -257,8 +260,8 @@ impl Paths {
             let (name, required) = (self.models.name(body), *required);
             match self.dialect {
                 // Sorted by name: no parameter of an operation with a body comes before `body`.
-                Dialect::V2 => parameters.insert(0, self.body(&name, required)),
-                Dialect::V3 => {
+                OpenApiVersion::V2 => parameters.insert(0, self.body(&name, required)),
+                OpenApiVersion::V3 => {
                     drop(out.insert("requestBody".to_owned(), self.request(route, &name, required)))
                 }
             }
@@ -267,7 +270,7 @@ impl Paths {
             out.insert("parameters".to_owned(), Value::Array(parameters));
         }
         out.insert("responses".to_owned(), self.responses(route));
-        if self.dialect == Dialect::V2 {
+        if self.dialect == OpenApiVersion::V2 {
             out.insert("consumes".to_owned(), json!(route.consumes));
             out.insert("produces".to_owned(), json!(route.produces));
             out.insert("schemes".to_owned(), json!(["https"]));
@@ -305,7 +308,7 @@ impl Paths {
     }
 
     fn responses(&mut self, route: &Route) -> Value {
-        let schema = match &route.answer {
+        let schema = match &route.response {
             Some(answer) => self.dialect.reference(&self.models.name(answer)),
             None => json!({ "type": "string" }),
         };
@@ -317,8 +320,10 @@ impl Paths {
                 _ => "Accepted",
             };
             let response = match self.dialect {
-                Dialect::V2 => json!({ "description": text, "schema": schema }),
-                Dialect::V3 => json!({ "description": text, "content": content(route.produces, &schema) }),
+                OpenApiVersion::V2 => json!({ "description": text, "schema": schema }),
+                OpenApiVersion::V3 => {
+                    json!({ "description": text, "content": content(route.produces, &schema) })
+                }
             };
             out.insert(code.to_string(), response);
         }
@@ -328,5 +333,9 @@ impl Paths {
 
 /// The same schema for each media type.
 fn content(forms: &[&str], schema: &Value) -> Value {
-    forms.iter().map(|form| ((*form).to_owned(), json!({ "schema": schema }))).collect::<Map<_, _>>().into()
+    forms
+        .iter()
+        .map(|format| ((*format).to_owned(), json!({ "schema": schema })))
+        .collect::<Map<_, _>>()
+        .into()
 }

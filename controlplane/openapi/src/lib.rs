@@ -13,14 +13,14 @@ mod custom;
 mod definitions;
 mod document;
 mod gnostic;
+mod gzip;
 pub mod merge;
 mod models;
-mod packed;
 mod parameters;
 mod publisher;
 mod routes;
 pub mod texts;
 
-pub use custom::{Defined, custom};
-pub use publisher::{Document, Form, Group, Publisher, Resource, Version};
+pub use custom::{PublishedCrd, custom};
+pub use publisher::{Document, DocumentFormat, Group, Publisher, Resource, Version};
 pub use texts::describe;

@@ -21,7 +21,7 @@ const REFERENCE: &str = "$ref";
 const KINDS: &str = "x-kubernetes-group-version-kind";
 
 /// A document without the paths that do not begin with `prefix`, and without the types that only those needed.
-pub fn within(document: &Value, prefix: &str) -> Value {
+pub fn filter_by_path_prefix(document: &Value, prefix: &str) -> Value {
     filtered(document, |path| path.starts_with(prefix))
 }
 
@@ -87,7 +87,7 @@ pub fn merge(document: &mut Value, other: &Value) {
         for (name, value) in theirs {
             match own.get_mut(&name) {
                 None => drop(own.insert(name, value)),
-                Some(held) if kind == DEFINITIONS => add_kinds(held, &value),
+                Some(existing) if kind == DEFINITIONS => add_kinds(existing, &value),
                 Some(_) => {}
             }
         }
@@ -117,13 +117,13 @@ fn renames(own: &Value, theirs: &Value, same: fn(&Value, &Value) -> bool) -> BTr
     let mut renames = BTreeMap::new();
     let mut given = BTreeSet::new();
     for (name, value) in theirs.as_object().into_iter().flatten() {
-        if own.get(name).is_none_or(|held| same(held, value)) {
+        if own.get(name).is_none_or(|existing| same(existing, value)) {
             continue;
         }
         let names = (2..).map(|number| format!("{name}_v{number}"));
         let fits = |new: &String| match own.get(new) {
             // Already added by another document.
-            Some(held) => same(held, value),
+            Some(existing) => same(existing, value),
             None => !given.contains(new) && theirs.get(new).is_none(),
         };
         if let Some(new) = names.into_iter().find(fits) {
@@ -166,18 +166,21 @@ fn is_same_type(one: &Value, other: &Value) -> bool {
 }
 
 /// Merges the kinds of an equal definition.
-fn add_kinds(held: &mut Value, other: &Value) {
-    let (Some(new), Value::Object(held)) = (other[KINDS].as_array(), held) else { return };
-    let Some(Value::Array(known)) = held.get_mut(KINDS) else {
-        held.insert(KINDS.to_owned(), Value::from(new.clone()));
+fn add_kinds(existing: &mut Value, other: &Value) {
+    let (Some(new), Value::Object(existing)) = (other[KINDS].as_array(), existing) else { return };
+    let Some(Value::Array(known)) = existing.get_mut(KINDS) else {
+        existing.insert(KINDS.to_owned(), Value::from(new.clone()));
         return;
     };
     let name = |kind: &Value| {
         let word = |name: &str| kind[name].as_str().unwrap_or_default();
         format!("{}/{}.{}", word("group"), word("version"), word("kind"))
     };
-    let more: Vec<_> =
-        new.iter().filter(|kind| !known.iter().any(|held| name(held) == name(kind))).cloned().collect();
+    let more: Vec<_> = new
+        .iter()
+        .filter(|kind| !known.iter().any(|existing| name(existing) == name(kind)))
+        .cloned()
+        .collect();
     if !more.is_empty() {
         known.extend(more);
         known.sort_by_key(name);

@@ -34,7 +34,7 @@ impl Models {
     pub(crate) fn name(&mut self, content: &Content) -> String {
         match content {
             Content::Type(id) => self.add(*id),
-            Content::Defined(name) => name.clone(),
+            Content::Custom(name) => name.clone(),
         }
     }
 

@@ -13,12 +13,12 @@ use keelson_schema::Schema;
 use keelson_schema::table::{Shape, ShapeId, TypeId};
 use serde_json::{Value, json};
 
-use crate::definitions::Dialect;
+use crate::definitions::OpenApiVersion;
 use crate::texts::Reader;
 
 /// A parameter's `in`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
+pub(crate) enum Location {
     Path,
     Query,
 }
@@ -27,35 +27,37 @@ pub(crate) enum Place {
 #[derive(Clone, Debug)]
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
-    pub(crate) place: Place,
+    pub(crate) location: Location,
     kind: &'static str,
-    text: String,
+    description: String,
     /// Its name among v2's shared parameters.
     pub(crate) shared: Option<String>,
 }
 
 impl Parameter {
-    fn new(name: &'static str, place: Place, kind: &'static str, text: String) -> Rc<Parameter> {
+    fn new(name: &'static str, place: Location, kind: &'static str, text: String) -> Rc<Parameter> {
         let shared = shared(name, place, kind, &text);
-        Rc::new(Parameter { name, place, kind, text, shared })
+        Rc::new(Parameter { name, location: place, kind, description: text, shared })
     }
 
     pub(crate) fn in_path(name: &'static str, text: String) -> Rc<Parameter> {
-        Parameter::new(name, Place::Path, "string", text)
+        Parameter::new(name, Location::Path, "string", text)
     }
 
-    pub(crate) fn written(&self, dialect: Dialect) -> Value {
-        let place = if self.place == Place::Path { "path" } else { "query" };
+    pub(crate) fn to_json(&self, dialect: OpenApiVersion) -> Value {
+        let place = if self.location == Location::Path { "path" } else { "query" };
         let mut out = match dialect {
-            Dialect::V2 => json!({ "name": self.name, "in": place, "type": self.kind, "uniqueItems": true }),
-            Dialect::V3 => {
+            OpenApiVersion::V2 => {
+                json!({ "name": self.name, "in": place, "type": self.kind, "uniqueItems": true })
+            }
+            OpenApiVersion::V3 => {
                 json!({ "name": self.name, "in": place, "schema": { "type": self.kind, "uniqueItems": true } })
             }
         };
-        if !self.text.is_empty() {
-            out["description"] = Value::from(self.text.as_str());
+        if !self.description.is_empty() {
+            out["description"] = Value::from(self.description.as_str());
         }
-        if self.place == Place::Path {
+        if self.location == Location::Path {
             out["required"] = Value::Bool(true);
         }
         out
@@ -63,13 +65,13 @@ impl Parameter {
 }
 
 /// The name among v2's shared parameters; none for those that clients look for in each path.
-fn shared(name: &str, place: Place, kind: &str, text: &str) -> Option<String> {
+fn shared(name: &str, place: Location, kind: &str, text: &str) -> Option<String> {
     if ["name", "fieldValidation", "dryRun"].contains(&name) {
         return None;
     }
     let quoted = |text: &str| Value::from(text).to_string();
     let text = if text.is_empty() { String::new() } else { format!(",\"description\":{}", quoted(text)) };
-    let place = if place == Place::Path { "\"path\",\"required\":true" } else { "\"query\"" };
+    let place = if place == Location::Path { "\"path\",\"required\":true" } else { "\"query\"" };
     let (kind, quoted_name) = (quoted(kind), quoted(name));
     let key = format!("{{\"uniqueItems\":true,\"type\":{kind}{text},\"name\":{quoted_name},\"in\":{place}}}");
     Some(shared_name(name, &key))
@@ -102,7 +104,7 @@ impl Parameters {
         let pretty = "If 'true', then the output is pretty printed. Defaults to 'false' unless the user-agent indicates a browser or command-line HTTP tool (curl and wget).";
         Parameters {
             schema,
-            pretty: Parameter::new("pretty", Place::Query, "string", pretty.to_owned()),
+            pretty: Parameter::new("pretty", Location::Query, "string", pretty.to_owned()),
             namespace: Parameter::in_path(
                 "namespace",
                 "object name and auth scope, such as for teams and projects".to_owned(),
@@ -130,7 +132,7 @@ fn options(schema: Schema, id: Option<TypeId>) -> Vec<Rc<Parameter>> {
     let found = fields.filter_map(|field| {
         let kind = kind(schema, field.shape)?;
         let text = texts.describe(&model, field.name).unwrap_or_default();
-        Some(Parameter::new(field.name, Place::Query, kind, text))
+        Some(Parameter::new(field.name, Location::Query, kind, text))
     });
     found.collect()
 }

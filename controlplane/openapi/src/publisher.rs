@@ -20,11 +20,11 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::custom::{self, Defined};
-use crate::document::{self, Part, Sink};
+use crate::custom::{self, PublishedCrd};
+use crate::document::{self, Sink, WebService};
 use crate::gnostic::{self, Encoder};
+use crate::gzip::{self, Gzipped, JsonWriter};
 use crate::merge;
-use crate::packed::{self, Text, Whole};
 
 /// A resource or subresource that is served.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub struct Resource {
     /// Its verbs, comma-separated.
     pub verbs: &'static str,
     /// Whether a delete is documented as returning the object rather than a Status.
-    pub is_returned: bool,
+    pub returns_deleted_object: bool,
 }
 
 /// A version of a group.
@@ -65,7 +65,7 @@ pub struct Group {
 
 /// A document's encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Form {
+pub enum DocumentFormat {
     /// JSON
     Json,
     /// gnostic's protobuf
@@ -76,22 +76,22 @@ pub enum Form {
 #[derive(Clone, Debug)]
 pub struct Document {
     /// The hash of its JSON.
-    pub tag: Arc<str>,
+    pub etag: Arc<str>,
     /// Its bytes, compressed by gzip.
-    pub packed: Bytes,
+    pub gzipped: Bytes,
     /// The uncompressed size in bytes.
     pub length: usize,
 }
 
 impl Document {
-    pub(crate) fn new(tag: &str, whole: Whole) -> Document {
-        Document { tag: tag.into(), packed: whole.packed, length: whole.length }
+    pub(crate) fn new(tag: &str, whole: Gzipped) -> Document {
+        Document { etag: tag.into(), gzipped: whole.compressed, length: whole.length }
     }
 
     /// The bytes for a client that does not accept gzip.
-    pub fn unpacked(&self) -> Bytes {
+    pub fn decompressed(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.length);
-        let read = GzDecoder::new(&*self.packed).read_to_end(&mut out);
+        let read = GzDecoder::new(&*self.gzipped).read_to_end(&mut out);
         debug_assert_eq!(read.ok(), Some(self.length), "we compressed it");
         out.into()
     }
@@ -103,25 +103,29 @@ pub struct Publisher {
     pub(crate) version: String,
     pub(crate) groups: Vec<Group>,
     /// Locked while a document is built, so that concurrent requests wait for one build.
-    kept: Mutex<Vec<Held>>,
+    cache: Mutex<Vec<CachedDocument>>,
     /// The v2 documents with the current CRDs.
-    grown: Mutex<Vec<(Form, Document)>>,
+    with_crds: Mutex<Vec<(DocumentFormat, Document)>>,
     /// The same, merged with the current aggregated APIs.
-    merged: Mutex<Vec<(Form, Document)>>,
+    merged: Mutex<Vec<(DocumentFormat, Document)>>,
 }
 
 #[derive(Clone)]
-struct Held {
+struct CachedDocument {
     /// Empty for the document of version 2.
     name: String,
-    form: Form,
-    tag: Arc<str>,
-    whole: Whole,
+    format: DocumentFormat,
+    etag: Arc<str>,
+    whole: Gzipped,
 }
 
-impl Held {
+impl CachedDocument {
     fn document(&self) -> Document {
-        Document { tag: Arc::clone(&self.tag), packed: self.whole.packed.clone(), length: self.whole.length }
+        Document {
+            etag: Arc::clone(&self.etag),
+            gzipped: self.whole.compressed.clone(),
+            length: self.whole.length,
+        }
     }
 }
 
@@ -132,8 +136,8 @@ impl Publisher {
             schema,
             version,
             groups,
-            kept: Mutex::default(),
-            grown: Mutex::default(),
+            cache: Mutex::default(),
+            with_crds: Mutex::default(),
             merged: Mutex::default(),
         }
     }
@@ -141,10 +145,10 @@ impl Publisher {
     /// The v3 discovery document: each document's URL, with its hash.
     pub fn index(&self) -> Bytes {
         let mut paths = Map::new();
-        for part in self.parts() {
+        for part in self.web_services() {
             let name = part.name();
-            if let Some(document) = self.v3(&name, Form::Json) {
-                let address = format!("/openapi/v3/{name}?hash={}", document.tag);
+            if let Some(document) = self.v3(&name, DocumentFormat::Json) {
+                let address = format!("/openapi/v3/{name}?hash={}", document.etag);
                 paths.insert(name, json!({ "serverRelativeURL": address }));
             }
         }
@@ -152,39 +156,45 @@ impl Publisher {
     }
 
     /// A document of version 3 by its name: `api/v1`, `apis/apps/v1`, `version`.
-    pub fn v3(&self, name: &str, form: Form) -> Option<Document> {
-        let part = self.parts().find(|part| part.name() == name)?;
-        let held = self.held(name, form, &|out| document::v3(self, part, out), &gnostic::v3::DOCUMENT);
-        Some(held.document())
+    pub fn v3(&self, name: &str, format: DocumentFormat) -> Option<Document> {
+        let part = self.web_services().find(|part| part.name() == name)?;
+        let cached =
+            self.get_or_build(name, format, &|out| document::v3(self, part, out), &gnostic::v3::DOCUMENT);
+        Some(cached.document())
     }
 
     /// The document of version 2.
-    pub fn v2(&self, form: Form) -> Document {
-        self.held_v2(form).document()
+    pub fn v2(&self, format: DocumentFormat) -> Document {
+        self.get_or_build_v2(format).document()
     }
 
     /// The v2 document with CRDs. `state` changes whenever they do; only then is `crds` called.
-    pub fn v2_with(&self, form: Form, state: &str, defined: impl FnOnce() -> Vec<Defined>) -> Document {
-        let held = self.held_v2(form);
-        let tag = packed::tag(Sha256::new().chain_update(&*held.tag).chain_update(state));
-        let mut grown = self.grown.lock();
-        if let Some(found) = known(&mut grown, form, &tag) {
+    pub fn v2_with_crds(
+        &self,
+        format: DocumentFormat,
+        state: &str,
+        crds: impl FnOnce() -> Vec<PublishedCrd>,
+    ) -> Document {
+        let cached = self.get_or_build_v2(format);
+        let tag = gzip::etag(Sha256::new().chain_update(&*cached.etag).chain_update(state));
+        let mut grown = self.with_crds.lock();
+        if let Some(found) = known(&mut grown, format, &tag) {
             return found;
         }
-        let more = match form {
-            Form::Json => {
-                let mut text = Text::added();
-                custom::v2(self.schema, &defined(), &mut text);
+        let more = match format {
+            DocumentFormat::Json => {
+                let mut text = JsonWriter::added();
+                custom::v2(self.schema, &crds(), &mut text);
                 text.finish().0
             }
-            Form::Protobuf => {
+            DocumentFormat::Protobuf => {
                 let mut encoder = Encoder::new(&gnostic::v2::DOCUMENT);
-                custom::v2(self.schema, &defined(), &mut encoder);
-                vec![packed::part(&encoder.bytes)]
+                custom::v2(self.schema, &crds(), &mut encoder);
+                vec![gzip::part(&encoder.bytes)]
             }
         };
-        let made = Document::new(&tag, packed::with(&held.whole.parts, &more));
-        grown.push((form, made.clone()));
+        let made = Document::new(&tag, gzip::splice(&cached.whole.parts, &more));
+        grown.push((format, made.clone()));
         made
     }
 
@@ -192,93 +202,102 @@ impl Publisher {
     /// then is `others` called. The whole document is in memory while it is built.
     pub fn v2_merged(
         &self,
-        form: Form,
+        format: DocumentFormat,
         own: &Document,
         state: &str,
         others: impl FnOnce() -> Vec<Arc<Value>>,
     ) -> Document {
         let tag = merged_tag(own, state);
         let mut merged = self.merged.lock();
-        if let Some(found) = known(&mut merged, form, &tag) {
+        if let Some(found) = known(&mut merged, format, &tag) {
             return found;
         }
-        let mut document: Value = serde_json::from_slice(&own.unpacked()).unwrap_or_default();
+        let mut document: Value = serde_json::from_slice(&own.decompressed()).unwrap_or_default();
         others().iter().for_each(|other| merge::merge(&mut document, other));
-        let parts = match form {
-            Form::Json => {
-                let mut text = Text::new();
+        let parts = match format {
+            DocumentFormat::Json => {
+                let mut text = JsonWriter::new();
                 merge::write(&document, &mut text);
                 text.finish().0
             }
-            Form::Protobuf => {
+            DocumentFormat::Protobuf => {
                 let mut encoder = Encoder::new(&gnostic::v2::DOCUMENT);
                 merge::write(&document, &mut encoder);
-                vec![packed::part(&encoder.bytes)]
+                vec![gzip::part(&encoder.bytes)]
             }
         };
-        let made = Document::new(&tag, packed::join(parts.iter()));
-        merged.push((form, made.clone()));
+        let made = Document::new(&tag, gzip::join(parts.iter()));
+        merged.push((format, made.clone()));
         made
     }
 
     /// The merged document, if it is cached for these inputs.
-    pub fn v2_merged_before(&self, form: Form, own: &Document, state: &str) -> Option<Document> {
-        known(&mut self.merged.lock(), form, &merged_tag(own, state))
+    pub fn v2_merged_cached(&self, format: DocumentFormat, own: &Document, state: &str) -> Option<Document> {
+        known(&mut self.merged.lock(), format, &merged_tag(own, state))
     }
 
-    fn held_v2(&self, form: Form) -> Held {
-        self.held("", form, &|out| document::v2(self, out), &gnostic::v2::DOCUMENT)
+    fn get_or_build_v2(&self, format: DocumentFormat) -> CachedDocument {
+        self.get_or_build("", format, &|out| document::v2(self, out), &gnostic::v2::DOCUMENT)
     }
 
     /// The web services, each of which has a v3 document.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'_>> {
-        let named = self.groups.iter().filter(|group| !group.name.is_empty()).map(Part::Group);
-        let versions = self.groups.iter().flat_map(|group| &group.versions).map(Part::Version);
-        [Part::Core, Part::Groups, Part::Program].into_iter().chain(named).chain(versions)
+    pub(crate) fn web_services(&self) -> impl Iterator<Item = WebService<'_>> {
+        let named = self.groups.iter().filter(|group| !group.name.is_empty()).map(WebService::Group);
+        let versions = self.groups.iter().flat_map(|group| &group.versions).map(WebService::Version);
+        [WebService::Core, WebService::Groups, WebService::ServerVersion]
+            .into_iter()
+            .chain(named)
+            .chain(versions)
     }
 
-    fn held(
+    fn get_or_build(
         &self,
         name: &str,
-        form: Form,
+        format: DocumentFormat,
         write: &dyn Fn(&mut dyn Sink),
         outline: &'static gnostic::Message,
-    ) -> Held {
-        let mut kept = self.kept.lock();
-        let known =
-            |kept: &[Held], form| kept.iter().find(|held| held.name == name && held.form == form).cloned();
-        if let Some(found) = known(&kept, form) {
+    ) -> CachedDocument {
+        let mut cache = self.cache.lock();
+        let known = |cache: &[CachedDocument], format| {
+            cache.iter().find(|cached| cached.name == name && cached.format == format).cloned()
+        };
+        if let Some(found) = known(&cache, format) {
             return found;
         }
-        let json = known(&kept, Form::Json).unwrap_or_else(|| {
-            let mut text = Text::new();
+        let json = known(&cache, DocumentFormat::Json).unwrap_or_else(|| {
+            let mut text = JsonWriter::new();
             write(&mut text);
             let (parts, tag) = text.finish();
-            let whole = packed::join(parts.iter());
-            let made = Held { name: name.to_owned(), form: Form::Json, tag: tag.into(), whole };
-            kept.push(made.clone());
+            let whole = gzip::join(parts.iter());
+            let made = CachedDocument {
+                name: name.to_owned(),
+                format: DocumentFormat::Json,
+                etag: tag.into(),
+                whole,
+            };
+            cache.push(made.clone());
             made
         });
-        if form == Form::Json {
+        if format == DocumentFormat::Json {
             return json;
         }
         let mut encoder = Encoder::new(outline);
         write(&mut encoder);
-        let whole = packed::join([packed::part(&encoder.bytes)].iter());
-        let made = Held { form, whole, ..json };
-        kept.push(made.clone());
+        let whole = gzip::join([gzip::part(&encoder.bytes)].iter());
+        let made = CachedDocument { format, whole, ..json };
+        cache.push(made.clone());
         made
     }
 }
 
 fn merged_tag(own: &Document, state: &str) -> String {
-    packed::tag(Sha256::new().chain_update(&*own.tag).chain_update(state))
+    gzip::etag(Sha256::new().chain_update(&*own.etag).chain_update(state))
 }
 
 /// The cached document with this format and ETag. Evicts those with another ETag.
-fn known(made: &mut Vec<(Form, Document)>, form: Form, tag: &str) -> Option<Document> {
-    made.retain(|(_, found)| &*found.tag == tag);
-    made.iter().find(|(known, _)| *known == form).map(|(_, found)| found.clone())
+fn known(made: &mut Vec<(DocumentFormat, Document)>, format: DocumentFormat, tag: &str) -> Option<Document> {
+    made.retain(|(_, found)| &*found.etag == tag);
+    made.iter().find(|(known, _)| *known == format).map(|(_, found)| found.clone())
 }
 
 impl fmt::Debug for Publisher {

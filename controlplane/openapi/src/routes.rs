@@ -40,7 +40,7 @@ pub(crate) enum Content {
     /// An object of a type.
     Type(TypeId),
     /// A custom resource, by the name of its schema.
-    Defined(String),
+    Custom(String),
 }
 
 /// An operation at a path.
@@ -50,14 +50,14 @@ pub(crate) struct Route {
     pub(crate) method: &'static str,
     /// `x-kubernetes-action`, such as `list`, with group, version and kind.
     pub(crate) action: Option<(&'static str, [&'static str; 3])>,
-    pub(crate) text: String,
-    pub(crate) id: String,
+    pub(crate) description: String,
+    pub(crate) operation_id: String,
     pub(crate) tag: String,
     pub(crate) consumes: &'static [&'static str],
     pub(crate) produces: &'static [&'static str],
     pub(crate) codes: &'static [u16],
     /// The response body; none for a string.
-    pub(crate) answer: Option<Content>,
+    pub(crate) response: Option<Content>,
     /// The request body, and whether it is required.
     pub(crate) body: Option<(Content, bool)>,
     pub(crate) parameters: Vec<Rc<Parameter>>,
@@ -114,12 +114,12 @@ struct Subject<'a> {
     /// The resource's kind; for a subresource, its parent's.
     kind: &'static str,
     /// Such as `status`; empty for the resource itself.
-    part: &'static str,
+    subresource: &'static str,
 }
 
 /// An action's path and path parameters.
 #[derive(Clone)]
-struct Place {
+struct ActionPath {
     path: String,
     parameters: Vec<Rc<Parameter>>,
     /// The suffix of the operation ID, where one kind has several paths.
@@ -132,27 +132,28 @@ impl Installer {
         let names = Names::new(version.group, version.name);
         let (plural, part) = resource.name.split_once('/').unwrap_or((resource.name, ""));
         let owner = version.resources.iter().find(|known| known.name == plural).unwrap_or(resource);
-        let subject = Subject { names: &names, resource, kind: owner.kind[2], part };
+        let subject = Subject { names: &names, resource, kind: owner.kind[2], subresource: part };
         let has = |verb: &str| resource.verbs.split(',').any(|known| known == verb);
 
-        let mut scope = Place { path: String::new(), parameters: Vec::new(), suffix: "" };
-        let everywhere = Place { path: plural.to_owned(), suffix: "ForAllNamespaces", ..scope.clone() };
+        let mut scope = ActionPath { path: String::new(), parameters: Vec::new(), suffix: "" };
+        let everywhere = ActionPath { path: plural.to_owned(), suffix: "ForAllNamespaces", ..scope.clone() };
         if resource.namespaced {
             scope.parameters.push(self.parameters.namespace.clone());
         }
         let namespace = if resource.namespaced { "namespaces/{namespace}/" } else { "" };
-        let collection = Place { path: format!("{namespace}{plural}"), ..scope.clone() };
-        let mut item = Place { path: format!("{}/{{name}}", collection.path), ..collection.clone() };
+        let collection = ActionPath { path: format!("{namespace}{plural}"), ..scope.clone() };
+        let mut item = ActionPath { path: format!("{}/{{name}}", collection.path), ..collection.clone() };
         item.parameters.push(Parameter::in_path("name", format!("name of the {}", resource.kind[2])));
         if !part.is_empty() {
             item.path = format!("{}/{part}", item.path);
         }
 
         if resource.kind[2].ends_with("Options") {
-            return self.connections(&subject, &item);
+            return self.connect_routes(&subject, &item);
         }
         let mut found = Vec::new();
-        let mut add = |action: &'static str, place: &Place| found.push(self.route(&subject, action, place));
+        let mut add =
+            |action: &'static str, place: &ActionPath| found.push(self.route(&subject, action, place));
         if has("list") {
             add("list", &collection);
         }
@@ -171,7 +172,8 @@ impl Installer {
             add("list", &everywhere);
         }
         if has("watch") {
-            let watched = |place: &Place| Place { path: format!("watch/{}", place.path), ..place.clone() };
+            let watched =
+                |place: &ActionPath| ActionPath { path: format!("watch/{}", place.path), ..place.clone() };
             add("watchlist", &watched(&collection));
             add("watch", &watched(&item));
             if resource.namespaced {
@@ -181,8 +183,8 @@ impl Installer {
         found
     }
 
-    fn route(&self, subject: &Subject<'_>, action: &'static str, place: &Place) -> Route {
-        let Subject { resource, part, .. } = *subject;
+    fn route(&self, subject: &Subject<'_>, action: &'static str, place: &ActionPath) -> Route {
+        let Subject { resource, subresource: part, .. } = *subject;
         let all = &self.parameters;
         let meta = |kind| self.schema.kind("", "v1", kind);
         let [group, version, own] = resource.kind;
@@ -193,7 +195,7 @@ impl Installer {
         parameters.extend(place.parameters.iter().cloned());
         let mut with = |more: &[Rc<Parameter>]| parameters.extend(more.iter().cloned());
 
-        let (method, verb, codes, answer, body): (_, _, &[u16], _, _) = match action {
+        let (method, verb, codes, response, body): (_, _, &[u16], _, _) = match action {
             "get" => {
                 if is_log {
                     with(&all.of(self.schema.kind(group, version, "PodLogOptions")));
@@ -219,13 +221,13 @@ impl Installer {
                     "patch",
                     &[200, 201],
                     object,
-                    self.schema.table().named("meta.v1", "Patch").map(|id| (id, true)),
+                    self.schema.table().type_by_name("meta.v1", "Patch").map(|id| (id, true)),
                 )
             }
             "delete" => {
                 with(&all.delete);
-                let answer = if resource.is_returned { object } else { meta("Status") };
-                ("delete", "delete", &[200, 202], answer, meta("DeleteOptions").map(|id| (id, false)))
+                let response = if resource.returns_deleted_object { object } else { meta("Status") };
+                ("delete", "delete", &[200, 202], response, meta("DeleteOptions").map(|id| (id, false)))
             }
             "deletecollection" => {
                 with(&all.delete);
@@ -245,8 +247,8 @@ impl Installer {
             _ => ("", ""),
         };
         Route {
-            text: text(action, subject),
-            id: operation(subject, verb, before, behind, place),
+            description: text(action, subject),
+            operation_id: operation(subject, verb, before, behind, place),
             tag: subject.names.tag.clone(),
             path: format!("{}/{}", subject.names.path, place.path),
             method,
@@ -258,14 +260,14 @@ impl Installer {
                 _ => OBJECTS,
             },
             codes,
-            answer: answer.map(Content::Type),
+            response: response.map(Content::Type),
             body: body.map(|(id, must)| (Content::Type(id), must)),
             parameters,
         }
     }
 
     /// The routes of a connect subresource: all methods if it takes a subpath, else GET and POST.
-    fn connections(&self, subject: &Subject<'_>, item: &Place) -> Vec<Route> {
+    fn connect_routes(&self, subject: &Subject<'_>, item: &ActionPath) -> Vec<Route> {
         let options = self.parameters.of(Some(subject.resource.id));
         let leads_on = options.iter().any(|option| option.name == "path");
         let methods: &[&str] = if leads_on {
@@ -276,7 +278,7 @@ impl Installer {
         let mut places = vec![item.clone()];
         if leads_on {
             let mut further =
-                Place { path: format!("{}/{{path}}", item.path), suffix: "WithPath", ..item.clone() };
+                ActionPath { path: format!("{}/{{path}}", item.path), suffix: "WithPath", ..item.clone() };
             further.parameters.push(self.parameters.path.clone());
             places.push(further);
         }
@@ -288,13 +290,16 @@ impl Installer {
                     path: format!("{}/{}", subject.names.path, place.path),
                     method,
                     action: Some(("connect", subject.resource.kind)),
-                    text: format!("connect {word} requests to {} of {}", subject.part, subject.kind),
-                    id: operation(subject, "connect", &capitalized(method), "", place),
+                    description: format!(
+                        "connect {word} requests to {} of {}",
+                        subject.subresource, subject.kind
+                    ),
+                    operation_id: operation(subject, "connect", &capitalized(method), "", place),
                     tag: subject.names.tag.clone(),
                     consumes: ANY,
                     produces: ANY,
                     codes: &[200],
-                    answer: None,
+                    response: None,
                     body: None,
                     parameters: options.iter().chain(&place.parameters).cloned().collect(),
                 });
@@ -305,16 +310,16 @@ impl Installer {
 }
 
 /// `listCoreV1NamespacedPod`
-fn operation(subject: &Subject<'_>, verb: &str, before: &str, behind: &str, place: &Place) -> String {
+fn operation(subject: &Subject<'_>, verb: &str, before: &str, behind: &str, place: &ActionPath) -> String {
     let is_everywhere = place.suffix == "ForAllNamespaces";
     let scope = if subject.resource.namespaced && !is_everywhere { "Namespaced" } else { "" };
-    let (names, part, suffix) = (&subject.names.id, capitalized(subject.part), place.suffix);
+    let (names, part, suffix) = (&subject.names.id, capitalized(subject.subresource), place.suffix);
     format!("{verb}{names}{before}{scope}{}{part}{behind}{suffix}", subject.kind)
 }
 
 /// An operation's description.
 fn text(action: &str, subject: &Subject<'_>) -> String {
-    let Subject { resource, kind, part, .. } = *subject;
+    let Subject { resource, kind, subresource: part, .. } = *subject;
     let article = if kind.starts_with(['A', 'E', 'I', 'O', 'U']) { "an" } else { "a" };
     let article =
         if kind.ends_with('s') && !kind.ends_with("ss") { String::new() } else { format!("{article} ") };

@@ -9,7 +9,7 @@ use std::io::Read;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
-use keelson_openapi::{Defined, Document, Form, Group, Publisher, Resource, Version, custom};
+use keelson_openapi::{Document, DocumentFormat, Group, PublishedCrd, Publisher, Resource, Version, custom};
 use keelson_schema::Schema;
 use serde_json::Value;
 use wire::{fields, sorted};
@@ -62,7 +62,7 @@ fn comparable(value: &mut Value) {
 }
 
 /// One version of a CRD, as the API server reads it.
-fn defined(definition: &Value, version: &Value) -> Defined {
+fn defined(definition: &Value, version: &Value) -> PublishedCrd {
     let text = |value: &Value| -> &'static str { value.as_str().unwrap().to_owned().leak() };
     let (spec, name) = (&definition["spec"], text(&version["name"]));
     let (group, plural, kind) =
@@ -75,7 +75,7 @@ fn defined(definition: &Value, version: &Value) -> Defined {
         id,
         verbs,
         namespaced: spec["scope"] == "Namespaced",
-        is_returned: false,
+        returns_deleted_object: false,
     };
     let own = [group, name, kind];
     let mut resources =
@@ -90,20 +90,20 @@ fn defined(definition: &Value, version: &Value) -> Defined {
         resources.push(resource(below("scale"), scale, id, "get,patch,update"));
     }
     let selectable = version["selectableFields"].as_array().into_iter().flatten();
-    Defined {
+    PublishedCrd {
         group,
         version: name,
         kind,
         list_kind: format!("{kind}List").leak(),
         resources,
         schema: Some(version["schema"]["openAPIV3Schema"].clone()),
-        keeps_unknown: false,
-        selectable: selectable.map(|field| text(&field["jsonPath"]).to_owned()).collect(),
+        preserve_unknown_fields: false,
+        selectable_fields: selectable.map(|field| text(&field["jsonPath"]).to_owned()).collect(),
     }
 }
 
 /// All versions that are served.
-fn all(record: &Value) -> Vec<Defined> {
+fn all(record: &Value) -> Vec<PublishedCrd> {
     let mut all = Vec::new();
     for definition in record["definitions"].as_array().unwrap() {
         let versions = definition["spec"]["versions"].as_array().unwrap().iter();
@@ -118,7 +118,7 @@ fn record() -> Value {
 }
 
 fn read(document: &Document) -> Value {
-    serde_json::from_slice(&document.unpacked()).unwrap()
+    serde_json::from_slice(&document.decompressed()).unwrap()
 }
 
 fn compare(path: &str, mut found: Value, wanted: &Value) {
@@ -155,7 +155,7 @@ fn compare_protobuf(path: &str, found: &Document, wanted: &Value, places: [&[u64
     let mut wanted = Vec::new();
     GzDecoder::new(&*packed).read_to_end(&mut wanted).unwrap();
     for place in places {
-        let [mut found, mut wanted] = [&found.unpacked()[..], &wanted].map(|document| {
+        let [mut found, mut wanted] = [&found.decompressed()[..], &wanted].map(|document| {
             let mut all = BTreeMap::new();
             named(document, place, &mut all);
             all
@@ -182,11 +182,12 @@ fn versions_of_custom_groups_have_upstreams_documents() {
     let all = all(&record);
     let documents = record["documents"].as_object().unwrap().iter().filter(|(path, _)| path.contains("v3"));
     for (path, wanted) in documents {
-        let is_there = |defined: &&Defined| path.ends_with(&format!("{}/{}", defined.group, defined.version));
+        let is_there =
+            |defined: &&PublishedCrd| path.ends_with(&format!("{}/{}", defined.group, defined.version));
         let defined: Vec<_> = all.iter().filter(is_there).cloned().collect();
         let made = |form| custom(Schema::current(), &defined, form, "tag");
-        compare(path, read(&made(Form::Json)), wanted);
-        compare_protobuf(path, &made(Form::Protobuf), wanted, [&[4, 1], &[5, 1, 1]]);
+        compare(path, read(&made(DocumentFormat::Json)), wanted);
+        compare_protobuf(path, &made(DocumentFormat::Protobuf), wanted, [&[4, 1], &[5, 1, 1]]);
     }
 }
 
@@ -202,13 +203,13 @@ fn the_document_of_version_2_has_custom_groups_as_upstreams() {
         id: schema.kind("", "v1", "ConfigMap").unwrap(),
         namespaced: true,
         verbs: "delete,deletecollection,get,list,patch,create,update,watch",
-        is_returned: false,
+        returns_deleted_object: false,
     };
     let versions = vec![Version { group: "", name: "v1", resources: vec![core] }];
     let publisher = Publisher::new(schema, "v1".to_owned(), vec![Group { name: "", versions }]);
-    let before = read(&publisher.v2(Form::Json));
+    let before = read(&publisher.v2(DocumentFormat::Json));
 
-    let grown = publisher.v2_with(Form::Json, "1", || all(&record));
+    let grown = publisher.v2_with_crds(DocumentFormat::Json, "1", || all(&record));
     let mut added = read(&grown);
     for (part, members) in added.as_object_mut().unwrap() {
         let known = before[part].as_object();
@@ -223,12 +224,12 @@ fn the_document_of_version_2_has_custom_groups_as_upstreams() {
         .unwrap()
         .retain(|_, members| members.as_object().is_some_and(|all| !all.is_empty()));
     compare("v2", added, wanted);
-    let protobuf = publisher.v2_with(Form::Protobuf, "1", || all(&record));
+    let protobuf = publisher.v2_with_crds(DocumentFormat::Protobuf, "1", || all(&record));
     compare_protobuf("v2", &protobuf, wanted, [&[8, 2], &[9, 1]]);
 
-    assert_eq!(protobuf.tag, grown.tag);
-    let again = publisher.v2_with(Form::Json, "1", || panic!("nothing has changed"));
-    assert_eq!(again.packed, grown.packed);
-    assert_ne!(publisher.v2_with(Form::Json, "2", Vec::new).tag, grown.tag);
-    assert_eq!(read(&publisher.v2(Form::Json)), before);
+    assert_eq!(protobuf.etag, grown.etag);
+    let again = publisher.v2_with_crds(DocumentFormat::Json, "1", || panic!("nothing has changed"));
+    assert_eq!(again.gzipped, grown.gzipped);
+    assert_ne!(publisher.v2_with_crds(DocumentFormat::Json, "2", Vec::new).etag, grown.etag);
+    assert_eq!(read(&publisher.v2(DocumentFormat::Json)), before);
 }

@@ -1,6 +1,6 @@
 //! Merging the documents of several servers gives upstream's recorded result (`record`).
 
-use keelson_openapi::merge::{merge, within};
+use keelson_openapi::merge::{filter_by_path_prefix, merge};
 use serde_json::Value;
 
 /// Upstream writes no object that has nothing in it.
@@ -20,7 +20,7 @@ fn documents_of_several_servers_are_merged_as_upstream_does() {
         let documents = recorded["documents"].as_array().unwrap();
         let mut merged = documents[0].clone();
         for (number, document) in documents.iter().enumerate().skip(1) {
-            let own = within(document, &format!("/apis/{number}.example.com/v1/"));
+            let own = filter_by_path_prefix(document, &format!("/apis/{number}.example.com/v1/"));
             let expected = recorded["within"][number - 1].clone();
             assert_eq!(without_empty(own.clone()), without_empty(expected), "document {number} of line {at}");
             merge(&mut merged, &own);

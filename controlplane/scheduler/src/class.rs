@@ -55,7 +55,7 @@ impl Class {
     }
 
     /// The first plugin that rejects a node whatever pods it has.
-    fn refusal(&self, node: &Node) -> Option<Plugin> {
+    fn rejected_by(&self, node: &Node) -> Option<Plugin> {
         let tolerations = &self.spec.tolerations;
         if !node_name::fits(self.node_name.as_deref(), &node.metadata.name) {
             Some(Plugin::NodeName)
@@ -82,7 +82,7 @@ impl Class {
     pub(crate) fn fits(&self, nodes: &Nodes, slot: Slot) -> bool {
         self.blocked.is_none()
             && self.has_room(nodes, slot)
-            && nodes.node[slot].as_ref().is_some_and(|node| self.refusal(node).is_none())
+            && nodes.node[slot].as_ref().is_some_and(|node| self.rejected_by(node).is_none())
     }
 }
 
@@ -128,7 +128,7 @@ pub(crate) struct Columns {
     /// [`Nodes::changed`] by slot, as of the last look at it.
     checked: Vec<u64>,
     /// The plugin that rejects a node.
-    pub(crate) refusal: Vec<Option<Plugin>>,
+    pub(crate) rejected_by: Vec<Option<Plugin>>,
     /// Raw score of TaintToleration.
     pub(crate) taints: Vec<i32>,
     /// Raw score of NodeAffinity.
@@ -142,7 +142,7 @@ impl Columns {
     pub(crate) fn refresh(&mut self, class: &Class, nodes: &Nodes) {
         if self.version != nodes.static_version || self.checked.len() != nodes.len() {
             self.checked.resize(nodes.len(), 0);
-            self.refusal.resize(nodes.len(), None);
+            self.rejected_by.resize(nodes.len(), None);
             self.taints.resize(nodes.len(), 0);
             self.affinity.resize(nodes.len(), 0);
             self.image.resize(nodes.len(), 0);
@@ -170,7 +170,7 @@ impl Columns {
     fn check(&mut self, class: &Class, nodes: &Nodes, slot: Slot) {
         let Some(node) = &nodes.node[slot] else { return };
         let taints = taint_toleration::score(&class.spec.tolerations, &node.spec.taints);
-        self.refusal[slot] = class.refusal(node);
+        self.rejected_by[slot] = class.rejected_by(node);
         self.taints[slot] = i32::try_from(taints).unwrap_or(i32::MAX);
         self.affinity[slot] = i32::try_from(class.node_affinity.score(node)).unwrap_or(i32::MAX);
         self.checked[slot] = nodes.changed[slot];
@@ -196,7 +196,7 @@ impl Key {
 /// All classes.
 #[derive(Debug, Default)]
 pub(crate) struct Classes {
-    held: Slab<Held>,
+    entries: Slab<ClassEntry>,
     ids: HashMap<Key, ClassId>,
     /// Those with columns, the last searched for at the end.
     searched: VecDeque<ClassId>,
@@ -206,17 +206,17 @@ pub(crate) struct Classes {
 }
 
 #[derive(Debug)]
-struct Held {
+struct ClassEntry {
     class: Class,
     columns: Option<Box<Columns>>,
-    refused: Option<Refused>,
+    fit_error: Option<FitError>,
     /// Number of pods.
     pods: usize,
 }
 
 /// The last attempt of a class, which found no node. None has come free since, or this would be gone.
 #[derive(Clone, Debug)]
-pub(crate) struct Refused {
+pub(crate) struct FitError {
     /// [`Nodes::version`] at that time.
     pub(crate) version: u64,
     /// Message of the condition.
@@ -232,36 +232,36 @@ impl Classes {
             None => {
                 self.sweep();
                 let class = Class::new(pod, demands);
-                let id = self.held.insert(Held { class, columns: None, refused: None, pods: 0 });
+                let id = self.entries.insert(ClassEntry { class, columns: None, fit_error: None, pods: 0 });
                 self.ids.insert(key, id);
                 id
             }
         };
-        self.held[id].pods += 1;
+        self.entries[id].pods += 1;
         id
     }
 
     /// Removes a pod from its class.
     pub(crate) fn leave(&mut self, id: ClassId) {
-        self.held[id].pods -= 1;
+        self.entries[id].pods -= 1;
     }
 
     #[cfg(test)]
     pub(crate) fn get(&self, id: ClassId) -> &Class {
-        &self.held[id].class
+        &self.entries[id].class
     }
 
     /// How the last attempt of a class failed.
-    pub(crate) fn refused(&mut self, id: ClassId) -> &mut Option<Refused> {
-        &mut self.held[id].refused
+    pub(crate) fn fit_error(&mut self, id: ClassId) -> &mut Option<FitError> {
+        &mut self.entries[id].fit_error
     }
 
     /// Clears the fit errors of the classes that fit a node now, and returns those classes.
     pub(crate) fn reopen(&mut self, nodes: &Nodes, slot: Slot) -> Vec<ClassId> {
         let mut opened = Vec::new();
-        for (id, held) in &mut self.held {
-            if held.pods > 0 && held.refused.is_some() && held.class.fits(nodes, slot) {
-                held.refused = None;
+        for (id, held) in &mut self.entries {
+            if held.pods > 0 && held.fit_error.is_some() && held.class.fits(nodes, slot) {
+                held.fit_error = None;
                 opened.push(id);
             }
         }
@@ -270,8 +270,8 @@ impl Classes {
 
     /// A class with columns as of now.
     pub(crate) fn searched(&mut self, id: ClassId, nodes: &Nodes) -> (&Class, &Columns) {
-        if self.held[id].class.blocked.is_some() {
-            return (&self.held[id].class, &self.none);
+        if self.entries[id].class.blocked.is_some() {
+            return (&self.entries[id].class, &self.none);
         }
         if self.searched.back() != Some(&id) {
             self.searched.retain(|held| *held != id);
@@ -279,10 +279,10 @@ impl Classes {
             if self.searched.len() > SEARCHED_MAX
                 && let Some(oldest) = self.searched.pop_front()
             {
-                self.held[oldest].columns = None;
+                self.entries[oldest].columns = None;
             }
         }
-        let Held { class, columns, .. } = &mut self.held[id];
+        let ClassEntry { class, columns, .. } = &mut self.entries[id];
         let columns = columns.get_or_insert_default();
         columns.refresh(class, nodes);
         (class, columns)
@@ -290,10 +290,10 @@ impl Classes {
 
     /// Forgets classes without pods, once there are twice as many classes as after the last time.
     fn sweep(&mut self) {
-        if self.held.len() < self.swept_at.max(SWEPT_FROM) {
+        if self.entries.len() < self.swept_at.max(SWEPT_FROM) {
             return;
         }
-        let Classes { held, ids, searched, swept_at, .. } = self;
+        let Classes { entries: held, ids, searched, swept_at, .. } = self;
         held.retain(|_, held| held.pods > 0);
         ids.retain(|_, id| held.contains(*id));
         searched.retain(|id| held.contains(*id));

@@ -18,7 +18,7 @@ use keelson_client::views::{
     NamespacedName, Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, Uid,
 };
 
-use crate::class::{Class, ClassId, Classes, Columns, Refused, demands};
+use crate::class::{Class, ClassId, Classes, Columns, FitError, demands};
 use crate::framework::{Explanation, Search};
 use crate::nodes::{Nodes, Slot};
 use crate::plugins::scheduling_gates::is_gated;
@@ -31,7 +31,7 @@ const SCHEDULER_NAME: &str = "default-scheduler";
 /// An unchanged message is reported again after this time, since Events expire after an hour.
 const REPEATED_AFTER: Duration = Duration::from_secs(30 * 60);
 /// After so many unschedulable pods in a row other tasks get to run, such as the renewal of the leader lease.
-const REFUSED_IN_A_ROW: usize = 64;
+const FAILURES_PER_YIELD: usize = 64;
 
 /// A pod and the node that was chosen for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl Core {
     /// Decides on pending pods until one finds a node, or many have found none. A binding must end with [`Self::bound`] or
     /// [`Self::not_bound`].
     pub fn next_binding(&mut self, now: Duration) -> Option<Binding> {
-        for _ in 0..REFUSED_IN_A_ROW {
+        for _ in 0..FAILURES_PER_YIELD {
             let uid = self.queue.pop(now)?;
             let queued = self.queue.get(&uid).expect("a pod that was popped is in flight");
             let (pod, class) = (Arc::clone(&queued.pod), queued.class);
@@ -143,8 +143,8 @@ impl Core {
                     return Some(Binding { pod, node });
                 }
                 Err(message) => {
-                    self.queue.refused(&uid, now);
-                    self.tell(uid, "Unschedulable", message, now);
+                    self.queue.add_unschedulable(&uid, now);
+                    self.queue_report(uid, "Unschedulable", message, now);
                 }
             }
         }
@@ -164,7 +164,7 @@ impl Core {
         let Some(queued) = self.queue.get(pod).map(|queued| Arc::clone(&queued.pod)) else { return };
         self.queue.failed(pod, now);
         let message = format!("running Bind plugin \"DefaultBinder\": {error}");
-        self.tell(pod.clone(), "SchedulerError", message.into(), now);
+        self.queue_report(pod.clone(), "SchedulerError", message.into(), now);
         // It may have changed while it was in flight.
         self.apply_pod(&queued, now);
     }
@@ -197,7 +197,7 @@ impl Core {
     }
 
     /// A report conflicted at this resource version. It is repeated once the cache has a newer one.
-    pub fn is_stale(&mut self, pod: &Uid, version: u64) {
+    pub fn mark_stale(&mut self, pod: &Uid, version: u64) {
         let (Some(reported), Some(queued)) = (self.reported.get_mut(pod), self.queue.get(pod)) else {
             return;
         };
@@ -217,8 +217,8 @@ impl Core {
     }
 
     /// When [`Self::next_binding`] has something to do next, if no event comes before.
-    pub fn next_turn(&self) -> Option<Duration> {
-        self.queue.next_turn()
+    pub fn next_wakeup(&self) -> Option<Duration> {
+        self.queue.next_wakeup()
     }
 
     /// How a pod would be decided on now. Nothing changes.
@@ -234,20 +234,20 @@ impl Core {
     fn decide(&mut self, pod: &Pod, class: ClassId) -> Result<Slot, Arc<str>> {
         let version = self.nodes.version();
         let nominated = pod.status.nominated_node_name.as_deref();
-        if let Some(refused) = self.classes.refused(class)
-            && refused.version == version
+        if let Some(fit_error) = self.classes.fit_error(class)
+            && fit_error.version == version
         {
-            return Err(Arc::clone(&refused.message));
+            return Err(Arc::clone(&fit_error.message));
         }
         let (found, columns) = self.classes.searched(class, &self.nodes);
         let search = Search { nodes: &self.nodes, class: found, columns, percentage: self.percentage };
         let decision = search.run(&mut self.start, nominated).map_err(Arc::<str>::from);
-        *self.classes.refused(class) =
-            decision.as_ref().err().map(|message| Refused { version, message: Arc::clone(message) });
+        *self.classes.fit_error(class) =
+            decision.as_ref().err().map(|message| FitError { version, message: Arc::clone(message) });
         decision
     }
 
-    fn tell(&mut self, pod: Uid, reason: &'static str, message: Arc<str>, now: Duration) {
+    fn queue_report(&mut self, pod: Uid, reason: &'static str, message: Arc<str>, now: Duration) {
         let known = self.reported.get(&pod);
         let is_same = known.is_some_and(|known| known.message == message && known.reason == reason);
         if known.is_some_and(|known| is_same && now < known.at + REPEATED_AFTER) {
@@ -266,7 +266,7 @@ impl Core {
     fn apply_pod(&mut self, pod: &Arc<Pod>, now: Duration) {
         let uid = &pod.metadata.uid;
         match &pod.node_name {
-            _ if pod.has_ended() => self.delete_pod(uid, now),
+            _ if pod.is_terminal() => self.delete_pod(uid, now),
             Some(node) => {
                 self.assign(pod, node, now);
                 self.dequeue(uid, now);
@@ -402,7 +402,7 @@ impl Core {
     /// Keeps one pod of a class due while the class may fit a node: its pods are tried one after the other, and the first failure
     /// holds for all.
     fn relay(&mut self, class: ClassId, now: Duration) {
-        if self.classes.refused(class).is_none() && !self.queue.is_due(class) {
+        if self.classes.fit_error(class).is_none() && !self.queue.is_due(class) {
             self.queue.wake(class, now);
         }
     }

@@ -321,7 +321,7 @@ fn a_message_is_reported_when_it_changes() {
 }
 
 #[test]
-fn who_waits_for_a_first_node_is_told_why_that_does_not_do() {
+fn the_first_node_updates_the_message_of_pending_pods() {
     let mut core = Core::new(100);
     let spec = json!({ "containers": [{ "name": "c", "resources": { "requests": { "cpu": "8" } } }] });
     core.on_event(&pod("p", &spec), Duration::ZERO);
@@ -331,7 +331,7 @@ fn who_waits_for_a_first_node_is_told_why_that_does_not_do() {
 }
 
 #[test]
-fn nobody_is_told_of_a_refusal_once_there_is_a_node() {
+fn a_failure_is_not_reported_once_the_pod_has_a_node() {
     let mut core = Core::new(100);
     core.on_event(&pod("p", &json!({})), Duration::ZERO);
     assert_eq!(core.next_binding(Duration::ZERO), None);
@@ -353,10 +353,10 @@ fn a_report_about_a_pod_that_has_changed_is_made_again() {
     assert_eq!(core.next_binding(Duration::ZERO), None);
     let uid = Uid::new("p");
     core.next_report().unwrap();
-    core.is_stale(&uid, 1);
+    core.mark_stale(&uid, 1);
     assert_eq!(core.next_report(), None, "its event is on the way");
     core.on_event(&versioned(2), Duration::ZERO);
     assert!(core.next_report().unwrap().is_changed);
-    core.is_stale(&uid, 1);
+    core.mark_stale(&uid, 1);
     assert!(core.next_report().unwrap().is_changed, "the event was faster");
 }

@@ -32,14 +32,14 @@ impl Events {
 
     pub(crate) async fn scheduled(&self, pod: &Pod, node: &str) {
         let note = format!("Successfully assigned {} to {node}", pod.metadata.key());
-        self.make(pod, ["Normal", "Scheduled", "Binding"], &note).await;
+        self.record(pod, ["Normal", "Scheduled", "Binding"], &note).await;
     }
 
     pub(crate) async fn failed(&self, pod: &Pod, message: &str) {
-        self.make(pod, ["Warning", "FailedScheduling", "Scheduling"], message).await;
+        self.record(pod, ["Warning", "FailedScheduling", "Scheduling"], message).await;
     }
 
-    async fn make(&self, pod: &Pod, [kind, reason, action]: [&str; 3], note: &str) {
+    async fn record(&self, pod: &Pod, [kind, reason, action]: [&str; 3], note: &str) {
         let mut random = [0; 8];
         self.clock.random(&mut random);
         let (name, namespace) = (&pod.metadata.name, &pod.metadata.namespace);

@@ -56,7 +56,7 @@ pub enum Verdict {
     /// The pod names other nodes, so no filter runs.
     Ineligible,
     /// A plugin rejects the node.
-    Refused {
+    Rejected {
         /// The first that does.
         plugin: Plugin,
         /// Its reasons.
@@ -154,13 +154,13 @@ impl Search<'_> {
 
     /// Whether a node passes all filters.
     fn fits(&self, slot: Slot) -> bool {
-        self.columns.refusal[slot].is_none() && self.class.has_room(self.nodes, slot)
+        self.columns.rejected_by[slot].is_none() && self.class.has_room(self.nodes, slot)
     }
 
     /// The first plugin that rejects a node, its reasons, and whether fewer pods on the node could change that.
-    fn refusal(&self, slot: Slot) -> Option<(Plugin, Vec<Cow<'static, str>>, bool)> {
+    fn rejection(&self, slot: Slot) -> Option<(Plugin, Vec<Cow<'static, str>>, bool)> {
         let fixed = |plugin, reason: &'static str| Some((plugin, vec![reason.into()], false));
-        match self.columns.refusal[slot] {
+        match self.columns.rejected_by[slot] {
             Some(Plugin::NodeName) => return fixed(Plugin::NodeName, node_name::REASON),
             Some(Plugin::NodeUnschedulable) => {
                 return fixed(Plugin::NodeUnschedulable, node_unschedulable::REASON);
@@ -176,7 +176,7 @@ impl Search<'_> {
         if !short.reasons.is_empty() {
             return Some((Plugin::NodeResourcesFit, short.reasons, !short.is_unresolvable));
         }
-        self.columns.refusal[slot].and_then(|plugin| fixed(plugin, volume_binding::REASON))
+        self.columns.rejected_by[slot].and_then(|plugin| fixed(plugin, volume_binding::REASON))
     }
 
     /// Why none of the searched nodes fits. Source: `FitError.Error`.
@@ -186,7 +186,7 @@ impl Search<'_> {
         let mut resolvable = Vec::new();
         for &slot in searched {
             let (_, reasons, is_resolvable) =
-                self.refusal(slot).expect("a node that is not feasible is refused");
+                self.rejection(slot).expect("a node that is not feasible is refused");
             reasons.into_iter().for_each(|reason| *counts.entry(reason).or_default() += 1);
             resolvable.extend(is_resolvable.then_some(slot));
         }
@@ -268,9 +268,9 @@ impl Search<'_> {
         let feasible: Vec<Slot> =
             order.iter().copied().filter(|slot| is_eligible(slot) && self.fits(*slot)).collect();
         let highest = self.highest(&feasible);
-        let verdict = |slot: Slot| match self.refusal(slot) {
+        let verdict = |slot: Slot| match self.rejection(slot) {
             _ if !is_eligible(&slot) => Verdict::Ineligible,
-            Some((plugin, reasons, _)) => Verdict::Refused { plugin, reasons },
+            Some((plugin, reasons, _)) => Verdict::Rejected { plugin, reasons },
             None => {
                 let scores = self.scores(slot, highest);
                 let mut named = SCORERS;

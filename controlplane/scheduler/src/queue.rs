@@ -16,7 +16,7 @@ use std::time::Duration;
 use keelson_client::views::{Pod, Uid};
 
 use crate::class::ClassId;
-use crate::plugins::priority_sort::{Turn, turn};
+use crate::plugins::priority_sort::{SortKey, sort_key};
 
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
@@ -33,14 +33,14 @@ pub(crate) struct Queued {
     number: u64,
     /// When it came, or was tried last.
     since: Duration,
-    refusals: u32,
+    unschedulable_count: u32,
     /// Errors in a row.
     errors: u32,
-    place: Place,
+    sub_queue: SubQueue,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum SubQueue {
     Active,
     /// Until a time.
     Backoff(Duration),
@@ -51,13 +51,13 @@ enum Place {
 }
 
 impl Queued {
-    fn turn(&self) -> Turn {
-        turn(self.pod.spec.priority, self.since, self.number)
+    fn sort_key(&self) -> SortKey {
+        sort_key(self.pod.spec.priority, self.since, self.number)
     }
 
     /// When the back-off ends; in the past for a pod that has never failed.
     fn ready_at(&self) -> Duration {
-        let failures = if self.errors > 0 { self.errors } else { self.refusals };
+        let failures = if self.errors > 0 { self.errors } else { self.unschedulable_count };
         match failures.checked_sub(1) {
             None => Duration::ZERO,
             Some(doublings) => {
@@ -71,10 +71,10 @@ impl Queued {
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     pods: HashMap<Uid, Queued>,
-    active: BTreeMap<Turn, Uid>,
-    backoff: BTreeMap<(Duration, Turn), Uid>,
-    error_backoff: BTreeMap<(Duration, Turn), Uid>,
-    unschedulable: HashMap<ClassId, BTreeMap<Turn, Uid>>,
+    active: BTreeMap<SortKey, Uid>,
+    backoff: BTreeMap<(Duration, SortKey), Uid>,
+    error_backoff: BTreeMap<(Duration, SortKey), Uid>,
+    unschedulable: HashMap<ClassId, BTreeMap<SortKey, Uid>>,
     /// Unschedulable pods by the time of their last attempt.
     leftover: BTreeMap<(Duration, u64), Uid>,
     /// Pods per class that can be tried now: active, or backing off after a rejection. Pods in error backoff block no others.
@@ -92,12 +92,12 @@ impl Queue {
             class,
             number: self.count,
             since: now,
-            refusals: 0,
+            unschedulable_count: 0,
             errors: 0,
-            place: Place::InFlight,
+            sub_queue: SubQueue::InFlight,
         };
         assert!(self.pods.insert(uid.clone(), new).is_none(), "a pod is in the queue once");
-        self.put(&uid, Place::Active);
+        self.put(&uid, SubQueue::Active);
     }
 
     /// A pod, if it is here.
@@ -107,8 +107,8 @@ impl Queue {
 
     /// Replaces a pod by its newer state, which is of the same class.
     pub(crate) fn update(&mut self, pod: Arc<Pod>) {
-        if let Some(held) = self.pods.get_mut(&pod.metadata.uid) {
-            held.pod = pod;
+        if let Some(queued) = self.pods.get_mut(&pod.metadata.uid) {
+            queued.pod = pod;
         }
     }
 
@@ -127,24 +127,24 @@ impl Queue {
     }
 
     /// Puts a pod aside that no node takes.
-    pub(crate) fn refused(&mut self, uid: &Uid, now: Duration) {
-        let Some(held) = self.pods.get_mut(uid) else { return };
-        (held.refusals, held.errors, held.since) = (held.refusals + 1, 0, now);
-        self.put(uid, Place::Unschedulable);
+    pub(crate) fn add_unschedulable(&mut self, uid: &Uid, now: Duration) {
+        let Some(queued) = self.pods.get_mut(uid) else { return };
+        (queued.unschedulable_count, queued.errors, queued.since) = (queued.unschedulable_count + 1, 0, now);
+        self.put(uid, SubQueue::Unschedulable);
     }
 
     /// Tries a pod again after its back-off: its last attempt ended with an error.
     pub(crate) fn failed(&mut self, uid: &Uid, now: Duration) {
-        let Some(held) = self.pods.get_mut(uid) else { return };
-        (held.errors, held.since) = (held.errors + 1, now);
-        let ready_at = held.ready_at();
-        self.put(uid, Place::ErrorBackoff(ready_at));
+        let Some(queued) = self.pods.get_mut(uid) else { return };
+        (queued.errors, queued.since) = (queued.errors + 1, now);
+        let ready_at = queued.ready_at();
+        self.put(uid, SubQueue::ErrorBackoff(ready_at));
     }
 
     /// Whether a pod backs off after an error.
     #[cfg(test)]
     pub(crate) fn is_after_error(&self, uid: &Uid) -> bool {
-        matches!(self.pods[uid].place, Place::ErrorBackoff(_))
+        matches!(self.pods[uid].sub_queue, SubQueue::ErrorBackoff(_))
     }
 
     /// Whether a pod of a class can be tried now.
@@ -167,7 +167,7 @@ impl Queue {
     }
 
     /// When a pod is due next, if nothing happens before.
-    pub(crate) fn next_turn(&self) -> Option<Duration> {
+    pub(crate) fn next_wakeup(&self) -> Option<Duration> {
         if !self.active.is_empty() || !self.backoff.is_empty() {
             return Some(Duration::ZERO);
         }
@@ -178,12 +178,12 @@ impl Queue {
 
     /// Activates pods whose back-off has ended, and those that have been unschedulable for too long.
     fn flush(&mut self, now: Duration) {
-        let first = |queue: &BTreeMap<(Duration, Turn), Uid>| {
+        let first = |queue: &BTreeMap<(Duration, SortKey), Uid>| {
             queue.first_key_value().filter(|((ready_at, _), _)| *ready_at <= now).map(|(_, uid)| uid.clone())
         };
         while let Some(uid) = first(&self.backoff).or_else(|| first(&self.error_backoff)) {
             self.take(&uid);
-            self.put(&uid, Place::Active);
+            self.put(&uid, SubQueue::Active);
         }
         while let Some(((since, _), uid)) = self.leftover.first_key_value()
             && *since + UNSCHEDULABLE_MAX <= now
@@ -196,57 +196,57 @@ impl Queue {
     fn activate(&mut self, uid: &Uid, now: Duration) {
         let ready_at = self.pods[uid].ready_at();
         self.take(uid);
-        self.put(uid, if ready_at <= now { Place::Active } else { Place::Backoff(ready_at) });
+        self.put(uid, if ready_at <= now { SubQueue::Active } else { SubQueue::Backoff(ready_at) });
     }
 
     /// Moves a pod in flight to a sub-queue.
-    fn put(&mut self, uid: &Uid, place: Place) {
-        let held = self.pods.get_mut(uid).expect("the pod is in the queue");
-        assert_eq!(held.place, Place::InFlight, "a pod is in one place");
-        held.place = place;
-        let (turn, class, uid) = (held.turn(), held.class, uid.clone());
-        match place {
-            Place::Active => drop(self.active.insert(turn, uid)),
-            Place::Backoff(ready_at) => drop(self.backoff.insert((ready_at, turn), uid)),
-            Place::ErrorBackoff(ready_at) => {
-                self.error_backoff.insert((ready_at, turn), uid);
+    fn put(&mut self, uid: &Uid, sub_queue: SubQueue) {
+        let queued = self.pods.get_mut(uid).expect("the pod is in the queue");
+        assert_eq!(queued.sub_queue, SubQueue::InFlight, "a pod is in one place");
+        queued.sub_queue = sub_queue;
+        let (key, class, uid) = (queued.sort_key(), queued.class, uid.clone());
+        match sub_queue {
+            SubQueue::Active => drop(self.active.insert(key, uid)),
+            SubQueue::Backoff(ready_at) => drop(self.backoff.insert((ready_at, key), uid)),
+            SubQueue::ErrorBackoff(ready_at) => {
+                self.error_backoff.insert((ready_at, key), uid);
                 return;
             }
-            Place::Unschedulable => {
-                self.leftover.insert((held.since, held.number), uid.clone());
-                self.unschedulable.entry(class).or_default().insert(turn, uid);
+            SubQueue::Unschedulable => {
+                self.leftover.insert((queued.since, queued.number), uid.clone());
+                self.unschedulable.entry(class).or_default().insert(key, uid);
                 return;
             }
-            Place::InFlight => return,
+            SubQueue::InFlight => return,
         }
         *self.due.entry(class).or_default() += 1;
     }
 
     /// Takes a pod out of its sub-queue; it is in flight then.
     fn take(&mut self, uid: &Uid) {
-        let Some(held) = self.pods.get_mut(uid) else { return };
-        let place = std::mem::replace(&mut held.place, Place::InFlight);
-        let (turn, class) = (held.turn(), held.class);
-        let taken = match place {
-            Place::Active => self.active.remove(&turn),
-            Place::Backoff(ready_at) => self.backoff.remove(&(ready_at, turn)),
-            Place::ErrorBackoff(ready_at) => {
+        let Some(queued) = self.pods.get_mut(uid) else { return };
+        let sub_queue = std::mem::replace(&mut queued.sub_queue, SubQueue::InFlight);
+        let (key, class) = (queued.sort_key(), queued.class);
+        let taken = match sub_queue {
+            SubQueue::Active => self.active.remove(&key),
+            SubQueue::Backoff(ready_at) => self.backoff.remove(&(ready_at, key)),
+            SubQueue::ErrorBackoff(ready_at) => {
                 assert!(
-                    self.error_backoff.remove(&(ready_at, turn)).is_some(),
+                    self.error_backoff.remove(&(ready_at, key)).is_some(),
                     "a pod is where its place says"
                 );
                 return;
             }
-            Place::Unschedulable => {
-                self.leftover.remove(&(held.since, held.number));
+            SubQueue::Unschedulable => {
+                self.leftover.remove(&(queued.since, queued.number));
                 let pods = self.unschedulable.get_mut(&class).expect("the class has an unschedulable pod");
-                pods.remove(&turn);
+                pods.remove(&key);
                 if pods.is_empty() {
                     self.unschedulable.remove(&class);
                 }
                 return;
             }
-            Place::InFlight => return,
+            SubQueue::InFlight => return,
         };
         assert!(taken.is_some(), "a pod is where its place says");
         let due = self.due.get_mut(&class).expect("the class has a pod that is due");
@@ -301,7 +301,7 @@ mod tests {
             assert_eq!(pop(&mut queue, now).as_deref(), Some("a"));
             queue.failed(&uid("a"), seconds(now));
             // It ends with a whole second.
-            assert_eq!(queue.next_turn(), Some(seconds(now + backoff + 1)));
+            assert_eq!(queue.next_wakeup(), Some(seconds(now + backoff + 1)));
             assert_eq!(pop(&mut queue, now + backoff), None);
             now += backoff + 1;
         }
@@ -315,15 +315,15 @@ mod tests {
         }
         for _ in 0..2 {
             let uid = queue.pop(seconds(0)).expect("both are active");
-            queue.refused(&uid, seconds(0));
+            queue.add_unschedulable(&uid, seconds(0));
         }
         assert_eq!((pop(&mut queue, 60), queue.is_due(CLASS)), (None, false));
         queue.wake(CLASS, seconds(0));
         assert!(queue.is_due(CLASS));
         // It still backs off, but nothing else is active.
         assert_eq!((pop(&mut queue, 0), pop(&mut queue, 0)), (Some("a".to_owned()), None));
-        queue.refused(&uid("a"), seconds(100));
-        assert_eq!(queue.next_turn(), Some(seconds(300)));
+        queue.add_unschedulable(&uid("a"), seconds(100));
+        assert_eq!(queue.next_wakeup(), Some(seconds(300)));
         assert_eq!((pop(&mut queue, 299), pop(&mut queue, 300)), (None, Some("b".to_owned())));
         assert_eq!((pop(&mut queue, 399), pop(&mut queue, 400)), (None, Some("a".to_owned())));
     }
@@ -335,7 +335,7 @@ mod tests {
             queue.add(pod(name, 0), CLASS, seconds(0));
         }
         queue.take(&uid("refused"));
-        queue.refused(&uid("refused"), seconds(0));
+        queue.add_unschedulable(&uid("refused"), seconds(0));
         queue.take(&uid("failed"));
         queue.failed(&uid("failed"), seconds(0));
         queue.take(&uid("flying"));
@@ -343,6 +343,6 @@ mod tests {
             assert!(queue.remove(&uid(name)).is_some());
         }
         assert!(queue.pods.is_empty() && queue.due.is_empty() && queue.unschedulable.is_empty());
-        assert_eq!(queue.next_turn(), None);
+        assert_eq!(queue.next_wakeup(), None);
     }
 }

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use keelson_client::views::{Container, GivenResources, Pod, PodSpec, ResourceList};
+use keelson_client::views::{Container, ContainerResources, Pod, PodSpec, ResourceList};
 
 use crate::plugins::node_ports::{HostPort, host_ports};
 
@@ -116,7 +116,7 @@ impl Usage {
     /// Usage of a pod. During a resize it is the maximum of desired, allocated and actual resources.
     pub(crate) fn of(pod: &Pod) -> Usage {
         let status = Status {
-            given: &pod.status.given,
+            given: &pod.status.container_resources,
             is_infeasible: pod
                 .condition("PodResizePending")
                 .is_some_and(|pending| pending.reason() == "Infeasible"),
@@ -139,7 +139,7 @@ impl Usage {
 /// Resources in the status of a pod.
 #[derive(Clone, Copy)]
 struct Status<'a> {
-    given: &'a [GivenResources],
+    given: &'a [ContainerResources],
     /// The node can never grant the pending resize.
     is_infeasible: bool,
 }

@@ -17,7 +17,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use keelson_client::backoff::Backoff;
 use keelson_client::views::{Metadata, Node, PersistentVolume, PersistentVolumeClaim, Pod, Uid, View};
 use keelson_client::{
-    Api, ApiError, Client, Clock, Counterpart, Informers, LeaderElector, Subscription, User,
+    Api, ApiError, Client, Clock, Informers, LeaderElector, Subscription, UpstreamComponent, User,
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -33,7 +33,7 @@ const LEASE: &str = "kube-scheduler";
 /// The Lease of a scheduler that yields to it.
 const OWN_LEASE: &str = "keelson-scheduler";
 /// Concurrent writes of Events and conditions. Few, so that they do not delay bindings.
-const TOLD_AT_ONCE: usize = 16;
+const REPORTS_IN_FLIGHT_MAX: usize = 16;
 /// `Scheduled` events that wait; older ones are dropped.
 const SCHEDULED_MAX: usize = 10_000;
 
@@ -50,7 +50,7 @@ pub struct Options {
     /// Caches shared with other parts of the process. Without them the scheduler has its own.
     pub informers: Option<Arc<Informers>>,
     /// Whether this scheduler stops while a real kube-scheduler runs. Otherwise the two compete for one Lease.
-    pub gives_way: bool,
+    pub yields_to_upstream: bool,
     /// A search ends when this percentage of nodes is feasible. 100 looks at all nodes; 0 adapts to their number, as upstream's
     /// default.
     pub percentage_of_nodes_to_score: usize,
@@ -65,7 +65,7 @@ impl Options {
         Options {
             identity: identity.into(),
             informers: None,
-            gives_way: false,
+            yields_to_upstream: false,
             percentage_of_nodes_to_score: 100,
             bindings_max: 128,
         }
@@ -79,7 +79,7 @@ pub struct Scheduler {
     clock: Arc<dyn Clock>,
     informers: Arc<Informers>,
     leader: LeaderElector,
-    counterpart: Option<Counterpart>,
+    upstream: Option<UpstreamComponent>,
     /// Writes as the leader.
     client: Client,
     events: Events,
@@ -92,32 +92,32 @@ impl Scheduler {
         let client = Client::new(api, User::new(USER, []), AGENT);
         let own = || Informers::new(client.clone(), Arc::clone(&clock));
         let informers = options.informers.clone().unwrap_or_else(own);
-        let lease = if options.gives_way { OWN_LEASE } else { LEASE };
+        let lease = if options.yields_to_upstream { OWN_LEASE } else { LEASE };
         let leader = LeaderElector::new(client.clone(), Arc::clone(&clock), lease, options.identity.clone());
-        let counterpart = options.gives_way.then(|| Counterpart::new(&informers, &clock, LEASE));
+        let upstream = options.yields_to_upstream.then(|| UpstreamComponent::new(&informers, &clock, LEASE));
         Scheduler {
             events: Events::new(client, Arc::clone(&clock), &options.identity),
             client: leader.client(),
             clock,
             informers,
             leader,
-            counterpart,
+            upstream,
             options,
         }
     }
 
     /// Schedules pods whenever this process leads; never returns.
     pub async fn run(&self) {
-        let schedule = async || match &self.counterpart {
-            Some(counterpart) => counterpart.unless_works(|| self.schedule()).await,
+        let schedule = async || match &self.upstream {
+            Some(upstream) => upstream.run_while_inactive(|| self.schedule()).await,
             None => self.schedule().await,
         };
         future::join(self.informers.run(), self.leader.run(schedule)).await;
     }
 
     /// Releases the leader lease, so that another process can acquire it at once. Call it after [`Self::run`] has been dropped.
-    pub async fn resign(&self) {
-        self.leader.resign().await;
+    pub async fn release_lease(&self) {
+        self.leader.release().await;
     }
 
     /// Schedules pods; never returns. Begins with an empty core, which learns all that exists.
@@ -126,7 +126,7 @@ impl Scheduler {
         let changed = Arc::new(Notify::new());
         let _subscriptions = self.subscribe(&core, &changed).await;
         self.caught_up(&changed).await;
-        let (mut bindings, mut told) = (FuturesUnordered::new(), FuturesUnordered::new());
+        let (mut bindings, mut pending) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut scheduled: VecDeque<Binding> = VecDeque::new();
         loop {
             let now = self.clock.uptime();
@@ -135,18 +135,18 @@ impl Scheduler {
             {
                 bindings.push(self.bind(binding));
             }
-            while told.len() < TOLD_AT_ONCE {
-                let told_next = match core.lock().next_report() {
+            while pending.len() < REPORTS_IN_FLIGHT_MAX {
+                let request = match core.lock().next_report() {
                     Some(report) => self.report(report).boxed(),
                     None => match scheduled.pop_front() {
                         Some(binding) => self.scheduled(binding).boxed(),
                         None => break,
                     },
                 };
-                told.push(told_next);
+                pending.push(request);
             }
             // At the limit of bindings in flight, the next completion wakes the loop.
-            let next = core.lock().next_turn().filter(|_| bindings.len() < self.options.bindings_max);
+            let next = core.lock().next_wakeup().filter(|_| bindings.len() < self.options.bindings_max);
             let turn = async {
                 match next {
                     Some(at) => self.clock.sleep(at.saturating_sub(now)).await,
@@ -171,8 +171,8 @@ impl Scheduler {
                         }
                     }
                 }
-                Some(unreported) = told.next() => match unreported {
-                    Some((pod, Some(version))) => core.lock().is_stale(&pod, version),
+                Some(unreported) = pending.next() => match unreported {
+                    Some((pod, Some(version))) => core.lock().mark_stale(&pod, version),
                     Some((pod, None)) => core.lock().not_reported(&pod),
                     None => {}
                 },
@@ -208,13 +208,13 @@ impl Scheduler {
             };
             // A watch delivers changes in order.
             let newest = bound.iter().map(|pod| pod.resource_version).max().unwrap_or_default();
-            let told = async {
+            let pending = async {
                 while pods.revision() < newest {
                     changed.notified().await;
                 }
             };
             // The newest pod can be deleted before it is observed.
-            if let Either::Left(_) = future::select(pin!(told), self.clock.sleep(LISTED_EVERY)).await {
+            if let Either::Left(_) = future::select(pin!(pending), self.clock.sleep(LISTED_EVERY)).await {
                 return;
             }
         }
@@ -246,7 +246,9 @@ impl Scheduler {
         });
         let path = Pod::path(namespace, name);
         let result = match self.client.create(&format!("{path}/binding"), &object).await {
-            Err(error) if error.code == 0 || error.code >= 500 => self.look(&path, &binding, error).await,
+            Err(error) if error.code == 0 || error.code >= 500 => {
+                self.confirm_binding(&path, &binding, error).await
+            }
             result => result.map(drop),
         };
         (binding, result)
@@ -254,7 +256,7 @@ impl Scheduler {
 
     /// Finds out whether a binding whose response was lost was written. Until then the pod stays assumed, so that no other takes
     /// its room.
-    async fn look(&self, path: &str, binding: &Binding, error: ApiError) -> Result<(), ApiError> {
+    async fn confirm_binding(&self, path: &str, binding: &Binding, error: ApiError) -> Result<(), ApiError> {
         let mut backoff = Backoff::new(Arc::clone(&self.clock));
         loop {
             backoff.wait().await;

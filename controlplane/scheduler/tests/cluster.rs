@@ -20,11 +20,11 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 
 /// Tells a scenario while a scheduler runs.
 fn tell<F: Future<Output = ()>>(story: impl FnOnce(Cluster) -> F) {
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         make_account(&cluster).await;
         let scheduler = Scheduler::new(cluster.api(), cluster.world.clone(), Options::new("one"));
         match future::select(Box::pin(story(cluster.clone())), Box::pin(scheduler.run())).await {
-            Either::Left(_) => assert!(cluster.refused.lock().is_empty(), "it may do what it does"),
+            Either::Left(_) => assert!(cluster.forbidden.lock().is_empty(), "it may do what it does"),
             Either::Right(_) => panic!("the scheduler runs until it is dropped"),
         }
     });
@@ -33,7 +33,7 @@ fn tell<F: Future<Output = ()>>(story: impl FnOnce(Cluster) -> F) {
 /// The service account that a controller would make.
 async fn make_account(cluster: &Cluster) {
     let accounts = "/api/v1/namespaces/default/serviceaccounts";
-    cluster.make(accounts, object("v1", "ServiceAccount", "default")).await;
+    cluster.create(accounts, object("v1", "ServiceAccount", "default")).await;
 }
 
 /// Makes a node that is ready.
@@ -41,15 +41,15 @@ async fn make_node(cluster: &Cluster, name: &str, cpu: &str) {
     let mut node = object("v1", "Node", name);
     node["status"] =
         json!({ "capacity": {}, "allocatable": { "cpu": cpu, "memory": "16Gi", "pods": "110" } });
-    cluster.make("/api/v1/nodes", node).await;
+    cluster.create("/api/v1/nodes", node).await;
     // New nodes are tainted until a controller sees that they are ready.
-    cluster.change(&format!("/api/v1/nodes/{name}"), json!({ "spec": { "taints": null } })).await;
+    cluster.patch(&format!("/api/v1/nodes/{name}"), json!({ "spec": { "taints": null } })).await;
 }
 
 async fn make_pod(cluster: &Cluster, name: &str, spec: Value) {
     let mut pod = object("v1", "Pod", name);
     pod["spec"] = spec;
-    cluster.make(PODS, pod).await;
+    cluster.create(PODS, pod).await;
 }
 
 fn container(cpu: &str) -> Value {
@@ -88,7 +88,7 @@ fn pods_get_nodes_and_one_that_does_not_fit_waits_for_its_own() {
             make_pod(&cluster, &format!("pod-{pod:03}"), json!({ "containers": container("100m") })).await;
         }
         make_pod(&cluster, "large", json!({ "containers": container("8") })).await;
-        cluster.pass(5).await;
+        cluster.advance(5).await;
 
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for pod in 0..200 {
@@ -113,7 +113,7 @@ fn pods_get_nodes_and_one_that_does_not_fit_waits_for_its_own() {
         assert_eq!(events(&cluster, "large").await, [("FailedScheduling".to_owned(), message.to_owned())]);
 
         make_node(&cluster, "node-large", "16").await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         assert_eq!(node_of(&cluster, "large").await, "node-large");
         assert_eq!(condition(&cluster, "large").await["status"], "True");
     });
@@ -124,9 +124,9 @@ fn an_unchanged_refusal_is_not_written_again() {
     tell(|cluster| async move {
         make_node(&cluster, "small", "1").await;
         make_pod(&cluster, "large", json!({ "containers": container("8") })).await;
-        cluster.pass(5).await;
+        cluster.advance(5).await;
         let version = cluster.get(&format!("{PODS}/large")).await["metadata"]["resourceVersion"].clone();
-        cluster.pass(20 * 60).await;
+        cluster.advance(20 * 60).await;
         assert_eq!(cluster.get(&format!("{PODS}/large")).await["metadata"]["resourceVersion"], version);
         assert_eq!(events(&cluster, "large").await.len(), 1);
     });
@@ -138,13 +138,13 @@ fn room_that_a_pod_leaves_is_given_to_the_next() {
         make_node(&cluster, "one", "1").await;
         for name in ["first", "second", "third"] {
             make_pod(&cluster, name, json!({ "containers": container("1") })).await;
-            cluster.pass(1).await;
+            cluster.advance(1).await;
         }
         assert_eq!([node_of(&cluster, "first").await, node_of(&cluster, "second").await], ["one", ""]);
         for (gone, next) in [("first", "second"), ("second", "third")] {
             let path = format!("{PODS}/{gone}?gracePeriodSeconds=0");
             assert_eq!(cluster.send("DELETE", &path, Value::Null).await.0, 200);
-            cluster.pass(1).await;
+            cluster.advance(1).await;
             assert_eq!(node_of(&cluster, next).await, "one");
         }
     });
@@ -152,7 +152,7 @@ fn room_that_a_pod_leaves_is_given_to_the_next() {
 
 #[test]
 fn another_scheduler_takes_over_when_one_ends() {
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         make_account(&cluster).await;
         make_node(&cluster, "one", "4").await;
         let scheduler = |name: &str| Scheduler::new(cluster.api(), cluster.world.clone(), Options::new(name));
@@ -172,34 +172,34 @@ fn another_scheduler_takes_over_when_one_ends() {
 #[test]
 fn pods_are_left_to_a_kube_scheduler_that_works() {
     const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         make_account(&cluster).await;
         make_node(&cluster, "one", "4").await;
         // Beside a server whoever runs the controllers reads for all.
         let reader = User::new("system:kube-controller-manager", []);
         let reader = Client::new(cluster.api(), reader, "kube-controller-manager/v1.37.0");
         let informers = Some(Informers::new(reader, cluster.world.clone()));
-        let options = Options { informers, gives_way: true, ..Options::new("one") };
+        let options = Options { informers, yields_to_upstream: true, ..Options::new("one") };
         let scheduler = Scheduler::new(cluster.api(), cluster.world.clone(), options);
         let story = async {
             let comes = async |pod: &str| {
                 make_pod(&cluster, pod, json!({ "containers": container("1") })).await;
-                cluster.pass(2).await;
+                cluster.advance(2).await;
                 node_of(&cluster, pod).await
             };
             assert_eq!(comes("first").await, "one");
             let mut lease = object("coordination.k8s.io/v1", "Lease", "kube-scheduler");
             lease["spec"] = json!({ "holderIdentity": "real", "leaseDurationSeconds": 15 });
-            cluster.make(LEASES, lease).await;
-            cluster.pass(1).await;
+            cluster.create(LEASES, lease).await;
+            cluster.advance(1).await;
             assert_eq!(comes("second").await, "");
-            cluster.pass(10).await;
+            cluster.advance(10).await;
             assert_eq!(node_of(&cluster, "second").await, "");
-            cluster.pass(5).await;
+            cluster.advance(5).await;
             assert_eq!(node_of(&cluster, "second").await, "one", "the real one did not renew its Lease");
         };
         future::select(Box::pin(scheduler.run()), Box::pin(story)).await;
-        assert!(cluster.refused.lock().is_empty(), "it may do what it does");
+        assert!(cluster.forbidden.lock().is_empty(), "it may do what it does");
     });
 }
 
@@ -212,9 +212,9 @@ struct Unreliable {
 
 #[async_trait]
 impl Api for Unreliable {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let path = request.uri().path().to_owned();
-        let answer = self.api.answer(request).await?;
+        let answer = self.api.round_trip(request).await?;
         if path.ends_with("/binding") && self.loses_answer.swap(false, Ordering::Relaxed) {
             return Err(ApiError::new("connection reset by peer"));
         }
@@ -247,7 +247,7 @@ async fn bound(cluster: &Cluster, pods: &[&str]) -> usize {
 /// Found by the simulation of all parts: the room of a pod was given away while nobody knew yet that it was bound.
 #[test]
 fn a_binding_whose_answer_is_lost_keeps_its_room() {
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         make_account(&cluster).await;
         make_node(&cluster, "one", "1").await;
         for name in ["first", "second"] {
@@ -262,10 +262,10 @@ fn a_binding_whose_answer_is_lost_keeps_its_room() {
                 Clock::sleep(&*cluster.world, std::time::Duration::from_millis(1)).await;
             }
             gate.send_replace(false);
-            cluster.pass(30).await;
+            cluster.advance(30).await;
             assert_eq!(bound(&cluster, &["first", "second"]).await, 1);
             gate.send_replace(true);
-            cluster.pass(30).await;
+            cluster.advance(30).await;
             assert_eq!(bound(&cluster, &["first", "second"]).await, 1);
         };
         future::select(Box::pin(scheduler.run()), Box::pin(story)).await;
@@ -275,7 +275,7 @@ fn a_binding_whose_answer_is_lost_keeps_its_room() {
 /// Found by the simulation of all parts: a new leader took a cache for the cluster that had not heard of the last bindings.
 #[test]
 fn a_new_leader_knows_what_the_last_one_bound() {
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         make_account(&cluster).await;
         make_node(&cluster, "one", "1").await;
         for name in ["first", "second"] {
@@ -293,19 +293,19 @@ fn a_new_leader_knows_what_the_last_one_bound() {
             future::join(pods.synced(), nodes.synced()).await;
             gate.send_replace(false);
             let one = Scheduler::new(cluster.api(), cluster.world.clone(), Options::new("one"));
-            future::select(Box::pin(one.run()), Box::pin(cluster.pass(5))).await;
-            one.resign().await;
+            future::select(Box::pin(one.run()), Box::pin(cluster.advance(5))).await;
+            one.release_lease().await;
             assert_eq!(bound(&cluster, &["first", "second"]).await, 1);
             let options = Options { informers: Some(Arc::clone(&informers)), ..Options::new("two") };
             let two = Scheduler::new(api, cluster.world.clone(), options);
             let later = async {
-                cluster.pass(60).await;
+                cluster.advance(60).await;
                 assert_eq!(bound(&cluster, &["first", "second"]).await, 1, "it has heard of no binding yet");
                 gate.send_replace(true);
-                cluster.pass(60).await;
+                cluster.advance(60).await;
                 assert_eq!(bound(&cluster, &["first", "second"]).await, 1);
                 make_node(&cluster, "two", "1").await;
-                cluster.pass(10).await;
+                cluster.advance(10).await;
                 assert_eq!(bound(&cluster, &["first", "second"]).await, 2);
             };
             future::select(Box::pin(two.run()), Box::pin(later)).await;

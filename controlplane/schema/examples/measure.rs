@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use keelson_schema::codec::{self, Format};
-use keelson_schema::transcode::{self, JsonList, ListMeta, Shown};
+use keelson_schema::transcode::{self, JsonList, ListMeta, Projection};
 use keelson_schema::{Schema, Table, proto};
 
 /// Counts the bytes that are allocated and not freed.
@@ -87,7 +87,7 @@ fn main() {
     });
     println!("YAML that is JSON: decode {apply:?}");
     let mut out = Vec::with_capacity(8192);
-    for (name, shown) in [("JSON", Shown::Whole), ("metadata", Shown::Metadata)] {
+    for (name, shown) in [("JSON", Projection::Object), ("metadata", Projection::Metadata)] {
         let took = best(5, 5000, || {
             out.clear();
             transcode::to_json(schema, id, &stored, "123456", shown, &mut out).expect("JSON");
@@ -98,17 +98,17 @@ fn main() {
         drop(black_box(transcode::with_resource_version(schema, id, &stored, "123456")));
     });
     println!("resource version into stored bytes: {spliced:?}");
-    let envelope = proto::open(&stored).expect("an envelope");
+    let envelope = proto::parse_envelope(&stored).expect("an envelope");
     println!("message without its envelope: {} bytes", envelope.raw.len());
     for (how, part_bytes) in [("whole", usize::MAX), ("in parts of 64 KiB", 64 << 10)] {
         let mut sent = 0;
         let took = best(3, 1, || {
-            let mut list = JsonList::new(schema, "v1", "PodList", &ListMeta::default(), Shown::Item);
+            let mut list = JsonList::new(schema, "v1", "PodList", &ListMeta::default(), Projection::Item);
             for _ in 0..10_000 {
                 list.push(id, &stored, "123456").expect("an item");
-                if list.written().len() >= part_bytes {
-                    sent += black_box(list.written()).len();
-                    list.written().clear();
+                if list.buffer().len() >= part_bytes {
+                    sent += black_box(list.buffer()).len();
+                    list.buffer().clear();
                 }
             }
             sent += list.finish().len();

@@ -118,7 +118,7 @@ fn decode_json(
 
 fn decode_protobuf(schema: Schema, body: &Bytes, default: Option<&TypeMeta>) -> Result<Decoded, CodecError> {
     let malformed = |error: proto::ProtoError| CodecError::Malformed(error.to_string());
-    let mut envelope = proto::open(body).map_err(malformed)?;
+    let mut envelope = proto::parse_envelope(body).map_err(malformed)?;
     let (group, version) = json::group_version(&envelope.api_version).unwrap_or_default();
     let mut meta =
         TypeMeta { group: group.into(), version: version.into(), kind: envelope.kind.as_str().into() };
@@ -163,7 +163,7 @@ fn registered(schema: Schema, meta: &TypeMeta, body: impl FnOnce() -> String) ->
 /// Whether a type can be encoded in a format: a `Table` has no protobuf.
 pub fn supports(schema: Schema, format: Format, id: TypeId) -> bool {
     let table = schema.table;
-    format != Format::Protobuf || table.fields(id).is_empty() || !table.numbered(id).is_empty()
+    format != Format::Protobuf || table.fields(id).is_empty() || !table.proto_fields(id).is_empty()
 }
 
 /// Encodes an object of type `id`, in a format that [`supports`] it. A protobuf envelope gets the object's TypeMeta.

@@ -30,23 +30,23 @@ impl Schema {
             }
             // A schema, or a list of them.
             (Shape::Special(_), value @ Value::Object(_)) => {
-                self.sort_below(self.table.schemas_beside(id).0, value);
+                self.sort_below(self.table.json_schema_shapes(id).0, value);
             }
             (Shape::Special(_), value @ Value::List(_)) => {
-                self.sort_below(self.table.schemas_beside(id).1, value);
+                self.sort_below(self.table.json_schema_shapes(id).1, value);
             }
             _ => {}
         }
     }
 
     /// The fields of a partly decoded struct, each with its index among the members.
-    pub(crate) fn placed(self, id: TypeId, object: Object) -> Vec<(u16, Value)> {
+    pub(crate) fn indexed_fields(self, id: TypeId, object: Object) -> Vec<(u16, Value)> {
         let mut members = self.table.members(id).iter().zip(0..);
         // They are in this order already.
         let place = |(name, value): (Text, Value)| {
             let holds = |member| {
                 let field = self.table.field(member);
-                name == field.name && field.since.holds(self.minor)
+                name == field.name && field.since.contains(self.minor)
             };
             members.find(|(member, _)| holds(**member)).map(|(_, at)| (at, value))
         };

@@ -27,16 +27,16 @@ pub fn short_name(value: &str) -> Vec<String> {
 }
 
 fn label(value: &str, unit: &str) -> Vec<String> {
-    let mut faults = too_long(value, LABEL_BYTES_MAX, unit);
+    let mut errors = too_long(value, LABEL_BYTES_MAX, unit);
     if !is_label(value) {
-        faults.push(if is_subdomain(value) {
+        errors.push(if is_subdomain(value) {
             "must not contain dots".to_owned()
         } else {
             let rule = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character";
-            mismatch(rule, LABEL, &["my-name", "123-abc"])
+            regex_error(rule, LABEL, &["my-name", "123-abc"])
         });
     }
-    faults
+    errors
 }
 
 /// An RFC 1123 subdomain, the name format of most kinds.
@@ -51,46 +51,46 @@ pub fn long_name(value: &str) -> Vec<String> {
 
 /// As [`long_name`], but upper case is allowed.
 pub fn long_name_caseless(value: &str) -> Vec<String> {
-    let mut faults = too_long(value, SUBDOMAIN_BYTES_MAX, BYTES);
+    let mut errors = too_long(value, SUBDOMAIN_BYTES_MAX, BYTES);
     if !is_subdomain(&value.to_ascii_lowercase()) {
         let rule = "an RFC 1123 subdomain must consist of alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character";
-        faults.push(mismatch(rule, SUBDOMAIN, &["Example.com"]));
+        errors.push(regex_error(rule, SUBDOMAIN, &["Example.com"]));
     }
-    faults
+    errors
 }
 
 /// A wildcard subdomain: `*.example.com`.
 pub fn wildcard_subdomain(value: &str) -> Vec<String> {
-    let mut faults = too_long(value, SUBDOMAIN_BYTES_MAX, "characters");
+    let mut errors = too_long(value, SUBDOMAIN_BYTES_MAX, "characters");
     if !value.strip_prefix("*.").is_some_and(is_subdomain) {
         let rule = "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character";
-        faults.push(mismatch(rule, &format!(r"\*\.{SUBDOMAIN}"), &["*.example.com"]));
+        errors.push(regex_error(rule, &format!(r"\*\.{SUBDOMAIN}"), &["*.example.com"]));
     }
-    faults
+    errors
 }
 
 fn subdomain(value: &str, unit: &str) -> Vec<String> {
-    let mut faults = too_long(value, SUBDOMAIN_BYTES_MAX, unit);
+    let mut errors = too_long(value, SUBDOMAIN_BYTES_MAX, unit);
     if !is_subdomain(value) {
         let rule = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character";
-        faults.push(mismatch(rule, SUBDOMAIN, &["example.com"]));
+        errors.push(regex_error(rule, SUBDOMAIN, &["example.com"]));
     }
-    faults
+    errors
 }
 
 /// A label or annotation key: a qualified name with an optional domain prefix.
 pub fn label_key(value: &str) -> Vec<String> {
     let rule =
-        |prefix: &str| format!("{prefix}{}", mismatch(KEY_RULE, KEY, &["MyName", "my.name", "123-abc"]));
-    let mut faults = Vec::new();
+        |prefix: &str| format!("{prefix}{}", regex_error(KEY_RULE, KEY, &["MyName", "my.name", "123-abc"]));
+    let mut errors = Vec::new();
     let name = match value.split('/').collect::<Vec<_>>()[..] {
         [name] => name,
         ["", name] => {
-            faults.push("prefix part must be non-empty".to_owned());
+            errors.push("prefix part must be non-empty".to_owned());
             name
         }
         [prefix, name] => {
-            faults.extend(subdomain(prefix, BYTES).into_iter().map(|fault| format!("prefix part {fault}")));
+            errors.extend(subdomain(prefix, BYTES).into_iter().map(|error| format!("prefix part {error}")));
             name
         }
         _ => {
@@ -99,34 +99,34 @@ pub fn label_key(value: &str) -> Vec<String> {
         }
     };
     if name.is_empty() {
-        faults.push("name part must be non-empty".to_owned());
+        errors.push("name part must be non-empty".to_owned());
     }
-    faults
-        .extend(too_long(name, LABEL_BYTES_MAX, BYTES).into_iter().map(|fault| format!("name part {fault}")));
+    errors
+        .extend(too_long(name, LABEL_BYTES_MAX, BYTES).into_iter().map(|error| format!("name part {error}")));
     if !is_key_name(name) {
-        faults.push(rule("name part "));
+        errors.push(rule("name part "));
     }
-    faults
+    errors
 }
 
 /// The value of a label.
 pub fn label_value(value: &str) -> Vec<String> {
-    let mut faults = too_long(value, LABEL_BYTES_MAX, BYTES);
+    let mut errors = too_long(value, LABEL_BYTES_MAX, BYTES);
     if !value.is_empty() && !is_key_name(value) {
         let rule = format!("a valid label must be an empty string or {}", &KEY_RULE["must ".len()..]);
-        faults.push(mismatch(&rule, &format!("({KEY})?"), &["MyValue", "my_value", "12345"]));
+        errors.push(regex_error(&rule, &format!("({KEY})?"), &["MyValue", "my_value", "12345"]));
     }
-    faults
+    errors
 }
 
 /// A name of one DNS label that begins with a letter.
 pub fn dns_1035_label(value: &str) -> Vec<String> {
-    let mut faults = too_long(value, LABEL_BYTES_MAX, "characters");
+    let mut errors = too_long(value, LABEL_BYTES_MAX, "characters");
     if !is_label(value) || !value.starts_with(|first: char| first.is_ascii_lowercase()) {
         let rule = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character";
-        faults.push(mismatch(rule, "[a-z]([-a-z0-9]*[a-z0-9])?", &["my-name", "abc-123"]));
+        errors.push(regex_error(rule, "[a-z]([-a-z0-9]*[a-z0-9])?", &["my-name", "abc-123"]));
     }
-    faults
+    errors
 }
 
 /// A domain in which parts may have underscores, as search lists do.
@@ -137,21 +137,21 @@ pub fn dns_search(value: &str) -> Vec<String> {
         let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'-' | b'_');
         end(inner.bytes().next()) && end(inner.bytes().next_back()) && inner.bytes().all(allowed)
     };
-    let mut faults = too_long(value, SUBDOMAIN_BYTES_MAX, "characters");
+    let mut errors = too_long(value, SUBDOMAIN_BYTES_MAX, "characters");
     if !value.split('.').all(part) {
         let rule = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character";
         let one = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
-        faults.push(mismatch(rule, &format!(r"{one}(\.{one})*"), &["example.com"]));
+        errors.push(regex_error(rule, &format!(r"{one}(\.{one})*"), &["example.com"]));
     }
-    faults
+    errors
 }
 
 /// The name of a port.
 pub fn port_name(value: &str) -> Vec<String> {
-    let mut faults = too_long(value, 15, "characters");
+    let mut errors = too_long(value, 15, "characters");
     let mut check = |wrong: bool, why: &str| {
         if wrong {
-            faults.push(why.to_owned());
+            errors.push(why.to_owned());
         }
     };
     let known = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
@@ -160,11 +160,11 @@ pub fn port_name(value: &str) -> Vec<String> {
     check(!value.bytes().any(|b| b.is_ascii_lowercase()), "must contain at least one letter (a-z)");
     check(value.contains("--"), "must not contain consecutive hyphens");
     check(value.starts_with('-') || value.ends_with('-'), "must not begin or end with a hyphen");
-    faults
+    errors
 }
 
 /// An environment variable name.
-pub fn variable(value: &str) -> Vec<String> {
+pub fn env_var_name(value: &str) -> Vec<String> {
     if value.is_empty() {
         return vec!["environment variable name must be non-empty".to_owned()];
     }
@@ -178,31 +178,31 @@ pub fn variable(value: &str) -> Vec<String> {
 
 /// A key of a ConfigMap or Secret, which is the name of a file too.
 pub fn config_key(value: &str) -> Vec<String> {
-    let mut faults = too_long(value, SUBDOMAIN_BYTES_MAX, "characters");
+    let mut errors = too_long(value, SUBDOMAIN_BYTES_MAX, "characters");
     let known = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_');
     if value.is_empty() || !value.bytes().all(known) {
         let rule = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'";
-        faults.push(mismatch(rule, "[-._a-zA-Z0-9]+", &["key.name", "KEY_NAME", "key-name"]));
+        errors.push(regex_error(rule, "[-._a-zA-Z0-9]+", &["key.name", "KEY_NAME", "key-name"]));
     }
     match value {
-        "." | ".." => faults.push(format!("must not be '{value}'")),
-        _ if value.starts_with("..") => faults.push("must not start with '..'".to_owned()),
+        "." | ".." => errors.push(format!("must not be '{value}'")),
+        _ if value.starts_with("..") => errors.push("must not start with '..'".to_owned()),
         _ => {}
     }
-    faults
+    errors
 }
 
 /// An HTTP header name.
-pub fn header(value: &str) -> Vec<String> {
+pub fn http_header_name(value: &str) -> Vec<String> {
     if !value.is_empty() && value.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
         return Vec::new();
     }
     let rule = "a valid HTTP header must consist of alphanumeric characters or '-'";
-    vec![mismatch(rule, "[-A-Za-z0-9]+", &["X-Header-Name"])]
+    vec![regex_error(rule, "[-A-Za-z0-9]+", &["X-Header-Name"])]
 }
 
 /// A C identifier.
-pub fn identifier(value: &str) -> Vec<String> {
+pub fn c_identifier(value: &str) -> Vec<String> {
     let inner = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
     if !value.is_empty()
         && value.bytes().all(inner)
@@ -211,7 +211,7 @@ pub fn identifier(value: &str) -> Vec<String> {
         return Vec::new();
     }
     let rule = "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric characters or '_'";
-    vec![mismatch(rule, "[A-Za-z_][A-Za-z0-9_]*", &["my_name", "MY_NAME", "MyName"])]
+    vec![regex_error(rule, "[A-Za-z_][A-Za-z0-9_]*", &["my_name", "MY_NAME", "MyName"])]
 }
 
 /// A URL path.
@@ -235,7 +235,7 @@ pub fn condition_reason(value: &str) -> Vec<String> {
     }
     let rule = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_'";
     let examples = ["my_name", "MY_NAME", "MyName", "ReasonA,ReasonB", "ReasonA:ReasonB"];
-    vec![mismatch(rule, "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?", &examples)]
+    vec![regex_error(rule, "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?", &examples)]
 }
 
 /// A percentage.
@@ -245,7 +245,7 @@ pub fn percent(value: &str) -> Vec<String> {
         return Vec::new();
     }
     let rule = "a valid percent string must be a numeric string followed by an ending '%'";
-    vec![mismatch(rule, "[0-9]+%", &["1%", "93%"])]
+    vec![regex_error(rule, "[0-9]+%", &["1%", "93%"])]
 }
 
 /// A name that is used as a URL path segment.
@@ -285,7 +285,7 @@ fn too_long(value: &str, bytes_max: usize, unit: &str) -> Vec<String> {
     }
 }
 
-fn mismatch(rule: &str, pattern: &str, examples: &[&str]) -> String {
+fn regex_error(rule: &str, pattern: &str, examples: &[&str]) -> String {
     let examples: Vec<_> = examples.iter().map(|example| format!("'{example}', ")).collect();
     format!("{rule} (e.g. {}regex used for validation is '{pattern}')", examples.join(" or "))
 }

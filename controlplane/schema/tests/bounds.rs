@@ -66,7 +66,7 @@ fn maps_of_messages_in_any_order_are_sorted_once() {
         labels.extend([field(11, name.len() + 3), field(1, name.len()), name.into_bytes()].concat());
     }
     let schema = Schema::current();
-    let id = schema.table().named("meta.v1", "ObjectMeta").unwrap();
+    let id = schema.table().type_by_name("meta.v1", "ObjectMeta").unwrap();
     let metadata = proto::decode_message(schema, id, &labels.into()).unwrap();
     let labels = metadata.object("labels").unwrap();
     assert_eq!(labels.len(), 200_000);
@@ -81,7 +81,7 @@ fn entries_of_maps_that_reach_beyond_their_end_are_not_read_for_ever() {
         message = [field(29, 3), field(2, message.len()), message].concat();
     }
     let schema = Schema::current();
-    let id = schema.table().named("apiextensions.v1", "JSONSchemaProps").unwrap();
+    let id = schema.table().type_by_name("apiextensions.v1", "JSONSchemaProps").unwrap();
     assert!(proto::decode_message(schema, id, &message.into()).is_err());
 }
 

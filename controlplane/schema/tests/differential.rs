@@ -13,7 +13,7 @@ use bytes::Bytes;
 use generate::{Maker, Random};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::table::TypeId;
-use keelson_schema::transcode::{self, Shown};
+use keelson_schema::transcode::{self, Projection};
 use keelson_schema::{Schema, json};
 use oracle::{Answer, Case};
 
@@ -192,7 +192,7 @@ fn shown_without_a_tree(schema: Schema, cases: &[Case], answers: &[Answer]) {
         let stored = Bytes::copy_from_slice(&case.body);
         let Ok(decoded) = codec::decode(schema, Format::Protobuf, &stored, None, true) else { continue };
         let mut found = Vec::new();
-        transcode::to_json(schema, decoded.id, &stored, "", Shown::Whole, &mut found)
+        transcode::to_json(schema, decoded.id, &stored, "", Projection::Object, &mut found)
             .expect("a stored object");
         found.push(b'\n');
         let repaired = String::from_utf8_lossy(&forms[0]).replace("\\ufffd", "\u{fffd}");

@@ -27,24 +27,24 @@ pub struct Cluster {
     pub store: Memory,
     pub server: Arc<Server>,
     /// The messages of all 403 responses to clients.
-    pub refused: Arc<Mutex<Vec<String>>>,
+    pub forbidden: Arc<Mutex<Vec<String>>>,
 }
 
 /// A transport that records 403 responses.
-struct Overheard {
+struct RecordingApi {
     server: InProcess,
-    refused: Arc<Mutex<Vec<String>>>,
+    forbidden: Arc<Mutex<Vec<String>>>,
 }
 
 #[async_trait]
-impl Api for Overheard {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
-        let answer = self.server.answer(request).await?;
-        if let (StatusCode::FORBIDDEN, Body::Whole(body)) = (answer.status(), answer.body()) {
+impl Api for RecordingApi {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+        let response = self.server.round_trip(request).await?;
+        if let (StatusCode::FORBIDDEN, Body::Full(body)) = (response.status(), response.body()) {
             let status: Value = serde_json::from_slice(body).expect("a Status is JSON");
-            self.refused.lock().push(status["message"].as_str().unwrap_or_default().to_owned());
+            self.forbidden.lock().push(status["message"].as_str().unwrap_or_default().to_owned());
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -53,41 +53,41 @@ impl Cluster {
     ///
     /// # Panics
     /// On a deadlock.
-    pub fn tell<F: Future<Output = ()>>(story: impl FnOnce(Cluster) -> F) {
-        Cluster::tell_in(World::default(), story);
+    pub fn run<F: Future<Output = ()>>(scenario: impl FnOnce(Cluster) -> F) {
+        Cluster::run_in(World::default(), scenario);
     }
 
     /// The same in a world of the test's own.
     ///
     /// # Panics
     /// As [`Cluster::run`].
-    pub fn tell_in<F: Future<Output = ()>>(world: World, story: impl FnOnce(Cluster) -> F) {
+    pub fn run_in<F: Future<Output = ()>>(world: World, scenario: impl FnOnce(Cluster) -> F) {
         let (world, store) = (Arc::new(world), Memory::default());
         let options = Options {
-            offer: Default::default(),
+            served_versions: Default::default(),
             address: "192.0.2.1:6443".to_owned(),
             version: Bytes::from_static(b"{}"),
         };
         let server = Server::new(Schema::current(), Arc::new(store.clone()), world.clone(), options);
         let cluster =
-            Cluster { world: world.clone(), store, server: Arc::new(server), refused: Arc::default() };
+            Cluster { world: world.clone(), store, server: Arc::new(server), forbidden: Arc::default() };
         world.run(async {
             for name in ["kube-system", "kube-public", "default"] {
-                cluster.make("/api/v1/namespaces", object("v1", "Namespace", name)).await;
+                cluster.create("/api/v1/namespaces", object("v1", "Namespace", name)).await;
             }
             boot::run(&cluster.server).await.expect("the first roles are there");
-            story(cluster.clone()).await;
+            scenario(cluster.clone()).await;
         });
     }
 
     /// The API, for clients of the cluster.
     pub fn api(&self) -> Arc<dyn Api> {
         let server = InProcess(Arc::clone(&self.server));
-        Arc::new(Overheard { server, refused: Arc::clone(&self.refused) })
+        Arc::new(RecordingApi { server, forbidden: Arc::clone(&self.forbidden) })
     }
 
     /// Advances virtual time, running everything that is due.
-    pub async fn pass(&self, seconds: u64) {
+    pub async fn advance(&self, seconds: u64) {
         Clock::sleep(&*self.world, Duration::from_secs(seconds)).await;
     }
 
@@ -106,16 +106,16 @@ impl Cluster {
             .extension(Identity::new("admin", [MASTERS.to_owned()]))
             .body(body)
             .expect("a path");
-        let answer = self.server.answer(&request).await;
-        let status = answer.status().as_u16();
-        (status, serde_json::from_slice(&answer.into_body().collected().await).expect("an answer in JSON"))
+        let response = self.server.handle(&request).await;
+        let status = response.status().as_u16();
+        (status, serde_json::from_slice(&response.into_body().collected().await).expect("an answer in JSON"))
     }
 
     /// Creates an object; returns the stored object.
-    pub async fn make(&self, path: &str, object: Value) -> Value {
-        let (status, made) = self.send("POST", path, object).await;
-        assert_eq!(status, 201, "{path}: {made}");
-        made
+    pub async fn create(&self, path: &str, object: Value) -> Value {
+        let (status, created) = self.send("POST", path, object).await;
+        assert_eq!(status, 201, "{path}: {created}");
+        created
     }
 
     /// An object that is there.
@@ -126,20 +126,20 @@ impl Cluster {
     }
 
     /// Changes an object by a merge patch.
-    pub async fn change(&self, path: &str, patch: Value) -> Value {
-        let (status, answer) = self.send("PATCH", path, patch).await;
-        assert_eq!(status, 200, "{path}: {answer}");
-        answer
+    pub async fn patch(&self, path: &str, patch: Value) -> Value {
+        let (status, response) = self.send("PATCH", path, patch).await;
+        assert_eq!(status, 200, "{path}: {response}");
+        response
     }
 
     /// Deletes an object.
     pub async fn delete(&self, path: &str, policy: &str) {
         let options = json!({ "kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": policy });
-        let (status, answer) = self.send("DELETE", path, options).await;
-        assert_eq!(status, 200, "{path}: {answer}");
+        let (status, response) = self.send("DELETE", path, options).await;
+        assert_eq!(status, 200, "{path}: {response}");
     }
 
-    pub async fn has(&self, path: &str) -> bool {
+    pub async fn exists(&self, path: &str) -> bool {
         self.send("GET", path, Value::Null).await.0 == 200
     }
 }

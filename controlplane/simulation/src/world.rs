@@ -35,7 +35,7 @@ struct Time {
 }
 
 impl World {
-    pub fn of(seed: u64) -> World {
+    pub fn with_seed(seed: u64) -> World {
         World { drawn: AtomicU64::new(seed << 32), ..World::default() }
     }
 
@@ -43,8 +43,8 @@ impl World {
     ///
     /// # Panics
     /// On a deadlock: all tasks are blocked and no timer is pending.
-    pub fn run(&self, story: impl Future<Output = ()>) {
-        let mut story = pin!(story);
+    pub fn run(&self, scenario: impl Future<Output = ()>) {
+        let mut scenario = pin!(scenario);
         let woken = Arc::new(Woken { is_woken: AtomicBool::new(true), runtime: AtomicWaker::new() });
         let (time, is_idle) = (Arc::clone(&self.time), Arc::clone(&woken));
         let pass = move || {
@@ -64,7 +64,7 @@ impl World {
                 if !woken.is_woken.swap(false, Ordering::AcqRel) {
                     return Poll::Pending;
                 }
-                if story.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
+                if scenario.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
                     return Poll::Ready(());
                 }
             }
@@ -83,7 +83,8 @@ impl Time {
         let mut sleepers = self.sleepers.lock();
         sleepers.retain(|(_, sleeper)| !sleeper.is_canceled());
         let next = sleepers.iter().enumerate().min_by_key(|(_, (until, _))| *until).map(|(at, _)| at);
-        let (until, sleeper) = sleepers.remove(next.expect("deadlock: all tasks are blocked and no timer is pending"));
+        let (until, sleeper) =
+            sleepers.remove(next.expect("deadlock: all tasks are blocked and no timer is pending"));
         let mut now = self.now.lock();
         // After a jump some should have been woken earlier.
         *now = until.max(*now);

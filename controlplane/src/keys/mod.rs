@@ -18,7 +18,7 @@ mod handover;
 mod ring;
 mod rotate;
 
-pub use handover::stay;
+pub use handover::serve_keys;
 pub use rotate::{Rotated, rotate};
 
 use std::path::{Path, PathBuf};
@@ -27,46 +27,46 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use keelson_apiserver::server::Ambient;
-use keelson_apiserver::store::sealed::{KeySource, Rules};
-use keelson_apiserver::store::{Store, StoreError, Then, Write};
+use keelson_apiserver::store::encryption::{KeySource, Rules};
+use keelson_apiserver::store::{Store, StoreError, Write, WriteOp};
 use parking_lot::Mutex;
 
-use crate::ambient::World;
+use crate::ambient::SystemClock;
 use crate::certificates;
-use ring::Ring;
+use ring::KeyRing;
 
 /// The file, in the folder of the certificates.
 const FILE: &str = "encryption.yaml";
 /// The store key of the encrypted key ring.
-const PLACE: &str = "/keelson/encryption-keys";
+const RING_KEY: &str = "/keelson/encryption-keys";
 
-pub struct OwnKeys {
+pub struct GeneratedKeys {
     file: PathBuf,
-    held: Mutex<Ring>,
+    held: Mutex<KeyRing>,
 }
 
-impl OwnKeys {
+impl GeneratedKeys {
     /// The keys of a folder; none yet if it has no such file.
     ///
     /// # Errors
     /// A file that cannot be read, or that holds something else.
-    pub fn open(folder: &Path) -> Result<OwnKeys, StoreError> {
+    pub fn open(folder: &Path) -> Result<GeneratedKeys, StoreError> {
         let file = folder.join(FILE);
         let held = Mutex::new(read(&file)?);
-        Ok(OwnKeys { file, held })
+        Ok(GeneratedKeys { file, held })
     }
 
-    fn held(&self) -> Ring {
+    fn held(&self) -> KeyRing {
         self.held.lock().clone()
     }
 
     /// Persists keys before they are used, and returns them merged with all keys ever known here, which snapshots of the store
     /// need. None may be dropped: of two concurrent callers the later may know fewer, and `keelson secrets rotate` writes the
     /// same file.
-    fn keep(&self, ring: &Ring) -> Result<Ring, StoreError> {
+    fn persist(&self, ring: &KeyRing) -> Result<KeyRing, StoreError> {
         let mut held = self.held.lock();
         let written = read(&self.file).unwrap_or_default();
-        let ring = ring.and(&held).and(&written);
+        let ring = ring.merged_with(&held).merged_with(&written);
         if ring != written {
             let folder = self.file.parent().unwrap_or(Path::new("."));
             let written = certificates::write(folder, vec![(self.file.clone(), ring.as_file())]);
@@ -77,57 +77,61 @@ impl OwnKeys {
     }
 
     /// The newest keys, and the revision at which they are.
-    async fn ring(&self, store: &dyn Store) -> Result<(Ring, u64), StoreError> {
+    async fn ring(&self, store: &dyn Store) -> Result<(KeyRing, u64), StoreError> {
         loop {
-            let Some(kept) = store.get(PLACE).await?.found else {
+            let Some(stored) = store.get(RING_KEY).await?.found else {
                 let held = self.held();
-                let first = self.keep(&if held.is_empty() { held.with_new(&World) } else { held })?;
+                let first =
+                    self.persist(&if held.is_empty() { held.with_new_key(&SystemClock) } else { held })?;
                 // If another server wins this race, its keys are the cluster's.
-                store.put(PLACE, 0, first.sealed(&first, &World).await?).await?;
+                store.put(RING_KEY, 0, first.encrypt(&first, &SystemClock).await?).await?;
                 continue;
             };
-            if let Some(ring) = self.learn(&kept.value).await? {
-                return Ok((ring, kept.revision));
+            if let Some(ring) = self.learn(&stored.value).await? {
+                return Ok((ring, stored.revision));
             }
             // `keelson secrets rotate` may have written newer keys to this machine's file.
-            let given = match read(&self.file)?.open(&kept.value).await {
+            let given = match read(&self.file)?.decrypt(&stored.value).await {
                 Some(written) => written,
-                None => handover::ask(store, &World).await?,
+                None => handover::request_keys(store, &SystemClock).await?,
             };
-            self.keep(&given)?;
+            self.persist(&given)?;
         }
     }
 
     /// Adopts a stored key ring; `None` if no known key decrypts it.
-    async fn learn(&self, value: &Bytes) -> Result<Option<Ring>, StoreError> {
-        let newest = self.held().open(value).await;
-        newest.map(|newest| self.keep(&newest)).transpose()
+    async fn learn(&self, value: &Bytes) -> Result<Option<KeyRing>, StoreError> {
+        let newest = self.held().decrypt(value).await;
+        newest.map(|newest| self.persist(&newest)).transpose()
     }
 }
 
 /// The keys of a file; none if there is no such file.
-fn read(file: &Path) -> Result<Ring, StoreError> {
+fn read(file: &Path) -> Result<KeyRing, StoreError> {
     match std::fs::read(file) {
-        Ok(text) => Ring::of_file(&text).ok_or_else(|| {
-            StoreError::Failed(format!("{} is not an encryption key file generated by Keelson", file.display()))
+        Ok(text) => KeyRing::of_file(&text).ok_or_else(|| {
+            StoreError::Failed(format!(
+                "{} is not an encryption key file generated by Keelson",
+                file.display()
+            ))
         }),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Ring::default()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(KeyRing::default()),
         Err(error) => Err(StoreError::Failed(format!("read {}: {error}", file.display()))),
     }
 }
 
 #[async_trait]
-impl KeySource for OwnKeys {
+impl KeySource for GeneratedKeys {
     async fn newest(&self, store: &dyn Store) -> Result<Rules, StoreError> {
         let (ring, revision) = self.ring(store).await?;
-        let condition = Write { key: PLACE.to_owned(), after: revision, then: Then::Keep };
-        Ok(ring.rules().under(condition))
+        let condition = Write { key: RING_KEY.to_owned(), mod_revision: revision, op: WriteOp::Compare };
+        Ok(ring.rules().with_condition(condition))
     }
 }
 
 /// The system's clock and randomness, which encryption rules require.
 fn world() -> Arc<dyn Ambient> {
-    Arc::new(World)
+    Arc::new(SystemClock)
 }
 
 #[cfg(test)]
@@ -135,15 +139,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_knows_less_takes_no_key_away() {
+    fn persisting_an_older_ring_drops_no_key() {
         let folder = tempfile::tempdir().unwrap();
-        let keys = OwnKeys::open(folder.path()).unwrap();
-        let first = Ring::default().with_new(&World);
-        let second = first.with_new(&World);
-        keys.keep(&second).unwrap();
-        keys.keep(&first).unwrap();
-        for held in [keys.held(), OwnKeys::open(folder.path()).unwrap().held()] {
-            assert_eq!(held.and(&second), held, "it has all keys of the second");
+        let keys = GeneratedKeys::open(folder.path()).unwrap();
+        let first = KeyRing::default().with_new_key(&SystemClock);
+        let second = first.with_new_key(&SystemClock);
+        keys.persist(&second).unwrap();
+        keys.persist(&first).unwrap();
+        for held in [keys.held(), GeneratedKeys::open(folder.path()).unwrap().held()] {
+            assert_eq!(held.merged_with(&second), held, "it has all keys of the second");
         }
     }
 }

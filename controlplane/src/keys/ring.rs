@@ -13,9 +13,9 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use keelson_apiserver::server::Ambient;
 use keelson_apiserver::store::StoreError;
-use keelson_apiserver::store::sealed::Rules;
+use keelson_apiserver::store::encryption::Rules;
 
-use super::{PLACE, world};
+use super::{RING_KEY, world};
 
 const HEAD: &str = "\
 # The keys of this cluster's Secrets, made by Keelson: who has this file can read them all.
@@ -31,7 +31,7 @@ resources:
 const TAIL: &str = "  - identity: {}\n";
 
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Ring(Vec<Key>);
+pub(super) struct KeyRing(Vec<Key>);
 
 #[derive(Clone, PartialEq, Eq)]
 struct Key {
@@ -40,34 +40,34 @@ struct Key {
     secret: String,
 }
 
-impl Ring {
+impl KeyRing {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// This ring with a new write key.
-    pub(super) fn with_new(&self, ambient: &dyn Ambient) -> Ring {
+    pub(super) fn with_new_key(&self, ambient: &dyn Ambient) -> KeyRing {
         let (mut name, mut secret) = ([0; 6], [0; 32]);
         ambient.random(&mut name);
         ambient.random(&mut secret);
         let name: String = name.iter().map(|byte| format!("{byte:02x}")).collect();
         let new = Key { name: format!("key-{name}"), secret: BASE64_STANDARD.encode(secret) };
-        Ring([&[new], self.0.as_slice()].concat())
+        KeyRing([&[new], self.0.as_slice()].concat())
     }
 
     /// These, and behind them those of `others` that are not among them.
-    pub(super) fn and(&self, others: &Ring) -> Ring {
+    pub(super) fn merged_with(&self, others: &KeyRing) -> KeyRing {
         let others = others.0.iter().filter(|key| !self.0.contains(key));
-        Ring(self.0.iter().chain(others).cloned().collect())
+        KeyRing(self.0.iter().chain(others).cloned().collect())
     }
 
     /// A ring of one key, for the exchange between two servers.
-    pub(super) fn of_one(name: &str, secret: &str) -> Ring {
-        Ring(vec![Key { name: name.to_owned(), secret: secret.to_owned() }])
+    pub(super) fn of_one(name: &str, secret: &str) -> KeyRing {
+        KeyRing(vec![Key { name: name.to_owned(), secret: secret.to_owned() }])
     }
 
     /// Parses the file form, in which each key has two lines.
-    pub(super) fn of_file(text: &[u8]) -> Option<Ring> {
+    pub(super) fn of_file(text: &[u8]) -> Option<KeyRing> {
         let text = std::str::from_utf8(text).ok()?;
         let words = |field: &str| -> Vec<String> {
             let fields =
@@ -77,7 +77,7 @@ impl Ring {
         let (names, secrets) = (words("name:"), words("secret:"));
         let keys: Vec<Key> =
             names.into_iter().zip(secrets).map(|(name, secret)| Key { name, secret }).collect();
-        let ring = Ring(keys);
+        let ring = KeyRing(keys);
         (!ring.is_empty() && ring.as_file().lines().eq(text.lines())).then_some(ring)
     }
 
@@ -93,28 +93,28 @@ impl Ring {
     }
 
     /// The stored form, encrypted with the write key of `with`.
-    pub(super) async fn sealed(&self, with: &Ring, ambient: &dyn Ambient) -> Result<Bytes, StoreError> {
-        let rules = with.rules().with(PLACE, "secrets");
-        let sealed = rules.seal(PLACE, &self.as_file().into(), ambient).await;
-        sealed.map_err(|error| StoreError::Failed(error.to_string()))
+    pub(super) async fn encrypt(&self, with: &KeyRing, ambient: &dyn Ambient) -> Result<Bytes, StoreError> {
+        let rules = with.rules().with(RING_KEY, "secrets");
+        let encrypted = rules.encrypt(RING_KEY, &self.as_file().into(), ambient).await;
+        encrypted.map_err(|error| StoreError::Failed(error.to_string()))
     }
 
     /// The key ring in a stored value, if one of these keys decrypts it.
-    pub(super) async fn open(&self, value: &Bytes) -> Option<Ring> {
+    pub(super) async fn decrypt(&self, value: &Bytes) -> Option<KeyRing> {
         if self.is_empty() {
             return None;
         }
-        Ring::of_file(&self.rules().with(PLACE, "secrets").open(PLACE, value).await.ok()?)
+        KeyRing::of_file(&self.rules().with(RING_KEY, "secrets").decrypt(RING_KEY, value).await.ok()?)
     }
 
     /// Whether a stored value is encrypted with the write key.
-    pub(super) fn has_sealed(&self, value: &Bytes) -> bool {
+    pub(super) fn is_write_key_of(&self, value: &Bytes) -> bool {
         let start = self.0.first().map(|key| format!("k8s:enc:secretbox:v1:{}:", key.name));
         start.is_some_and(|start| value.starts_with(start.as_bytes()))
     }
 }
 
-impl fmt::Debug for Ring {
+impl fmt::Debug for KeyRing {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_list().entries(self.0.iter().map(|key| &key.name)).finish()
     }

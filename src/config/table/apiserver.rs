@@ -151,7 +151,7 @@ pub(super) const CONTROLLERS: Group = Group {
 };
 
 /// The group "External store".
-pub(super) const ELSEWHERE: Group = Group {
+pub(super) const EXTERNAL_STORE: Group = Group {
     title: "External store",
     settings: &[
         Setting::new(

@@ -8,9 +8,9 @@
 //!
 //! Source: etcd 3.7 server, its flag set and help; kube-apiserver 1.37 for the settings of the API server.
 
-mod access;
 mod admission;
 mod apiserver;
+mod auth;
 mod cluster;
 mod member;
 mod monitoring;
@@ -35,7 +35,7 @@ pub const GROUPS: &[Group] = &[
 ];
 
 /// Who is recognised by the API server, and who judges.
-const ACCESS: &[Group] = &[access::AUTHENTICATION, access::ACCOUNTS, access::AUTHORIZATION];
+const ACCESS: &[Group] = &[auth::AUTHENTICATION, auth::ACCOUNTS, auth::AUTHORIZATION];
 
 /// The settings that a command knows.
 #[derive(Debug, Clone, Copy)]
@@ -52,7 +52,7 @@ pub const SERVER: Table = Table(&[
         apiserver::COMPATIBLE,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
-        apiserver::ELSEWHERE,
+        apiserver::EXTERNAL_STORE,
     ],
     GROUPS,
 ]);
@@ -65,7 +65,7 @@ pub const UP: Table = Table(&[
         apiserver::COMPATIBLE,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
-        apiserver::ELSEWHERE,
+        apiserver::EXTERNAL_STORE,
     ],
     GROUPS,
 ]);
@@ -73,7 +73,7 @@ pub const UP: Table = Table(&[
 pub const KUBE_APISERVER: Table = Table(&[
     &[apiserver::GROUP, admission::GROUP],
     ACCESS,
-    &[protection::GROUP, apiserver::COMPATIBLE, apiserver::KUBELETS, apiserver::ELSEWHERE],
+    &[protection::GROUP, apiserver::COMPATIBLE, apiserver::KUBELETS, apiserver::EXTERNAL_STORE],
     &[monitoring::LOGGING],
 ]);
 

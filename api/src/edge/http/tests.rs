@@ -8,10 +8,10 @@ use axum::Router;
 use axum::body::Body;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
-use parking_lot::Mutex;
-use tower::ServiceExt;
 use keelson_edge::listener::{ConnectionInfo, RemoteAddress};
 use keelson_edge::tls::PeerIdentity;
+use parking_lot::Mutex;
+use tower::ServiceExt;
 
 use super::*;
 use crate::edge::http::source::ReadResult;

@@ -17,12 +17,12 @@ use arc_swap::ArcSwap;
 use bytes::{Buf, Bytes};
 use http::{HeaderMap, Request, Response};
 use http_body::{Body, Frame, SizeHint};
-use pin_project_lite::pin_project;
 use keelson_edge::clock;
-use keelson_edge::log_limiter::LogLimiter;
 use keelson_edge::listener::ConnectionInfo;
 use keelson_edge::listener::stats::Padded;
+use keelson_edge::log_limiter::LogLimiter;
 use keelson_edge::timestamp;
+use pin_project_lite::pin_project;
 
 use super::instruments::Histogram;
 use super::methods::{CANCELED, CODES, METHODS, Style, UNKNOWN, find, labels};

@@ -6,7 +6,7 @@
 //!
 //! Source: k8s.io/apiserver `authentication/cel/mapper.go`, `authorization/cel/matcher.go`.
 
-use keelson_cel::{COST_MOST, Compiled, Environment, Refusal, Scope, Type, Value};
+use keelson_cel::{CelActivation, CompileError, Compiled, Environment, PER_CALL_COST_LIMIT, Type, Value};
 
 #[derive(Debug)]
 pub(super) struct Expression {
@@ -19,7 +19,11 @@ impl Expression {
     ///
     /// # Errors
     /// Upstream's text.
-    pub(super) fn new(environment: &Environment, text: &str, wanted: &[Type]) -> Result<Expression, Refusal> {
+    pub(super) fn new(
+        environment: &Environment,
+        text: &str,
+        wanted: &[Type],
+    ) -> Result<Expression, CompileError> {
         let compiled = environment.compile(text, wanted)?;
         Ok(Expression { text: text.to_owned(), compiled })
     }
@@ -39,7 +43,7 @@ impl Expression {
     /// # Errors
     /// Upstream's text.
     pub(super) fn value<'a>(&self, variable: &Variable<'a>) -> Result<Value<'a>, String> {
-        let outcome = self.compiled.program.run(variable, COST_MOST).outcome;
+        let outcome = self.compiled.program.run(variable, PER_CALL_COST_LIMIT).outcome;
         outcome.map_err(|failure| format!("expression '{}' resulted in error: {failure}", self.text))
     }
 }
@@ -47,13 +51,13 @@ impl Expression {
 /// A name and its value.
 pub(super) struct Variable<'a>(pub(super) &'static str, pub(super) Value<'a>);
 
-impl<'a> Scope<'a> for Variable<'a> {
+impl<'a> CelActivation<'a> for Variable<'a> {
     fn value(&self, name: &str) -> Option<Value<'a>> {
         (name == self.0).then(|| self.1.clone())
     }
 }
 
 /// A CEL list of strings.
-pub(super) fn texts<'a>(texts: &[String]) -> Value<'a> {
-    Value::list(texts.iter().map(|text| Value::text(text.as_str())).collect())
+pub(super) fn string_list<'a>(texts: &[String]) -> Value<'a> {
+    Value::list(texts.iter().map(|text| Value::string(text.as_str())).collect())
 }

@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use http::HeaderMap;
 use keelson_schema::go::quoted;
 
-use super::authenticate::{extra, texts};
-use super::authorize::{self, Attributes, demand, listed};
+use super::authenticate::{extra, header_values};
+use super::authorize::{self, Attributes, listed, require};
 use super::{ANONYMOUS, AUTHENTICATED, Identity, MASTERS, UNAUTHENTICATED};
-use crate::Refusal;
-use crate::asked::Asked;
-use crate::audit::Trail;
+use crate::StatusError;
+use crate::audit::AuditContext;
 use crate::names;
+use crate::request_head::RequestHead;
 use crate::server::Server;
 
 /// The API group of the impersonation resources.
@@ -34,28 +34,28 @@ enum Mode {
     ServiceAccount,
     UserInfo,
     /// Any user, with all of their permissions.
-    Whole,
+    Legacy,
 }
 
 const MODES: [Mode; 5] =
-    [Mode::AssociatedNode, Mode::ArbitraryNode, Mode::ServiceAccount, Mode::UserInfo, Mode::Whole];
+    [Mode::AssociatedNode, Mode::ArbitraryNode, Mode::ServiceAccount, Mode::UserInfo, Mode::Legacy];
 
 /// The user that the request is authorized as: the caller, or the impersonated user.
 ///
 /// # Errors
 /// The headers name no user, or impersonation is forbidden.
-pub(super) async fn effective(
+pub(super) async fn effective_user(
     server: &Server,
-    who: Identity,
+    requester: Identity,
     headers: &HeaderMap,
-    asked: &Asked,
-    trail: Option<&Trail>,
-) -> Result<Identity, Refusal> {
-    let Some(wanted) = wanted(headers)? else { return Ok(who) };
+    asked: &RequestHead,
+    trail: Option<&AuditContext>,
+) -> Result<Identity, StatusError> {
+    let Some(wanted) = requested_user(headers)? else { return Ok(requester) };
     let asked = Attributes::of(&asked.info, &asked.path);
     let mut first = None;
-    for mode in MODES.into_iter().filter(|mode| mode.fits(&wanted, &who)) {
-        let attempt = Attempt { server, who: &who, wanted: &wanted, mode };
+    for mode in MODES.into_iter().filter(|mode| mode.applies(&wanted, &requester)) {
+        let attempt = Impersonation { server, requester: &requester, wanted: &wanted, mode };
         match attempt.run(&asked).await {
             Ok(found) => {
                 if let Some(trail) = trail {
@@ -66,16 +66,16 @@ pub(super) async fn effective(
             Err(refusal) => first = first.or(Some(refusal)),
         }
     }
-    Err(first.unwrap_or_else(|| Refusal::internal("all impersonation modes failed")))
+    Err(first.unwrap_or_else(|| StatusError::internal("all impersonation modes failed")))
 }
 
 /// The identity in the `Impersonate-*` headers.
-fn wanted(headers: &HeaderMap) -> Result<Option<Identity>, Refusal> {
-    let first = |name: &str| texts(headers, name).into_iter().next().unwrap_or_default();
+fn requested_user(headers: &HeaderMap) -> Result<Option<Identity>, StatusError> {
+    let first = |name: &str| header_values(headers, name).into_iter().next().unwrap_or_default();
     let wanted = Identity {
         user: first("impersonate-user"),
         uid: first("impersonate-uid"),
-        groups: texts(headers, "impersonate-group"),
+        groups: header_values(headers, "impersonate-group"),
         extra: extra(headers, "impersonate-extra-"),
     };
     if !wanted.user.is_empty() {
@@ -97,7 +97,7 @@ fn wanted(headers: &HeaderMap) -> Result<Option<Identity>, Refusal> {
     let named = format!(
         "&user.DefaultInfo{{Name:\"\", UID:{uid}, Groups:{groups}, Extra:map[string][]string{extra}}}"
     );
-    Err(Refusal::bad_request(format!("requested {named} without impersonating a user name")))
+    Err(StatusError::bad_request(format!("requested {named} without impersonating a user name")))
 }
 
 impl Mode {
@@ -108,7 +108,7 @@ impl Mode {
             Mode::ArbitraryNode => "arbitrary-node",
             Mode::ServiceAccount => "serviceaccount",
             Mode::UserInfo => "user-info",
-            Mode::Whole => "",
+            Mode::Legacy => "",
         }
     }
 
@@ -121,23 +121,25 @@ impl Mode {
     }
 
     /// Whether the mode applies to the requested identity.
-    fn fits(self, wanted: &Identity, who: &Identity) -> bool {
+    fn applies(self, wanted: &Identity, requester: &Identity) -> bool {
         let plain = wanted.uid.is_empty() && wanted.groups.is_empty() && wanted.extra.is_empty();
         let (node, account) = (node(&wanted.user), account(&wanted.user));
         match self {
-            Mode::AssociatedNode => plain && node.is_some() && node_of_account(who) == node,
+            Mode::AssociatedNode => plain && node.is_some() && node_of_account(requester) == node,
             Mode::ArbitraryNode => plain && node.is_some(),
             Mode::ServiceAccount => plain && account.is_some(),
             Mode::UserInfo => node.is_none() && account.is_none(),
-            Mode::Whole => true,
+            Mode::Legacy => true,
         }
     }
 }
 
 /// The node name in a service account's token, if it has one.
-pub(crate) fn node_of_account(who: &Identity) -> Option<&str> {
-    let [name] = who.extra.get("authentication.kubernetes.io/node-name")?.as_slice() else { return None };
-    account(&who.user).map(|_| name.as_str())
+pub(crate) fn node_of_account(requester: &Identity) -> Option<&str> {
+    let [name] = requester.extra.get("authentication.kubernetes.io/node-name")?.as_slice() else {
+        return None;
+    };
+    account(&requester.user).map(|_| name.as_str())
 }
 
 /// The node name in a node's username.
@@ -153,64 +155,64 @@ fn account(user: &str) -> Option<(&str, &str)> {
 }
 
 /// An impersonation request under one mode.
-struct Attempt<'a> {
+struct Impersonation<'a> {
     server: &'a Server,
-    who: &'a Identity,
+    requester: &'a Identity,
     wanted: &'a Identity,
     mode: Mode,
 }
 
-impl Attempt<'_> {
-    async fn run(&self, asked: &Attributes) -> Result<Identity, Refusal> {
-        if !self.is_whole() {
+impl Impersonation<'_> {
+    async fn run(&self, asked: &Attributes) -> Result<Identity, StatusError> {
+        if !self.is_legacy() {
             let verb = format!("impersonate-on:{}:{}", self.mode.name(), asked.verb);
-            demand(self.server, self.who, &Attributes { verb, ..asked.clone() }).await?;
+            require(self.server, self.requester, &Attributes { verb, ..asked.clone() }).await?;
         }
         let mut found = self.wanted.clone();
         self.check_user(&mut found).await?;
         if !found.uid.is_empty() {
-            self.demand(&self.to(GROUP, "uids", &found.uid)).await?;
+            self.require(&self.to(GROUP, "uids", &found.uid)).await?;
         }
         self.check_groups().await?;
         self.check_extra().await?;
         let known = found.user != ANONYMOUS;
         let group = if known { AUTHENTICATED } else { UNAUTHENTICATED };
-        let is_said = found.is_of(group) || (known && found.is_of(UNAUTHENTICATED));
+        let is_said = found.is_in_group(group) || (known && found.is_in_group(UNAUTHENTICATED));
         if !is_said {
             found.groups.push(group.to_owned());
         }
         Ok(found)
     }
 
-    fn is_whole(&self) -> bool {
-        self.mode == Mode::Whole
+    fn is_legacy(&self) -> bool {
+        self.mode == Mode::Legacy
     }
 
-    async fn demand(&self, asked: &Attributes) -> Result<(), Refusal> {
-        demand(self.server, self.who, asked).await
+    async fn require(&self, asked: &Attributes) -> Result<(), StatusError> {
+        require(self.server, self.requester, asked).await
     }
 
-    fn refused(&self, asked: &Attributes, why: &str) -> Refusal {
-        authorize::refusal(self.who, asked, why)
+    fn forbidden(&self, asked: &Attributes, why: &str) -> StatusError {
+        authorize::forbidden(self.requester, asked, why)
     }
 
     /// The attributes for impersonating one named user, group, UID or extra.
     fn to(&self, group: &str, resource: &str, name: &str) -> Attributes {
-        let verb = if self.is_whole() { "impersonate".to_owned() } else { self.mode.verb() };
-        Attributes::to(&verb, group, resource, name)
+        let verb = if self.is_legacy() { "impersonate".to_owned() } else { self.mode.verb() };
+        Attributes::for_resource(&verb, group, resource, name)
     }
 
     /// The API group of `users` and `groups`: the core group in the legacy mode.
     fn group(&self) -> &'static str {
-        if self.is_whole() { "" } else { GROUP }
+        if self.is_legacy() { "" } else { GROUP }
     }
 
     /// Nodes and service accounts have groups that follow from their names.
-    async fn check_user(&self, found: &mut Identity) -> Result<(), Refusal> {
+    async fn check_user(&self, found: &mut Identity) -> Result<(), StatusError> {
         let groups = &self.wanted.groups;
         let mut asked = self.to(self.group(), "users", &self.wanted.user);
         let mut kind = "";
-        if let Some(name) = node(&self.wanted.user).filter(|_| !self.is_whole()) {
+        if let Some(name) = node(&self.wanted.user).filter(|_| !self.is_legacy()) {
             kind = "node";
             "nodes".clone_into(&mut asked.resource);
             let name = if self.mode == Mode::AssociatedNode { "*" } else { name };
@@ -227,59 +229,59 @@ impl Attempt<'_> {
                     vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
             }
         }
-        if !self.is_whole() && !kind.is_empty() && !groups.is_empty() {
+        if !self.is_legacy() && !kind.is_empty() && !groups.is_empty() {
             let why = format!("when impersonating a {kind}, cannot impersonate groups {}", listed(groups));
-            return Err(self.refused(&asked, &why));
+            return Err(self.forbidden(&asked, &why));
         }
-        self.demand(&asked).await
+        self.require(&asked).await
     }
 
-    async fn check_groups(&self) -> Result<(), Refusal> {
+    async fn check_groups(&self) -> Result<(), StatusError> {
         let groups = &self.wanted.groups;
         let to = |name: &str| self.to(self.group(), "groups", name);
-        if !self.is_whole() {
+        if !self.is_legacy() {
             if groups.iter().any(String::is_empty) {
-                return Err(self.refused(&to(""), "impersonating the empty string group is not allowed"));
+                return Err(self.forbidden(&to(""), "impersonating the empty string group is not allowed"));
             }
-            if self.wanted.is_of(MASTERS) {
+            if self.wanted.is_in_group(MASTERS) {
                 let why = "impersonating the system:masters group is not allowed";
-                return Err(self.refused(&to(MASTERS), why));
+                return Err(self.forbidden(&to(MASTERS), why));
             }
-            if groups.len() >= MANY && self.demand(&to("*")).await.is_ok() {
+            if groups.len() >= MANY && self.require(&to("*")).await.is_ok() {
                 return Ok(());
             }
         }
         for group in groups {
-            self.demand(&to(group)).await?;
+            self.require(&to(group)).await?;
         }
         Ok(())
     }
 
-    async fn check_extra(&self) -> Result<(), Refusal> {
+    async fn check_extra(&self) -> Result<(), StatusError> {
         let extra = &self.wanted.extra;
         let to = |key: &str, value: &str| Attributes {
             subresource: key.to_owned(),
             ..self.to(GROUP, "userextras", value)
         };
-        if !self.is_whole() {
-            if let Some(why) = extra_fault(extra) {
-                return Err(self.refused(&to("", ""), why));
+        if !self.is_legacy() {
+            if let Some(why) = validate_extra(extra) {
+                return Err(self.forbidden(&to("", ""), why));
             }
             let count: usize = extra.values().map(Vec::len).sum();
-            if count >= MANY && self.demand(&to("*", "*")).await.is_ok() {
+            if count >= MANY && self.require(&to("*", "*")).await.is_ok() {
                 return Ok(());
             }
         }
         for (key, values) in extra {
             for value in values {
-                self.demand(&to(key, value)).await?;
+                self.require(&to(key, value)).await?;
             }
         }
         Ok(())
     }
 }
 
-fn extra_fault(extra: &BTreeMap<String, Vec<String>>) -> Option<&'static str> {
+fn validate_extra(extra: &BTreeMap<String, Vec<String>>) -> Option<&'static str> {
     let is_path = |key: &str| {
         key.split_once('/')
             .is_some_and(|(domain, path)| names::dns_subdomain(domain).is_empty() && !path.is_empty())

@@ -14,9 +14,9 @@ use http::Extensions;
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use crate::Refusal;
-use crate::asked::Asked;
-use crate::audit::Trail;
+use crate::StatusError;
+use crate::audit::AuditContext;
+use crate::request_head::RequestHead;
 use crate::server::Server;
 
 pub mod authenticate;
@@ -25,12 +25,12 @@ pub mod boot;
 pub mod configuration;
 mod expression;
 pub(crate) mod impersonate;
-mod remembered;
 pub(crate) mod review;
+mod ttl_cache;
 
-use authenticate::Tokens;
+use authenticate::Authenticator;
 use authorize::{Authorizer, Roles};
-pub(crate) use remembered::{Remembered, digest};
+pub(crate) use ttl_cache::{TtlCache, digest};
 
 /// The superuser group.
 pub const MASTERS: &str = "system:masters";
@@ -75,22 +75,22 @@ impl Identity {
     }
 
     /// Adds [`AUTHENTICATED`], unless the user is anonymous or already in that group or in [`UNAUTHENTICATED`].
-    pub(crate) fn known(mut self) -> Identity {
-        if self.user != ANONYMOUS && !self.is_of(AUTHENTICATED) && !self.is_of(UNAUTHENTICATED) {
+    pub(crate) fn with_authenticated_group(mut self) -> Identity {
+        if self.user != ANONYMOUS && !self.is_in_group(AUTHENTICATED) && !self.is_in_group(UNAUTHENTICATED) {
             self.groups.push(AUTHENTICATED.to_owned());
         }
         self
     }
 
     /// Whether the user is in a group.
-    pub fn is_of(&self, group: &str) -> bool {
+    pub fn is_in_group(&self, group: &str) -> bool {
         self.groups.iter().any(|held| held == group)
     }
 }
 
 /// Request extension: the client presented a certificate that does not authenticate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stranger;
+pub struct UntrustedCertificate;
 
 /// Request extension: the common name of a front proxy's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ pub(crate) struct Access {
     pub(crate) roles: Roles,
     /// The authorizer chain, in order.
     pub(crate) authorizers: RwLock<Arc<[Authorizer]>>,
-    pub(crate) tokens: Tokens,
+    pub(crate) authenticator: Authenticator,
 }
 
 impl Access {
@@ -116,34 +116,34 @@ impl Server {
     ///
     /// # Errors
     /// Authentication failed, or impersonation is forbidden.
-    pub(crate) async fn recognised(
+    pub(crate) async fn authenticate_and_impersonate(
         &self,
-        asked: &Asked,
+        asked: &RequestHead,
         headers: &http::HeaderMap,
         extensions: &Extensions,
-    ) -> Result<Identity, Refusal> {
-        let trail = extensions.get::<Trail>();
-        let who = self.access.tokens.identity(self, headers, extensions).await;
-        let open = &self.access.tokens.settings.anonymous_paths;
+    ) -> Result<Identity, StatusError> {
+        let trail = extensions.get::<AuditContext>();
+        let who = self.access.authenticator.authenticate_request(self, headers, extensions).await;
+        let open = &self.access.authenticator.settings.anonymous_paths;
         let who = who.filter(|who| who.user != ANONYMOUS || open.is_empty() || open.contains(&asked.path));
         let Some(who) = who else {
             if let Some(trail) = trail {
-                trail.refused_early(asked);
+                trail.rejected_early(asked);
             }
-            return Err(Refusal::unauthorized("Unauthorized"));
+            return Err(StatusError::unauthorized("Unauthorized"));
         };
         if let Some(trail) = trail {
             trail.received(asked, &who);
         }
-        impersonate::effective(self, who, headers, asked, trail).await
+        impersonate::effective_user(self, who, headers, asked, trail).await
     }
 
     /// Signs a service account token with these claims, for token Secrets.
     ///
     /// # Errors
     /// An unavailable store; no key to sign with.
-    pub async fn sign(&self, claims: &Value) -> Result<String, Refusal> {
-        let token = self.access.tokens.keys(self).await?.sign(claims);
-        token.ok_or_else(|| Refusal::internal("there is no key to sign with"))
+    pub async fn sign(&self, claims: &Value) -> Result<String, StatusError> {
+        let token = self.access.authenticator.keys(self).await?.sign(claims);
+        token.ok_or_else(|| StatusError::internal("there is no key to sign with"))
     }
 }

@@ -11,158 +11,173 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/service/storage`.
 
-mod object;
-mod pools;
+mod alloc;
+mod cidr_allocator;
+mod ip_address;
+mod port_allocator;
 mod port_range;
-mod ports;
 mod range;
 pub mod repair;
-mod wants;
 
 use async_trait::async_trait;
-use keelson_kinds::strategy::{addresses, families};
+use keelson_kinds::strategy::{cluster_ips, ip_families};
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value};
 
-use crate::Refusal;
-use crate::admission::{Allocator, Attempt, Companions};
-use crate::field::{Fault, FieldError};
-use crate::store::{Then, Write};
-use pools::{Free, NoAddress, Pools};
+use crate::StatusError;
+use crate::admission::{AdmissionAttributes, Allocator, TxnExtras};
+use crate::field::{ErrorType, FieldError};
+use crate::store::{Write, WriteOp};
+use alloc::{Change, invalid, name, spec_strings};
+use cidr_allocator::{AddressError, CidrAllocator, FreeAddress};
+use port_allocator::PortAllocator;
 pub use port_range::PortRange;
-use ports::Ports;
 pub use range::Range;
-use wants::{Change, invalid, name, texts};
 
-pub(crate) struct Addresses;
+pub(crate) struct ServiceAllocator;
 
 #[async_trait]
-impl Allocator for Addresses {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
+impl Allocator for ServiceAllocator {
+    fn handles(&self, attempt: &AdmissionAttributes<'_>) -> bool {
         let resource = attempt.resource();
         (resource.group, resource.name) == ("", "services")
     }
 
     async fn allocate(
         &self,
-        attempt: &Attempt<'_>,
+        attempt: &AdmissionAttributes<'_>,
         service: &mut Object,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         // A status update allocates nothing.
         if !attempt.subresource().is_empty() {
             return Ok(());
         }
-        addresses::complete(service, old);
-        settle_addresses(attempt, service, old, along).await?;
+        cluster_ips::normalize(service, old);
+        allocate_cluster_ips(attempt, service, old, extras).await?;
         let (before, revision) = ports(attempt).await?;
-        let mut ports = if attempt.dry_run { before.clone().on_trial() } else { before.clone() };
-        wants::settle_ports(service, old, &mut ports, &mut || lot(attempt))?;
-        write_ports(attempt, ports, before, revision, along);
+        let mut ports = if attempt.dry_run { before.clone().for_dry_run() } else { before.clone() };
+        alloc::allocate_node_ports(service, old, &mut ports, &mut || random_offset(attempt))?;
+        write_ports(attempt, ports, before, revision, extras);
         Ok(())
     }
 
     async fn release(
         &self,
-        attempt: &Attempt<'_>,
+        attempt: &AdmissionAttributes<'_>,
         old: &Object,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for address in wants::held(old) {
-            release_address(attempt, old, &address, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for address in alloc::cluster_ips(old) {
+            release_address(attempt, old, &address, extras).await?;
         }
-        let held = wants::held_ports(old);
+        let held = alloc::allocated_ports(old);
         if !held.is_empty() {
             let (before, revision) = ports(attempt).await?;
             let mut ports = before.clone();
-            held.into_iter().for_each(|port| ports.give_back(port));
-            write_ports(attempt, ports, before, revision, along);
+            held.into_iter().for_each(|port| ports.release(port));
+            write_ports(attempt, ports, before, revision, extras);
         }
         Ok(())
     }
 }
 
-fn lot(attempt: &Attempt<'_>) -> u64 {
-    let mut lot = [0; 8];
-    attempt.server.ambient.random(&mut lot);
-    u64::from_be_bytes(lot)
+fn random_offset(attempt: &AdmissionAttributes<'_>) -> u64 {
+    let mut random = [0; 8];
+    attempt.server.ambient.random(&mut random);
+    u64::from_be_bytes(random)
 }
 
-async fn settle_addresses(
-    attempt: &Attempt<'_>,
+async fn allocate_cluster_ips(
+    attempt: &AdmissionAttributes<'_>,
     service: &mut Object,
     old: Option<&Object>,
-    along: &mut Companions,
-) -> Result<(), Refusal> {
-    let pools = Pools::read(attempt).await?;
-    families::settle(service, old, &pools.families()).map_err(|faults| invalid(&name(service), &faults))?;
-    let Change { wanted, returned } = wants::change(service, old);
-    make_room(service, wanted.last().map_or(0, |last| last + 1));
-    for at in wanted {
-        let family = texts(service, "ipFamilies").swap_remove(at);
-        let asked = texts(service, "clusterIPs").swap_remove(at);
-        let free = match families::address(&asked) {
-            asked if attempt.dry_run => pools.try_out(&family, asked),
-            Some(asked) => pools.claim(attempt, asked, (service, old), along).await,
-            None => pools.draw(attempt, &family, lot(attempt), along).await,
+    extras: &mut TxnExtras,
+) -> Result<(), StatusError> {
+    let pools = CidrAllocator::read(attempt).await?;
+    ip_families::init_ip_families(service, old, &pools.families())
+        .map_err(|errors| invalid(&name(service), &errors))?;
+    let Change { to_allocate, to_release } = alloc::change(service, old);
+    grow_cluster_ips(service, to_allocate.last().map_or(0, |last| last + 1));
+    for at in to_allocate {
+        let family = spec_strings(service, "ipFamilies").swap_remove(at);
+        let requested = spec_strings(service, "clusterIPs").swap_remove(at);
+        let free = match ip_families::address(&requested) {
+            requested if attempt.dry_run => pools.dry_run(&family, requested),
+            Some(requested) => pools.allocate(attempt, requested, (service, old), extras).await,
+            None => pools.allocate_next(attempt, &family, random_offset(attempt), extras).await,
         };
-        let Free { address, after } = free.map_err(|why| no_address(service, &asked, why))?;
+        let FreeAddress { address, after } =
+            free.map_err(|why| allocation_error(service, &requested, why))?;
         if !attempt.dry_run && name(service).is_empty() {
-            return Err(no_address(service, &asked, NoAddress::Nameless(address)));
+            return Err(allocation_error(service, &requested, AddressError::UnnamedService(address)));
         }
-        if asked.is_empty() {
+        if requested.is_empty() {
             set_address(service, at, &address.to_string());
         }
         if !attempt.dry_run {
-            along.reserve(pools::key(address), after, object::value(attempt.server, address, service));
+            extras.reserve(
+                cidr_allocator::key(address),
+                after,
+                ip_address::value(attempt.server, address, service),
+            );
         }
     }
-    for address in returned.iter().filter(|_| !attempt.dry_run) {
-        release_address(attempt, service, address, along).await?;
+    for address in to_release.iter().filter(|_| !attempt.dry_run) {
+        release_address(attempt, service, address, extras).await?;
     }
     Ok(())
 }
 
 /// Releases an address, if it is this service's.
 async fn release_address(
-    attempt: &Attempt<'_>,
+    attempt: &AdmissionAttributes<'_>,
     service: &Object,
     address: &str,
-    along: &mut Companions,
-) -> Result<(), Refusal> {
-    let Some(key) = families::address(address).map(pools::key) else { return Ok(()) };
+    extras: &mut TxnExtras,
+) -> Result<(), StatusError> {
+    let Some(key) = ip_families::address(address).map(cidr_allocator::key) else { return Ok(()) };
     if let Some(held) = attempt.value(&key).await?
-        && object::is_of(attempt.server, &held, service)
+        && ip_address::belongs_to(attempt.server, &held, service)
     {
-        along.release(key, held.revision);
+        extras.release(key, held.revision);
     }
     Ok(())
 }
 
 /// The node port allocation and its revision.
-async fn ports(attempt: &Attempt<'_>) -> Result<(Ports, u64), Refusal> {
-    let Some(held) = attempt.value(ports::KEY).await? else {
-        return Ok((Ports::of(attempt.server.node_ports), 0));
+async fn ports(attempt: &AdmissionAttributes<'_>) -> Result<(PortAllocator, u64), StatusError> {
+    let Some(held) = attempt.value(port_allocator::KEY).await? else {
+        return Ok((PortAllocator::of(attempt.server.node_ports), 0));
     };
-    let ports = Ports::read(attempt.server.catalog.schema(), &held.value);
-    Ok((ports.map_err(|why| Refusal::internal(&why))?, held.revision))
+    let ports = PortAllocator::read(attempt.server.catalog.schema(), &held.value);
+    Ok((ports.map_err(|why| StatusError::internal(&why))?, held.revision))
 }
 
-fn write_ports(attempt: &Attempt<'_>, ports: Ports, before: Ports, after: u64, along: &mut Companions) {
+fn write_ports(
+    attempt: &AdmissionAttributes<'_>,
+    ports: PortAllocator,
+    before: PortAllocator,
+    after: u64,
+    extras: &mut TxnExtras,
+) {
     if !attempt.dry_run && ports != before {
         let schema = attempt.server.catalog.schema();
-        let then = Then::Put(ports.write(schema).into(), 0);
-        along.merge(Write { key: ports::KEY.to_owned(), after, then }, move |held| {
-            let now = Ports::read(schema, &held.value).ok()?;
-            Some(ports.changed_onto(&before, now)?.write(schema).into())
-        });
+        let then = WriteOp::Put(ports.write(schema).into(), 0);
+        extras.merge(
+            Write { key: port_allocator::KEY.to_owned(), mod_revision: after, op: then },
+            move |held| {
+                let now = PortAllocator::read(schema, &held.value).ok()?;
+                Some(ports.rebase(&before, now)?.write(schema).into())
+            },
+        );
     }
 }
 
 /// Pads `clusterIPs` with empty strings to `count` entries.
-fn make_room(service: &mut Object, count: usize) {
-    let mut all = texts(service, "clusterIPs");
+fn grow_cluster_ips(service: &mut Object, count: usize) {
+    let mut all = spec_strings(service, "clusterIPs");
     if all.len() < count {
         all.resize(count, String::new());
         set_all(service, &all);
@@ -171,7 +186,7 @@ fn make_room(service: &mut Object, count: usize) {
 
 /// Sets one entry of `clusterIPs`; the first is mirrored in `clusterIP`.
 fn set_address(service: &mut Object, at: usize, address: &str) {
-    let mut all = texts(service, "clusterIPs");
+    let mut all = spec_strings(service, "clusterIPs");
     address.clone_into(&mut all[at]);
     set_all(service, &all);
     if at == 0 {
@@ -184,20 +199,20 @@ fn set_all(service: &mut Object, addresses: &[String]) {
     service.child("spec").set(Text::fixed("clusterIPs"), Value::List(all));
 }
 
-fn no_address(service: &Object, asked: &str, why: NoAddress) -> Refusal {
+fn allocation_error(service: &Object, requested: &str, why: AddressError) -> StatusError {
     let name = name(service);
-    let what = match (asked, why) {
-        (_, NoAddress::Store(refusal)) => return refusal,
-        ("", why @ NoAddress::Full) => {
+    let what = match (requested, why) {
+        (_, AddressError::Store(error)) => return error,
+        ("", why @ AddressError::Full) => {
             let service = quoted(&name);
-            return Refusal::internal(&format!(
+            return StatusError::internal(&format!(
                 "failed to allocate a serviceIP for Service {service}: {why}"
             ));
         }
         ("", why) => format!("failed to allocate IP: {why}"),
-        (asked, why) => format!("failed to allocate IP {asked}: {why}"),
+        (requested, why) => format!("failed to allocate IP {requested}: {why}"),
     };
-    let all = texts(service, "clusterIPs");
-    let shown = families::shown(&all.iter().map(String::as_str).collect::<Vec<_>>());
-    invalid(&name, &[FieldError::of(Fault::Invalid, "spec.clusterIPs", shown, what)])
+    let all = spec_strings(service, "clusterIPs");
+    let shown = ip_families::format_addresses(&all.iter().map(String::as_str).collect::<Vec<_>>());
+    invalid(&name, &[FieldError::of(ErrorType::Invalid, "spec.clusterIPs", shown, what)])
 }

@@ -13,13 +13,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// An inclusive range of IP addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
-    is_six: bool,
+    is_ipv6: bool,
     prefix: u32,
     network: u128,
     first: u128,
     last: u128,
     /// The first address after the static band.
-    drawn: u128,
+    first_dynamic: u128,
 }
 
 impl Range {
@@ -27,29 +27,29 @@ impl Range {
     pub fn parse(text: &str) -> Option<Range> {
         let (address, prefix) = text.split_once('/')?;
         let (address, prefix): (IpAddr, u32) = (address.parse().ok()?, prefix.parse().ok()?);
-        let is_six = address.is_ipv6();
-        let host_bits = if is_six { 128u32 } else { 32 }.checked_sub(prefix)?;
+        let is_ipv6 = address.is_ipv6();
+        let host_bits = if is_ipv6 { 128u32 } else { 32 }.checked_sub(prefix)?;
         let hosts = u128::MAX.checked_shr(128 - host_bits).unwrap_or(0);
         let network = number(address) & !hosts;
-        let last = if is_six { network + hosts } else { (network + hosts).checked_sub(1)? };
+        let last = if is_ipv6 { network + hosts } else { (network + hosts).checked_sub(1)? };
         let first = network + 1;
-        let drawn = first + reserved(hosts.saturating_add(1));
-        (first <= last).then_some(Range { is_six, prefix, network, first, last, drawn })
+        let first_dynamic = first + reserved(hosts.saturating_add(1));
+        (first <= last).then_some(Range { is_ipv6, prefix, network, first, last, first_dynamic })
     }
 
     pub(super) fn family(&self) -> &'static str {
-        if self.is_six { "IPv6" } else { "IPv4" }
+        if self.is_ipv6 { "IPv6" } else { "IPv4" }
     }
 
     /// Whether a service can have the address.
-    pub fn has(&self, address: IpAddr) -> bool {
-        address.is_ipv6() == self.is_six && (self.first..=self.last).contains(&number(address))
+    pub fn contains(&self, address: IpAddr) -> bool {
+        address.is_ipv6() == self.is_ipv6 && (self.first..=self.last).contains(&number(address))
     }
 
     /// Whether all addresses of another range are of this one.
     pub fn covers(&self, other: &Range) -> bool {
         let begins_inside = (self.network..=self.last).contains(&other.network);
-        self.is_six == other.is_six && self.prefix <= other.prefix && begins_inside
+        self.is_ipv6 == other.is_ipv6 && self.prefix <= other.prefix && begins_inside
     }
 
     /// The network address.
@@ -58,19 +58,19 @@ impl Range {
     }
 
     /// Each address once: the dynamic band, from an offset that `random` picks, then the static band.
-    pub(super) fn candidates(&self, lot: u64) -> impl Iterator<Item = IpAddr> + use<> {
+    pub(super) fn candidates(&self, random: u64) -> impl Iterator<Item = IpAddr> + use<> {
         let range = *self;
         let around = move |first: u128, end: u128| {
             let size = end - first;
-            let start = u128::from(lot) % size.max(1);
+            let start = u128::from(random) % size.max(1);
             (0..size).map(move |step| range.address(first + (start + step) % size))
         };
-        around(self.drawn, self.last + 1).chain(around(self.first, self.drawn))
+        around(self.first_dynamic, self.last + 1).chain(around(self.first, self.first_dynamic))
     }
 
     fn address(&self, number: u128) -> IpAddr {
         match u32::try_from(number) {
-            Ok(number) if !self.is_six => Ipv4Addr::from(number).into(),
+            Ok(number) if !self.is_ipv6 => Ipv4Addr::from(number).into(),
             _ => Ipv6Addr::from(number).into(),
         }
     }
@@ -101,13 +101,13 @@ mod tests {
     use super::*;
 
     /// Checks the first dynamic address, the last candidate and their number.
-    fn check(text: &str, drawn: &str, last: &str, count: usize) {
+    fn check(text: &str, first_dynamic: &str, last: &str, count: usize) {
         let range = Range::parse(text).unwrap();
         let all: Vec<_> = range.candidates(0).take(count + 1).collect();
-        assert_eq!((all[0].to_string().as_str(), all.len()), (drawn, count), "{text}");
-        assert!(range.has(last.parse().unwrap()), "{text}");
+        assert_eq!((all[0].to_string().as_str(), all.len()), (first_dynamic, count), "{text}");
+        assert!(range.contains(last.parse().unwrap()), "{text}");
         assert_eq!(all.iter().collect::<HashSet<_>>().len(), count, "{text}");
-        assert!(all.iter().all(|address| range.has(*address)), "{text}");
+        assert!(all.iter().all(|address| range.contains(*address)), "{text}");
     }
 
     #[test]
@@ -126,10 +126,10 @@ mod tests {
             assert_eq!(Range::parse(text), None, "{text}");
         }
         let range = Range::parse("10.0.0.0/30").unwrap();
-        assert!(!range.has("10.0.0.0".parse().unwrap()) && !range.has("10.0.0.3".parse().unwrap()));
-        assert!(!range.has("::a00:1".parse().unwrap()), "of the other family");
+        assert!(!range.contains("10.0.0.0".parse().unwrap()) && !range.contains("10.0.0.3".parse().unwrap()));
+        assert!(!range.contains("::a00:1".parse().unwrap()), "of the other family");
         let wide = Range::parse("fd00::/64").unwrap();
-        assert!(wide.candidates(u64::MAX).take(3).all(|address| wide.has(address)));
+        assert!(wide.candidates(u64::MAX).take(3).all(|address| wide.contains(address)));
         assert_eq!(wide.to_string(), "fd00::/64");
         let covers = |one, other| Range::parse(one).unwrap().covers(&Range::parse(other).unwrap());
         assert!(covers("10.0.0.0/8", "10.255.255.0/24") && covers("10.0.0.0/8", "10.0.0.0/8"));

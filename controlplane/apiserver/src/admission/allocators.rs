@@ -3,9 +3,9 @@
 //! Source: upstream has them in the storage of their kinds (`BeginCreate`, `BeginUpdate`, `AfterDelete`).
 
 use super::Allocator;
-use crate::addresses::Addresses;
+use crate::addresses::ServiceAllocator;
 
 /// All allocators, in the order in which they run.
 pub(super) fn all() -> Vec<Box<dyn Allocator>> {
-    vec![Box::new(Addresses)]
+    vec![Box::new(ServiceAllocator)]
 }

@@ -68,12 +68,12 @@ pub fn read(settings: &mut Settings, text: &Bytes, files: Files<'_>) -> Result<(
     }
     let file: File = typed(whole, &[("apiserver.config.k8s.io", "AdmissionConfiguration")])?;
     for Entry { name, path, configuration } in file.plugins {
-        let said = match configuration {
-            Some(said) => said,
+        let config = match configuration {
+            Some(config) => config,
             None if path.is_empty() => continue,
             None => value(&files(&path).map_err(|why| wrong(&path, why))?)?,
         };
-        apply(settings, &name, said, files).map_err(|error| wrong(&name, error))?;
+        apply(settings, &name, config, files).map_err(|error| wrong(&name, error))?;
     }
     Ok(())
 }
@@ -85,10 +85,10 @@ fn value(text: &Bytes) -> Result<serde_json::Value, ConfigurationError> {
 
 /// Decodes a document whose group and kind must be among `kinds`.
 fn typed<T: DeserializeOwned>(
-    mut said: serde_json::Value,
+    mut config: serde_json::Value,
     kinds: &[(&str, &str)],
 ) -> Result<T, ConfigurationError> {
-    let fields = said.as_object_mut().ok_or_else(|| ConfigurationError("expected an object".to_owned()))?;
+    let fields = config.as_object_mut().ok_or_else(|| ConfigurationError("expected an object".to_owned()))?;
     let mut take =
         |name| fields.remove(name).and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default();
     let (kind, version) = (take("kind"), take("apiVersion"));
@@ -100,36 +100,36 @@ fn typed<T: DeserializeOwned>(
             format!("{kind:?} of {version:?} is not supported; expected: {}", known.join(", ")),
         ));
     }
-    serde_json::from_value(said).map_err(|error| ConfigurationError(error.to_string()))
+    serde_json::from_value(config).map_err(|error| ConfigurationError(error.to_string()))
 }
 
 fn apply(
     settings: &mut Settings,
     name: &str,
-    said: serde_json::Value,
+    config: serde_json::Value,
     files: Files<'_>,
 ) -> Result<(), ConfigurationError> {
     match name {
         "PodSecurity" => {
             let kinds = [("pod-security.admission.config.k8s.io", "PodSecurityConfiguration")];
-            settings.pod_security = typed::<PodSecurity>(said, &kinds)?.read()?;
+            settings.pod_security = typed::<PodSecurity>(config, &kinds)?.read()?;
         }
         "ResourceQuota" => {
             let kinds = [
                 ("apiserver.config.k8s.io", "ResourceQuotaConfiguration"),
                 ("resourcequota.admission.k8s.io", "Configuration"),
             ];
-            let said: Quotas = typed(said, &kinds)?;
-            settings.limited = said.limited_resources.into_iter().map(LimitedResource::read).collect();
+            let config: Quotas = typed(config, &kinds)?;
+            settings.limited = config.limited_resources.into_iter().map(LimitedResource::read).collect();
         }
         "EventRateLimit" => {
-            let said: Events = typed(said, &[("eventratelimit.admission.k8s.io", "Configuration")])?;
-            let limits = said.limits.into_iter().enumerate().map(|(at, limit)| limit.read(at));
+            let config: Events = typed(config, &[("eventratelimit.admission.k8s.io", "Configuration")])?;
+            let limits = config.limits.into_iter().enumerate().map(|(at, limit)| limit.read(at));
             settings.event_limits = limits.collect::<Result<_, _>>()?;
         }
         "PodTolerationRestriction" => {
             let kinds = [("podtolerationrestriction.admission.k8s.io", "Configuration")];
-            let said: Tolerations = typed(said, &kinds)?;
+            let config: Tolerations = typed(config, &kinds)?;
             let list = |values: Vec<serde_json::Value>| {
                 let text = serde_json::Value::from(values).to_string();
                 match json::decode_any(&text.into()) {
@@ -138,16 +138,16 @@ fn apply(
                 }
             };
             settings.tolerations =
-                TolerationSettings { defaults: list(said.default)?, allowed: list(said.whitelist)? };
+                TolerationSettings { defaults: list(config.default)?, allowed: list(config.whitelist)? };
         }
         "PodNodeSelector" => {
-            let said: Selectors =
-                serde_json::from_value(said).map_err(|error| ConfigurationError(error.to_string()))?;
-            settings.node_selectors = said.by_namespace;
+            let config: Selectors =
+                serde_json::from_value(config).map_err(|error| ConfigurationError(error.to_string()))?;
+            settings.node_selectors = config.by_namespace;
         }
-        "ImagePolicyWebhook" => settings.image_policy = Some(image_policy::read(said, files)?),
+        "ImagePolicyWebhook" => settings.image_policy = Some(image_policy::read(config, files)?),
         name => {
-            settings.others.insert(name.to_owned(), said.to_string().into());
+            settings.others.insert(name.to_owned(), config.to_string().into());
         }
     }
     Ok(())
@@ -306,9 +306,9 @@ impl EventEntry {
         });
         Ok(EventLimit {
             scope,
-            rate: positive("qps", self.qps)?,
+            qps: positive("qps", self.qps)?,
             burst: positive("burst", self.burst)?,
-            kept: kept?,
+            cache_size: kept?,
         })
     }
 }

@@ -10,18 +10,18 @@ use std::collections::HashMap;
 
 use keelson_cel::admission::{Options, environment};
 use keelson_cel::{
-    Age, COST_MOST, Compiled, Decision, Environment, Failure, Judge, Map, Outcome, Question, Scope, Type,
-    Value,
+    AuthzCheck, CelActivation, CelAuthorizer, Compiled, Decision, EnvType, Environment, EvalError, Map,
+    PER_CALL_COST_LIMIT, Type, Value, ValueResult,
 };
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Schema};
 use parking_lot::Mutex;
 
-use super::Attempt;
+use super::AdmissionAttributes;
 use super::matching::{name, namespace};
-use crate::Refusal;
+use crate::StatusError;
 use crate::access::Identity;
-use crate::access::authorize::{self, Attributes, Judgement};
+use crate::access::authorize::{self, Attributes, AuthzResult};
 use crate::field::aggregate;
 use crate::selector::{fields, labels};
 
@@ -29,7 +29,7 @@ use crate::selector::{fields, labels};
 pub(super) const BUDGET: u64 = 10_000_000;
 /// Cost budget of match conditions.
 pub(super) const CONDITIONS_BUDGET: u64 = BUDGET / 4;
-const SPENT: &str =
+const OUT_OF_BUDGET: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
 /// An expression with its program or compilation error.
@@ -53,20 +53,20 @@ impl Expression {
 
 /// The `matchConditions` of a policy or webhook.
 #[derive(Debug, Default)]
-pub(super) struct Conditions {
+pub(super) struct MatchConditions {
     all: Vec<Expression>,
 }
 
-impl Conditions {
+impl MatchConditions {
     /// Compiles the `matchConditions` of a webhook.
-    pub(super) fn of_webhook(conditions: &[keelson_schema::Value]) -> Conditions {
+    pub(super) fn of_webhook(conditions: &[keelson_schema::Value]) -> MatchConditions {
         let options = Options { authorizer: true, ..Options::default() };
-        Conditions::new(&environment(Age::Stored, options), conditions)
+        MatchConditions::new(&environment(EnvType::StoredExpressions, options), conditions)
     }
 
-    pub(super) fn new(environment: &Environment, conditions: &[keelson_schema::Value]) -> Conditions {
+    pub(super) fn new(environment: &Environment, conditions: &[keelson_schema::Value]) -> MatchConditions {
         let texts = conditions.iter().filter_map(|condition| condition.as_object()?.str("expression"));
-        Conditions { all: texts.map(|text| Expression::new(environment, text, &[Type::Bool])).collect() }
+        MatchConditions { all: texts.map(|text| Expression::new(environment, text, &[Type::Bool])).collect() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -77,22 +77,22 @@ impl Conditions {
     ///
     /// # Errors
     /// None is false, and some could not be evaluated: what follows is up to the failure policy.
-    pub(super) fn hold(
+    pub(super) fn matches(
         &self,
         inputs: &Inputs<'_>,
         variables: &[(String, Expression)],
-    ) -> Ended<Result<bool, String>> {
+    ) -> Stoppable<Result<bool, String>> {
         let objects = Objects { namespace: None, ..inputs.objects };
         let inputs = Inputs { objects, ..inputs.clone() };
-        let mut run = Run::new(&inputs, variables, true, CONDITIONS_BUDGET);
+        let mut run = BudgetedEvaluator::new(&inputs, variables, true, CONDITIONS_BUDGET);
         let mut errors: Vec<String> = Vec::new();
         for condition in &self.all {
             match run.evaluate(condition) {
                 Ok(Ok(Value::Bool(false))) => return Ok(Ok(false)),
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => errors.push(error),
-                Err(Stop::Spent) => return Ok(Err(SPENT.to_owned())),
-                Err(Stop::Asks) => return Err(Stop::Asks),
+                Err(Stop::OutOfBudget) => return Ok(Err(OUT_OF_BUDGET.to_owned())),
+                Err(Stop::NeedsAuthorization) => return Err(Stop::NeedsAuthorization),
             }
         }
         Ok(if errors.is_empty() { Ok(true) } else { Err(aggregate(errors)) })
@@ -103,57 +103,57 @@ impl Conditions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
     /// The authorizer must be asked first.
-    Asks,
+    NeedsAuthorization,
     /// The budget is spent.
-    Spent,
+    OutOfBudget,
 }
 
 impl Stop {
     pub(super) fn text(self) -> &'static str {
-        SPENT
+        OUT_OF_BUDGET
     }
 }
 
-pub(super) type Ended<T> = Result<T, Stop>;
+pub(super) type Stoppable<T> = Result<T, Stop>;
 
 /// The authorization decisions made so far for a request's expressions, and the one still pending.
 #[derive(Debug, Default)]
-pub(super) struct Answers {
-    known: Mutex<HashMap<Question, Decision>>,
-    asked: Mutex<Option<Question>>,
+pub(super) struct CachingAuthorizer {
+    decisions: Mutex<HashMap<AuthzCheck, Decision>>,
+    pending: Mutex<Option<AuthzCheck>>,
 }
 
-impl Judge for Answers {
-    fn judge(&self, question: &Question) -> Option<Decision> {
-        let known = self.known.lock().get(question).cloned();
+impl CelAuthorizer for CachingAuthorizer {
+    fn authorize(&self, question: &AuthzCheck) -> Option<Decision> {
+        let known = self.decisions.lock().get(question).cloned();
         if known.is_none() {
-            *self.asked.lock() = Some(question.clone());
+            *self.pending.lock() = Some(question.clone());
         }
         known
     }
 }
 
-impl Answers {
+impl CachingAuthorizer {
     /// Repeats an evaluation until no decision is missing. `evaluate` fails only with [`Stop::NeedsAuthorization`].
     pub(super) async fn complete<T>(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         objects: &Objects<'_>,
-        evaluate: impl Fn(&Inputs<'_>) -> Ended<T>,
-    ) -> Result<T, Refusal> {
+        evaluate: impl Fn(&Inputs<'_>) -> Stoppable<T>,
+    ) -> Result<T, StatusError> {
         loop {
-            if let Ok(done) = evaluate(&Inputs::new(attempt, objects, self)) {
+            if let Ok(done) = evaluate(&Inputs::new(attributes, objects, self)) {
                 return Ok(done);
             }
-            self.find_out(attempt).await?;
+            self.resolve_pending(attributes).await?;
         }
     }
 
     /// Authorizes the check that stopped the last evaluation.
-    async fn find_out(&self, attempt: &Attempt<'_>) -> Result<(), Refusal> {
-        let Some(question) = self.asked.lock().take() else { return Ok(()) };
-        let who = match &question.account {
-            None => attempt.who.clone(),
+    async fn resolve_pending(&self, attributes: &AdmissionAttributes<'_>) -> Result<(), StatusError> {
+        let Some(question) = self.pending.lock().take() else { return Ok(()) };
+        let who = match &question.service_account {
+            None => attributes.caller.clone(),
             Some((namespace, name)) => Identity::new(
                 format!("system:serviceaccount:{namespace}:{name}"),
                 ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")],
@@ -170,11 +170,12 @@ impl Answers {
             name: question.name.to_string(),
             path: question.path.as_deref().unwrap_or_default().to_owned(),
             // A malformed selector narrows nothing.
-            fields: fields::Selector::parse(&question.fields).unwrap_or_default(),
-            labels: labels::Selector::parse(&question.labels).unwrap_or_default(),
+            fields: fields::Selector::parse(&question.field_selector).unwrap_or_default(),
+            labels: labels::Selector::parse(&question.label_selector).unwrap_or_default(),
         };
-        let Judgement { allowed, reason, error, .. } = authorize::judge(attempt.server, &who, &asked).await?;
-        self.known.lock().insert(
+        let AuthzResult { allowed, reason, error, .. } =
+            authorize::authorize(attributes.server, &who, &asked).await?;
+        self.decisions.lock().insert(
             question,
             Decision { allowed, reason, error: Some(error).filter(|error| !error.is_empty()) },
         );
@@ -198,23 +199,32 @@ pub(super) struct Objects<'a> {
 pub(super) struct Inputs<'a> {
     schema: Schema,
     objects: Objects<'a>,
-    answers: &'a Answers,
+    authorizer: &'a CachingAuthorizer,
     /// The authorization check for the request's own resource.
-    about: Question,
+    request_resource: AuthzCheck,
 }
 
 impl<'a> Inputs<'a> {
-    pub(super) fn new(attempt: &Attempt<'_>, objects: &Objects<'a>, answers: &'a Answers) -> Inputs<'a> {
-        let resource = attempt.resource();
-        let about = Question {
+    pub(super) fn new(
+        attributes: &AdmissionAttributes<'_>,
+        objects: &Objects<'a>,
+        answers: &'a CachingAuthorizer,
+    ) -> Inputs<'a> {
+        let resource = attributes.resource();
+        let about = AuthzCheck {
             group: resource.group.into(),
             resource: resource.name.into(),
-            subresource: attempt.subresource().into(),
-            namespace: namespace(attempt, objects.object).into(),
-            name: name(attempt, objects.object).into(),
-            ..Question::default()
+            subresource: attributes.subresource().into(),
+            namespace: namespace(attributes, objects.object).into(),
+            name: name(attributes, objects.object).into(),
+            ..AuthzCheck::default()
         };
-        Inputs { schema: attempt.schema(), objects: *objects, answers, about }
+        Inputs {
+            schema: attributes.schema(),
+            objects: *objects,
+            authorizer: answers,
+            request_resource: about,
+        }
     }
 
     fn typed(&self, object: Option<&'a Object>) -> Value<'a> {
@@ -229,25 +239,32 @@ impl<'a> Inputs<'a> {
 }
 
 /// Evaluates expressions in sequence within one budget; each variable is evaluated once.
-pub(super) struct Run<'a> {
+pub(super) struct BudgetedEvaluator<'a> {
     inputs: &'a Inputs<'a>,
     variables: &'a [(String, Expression)],
     /// Whether `authorizer` has a value.
     authorizer: bool,
     left: u64,
-    known: RefCell<HashMap<&'a str, Outcome<'a>>>,
+    known: RefCell<HashMap<&'a str, ValueResult<'a>>>,
     /// Cost of the variables evaluated since the budget was last charged.
     spent: Cell<u64>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> BudgetedEvaluator<'a> {
     pub(super) fn new(
         inputs: &'a Inputs<'a>,
         variables: &'a [(String, Expression)],
         authorizer: bool,
         budget: u64,
-    ) -> Run<'a> {
-        Run { inputs, variables, authorizer, left: budget, known: RefCell::default(), spent: Cell::new(0) }
+    ) -> BudgetedEvaluator<'a> {
+        BudgetedEvaluator {
+            inputs,
+            variables,
+            authorizer,
+            left: budget,
+            known: RefCell::default(),
+            spent: Cell::new(0),
+        }
     }
 
     /// What is left of the budget.
@@ -256,32 +273,32 @@ impl<'a> Run<'a> {
     }
 
     /// The value of an expression, or its error message.
-    pub(super) fn evaluate(&mut self, expression: &Expression) -> Ended<Result<Value<'a>, String>> {
+    pub(super) fn evaluate(&mut self, expression: &Expression) -> Stoppable<Result<Value<'a>, String>> {
         let compiled = match &expression.compiled {
             Ok(compiled) => compiled,
             Err(why) => return Ok(Err(format!("compilation error: {why}"))),
         };
-        let evaluation = compiled.program.run(&*self, COST_MOST);
-        if matches!(evaluation.outcome, Err(Failure::Asks)) {
-            return Err(Stop::Asks);
+        let evaluation = compiled.program.run(&*self, PER_CALL_COST_LIMIT);
+        if matches!(evaluation.outcome, Err(EvalError::AuthzPending)) {
+            return Err(Stop::NeedsAuthorization);
         }
         let cost = self.spent.take().saturating_add(evaluation.cost);
-        self.left = self.left.checked_sub(cost).ok_or(Stop::Spent)?;
+        self.left = self.left.checked_sub(cost).ok_or(Stop::OutOfBudget)?;
         let told = |failure| format!("expression '{}' resulted in error: {failure}", expression.text);
         Ok(evaluation.outcome.map_err(told))
     }
 }
 
-impl<'a> Scope<'a> for Run<'a> {
+impl<'a> CelActivation<'a> for BudgetedEvaluator<'a> {
     fn value(&self, name: &str) -> Option<Value<'a>> {
-        let Inputs { objects, answers, about, .. } = self.inputs;
+        let Inputs { objects, authorizer: answers, request_resource: about, .. } = self.inputs;
         Some(match name {
             "object" => self.inputs.typed(objects.object),
             "oldObject" => self.inputs.typed(objects.old),
             "params" => self.inputs.typed(objects.parameters),
             "namespaceObject" => self.inputs.typed(objects.namespace),
             "request" => objects.request.map_or(Value::Null, Value::untyped),
-            "variables" => Value::Map(Map::Late(self.variables.len())),
+            "variables" => Value::Map(Map::Lazy(self.variables.len())),
             "authorizer" if self.authorizer => Value::authorizer(*answers),
             "authorizer.requestResource" if self.authorizer => {
                 Value::request_authorizer(*answers, about.clone())
@@ -290,21 +307,21 @@ impl<'a> Scope<'a> for Run<'a> {
         })
     }
 
-    fn variable(&self, name: &str) -> Option<Outcome<'a>> {
+    fn variable(&self, name: &str) -> Option<ValueResult<'a>> {
         let (name, expression) = self.variables.iter().rev().find(|(known, _)| known == name)?;
         if let Some(known) = self.known.borrow().get(name.as_str()) {
             return Some(known.clone());
         }
         let told = |what: &str, why: &dyn std::fmt::Display| {
-            Err(Failure::Error(format!("composited variable {} fails to {what}: {why}", quoted(name))))
+            Err(EvalError::Error(format!("composited variable {} fails to {what}: {why}", quoted(name))))
         };
         let outcome = match &expression.compiled {
             Err(why) => told("compile", why),
             Ok(compiled) => {
-                let evaluation = compiled.program.run(self, COST_MOST);
+                let evaluation = compiled.program.run(self, PER_CALL_COST_LIMIT);
                 self.spent.set(self.spent.get().saturating_add(evaluation.cost));
                 match evaluation.outcome {
-                    Err(Failure::Asks) => return Some(Err(Failure::Asks)),
+                    Err(EvalError::AuthzPending) => return Some(Err(EvalError::AuthzPending)),
                     Err(failure) => told("evaluate", &failure),
                     value => value,
                 }

@@ -12,13 +12,13 @@ use std::sync::OnceLock;
 use keelson_schema::{Object, Value};
 use tokio::sync::OnceCell;
 
-use super::expressions::Answers;
-use super::{Attempt, Operation};
-use crate::Refusal;
-use crate::catalog::{Served, Version};
-use crate::refusal::Qualified;
+use super::expressions::CachingAuthorizer;
+use super::{AdmissionAttributes, Operation};
+use crate::StatusError;
+use crate::catalog::{ServedResource, Version};
+use crate::selector::label_selector;
 use crate::selector::labels::Selector;
-use crate::selector::written;
+use crate::status_error::Qualified;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 
@@ -27,89 +27,98 @@ pub(super) type Pair<'o> = (Option<&'o Object>, Option<&'o Object>);
 
 /// Lookups for one request, shared by the policies or webhooks that run together.
 #[derive(Debug, Default)]
-pub(super) struct Known<'a> {
-    equivalents: OnceLock<Vec<&'a Served>>,
+pub(super) struct MatchCache<'a> {
+    equivalents: OnceLock<Vec<&'a ServedResource>>,
     namespace: OnceCell<Option<Arc<Object>>>,
     /// Authorization decisions for their expressions.
-    pub(super) answers: Answers,
+    pub(super) authorizer: CachingAuthorizer,
 }
 
-impl<'a> Known<'a> {
+impl<'a> MatchCache<'a> {
     /// Equivalent resources: other groups or versions of the same objects.
-    fn equivalents(&self, attempt: &Attempt<'a>) -> &[&'a Served] {
+    fn equivalents(&self, attributes: &AdmissionAttributes<'a>) -> &[&'a ServedResource] {
         self.equivalents.get_or_init(|| {
-            if attempt.served.custom.is_none() {
-                return attempt.server.catalog.equivalents(attempt.served).collect();
+            if attributes.served.custom.is_none() {
+                return attributes.server.catalog.equivalents(attributes.served).collect();
             }
-            let is_other = |served: &&Served| !std::ptr::eq(served.resource, attempt.served.resource);
-            let of = |version: &'a Version| version.find(attempt.served.resource.name);
-            attempt.versions.iter().filter_map(of).filter(is_other).collect()
+            let is_other =
+                |served: &&ServedResource| !std::ptr::eq(served.resource, attributes.served.resource);
+            let of = |version: &'a Version| version.find(attributes.served.resource.name);
+            attributes.versions.iter().filter_map(of).filter(is_other).collect()
         })
     }
 
     /// The Namespace object for [`namespace`], if it exists.
-    async fn namespace(&self, attempt: &Attempt<'a>, name: &str) -> Result<Option<&Object>, Refusal> {
+    async fn namespace(
+        &self,
+        attributes: &AdmissionAttributes<'a>,
+        name: &str,
+    ) -> Result<Option<&Object>, StatusError> {
         let read = || async {
-            let found = attempt.get(NAMESPACES, "", name).await;
+            let found = attributes.get(NAMESPACES, "", name).await;
             found.map(|held| held.map(|held| held.object))
         };
         self.namespace.get_or_try_init(read).await.map(Option::as_deref)
     }
 
     /// The namespace that an object is in; a namespace itself is in none.
-    pub(super) async fn home(&self, attempt: &Attempt<'a>) -> Result<Option<&Object>, Refusal> {
-        match attempt.namespace() {
+    pub(super) async fn namespace_object(
+        &self,
+        attributes: &AdmissionAttributes<'a>,
+    ) -> Result<Option<&Object>, StatusError> {
+        match attributes.namespace() {
             "" => Ok(None),
-            name => self.namespace(attempt, name).await,
+            name => self.namespace(attributes, name).await,
         }
     }
 }
 
 /// The object's name: from the path or, on create, from its metadata.
-pub(super) fn name<'a>(attempt: &'a Attempt<'_>, object: Option<&'a Object>) -> &'a str {
+pub(super) fn name<'a>(attributes: &'a AdmissionAttributes<'_>, object: Option<&'a Object>) -> &'a str {
     let said = || object.and_then(|object| object.at(&["metadata", "name"])).and_then(Value::as_str);
-    match attempt.info.name.as_str() {
+    match attributes.info.name.as_str() {
         "" => said().unwrap_or_default(),
         name => name,
     }
 }
 
 /// The namespace of a request: for a namespace its own name.
-pub(super) fn namespace<'a>(attempt: &'a Attempt<'_>, object: Option<&'a Object>) -> &'a str {
-    if attempt.resource() == NAMESPACES { name(attempt, object) } else { attempt.namespace() }
+pub(super) fn namespace<'a>(attributes: &'a AdmissionAttributes<'_>, object: Option<&'a Object>) -> &'a str {
+    if attributes.resource() == NAMESPACES { name(attributes, object) } else { attributes.namespace() }
 }
 
 #[derive(Debug)]
-pub(super) struct Matched {
+pub(super) struct Matcher {
     namespaces: Result<Selector, String>,
     objects: Result<Selector, String>,
     /// None for all requests.
     rules: Option<Vec<Rule>>,
     excluded: Vec<Rule>,
     /// `matchPolicy: Equivalent`.
-    takes_equivalents: bool,
+    matches_equivalent: bool,
 }
 
-impl Matched {
+impl Matcher {
     /// The rules and selectors of a webhook.
-    pub(super) fn of_webhook(hook: &Object) -> Matched {
-        Matched::new(hook, Some(Rule::all_of(hook, "rules")), Vec::new())
+    pub(super) fn of_webhook(hook: &Object) -> Matcher {
+        Matcher::new(hook, Some(Rule::all_of(hook, "rules")), Vec::new())
     }
 
     /// The `MatchResources` of a policy or a binding, which without rules are for all requests.
-    pub(super) fn of_policy(matched: &Object) -> Matched {
+    pub(super) fn of_policy(matched: &Object) -> Matcher {
         let rules = Some(Rule::all_of(matched, "resourceRules")).filter(|rules| !rules.is_empty());
-        Matched::new(matched, rules, Rule::all_of(matched, "excludeResourceRules"))
+        Matcher::new(matched, rules, Rule::all_of(matched, "excludeResourceRules"))
     }
 
-    fn new(found: &Object, rules: Option<Vec<Rule>>, excluded: Vec<Rule>) -> Matched {
-        let selector = |name: &str| found.object(name).map_or(Ok(Selector::default()), written::of_object);
-        Matched {
+    fn new(found: &Object, rules: Option<Vec<Rule>>, excluded: Vec<Rule>) -> Matcher {
+        let selector =
+            |name: &str| found.object(name).map_or(Ok(Selector::default()), label_selector::of_object);
+        Matcher {
             namespaces: selector("namespaceSelector"),
             objects: selector("objectSelector"),
             rules,
             excluded,
-            takes_equivalents: found.str("matchPolicy") == Some("Equivalent"),
+            matches_equivalent: found.str("matchPolicy") == Some("Equivalent"),
         }
     }
 
@@ -119,11 +128,11 @@ impl Matched {
     /// Outer: a store error. Inner: a selector is wrong, or there is no such namespace.
     pub(super) async fn matches<'a>(
         &self,
-        attempt: &Attempt<'a>,
+        attributes: &AdmissionAttributes<'a>,
         (object, old): Pair<'_>,
-        known: &Known<'a>,
-    ) -> Result<Result<Option<&'a Served>, Refusal>, Refusal> {
-        let Some(served) = self.served(attempt, object, known) else { return Ok(Ok(None)) };
+        cache: &MatchCache<'a>,
+    ) -> Result<Result<Option<&'a ServedResource>, StatusError>, StatusError> {
+        let Some(served) = self.served(attributes, object, cache) else { return Ok(Ok(None)) };
         let selected = self.objects.as_ref().map(|selector| {
             selector.is_empty() || [object, old].into_iter().flatten().any(|one| selector.matches_object(one))
         });
@@ -131,70 +140,71 @@ impl Matched {
             return Ok(Ok(None));
         }
         // In upstream's order, since the client gets the first error.
-        Ok(match self.in_namespace(attempt, object, known).await? {
+        Ok(match self.in_namespace(attributes, object, cache).await? {
             Ok(false) => Ok(None),
-            Ok(true) => selected.map(|_| Some(served)).map_err(|why| Refusal::internal(why)),
+            Ok(true) => selected.map(|_| Some(served)).map_err(|why| StatusError::internal(why)),
             Err(refusal) => Err(refusal),
         })
     }
 
     fn served<'a>(
         &self,
-        attempt: &Attempt<'a>,
+        attributes: &AdmissionAttributes<'a>,
         object: Option<&Object>,
-        known: &Known<'a>,
-    ) -> Option<&'a Served> {
-        if self.named(attempt, object, known, &self.excluded).is_some() {
+        cache: &MatchCache<'a>,
+    ) -> Option<&'a ServedResource> {
+        if self.named(attributes, object, cache, &self.excluded).is_some() {
             return None;
         }
         match &self.rules {
-            Some(rules) => self.named(attempt, object, known, rules),
-            None => Some(attempt.served),
+            Some(rules) => self.named(attributes, object, cache, rules),
+            None => Some(attributes.served),
         }
     }
 
     /// The resource that the rules match: the request's, or an equivalent one.
     fn named<'a>(
         &self,
-        attempt: &Attempt<'a>,
+        attributes: &AdmissionAttributes<'a>,
         object: Option<&Object>,
-        known: &Known<'a>,
+        cache: &MatchCache<'a>,
         rules: &[Rule],
-    ) -> Option<&'a Served> {
-        if rules.iter().any(|rule| rule.matches(attempt, attempt.served, object)) {
-            return Some(attempt.served);
+    ) -> Option<&'a ServedResource> {
+        if rules.iter().any(|rule| rule.matches(attributes, attributes.served, object)) {
+            return Some(attributes.served);
         }
-        if rules.is_empty() || !self.takes_equivalents {
+        if rules.is_empty() || !self.matches_equivalent {
             return None;
         }
-        let others = known.equivalents(attempt);
-        let named = |rule: &Rule| others.iter().copied().find(|other| rule.matches(attempt, other, object));
+        let others = cache.equivalents(attributes);
+        let named =
+            |rule: &Rule| others.iter().copied().find(|other| rule.matches(attributes, other, object));
         rules.iter().find_map(named)
     }
 
     async fn in_namespace<'a>(
         &self,
-        attempt: &Attempt<'a>,
+        attributes: &AdmissionAttributes<'a>,
         object: Option<&Object>,
-        known: &Known<'a>,
-    ) -> Result<Result<bool, Refusal>, Refusal> {
-        let name = namespace(attempt, object);
-        if name.is_empty() && attempt.resource().name != "namespaces" {
+        cache: &MatchCache<'a>,
+    ) -> Result<Result<bool, StatusError>, StatusError> {
+        let name = namespace(attributes, object);
+        if name.is_empty() && attributes.resource().name != "namespaces" {
             return Ok(Ok(true));
         }
         let selector = match &self.namespaces {
             Ok(selector) if selector.is_empty() => return Ok(Ok(true)),
             Ok(selector) => selector,
-            Err(why) => return Ok(Err(Refusal::internal(why))),
+            Err(why) => return Ok(Err(StatusError::internal(why))),
         };
         // The labels that a namespace is about to have.
-        let own = attempt.is_of("", "namespaces")
-            && matches!(attempt.operation, Operation::Create | Operation::Update);
+        let own = attributes.is_for("", "namespaces")
+            && matches!(attributes.operation, Operation::Create | Operation::Update);
         if let Some(object) = object.filter(|_| own) {
             return Ok(Ok(selector.matches_object(object)));
         }
-        let found = known.namespace(attempt, name).await?.map(|found| selector.matches_object(found));
-        Ok(found.ok_or_else(|| Refusal::not_found(NAMESPACES, name)))
+        let found = cache.namespace(attributes, name).await?.map(|found| selector.matches_object(found));
+        Ok(found.ok_or_else(|| StatusError::not_found(NAMESPACES, name)))
     }
 }
 
@@ -231,14 +241,19 @@ impl Rule {
     }
 
     /// Whether the rule matches the request, taken as a request for `served`.
-    fn matches(&self, attempt: &Attempt<'_>, served: &Served, object: Option<&Object>) -> bool {
+    fn matches(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        served: &ServedResource,
+        object: Option<&Object>,
+    ) -> bool {
         let has = |list: &[String], wanted: &str| list.iter().any(|held| held == "*" || held == wanted);
         let resource = served.resource;
         let (kind, below) = resource.name.split_once('/').unwrap_or((resource.name, ""));
         let in_scope = match self.scope.as_str() {
             // Namespace objects are cluster-scoped.
-            "Namespaced" => !attempt.namespace().is_empty(),
-            "Cluster" => attempt.namespace().is_empty(),
+            "Namespaced" => !attributes.namespace().is_empty(),
+            "Cluster" => attributes.namespace().is_empty(),
             scope => scope == "*",
         };
         let is_named = |held: &String| {
@@ -246,10 +261,10 @@ impl Rule {
             (held == "*" || held == kind) && (held_below == "*" || held_below == below)
         };
         in_scope
-            && has(&self.operations, attempt.operation.name())
+            && has(&self.operations, attributes.operation.name())
             && has(&self.groups, resource.group)
             && has(&self.versions, resource.version)
             && self.resources.iter().any(is_named)
-            && (self.names.is_empty() || self.names.iter().any(|held| held == name(attempt, object)))
+            && (self.names.is_empty() || self.names.iter().any(|held| held == name(attributes, object)))
     }
 }

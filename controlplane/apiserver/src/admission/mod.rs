@@ -11,17 +11,17 @@
 //! Source: k8s.io/apiserver `admission`; k8s.io/kubernetes `pkg/kubeapiserver/options/plugins.go`.
 
 mod allocators;
-mod attempt;
-mod companions;
+mod attributes;
 pub mod configuration;
 mod expressions;
 mod matching;
 mod plugins;
 mod policies;
-mod rounds;
-mod seen;
+mod reinvocation;
 mod settings;
 pub(crate) mod tree;
+mod txn_extras;
+mod versioned;
 mod webhooks;
 
 use std::fmt;
@@ -30,18 +30,18 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use keelson_schema::Object;
 
-pub use attempt::{Annotations, Operation};
-pub(crate) use attempt::{Attempt, Held};
-pub(crate) use companions::Companions;
+pub(crate) use attributes::{AdmissionAttributes, ReadObject};
+pub use attributes::{Annotations, Operation};
 pub use plugins::settings::{
     EventLimit, EventScope, ImagePolicy, Limited, PodSecurityLevel, PodSecuritySettings, PodSecurityTarget,
     PodSecurityVersion, Policy, TolerationSettings,
 };
-pub(crate) use rounds::Rounds;
+pub(crate) use reinvocation::Reinvocation;
 pub use settings::Settings;
+pub(crate) use txn_extras::TxnExtras;
 
-use crate::Refusal;
-use crate::kept::Readings;
+use crate::StatusError;
+use crate::storage_codec::ParseCache;
 
 /// An admission plugin.
 ///
@@ -51,50 +51,50 @@ use crate::kept::Readings;
 #[async_trait]
 pub(crate) trait Plugin: Send + Sync {
     /// Whether the plugin handles this request. Must be cheap: it runs for every write.
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool;
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool;
 
     /// The mutating phase. `object` is `None` on delete, `old` on create. A plugin that ignores deletions and needs no `extras`
     /// implements [`Plugin::admit_object`] instead.
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&mut Object>,
         old: Option<&Object>,
-        _along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        _along: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(object) = object else { return Ok(()) };
-        self.change(attempt, object, old).await
+        self.admit_object(attributes, object, old).await
     }
 
     /// Mutates or rejects the object of a request.
-    async fn change(
+    async fn admit_object(
         &self,
-        _attempt: &Attempt<'_>,
+        _attempt: &AdmissionAttributes<'_>,
         _object: &mut Object,
         _old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         Ok(())
     }
 
     /// The validating phase, on the final object. By default it calls [`Plugin::validate_object`].
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        _along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        _along: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(object) = object else { return Ok(()) };
-        self.check(attempt, object, old).await
+        self.validate_object(attributes, object, old).await
     }
 
     /// Accepts or rejects the final object.
-    async fn check(
+    async fn validate_object(
         &self,
-        _attempt: &Attempt<'_>,
+        _attempt: &AdmissionAttributes<'_>,
         _object: &Object,
         _old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         Ok(())
     }
 }
@@ -103,74 +103,74 @@ pub(crate) trait Plugin: Send + Sync {
 #[async_trait]
 pub(crate) trait Allocator: Send + Sync {
     /// Whether the allocator handles this request. Must be cheap: it runs for every write.
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool;
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool;
 
     /// Runs after mutating admission and before the kind's strategy. `old` is `None` on create.
     async fn allocate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal>;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError>;
 
     /// Runs when an object is removed from the store, by a deletion or with its last finalizer.
     async fn release(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         old: &Object,
-        along: &mut Companions,
-    ) -> Result<(), Refusal>;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError>;
 }
 
 /// Limit on cached decoded objects.
-const READ_MAX: usize = 1000;
+const CACHED_MAX: usize = 1000;
 
 /// The admission chain.
 pub struct Admission {
     plugins: Vec<Box<dyn Plugin>>,
     allocators: Vec<Box<dyn Allocator>>,
     /// Cache of the objects that plugins read: namespaces, classes, limit ranges.
-    readings: Readings<Arc<Object>>,
+    decoded: ParseCache<Arc<Object>>,
 }
 
 impl Admission {
     /// The plugins that are on, and all allocators.
     pub(crate) fn new(settings: &Settings) -> Admission {
-        let on = plugins::ALL.iter().filter(|entry| settings.is_on(entry.name, entry.is_usual));
+        let on = plugins::ALL.iter().filter(|entry| settings.is_on(entry.name, entry.is_default));
         let plugins = on.map(|entry| (entry.make)(settings)).collect();
-        Admission { plugins, allocators: allocators::all(), readings: Readings::new(READ_MAX) }
+        Admission { plugins, allocators: allocators::all(), decoded: ParseCache::new(CACHED_MAX) }
     }
 
     /// Whether any plugin handles the request.
-    pub(crate) fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        self.plugins.iter().any(|plugin| plugin.concerns(attempt))
+    pub(crate) fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        self.plugins.iter().any(|plugin| plugin.handles(attributes))
     }
 
     /// The mutating phase; all plugins are reinvoked once if a policy or webhook changed the object.
     pub(crate) async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         mut object: Option<&mut Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        self.admit_once(attempt, object.as_deref_mut(), old, along).await?;
-        if attempt.rounds.next() {
-            self.admit_once(attempt, object, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        self.admit_once(attributes, object.as_deref_mut(), old, extras).await?;
+        if attributes.reinvocation.next() {
+            self.admit_once(attributes, object, old, extras).await?;
         }
         Ok(())
     }
 
     async fn admit_once(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         mut object: Option<&mut Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for plugin in self.plugins.iter().filter(|plugin| plugin.concerns(attempt)) {
-            plugin.admit(attempt, object.as_deref_mut(), old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for plugin in self.plugins.iter().filter(|plugin| plugin.handles(attributes)) {
+            plugin.admit(attributes, object.as_deref_mut(), old, extras).await?;
         }
         Ok(())
     }
@@ -178,38 +178,38 @@ impl Admission {
     /// The validating phase.
     pub(crate) async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for plugin in self.plugins.iter().filter(|plugin| plugin.concerns(attempt)) {
-            plugin.validate(attempt, object, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for plugin in self.plugins.iter().filter(|plugin| plugin.handles(attributes)) {
+            plugin.validate(attributes, object, old, extras).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn allocate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for allocator in self.allocators.iter().filter(|allocator| allocator.concerns(attempt)) {
-            allocator.allocate(attempt, object, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for allocator in self.allocators.iter().filter(|allocator| allocator.handles(attributes)) {
+            allocator.allocate(attributes, object, old, extras).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn release(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         old: &Object,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for allocator in self.allocators.iter().filter(|allocator| allocator.concerns(attempt)) {
-            allocator.release(attempt, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for allocator in self.allocators.iter().filter(|allocator| allocator.handles(attributes)) {
+            allocator.release(attributes, old, extras).await?;
         }
         Ok(())
     }

@@ -66,7 +66,7 @@ impl Settings {
     }
 
     /// The errors in the settings, with upstream's messages.
-    pub fn faults(&self) -> Vec<String> {
+    pub fn validate(&self) -> Vec<String> {
         let unknown = |flag: &'static str, names: &[String]| {
             let unknown = names.iter().filter(|name| !Settings::names().any(|known| known == name.as_str()));
             unknown.map(|name| format!("{flag} plugin {} is unknown", quoted(name))).collect::<Vec<_>>()
@@ -94,9 +94,9 @@ impl Settings {
         faults
     }
 
-    pub(super) fn is_on(&self, name: &str, is_usual: bool) -> bool {
+    pub(super) fn is_on(&self, name: &str, is_default: bool) -> bool {
         let is_named = |names: &[String]| names.iter().any(|known| known == name);
-        is_named(&self.enabled) || is_usual && !is_named(&self.disabled)
+        is_named(&self.enabled) || is_default && !is_named(&self.disabled)
     }
 }
 
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_mean_nothing_or_both_are_told() {
+    fn unknown_and_overlapping_names_are_errors() {
         let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
         let settings = Settings {
             enabled: names(&["Priority", "Priorities"]),
@@ -116,7 +116,7 @@ mod tests {
             "enable-admission-plugins plugin \"Priorities\" is unknown",
             "[Priority] in enable-admission-plugins and disable-admission-plugins overlapped",
         ];
-        assert_eq!(settings.faults(), wanted);
-        assert!(Settings::default().faults().is_empty());
+        assert_eq!(settings.validate(), wanted);
+        assert!(Settings::default().validate().is_empty());
     }
 }

@@ -17,21 +17,21 @@ use keelson_schema::codec::{self, Format};
 use keelson_schema::table::groups;
 use keelson_schema::{Object, Schema, Text, Value};
 
-use super::remote::Remote;
-use super::{Aggregation, GROUP, older};
-use crate::answer::word;
+use super::remote::ExtensionServer;
+use super::{Aggregation, GROUP, legacy_discovery};
 use crate::catalog::{Catalog, Group, Version};
-use crate::definitions::age;
+use crate::crd::version_priority;
+use crate::response::header_value;
 use crate::server::Server;
 
-const FORM: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
-const PATIENCE: Duration = Duration::from_secs(5);
+const ACCEPT_AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Group and version priority, where none is configured.
-const PRIORITIES: (i64, i64) = (1000, 100);
+const DEFAULT_PRIORITIES: (i64, i64) = (1000, 100);
 
 /// The last discovery result of an extension server.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Told {
+pub(super) struct CachedDiscovery {
     /// Its entry in aggregated discovery.
     version: Option<Object>,
     /// Whether the last refresh succeeded.
@@ -41,48 +41,52 @@ pub(super) struct Told {
     documents: Vec<(String, String)>,
 }
 
-impl Told {
+impl CachedDiscovery {
     /// Whether an OpenAPI document is its own.
-    pub(super) fn describes(&self, name: &str) -> bool {
+    pub(super) fn has_document(&self, name: &str) -> bool {
         self.documents.iter().any(|(known, _)| known == name)
     }
 }
 
 /// Refreshes the discovery of an available extension server. Returns whether the cache is current.
-pub(super) async fn learn(server: &Server, remote: &Remote, is_available: bool) -> bool {
-    let before = remote.told();
+pub(super) async fn refresh(server: &Server, remote: &ExtensionServer, is_available: bool) -> bool {
+    let before = remote.discovery();
     let resources = if is_available { resources(server, remote, &before).await } else { None };
     let documents = if is_available { documents(server, remote).await } else { None };
     let is_current = resources.is_some();
     let (version, tag) = resources.unwrap_or_else(|| (before.version.clone(), before.tag.clone()));
     let documents = documents.unwrap_or_else(|| before.documents.clone());
-    remote.tells(Told { version, is_current, tag, documents });
+    remote.set_discovery(CachedDiscovery { version, is_current, tag, documents });
     is_current
 }
 
 /// The resources of its version, and the ETag of their document.
-async fn resources(server: &Server, remote: &Remote, before: &Told) -> Option<(Option<Object>, String)> {
+async fn resources(
+    server: &Server,
+    remote: &ExtensionServer,
+    before: &CachedDiscovery,
+) -> Option<(Option<Object>, String)> {
     let ask = async |path: &str, headers: &[_]| {
         let url = remote.url(server, path).await.ok()?;
-        remote.ask(server, &url, headers, PATIENCE).await.ok()
+        remote.get(server, &url, headers, DISCOVERY_TIMEOUT).await.ok()
     };
     let tag = Some((header::IF_NONE_MATCH, before.tag.as_str())).filter(|(_, tag)| !tag.is_empty());
-    let headers: Vec<_> = [(header::ACCEPT, FORM)].into_iter().chain(tag).collect();
-    let answer = ask("/apis", &headers).await?;
+    let headers: Vec<_> = [(header::ACCEPT, ACCEPT_AGGREGATED)].into_iter().chain(tag).collect();
+    let response = ask("/apis", &headers).await?;
     let schema = server.catalog.schema();
-    let kind = word(answer.headers(), header::CONTENT_TYPE.as_str());
-    match answer.status() {
+    let kind = header_value(response.headers(), header::CONTENT_TYPE.as_str());
+    match response.status() {
         StatusCode::NOT_MODIFIED => Some((before.version.clone(), before.tag.clone())),
         StatusCode::SERVICE_UNAVAILABLE => None,
         StatusCode::OK if kind.contains("as=APIGroupDiscoveryList") && kind.contains("v=v2;") => {
-            let tag = word(answer.headers(), header::ETAG.as_str()).to_owned();
-            Some((version_in(schema, answer.body(), remote)?, tag))
+            let tag = header_value(response.headers(), header::ETAG.as_str()).to_owned();
+            Some((version_in(schema, response.body(), remote)?, tag))
         }
         // The server predates aggregated discovery.
         _ => {
-            let answer = ask(&remote.root(), &[(header::ACCEPT, "application/json")]).await?;
-            let list = (answer.status() == StatusCode::OK).then(|| decoded(schema, answer.body()))??;
-            Some((Some(older::version(remote.said.version, &list)?), String::new()))
+            let response = ask(&remote.root(), &[(header::ACCEPT, "application/json")]).await?;
+            let list = (response.status() == StatusCode::OK).then(|| decoded(schema, response.body()))??;
+            Some((Some(legacy_discovery::version(remote.spec.version, &list)?), String::new()))
         }
     }
 }
@@ -96,14 +100,14 @@ pub(super) fn objects(list: &[Value]) -> impl Iterator<Item = &Object> {
 }
 
 /// The APIService's version in the server's aggregated discovery; the inner none if it is not served.
-fn version_in(schema: Schema, body: &Bytes, remote: &Remote) -> Option<Option<Object>> {
+fn version_in(schema: Schema, body: &Bytes, remote: &ExtensionServer) -> Option<Option<Object>> {
     let document = decoded(schema, body)?;
     let name = |group: &Object| group.at(&["metadata", "name"]).and_then(Value::as_str).map(str::to_owned);
     let group = objects(document.list("items"))
-        .find(|group| name(group).unwrap_or_default() == remote.said.group)
+        .find(|group| name(group).unwrap_or_default() == remote.spec.group)
         .cloned()
         .unwrap_or_default();
-    let found = objects(group.list("versions")).find(|held| held.str("version") == Some(remote.said.version));
+    let found = objects(group.list("versions")).find(|held| held.str("version") == Some(remote.spec.version));
     Some(found.cloned().map(with_kinds))
 }
 
@@ -138,15 +142,15 @@ pub(super) fn kind(group: &str, version: &str, kind: &str) -> Value {
 }
 
 /// The OpenAPI documents of its group and version, from its own list.
-async fn documents(server: &Server, remote: &Remote) -> Option<Vec<(String, String)>> {
+async fn documents(server: &Server, remote: &ExtensionServer) -> Option<Vec<(String, String)>> {
     let url = remote.url(server, "/openapi/v3").await.ok()?;
-    let answer = remote.ask(server, &url, &[], PATIENCE).await.ok()?;
-    if answer.status() != StatusCode::OK {
+    let response = remote.get(server, &url, &[], DISCOVERY_TIMEOUT).await.ok()?;
+    if response.status() != StatusCode::OK {
         return None;
     }
-    let list: serde_json::Value = serde_json::from_slice(answer.body()).ok()?;
-    let group = format!("apis/{}", remote.said.group);
-    let own = [format!("{group}/{}", remote.said.version), group];
+    let list: serde_json::Value = serde_json::from_slice(response.body()).ok()?;
+    let group = format!("apis/{}", remote.spec.group);
+    let own = [format!("{group}/{}", remote.spec.version), group];
     let address = |name: String| {
         let address = list["paths"][&name]["serverRelativeURL"].as_str()?.to_owned();
         Some((name, address))
@@ -157,15 +161,15 @@ async fn documents(server: &Server, remote: &Remote) -> Option<Vec<(String, Stri
 impl Aggregation {
     /// OpenAPI documents of extension servers: names and addresses.
     pub(crate) fn documents(&self) -> Vec<(String, String)> {
-        self.remotes().iter().flat_map(|remote| remote.told().documents.clone()).collect()
+        self.remotes().iter().flat_map(|remote| remote.discovery().documents.clone()).collect()
     }
 
     /// The local catalog plus the aggregated versions, which replace local ones of the same name.
-    pub(crate) fn joined(&self, here: &Catalog) -> Catalog {
+    pub(crate) fn merged_catalog(&self, here: &Catalog) -> Catalog {
         let remotes = self.remotes();
         let mut all = here.groups().to_vec();
         for remote in remotes.iter() {
-            let (name, version) = (remote.said.group, remote.version());
+            let (name, version) = (remote.spec.group, remote.version());
             match all.iter_mut().find(|group| group.name == name) {
                 Some(group) => {
                     group.versions.retain(|held| held.name != version.name);
@@ -177,7 +181,9 @@ impl Aggregation {
         let priorities = |group: &str, version: &str| priorities(&remotes, group, version);
         for group in &mut all {
             let name = group.name;
-            group.versions.sort_by_key(|held| Reverse((priorities(name, held.name).1, age(held.name))));
+            group
+                .versions
+                .sort_by_key(|held| Reverse((priorities(name, held.name).1, version_priority(held.name))));
         }
         all.sort_by_key(|group| {
             let highest = group.versions.iter().map(|held| priorities(group.name, held.name).0).max();
@@ -192,7 +198,7 @@ impl Aggregation {
     /// `v1.b.example.com` comes before `v1beta1.a.example.com`.
     ///
     /// Source: k8s.io/kube-aggregator `pkg/apis/apiregistration/v1/helper` (`SortedByGroupAndVersion`).
-    pub(crate) fn by_services<'a>(&self, groups: &'a [Group]) -> Vec<&'a Group> {
+    pub(crate) fn sorted_by_api_service<'a>(&self, groups: &'a [Group]) -> Vec<&'a Group> {
         let remotes = self.remotes();
         let mut all: Vec<&Group> = groups.iter().collect();
         all.sort_by_cached_key(|group| {
@@ -206,20 +212,20 @@ impl Aggregation {
     }
 }
 
-fn priorities(remotes: &[Arc<Remote>], group: &str, version: &str) -> (i64, i64) {
-    let remote = remotes.iter().find(|remote| (remote.said.group, remote.said.version) == (group, version));
+fn priorities(remotes: &[Arc<ExtensionServer>], group: &str, version: &str) -> (i64, i64) {
+    let remote = remotes.iter().find(|remote| (remote.spec.group, remote.spec.version) == (group, version));
     let own = || groups::priority(group, version).map(|(group, version)| (group.into(), version.into()));
-    remote.map(|remote| remote.said.priorities).or_else(own).unwrap_or(PRIORITIES)
+    remote.map(|remote| remote.spec.priorities).or_else(own).unwrap_or(DEFAULT_PRIORITIES)
 }
 
-impl Remote {
+impl ExtensionServer {
     /// Its entry in discovery.
     fn version(&self) -> Version {
-        debug_assert_ne!(self.said.group, GROUP);
-        let told = self.told();
-        let mut document = told.version.clone().unwrap_or_default();
-        document.set("version", Value::from(self.said.version));
-        document.set("freshness", Value::from(if told.is_current { "Current" } else { "Stale" }));
-        Version { name: self.said.version, resources: Vec::new(), elsewhere: Some(Arc::new(document)) }
+        debug_assert_ne!(self.spec.group, GROUP);
+        let cached = self.discovery();
+        let mut document = cached.version.clone().unwrap_or_default();
+        document.set("version", Value::from(self.spec.version));
+        document.set("freshness", Value::from(if cached.is_current { "Current" } else { "Stale" }));
+        Version { name: self.spec.version, resources: Vec::new(), remote_discovery: Some(Arc::new(document)) }
     }
 }

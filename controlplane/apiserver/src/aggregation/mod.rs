@@ -16,12 +16,12 @@
 //!
 //! Source: k8s.io/kube-aggregator `pkg/apiserver`, `pkg/controllers`.
 
+mod autoregister;
 mod availability;
-mod described;
 mod discovery;
-mod older;
+mod legacy_discovery;
+mod openapi_v2;
 mod proxy;
-mod register;
 mod remote;
 
 use std::sync::Arc;
@@ -33,18 +33,18 @@ use futures::future::{self, Either};
 use keelson_schema::{Object, Value};
 use parking_lot::RwLock;
 
-use crate::Refusal;
-use crate::asked::Asked;
+use crate::StatusError;
 use crate::catalog::Kind;
-use crate::definitions::{self, is_true};
-use crate::kept;
+use crate::crd::{self, is_condition_true};
 use crate::outgoing::Login;
-use crate::rest::from_store;
+use crate::request_head::RequestHead;
+use crate::rest::from_store_error;
 use crate::server::Server;
-use crate::store::{Keys, Range, StoreError, Told, Watch};
-pub(crate) use proxy::pass;
-use register::Register;
-use remote::Remote;
+use crate::storage_codec;
+use crate::store::{Keys, Range, StoreError, StoreEvent, Watch};
+use autoregister::AutoRegister;
+pub(crate) use proxy::forward;
+use remote::ExtensionServer;
 
 /// The storage prefix of APIServices.
 const FOLDER: &str = "/registry/apiregistration.k8s.io/apiservices/";
@@ -53,12 +53,12 @@ const KIND: Kind = Kind { group: GROUP, version: "v1", kind: "APIService" };
 /// The URL path of the collection.
 const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 /// The delay after a store error.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Installers write many objects in a row; one sync handles them together.
-const TOGETHER: Duration = Duration::from_millis(100);
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// All extension servers.
-type Remotes = Arc<[Arc<Remote>]>;
+type Remotes = Arc<[Arc<ExtensionServer>]>;
 
 #[derive(Default)]
 pub(crate) struct Aggregation {
@@ -76,7 +76,7 @@ impl Aggregation {
     }
 
     /// The extension server that a request is delegated to, if any.
-    pub(crate) fn find(&self, asked: &Asked) -> Option<Arc<Remote>> {
+    pub(crate) fn find(&self, asked: &RequestHead) -> Option<Arc<ExtensionServer>> {
         if !self.is_used() {
             return None;
         }
@@ -89,15 +89,15 @@ impl Aggregation {
             ["apis", group, version, ..] => self.of(group, version),
             ["openapi", "v3", name @ ..] => {
                 let name = name.join("/");
-                self.remotes().iter().find(|remote| remote.told().describes(&name)).cloned()
+                self.remotes().iter().find(|remote| remote.discovery().has_document(&name)).cloned()
             }
             _ => None,
         }
     }
 
-    fn of(&self, group: &str, version: &str) -> Option<Arc<Remote>> {
+    fn of(&self, group: &str, version: &str) -> Option<Arc<ExtensionServer>> {
         let remotes = self.remotes.read();
-        remotes.iter().find(|remote| remote.said.group == group && remote.said.version == version).cloned()
+        remotes.iter().find(|remote| remote.spec.group == group && remote.spec.version == version).cloned()
     }
 
     fn remotes(&self) -> Remotes {
@@ -105,10 +105,10 @@ impl Aggregation {
     }
 
     /// Updates the extension servers from APIServices. Those with an unchanged spec keep their state.
-    fn take(&self, services: &[Object]) {
+    fn update(&self, services: &[Object]) {
         let known = self.remotes();
-        let found: Vec<Arc<Remote>> =
-            services.iter().filter_map(|service| Remote::read(service, &known)).collect();
+        let found: Vec<Arc<ExtensionServer>> =
+            services.iter().filter_map(|service| ExtensionServer::read(service, &known)).collect();
         let is_same = found.len() == known.len() && found.iter().zip(&*known).all(|(a, b)| Arc::ptr_eq(a, b));
         if !is_same {
             self.any.store(!found.is_empty(), Ordering::Relaxed);
@@ -119,7 +119,7 @@ impl Aggregation {
 
 impl Server {
     /// Sets the client certificate for extension servers, from the next request on.
-    pub fn show_to_extensions(&self, login: Login) {
+    pub fn set_proxy_client_certificate(&self, login: Login) {
         let login = Arc::new(login);
         if **self.aggregation.login.read() != *login {
             *self.aggregation.login.write() = login;
@@ -131,34 +131,34 @@ impl Server {
 ///
 /// # Errors
 /// The store failed.
-pub async fn begin(server: &Server) -> Result<(), Refusal> {
-    look(server).await.map(drop)
+pub async fn begin(server: &Server) -> Result<(), StatusError> {
+    list_api_services(server).await.map(drop)
 }
 
 /// Runs the APIService controllers; never returns.
 pub async fn run(server: &Server) {
-    let mut register = Register::default();
+    let mut register = AutoRegister::default();
     loop {
         let remotes = server.aggregation.remotes();
         let tended = async {
             let tend =
-                |remote| future::join(availability::tend(server, remote), described::tend(server, remote));
+                |remote| future::join(availability::run(server, remote), openapi_v2::run(server, remote));
             future::join_all(remotes.iter().map(|remote| tend(remote))).await;
             future::pending::<()>().await;
         };
-        let others = until_others(server, &remotes, &mut register);
+        let others = sync_until_remotes_change(server, &remotes, &mut register);
         // The tasks of unchanged servers restart too, which is rare and harmless.
         future::select(Box::pin(others), Box::pin(tended)).await;
     }
 }
 
 /// Syncs APIServices and CRDs until the set of extension servers changes.
-async fn until_others(server: &Server, remotes: &Remotes, register: &mut Register) {
+async fn sync_until_remotes_change(server: &Server, remotes: &Remotes, register: &mut AutoRegister) {
     loop {
         let settled = async {
-            let (services, revision) = look(server).await?;
-            register.settle(server, &services).await?;
-            Ok::<u64, Refusal>(revision)
+            let (services, revision) = list_api_services(server).await?;
+            register.sync(server, &services).await?;
+            Ok::<u64, StatusError>(revision)
         };
         let seen = settled.await;
         if !Arc::ptr_eq(remotes, &server.aggregation.remotes()) {
@@ -166,40 +166,40 @@ async fn until_others(server: &Server, remotes: &Remotes, register: &mut Registe
         }
         match seen {
             Ok(revision) => changed(server, revision).await,
-            Err(refused) => {
-                tracing::warn!(error = %refused.message, "could not sync APIServices; retrying");
-                server.ambient.sleep(AGAIN).await;
+            Err(error) => {
+                tracing::warn!(error = %error.message, "could not sync APIServices; retrying");
+                server.ambient.sleep(RETRY_DELAY).await;
             }
         }
     }
 }
 
 /// Lists the APIServices, with the list's revision, and updates the extension servers and metrics from them.
-async fn look(server: &Server) -> Result<(Vec<Object>, u64), Refusal> {
-    let range = Range::of(Keys::Under(FOLDER.to_owned()));
-    let found = server.store.list(range).await.map_err(|error| from_store(&error))?;
+async fn list_api_services(server: &Server) -> Result<(Vec<Object>, u64), StatusError> {
+    let range = Range::of(Keys::Prefix(FOLDER.to_owned()));
+    let found = server.store.list(range).await.map_err(|error| from_store_error(&error))?;
     // Undecodable objects are reported to the clients that read them.
-    let open = |kept| kept::open(server.catalog.schema(), kept, KIND).ok();
-    let services: Vec<Object> = found.found.kept.iter().filter_map(open).collect();
-    server.aggregation.take(&services);
+    let open = |stored| storage_codec::decode(server.catalog.schema(), stored, KIND).ok();
+    let services: Vec<Object> = found.found.items.iter().filter_map(open).collect();
+    server.aggregation.update(&services);
     let unavailable = &server.metrics().unavailable;
     unavailable.clear();
     for service in &services {
         let name = service.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default();
-        unavailable.with(&[name]).set_bool(!is_true(service, "Available"));
+        unavailable.with(&[name]).set_bool(!is_condition_true(service, "Available"));
     }
     Ok((services, found.revision))
 }
 
 /// Completes shortly after an APIService or a CRD has changed.
 async fn changed(server: &Server, revision: u64) {
-    let folders = [FOLDER, definitions::FOLDER].map(|folder| Keys::Under(folder.to_owned()));
-    change(server, folders, revision, |_| true).await;
-    server.ambient.sleep(TOGETHER).await;
+    let folders = [FOLDER, crd::KEY_PREFIX].map(|folder| Keys::Prefix(folder.to_owned()));
+    wait_for_change(server, folders, revision, |_| true).await;
+    server.ambient.sleep(DEBOUNCE).await;
 }
 
 /// Completes once a value of some keys that `counts` was written, or a key deleted.
-async fn change<const N: usize>(
+async fn wait_for_change<const N: usize>(
     server: &Server,
     keys: [Keys; N],
     revision: u64,
@@ -208,13 +208,13 @@ async fn change<const N: usize>(
     let watches = keys.map(|keys| server.store.watch(keys, revision));
     let watches: Result<Vec<Watch>, StoreError> = future::try_join_all(watches).await;
     // A watch that ends for any other reason also triggers a resync.
-    let Ok(watches) = watches else { return server.ambient.sleep(AGAIN).await };
+    let Ok(watches) = watches else { return server.ambient.sleep(RETRY_DELAY).await };
     let next = |mut watch: Watch| {
         let counts = &counts;
         Box::pin(async move {
-            while let Some(Ok(told)) = watch.changes.next().await {
-                if let Told::Change(change) = told
-                    && change.now.or(change.before).is_none_or(|kept| counts(&kept.value))
+            while let Some(Ok(event)) = watch.changes.next().await {
+                if let StoreEvent::Change(change) = event
+                    && change.now.or(change.before).is_none_or(|stored| counts(&stored.value))
                 {
                     return;
                 }
@@ -225,7 +225,7 @@ async fn change<const N: usize>(
 }
 
 /// The output of `work`; none on timeout.
-async fn within<T>(server: &Server, time: Duration, work: impl Future<Output = T>) -> Option<T> {
+async fn with_timeout<T>(server: &Server, time: Duration, work: impl Future<Output = T>) -> Option<T> {
     match future::select(std::pin::pin!(work), server.ambient.sleep(time)).await {
         Either::Left((done, _)) => Some(done),
         Either::Right(_) => None,

@@ -15,84 +15,88 @@ use http::{Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use percent_encoding::utf8_percent_encode;
 
-use super::remote::{Remote, introduce};
-use super::within;
+use super::remote::{ExtensionServer, set_auth_proxy_headers};
+use super::with_timeout;
 use crate::access::Identity;
-use crate::answer::{self, Answer};
-use crate::asked::Asked;
-use crate::outgoing::Rest;
+use crate::outgoing::OutgoingBody;
+use crate::request_head::RequestHead;
+use crate::response::{self, ApiResponse};
 use crate::server::Server;
-use crate::streams::{Call, IN_PATHS, guest, passing, upgrade};
+use crate::streams::{PATH_ESCAPES, StreamRequest, forwarding, proxied, upgrade};
 
 /// Short, because every client runs discovery before anything else.
-const DISCOVERY_TIME: Duration = Duration::from_secs(5);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const REDIRECTED: &str = "the backend attempted to redirect this request, which is not permitted";
 
 /// Proxies a request. The caller's identity is in the request's extensions.
-pub(crate) async fn pass(
+pub(crate) async fn forward(
     server: &Server,
-    remote: &Remote,
-    asked: &Asked,
+    remote: &ExtensionServer,
+    asked: &RequestHead,
     request: &Request<Bytes>,
-) -> Answer {
-    let Some(who) = request.extensions().get::<Identity>().filter(|_| remote.is_available()) else {
+) -> ApiResponse {
+    let Some(user) = request.extensions().get::<Identity>().filter(|_| remote.is_available()) else {
         return unavailable("service unavailable");
     };
-    let path = utf8_percent_encode(&asked.path, IN_PATHS).to_string();
+    let path = utf8_percent_encode(&asked.path, PATH_ESCAPES).to_string();
     let query = asked.target.query().map(|query| format!("?{query}")).unwrap_or_default();
     let url = match remote.url(server, &format!("{path}{query}")).await {
         Ok(url) => url,
         Err(why) => {
-            tracing::warn!(name = remote.said.name, why, "could not resolve the service of an APIService");
+            tracing::warn!(name = remote.spec.name, why, "could not resolve the service of an APIService");
             return unavailable("service unavailable");
         }
     };
-    let call = Call { server, info: &asked.info, query: asked.query(), request };
-    let passed = match onward(&call, &url, who) {
+    let call = StreamRequest { server, info: &asked.info, query: asked.query(), request };
+    let passed = match backend_request(&call, &url, user) {
         Ok(passed) => passed,
         Err(error) => return unavailable(&error.to_string()),
     };
     let peer = remote.peer(server);
-    let answered = server.outgoing.pass(&peer, passed);
+    let answered = server.outgoing.send_streaming(&peer, passed);
     let is_discovery = !asked.info.is_resource && asked.path.trim_matches('/').split('/').count() == 3;
-    let answer = if is_discovery {
+    let response = if is_discovery {
         let late = || Err("context deadline exceeded".to_owned());
-        within(server, DISCOVERY_TIME, answered).await.unwrap_or_else(late)
+        with_timeout(server, DISCOVERY_TIMEOUT, answered).await.unwrap_or_else(late)
     } else {
         answered.await
     };
-    match answer {
-        Ok(answer) => back(&call, answer),
+    match response {
+        Ok(response) => client_response(&call, response),
         Err(why) => unavailable(&why),
     }
 }
 
 /// Converts the backend's response for the client.
-fn back(call: &Call<'_>, answer: Response<Incoming>) -> Answer {
-    let status = answer.status();
+fn client_response(call: &StreamRequest<'_>, response: Response<Incoming>) -> ApiResponse {
+    let status = response.status();
     if status == StatusCode::SWITCHING_PROTOCOLS {
-        return upgrade::join(call, answer).unwrap_or_else(|refusal| unavailable(&refusal.message));
+        return upgrade::join(call, response).unwrap_or_else(|error| unavailable(&error.message));
     }
-    if passing::is_upgrade(call.request.headers()) && status.as_u16() < 400 {
+    if forwarding::is_upgrade(call.request.headers()) && status.as_u16() < 400 {
         return unavailable(&format!("invalid upgrade response: status code {}", status.as_u16()));
     }
-    if status.is_redirection() && answer.headers().contains_key(header::LOCATION) {
-        return answer::text(StatusCode::BAD_GATEWAY, REDIRECTED);
+    if status.is_redirection() && response.headers().contains_key(header::LOCATION) {
+        return response::text(StatusCode::BAD_GATEWAY, REDIRECTED);
     }
-    passing::back(answer)
+    forwarding::client_response(response)
 }
 
 /// A request as the extension server gets it.
-fn onward(call: &Call<'_>, url: &str, who: &Identity) -> Result<Request<Rest>, http::Error> {
-    let mut headers = passing::onward(call);
-    let body = if passing::is_upgrade(&headers) {
-        guest::nothing()
+fn backend_request(
+    call: &StreamRequest<'_>,
+    url: &str,
+    user: &Identity,
+) -> Result<Request<OutgoingBody>, http::Error> {
+    let mut headers = forwarding::backend_headers(call);
+    let body = if forwarding::is_upgrade(&headers) {
+        proxied::empty_body()
     } else {
         // Before identity headers are added: the caller can name headers to be removed.
-        passing::strip(&mut headers);
-        guest::rest(call.request)
+        forwarding::strip_hop_by_hop(&mut headers);
+        proxied::take_body(call.request)
     };
-    introduce(&mut headers, who);
+    set_auth_proxy_headers(&mut headers, user);
     // The HTTP client sets its own.
     headers.remove(header::HOST);
     let mut passed = Request::builder().method(call.request.method()).uri(url).body(body)?;
@@ -100,6 +104,6 @@ fn onward(call: &Call<'_>, url: &str, who: &Identity) -> Result<Request<Rest>, h
     Ok(passed)
 }
 
-fn unavailable(why: &str) -> Answer {
-    answer::text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
+fn unavailable(why: &str) -> ApiResponse {
+    response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
 }

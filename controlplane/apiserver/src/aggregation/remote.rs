@@ -17,15 +17,15 @@ use parking_lot::RwLock;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::GROUP;
-use super::described::Described;
-use super::discovery::Told;
+use super::discovery::CachedDiscovery;
+use super::openapi_v2::OpenApiSpec;
 use crate::access::{Identity, MASTERS};
-use crate::definitions::{fixed, is_true};
-use crate::outgoing::{Peer, Reference};
+use crate::crd::{intern, is_condition_true};
+use crate::outgoing::{Peer, ServiceReference};
 use crate::server::Server;
 
 /// Bytes to percent-encode in a header name: the illegal ones, and `%` itself.
-const IN_NAMES: &AsciiSet = &NON_ALPHANUMERIC
+const HEADER_NAME_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'!')
     .remove(b'#')
     .remove(b'$')
@@ -43,7 +43,7 @@ const IN_NAMES: &AsciiSet = &NON_ALPHANUMERIC
 
 /// The name and spec of an APIService.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct ApiServiceSpec {
     pub(super) name: String,
     pub(super) group: &'static str,
     pub(super) version: &'static str,
@@ -51,58 +51,58 @@ pub(super) struct Said {
     pub(super) priorities: (i64, i64),
     /// Namespace, name and port.
     pub(super) service: (String, String, u16),
-    authorities: Bytes,
-    is_unchecked: bool,
+    ca_bundle: Bytes,
+    skip_tls_verify: bool,
 }
 
-pub(crate) struct Remote {
-    pub(super) said: Said,
+pub(crate) struct ExtensionServer {
+    pub(super) spec: ApiServiceSpec,
     is_available: AtomicBool,
-    told: RwLock<Arc<Told>>,
+    discovery: RwLock<Arc<CachedDiscovery>>,
     /// Its OpenAPI v2 spec.
-    described: RwLock<Option<Described>>,
+    openapi: RwLock<Option<OpenApiSpec>>,
 }
 
-impl Said {
+impl ApiServiceSpec {
     /// None for a local APIService, and for `apiregistration.k8s.io` itself.
-    fn read(object: &Object) -> Option<Said> {
+    fn read(object: &Object) -> Option<ApiServiceSpec> {
         let spec = object.object("spec")?;
         let service = spec.object("service")?;
         let text = |object: &Object, name: &str| object.str(name).unwrap_or_default().to_owned();
         let number = |name: &str| spec.get(name).and_then(Value::as_i64).unwrap_or_default();
         let port = service.get("port").and_then(Value::as_i64).and_then(|port| u16::try_from(port).ok());
         let group = text(spec, "group");
-        (group != GROUP).then(|| Said {
+        (group != GROUP).then(|| ApiServiceSpec {
             name: object.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default().to_owned(),
-            group: fixed(&group),
-            version: fixed(&text(spec, "version")),
+            group: intern(&group),
+            version: intern(&text(spec, "version")),
             priorities: (number("groupPriorityMinimum"), number("versionPriority")),
             service: (text(service, "namespace"), text(service, "name"), port.unwrap_or(443)),
-            authorities: match spec.get("caBundle") {
+            ca_bundle: match spec.get("caBundle") {
                 Some(Value::Bytes(bytes)) => bytes.clone(),
                 _ => Bytes::new(),
             },
-            is_unchecked: spec.get("insecureSkipTLSVerify").and_then(Value::as_bool) == Some(true),
+            skip_tls_verify: spec.get("insecureSkipTLSVerify").and_then(Value::as_bool) == Some(true),
         })
     }
 }
 
-impl Remote {
+impl ExtensionServer {
     /// The extension server of an APIService; reuses a known one whose spec is unchanged.
-    pub(super) fn read(object: &Object, known: &[Arc<Remote>]) -> Option<Arc<Remote>> {
-        let said = Said::read(object)?;
-        let held = known.iter().find(|held| held.said.name == said.name);
+    pub(super) fn read(object: &Object, known: &[Arc<ExtensionServer>]) -> Option<Arc<ExtensionServer>> {
+        let spec = ApiServiceSpec::read(object)?;
+        let held = known.iter().find(|held| held.spec.name == spec.name);
         let remote = match held {
-            Some(held) if held.said == said => Arc::clone(held),
+            Some(held) if held.spec == spec => Arc::clone(held),
             _ => {
                 // Cached documents stay valid as long as the Service is the same.
-                let same = held.filter(|held| held.said.service == said.service);
-                let told = RwLock::new(same.map(|held| held.told()).unwrap_or_default());
-                let described = RwLock::new(same.and_then(|held| held.described()));
-                Arc::new(Remote { said, is_available: AtomicBool::new(false), told, described })
+                let same = held.filter(|held| held.spec.service == spec.service);
+                let discovery = RwLock::new(same.map(|held| held.discovery()).unwrap_or_default());
+                let openapi = RwLock::new(same.and_then(|held| held.openapi()));
+                Arc::new(ExtensionServer { spec, is_available: AtomicBool::new(false), discovery, openapi })
             }
         };
-        remote.set_available(is_true(object, "Available"));
+        remote.set_available(is_condition_true(object, "Available"));
         Some(remote)
     }
 
@@ -116,43 +116,43 @@ impl Remote {
     }
 
     /// Its cached discovery.
-    pub(super) fn told(&self) -> Arc<Told> {
-        Arc::clone(&self.told.read())
+    pub(super) fn discovery(&self) -> Arc<CachedDiscovery> {
+        Arc::clone(&self.discovery.read())
     }
 
-    pub(super) fn tells(&self, told: Told) {
-        *self.told.write() = Arc::new(told);
+    pub(super) fn set_discovery(&self, discovery: CachedDiscovery) {
+        *self.discovery.write() = Arc::new(discovery);
     }
 
-    pub(super) fn described(&self) -> Option<Described> {
-        self.described.read().clone()
+    pub(super) fn openapi(&self) -> Option<OpenApiSpec> {
+        self.openapi.read().clone()
     }
 
-    pub(super) fn describes(&self, described: Described) {
-        *self.described.write() = Some(described);
+    pub(super) fn set_openapi(&self, openapi: OpenApiSpec) {
+        *self.openapi.write() = Some(openapi);
     }
 
     /// The reference to its Service.
-    pub(super) fn service(&self) -> Reference<'_> {
-        let (namespace, name, port) = &self.said.service;
-        Reference { namespace, name, port: *port }
+    pub(super) fn service(&self) -> ServiceReference<'_> {
+        let (namespace, name, port) = &self.spec.service;
+        ServiceReference { namespace, name, port: *port }
     }
 
     /// The path under which its version is served.
     pub(super) fn root(&self) -> String {
-        match self.said.group {
-            "" => format!("/api/{}", self.said.version),
-            group => format!("/apis/{group}/{}", self.said.version),
+        match self.spec.group {
+            "" => format!("/api/{}", self.spec.version),
+            group => format!("/apis/{group}/{}", self.spec.version),
         }
     }
 
     /// The TLS settings for connections to it.
     pub(super) fn peer(&self, server: &Server) -> Peer {
         Peer {
-            authorities: self.said.authorities.clone(),
-            name: self.service().host(),
+            ca_bundle: self.spec.ca_bundle.clone(),
+            server_name: self.service().host(),
             address: None,
-            is_unchecked: self.said.is_unchecked,
+            skip_tls_verify: self.spec.skip_tls_verify,
             login: Arc::clone(&server.aggregation.login.read()),
         }
     }
@@ -162,7 +162,7 @@ impl Remote {
     /// # Errors
     /// No endpoint is ready.
     pub(super) async fn url(&self, server: &Server, path: &str) -> Result<String, String> {
-        let (host, port) = self.service().address(&server.caller()).await?;
+        let (host, port) = self.service().address(&server.webhook_client()).await?;
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         Ok(format!("https://{host}:{port}{path}"))
     }
@@ -171,12 +171,12 @@ impl Remote {
     ///
     /// # Errors
     /// There is no response; the message is Go's.
-    pub(super) async fn ask(
+    pub(super) async fn get(
         &self,
         server: &Server,
         url: &str,
         headers: &[(HeaderName, &str)],
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Response<Bytes>, String> {
         let mut request = Request::get(url).body(Bytes::new()).map_err(|error| error.to_string())?;
         let aggregator = Identity {
@@ -184,19 +184,19 @@ impl Remote {
             groups: vec![MASTERS.to_owned()],
             ..Identity::default()
         };
-        introduce(request.headers_mut(), &aggregator);
+        set_auth_proxy_headers(request.headers_mut(), &aggregator);
         for (name, value) in headers {
             if let Ok(value) = HeaderValue::from_str(value) {
                 request.headers_mut().insert(name, value);
             }
         }
-        let answer = server.outgoing.send(&*server.ambient, &self.peer(server), request, within).await;
-        answer.map_err(|error| error.to_string())
+        let response = server.outgoing.send(&*server.ambient, &self.peer(server), request, timeout).await;
+        response.map_err(|error| error.to_string())
     }
 }
 
 /// Adds the `X-Remote-*` headers of a user. Any that the caller sent have been removed before.
-pub(super) fn introduce(headers: &mut HeaderMap, who: &Identity) {
+pub(super) fn set_auth_proxy_headers(headers: &mut HeaderMap, user: &Identity) {
     let mut say = |name: &str, value: &str| {
         // Names may contain non-ASCII characters, which Go sends unescaped.
         if let (Ok(name), Ok(value)) =
@@ -205,13 +205,13 @@ pub(super) fn introduce(headers: &mut HeaderMap, who: &Identity) {
             headers.append(name, value);
         }
     };
-    say("x-remote-user", &who.user);
-    if !who.uid.is_empty() {
-        say("x-remote-uid", &who.uid);
+    say("x-remote-user", &user.user);
+    if !user.uid.is_empty() {
+        say("x-remote-uid", &user.uid);
     }
-    who.groups.iter().for_each(|group| say("x-remote-group", group));
-    for (key, values) in &who.extra {
-        let name = format!("x-remote-extra-{}", utf8_percent_encode(key, IN_NAMES));
+    user.groups.iter().for_each(|group| say("x-remote-group", group));
+    for (key, values) in &user.extra {
+        let name = format!("x-remote-extra-{}", utf8_percent_encode(key, HEADER_NAME_ESCAPES));
         values.iter().for_each(|value| say(&name, value));
     }
 }
@@ -222,18 +222,18 @@ mod tests {
 
     #[test]
     fn headers_say_all_that_is_known_of_a_user() {
-        let who = Identity {
+        let user = Identity {
             user: "jane".to_owned(),
             uid: "7".to_owned(),
             groups: vec!["a".to_owned(), "b".to_owned()],
             extra: [("example.org/pod%".to_owned(), vec!["x".to_owned(), "y".to_owned()])].into(),
         };
         let mut headers = HeaderMap::new();
-        introduce(&mut headers, &who);
-        let said: Vec<String> =
+        set_auth_proxy_headers(&mut headers, &user);
+        let spec: Vec<String> =
             headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
         assert_eq!(
-            said,
+            spec,
             [
                 "x-remote-user: jane",
                 "x-remote-uid: 7",

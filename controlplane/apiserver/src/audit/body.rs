@@ -27,7 +27,7 @@ pub(super) fn status(schema: Schema, media_type: &str, body: &Bytes) -> Option<O
     let format = format(media_type)?;
     let is_one = match format {
         Format::Json => has_early(body, b"\"Status\""),
-        Format::Protobuf => proto::open(body).is_ok_and(|envelope| *envelope.kind == *"Status"),
+        Format::Protobuf => proto::parse_envelope(body).is_ok_and(|envelope| *envelope.kind == *"Status"),
         Format::Yaml => body.split(|byte| *byte == b'\n').any(|line| line == b"kind: Status"),
     };
     if !is_one {
@@ -47,17 +47,22 @@ pub(super) fn status(schema: Schema, media_type: &str, body: &Bytes) -> Option<O
 }
 
 /// A body as JSON.
-pub(super) fn as_json(schema: Schema, media_type: &str, body: &Bytes, owners: bool) -> Option<Bytes> {
+pub(super) fn as_json(
+    schema: Schema,
+    media_type: &str,
+    body: &Bytes,
+    with_managed_fields: bool,
+) -> Option<Bytes> {
     let format = format(media_type)?;
-    if format == Format::Json && owners {
+    if format == Format::Json && with_managed_fields {
         // Documents such as the version or OpenAPI are not API objects.
         return has_early(body, b"\"kind\"").then(|| body.clone());
     }
     let mut decoded = codec::decode(schema, format, body, None, false).ok()?;
-    if !owners {
-        disown(&mut decoded.object);
+    if !with_managed_fields {
+        strip_managed_fields(&mut decoded.object);
         for item in decoded.object.get_mut("items").and_then(items).into_iter().flatten() {
-            item.as_object_mut().into_iter().for_each(disown);
+            item.as_object_mut().into_iter().for_each(strip_managed_fields);
         }
     }
     let mut text = Vec::new();
@@ -69,7 +74,7 @@ fn items(value: &mut Value) -> Option<&mut Vec<Value>> {
     if let Value::List(items) = value { Some(items) } else { None }
 }
 
-pub(super) fn disown(object: &mut Object) {
+pub(super) fn strip_managed_fields(object: &mut Object) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");
     }

@@ -34,9 +34,9 @@ pub(super) struct Event {
     pub(super) impersonated: Option<Identity>,
     /// The verb of constrained impersonation; empty for the legacy mode.
     pub(super) constraint: String,
-    pub(super) sources: Vec<String>,
-    pub(super) agent: String,
-    pub(super) about: Option<About>,
+    pub(super) source_ips: Vec<String>,
+    pub(super) user_agent: String,
+    pub(super) object_ref: Option<ObjectRef>,
     /// A Status.
     pub(super) status: Option<Object>,
     /// JSON.
@@ -49,7 +49,7 @@ pub(super) struct Event {
 
 /// The object a request is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct About {
+pub(super) struct ObjectRef {
     pub(super) resource: String,
     pub(super) namespace: String,
     pub(super) name: String,
@@ -65,7 +65,7 @@ impl Event {
     pub(super) fn line(&self, format: Format, schema: Schema, stage: Stage, time: &str) -> Vec<u8> {
         match format {
             Format::Json => self.json(schema, stage, time),
-            Format::Legacy => self.words(stage).into_bytes(),
+            Format::Legacy => self.legacy(stage).into_bytes(),
         }
     }
 
@@ -92,9 +92,9 @@ impl Event {
         if !self.constraint.is_empty() {
             out.object("authenticationMetadata", |out| out.text("impersonationConstraint", &self.constraint));
         }
-        out.list("sourceIPs", &self.sources);
-        out.some("userAgent", &self.agent);
-        if let Some(about) = &self.about {
+        out.list("sourceIPs", &self.source_ips);
+        out.some("userAgent", &self.user_agent);
+        if let Some(about) = &self.object_ref {
             out.object("objectRef", |out| about.write(out));
         }
         if let Some(status) = &self.status {
@@ -116,7 +116,7 @@ impl Event {
         out.end()
     }
 
-    fn words(&self, stage: Stage) -> String {
+    fn legacy(&self, stage: Stage) -> String {
         let or = |text: &str, other: &str| quoted(if text.is_empty() { other } else { text });
         let groups = |groups: &[String], other: &str| match groups {
             [] => quoted(other),
@@ -132,21 +132,21 @@ impl Event {
             self.received,
             quoted(&self.id),
             quoted(stage.name()),
-            or(self.sources.first().map_or("", String::as_str), "<unknown>"),
+            or(self.source_ips.first().map_or("", String::as_str), "<unknown>"),
             quoted(&self.verb),
             or(&self.user.user, "<none>"),
             groups(own_groups, "<none>"),
             acting.map_or_else(|| quoted("<self>"), |acting| quoted(&acting.user)),
             groups(acting.map_or(&[][..], |acting| &acting.groups), "<lookup>"),
-            quoted(&self.agent),
-            or(self.about.as_ref().map_or("", |about| &about.namespace), "<none>"),
+            quoted(&self.user_agent),
+            or(self.object_ref.as_ref().map_or("", |about| &about.namespace), "<none>"),
             quoted(&self.uri),
             code.map_or_else(|| "<deferred>".to_owned(), |code| code.to_string()),
         )
     }
 }
 
-impl About {
+impl ObjectRef {
     fn write(&self, out: &mut Writer) {
         out.some("resource", &self.resource);
         out.some("namespace", &self.namespace);

@@ -13,16 +13,16 @@
 //! Source: k8s.io/apiserver `audit`, `endpoints/filters/audit.go`.
 
 mod body;
+mod context;
 mod event;
-mod pace;
 mod policy;
-mod trail;
+mod throttle;
 mod webhook;
 
+pub(crate) use context::AuditContext;
 pub use event::Format;
 pub use policy::{Policy, PolicyError};
-pub(crate) use trail::Trail;
-pub use webhook::{Batches, Mode, Webhook, WebhookSettings};
+pub use webhook::{BatchConfig, Mode, Webhook, WebhookSettings};
 
 use std::fmt;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use keelson_schema::Schema;
 
 use crate::server::Ambient;
 
-pub use crate::streams::Origin as Sender;
+pub use crate::streams::ClientAddress as Sender;
 
 /// Completes when a backend has accepted an event or failed; false if the request must then fail.
 pub type Delivery = BoxFuture<'static, bool>;

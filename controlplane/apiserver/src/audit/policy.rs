@@ -13,8 +13,8 @@ use serde::de::IgnoredAny;
 
 use crate::access::Identity;
 use crate::access::authorize::{Attributes, url_covers};
-use crate::field::{Fault, FieldError, aggregate};
-use crate::files::or_default;
+use crate::config_file::or_default;
+use crate::field::{ErrorType, FieldError, aggregate};
 use crate::names;
 
 /// The audit level.
@@ -80,7 +80,7 @@ pub struct PolicyError(String);
 
 /// The policy's result for one request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Extent {
+pub(super) struct RequestAuditConfig {
     pub(super) level: Level,
     pub(super) omit_stages: Vec<Stage>,
     pub(super) omit_managed_fields: bool,
@@ -88,8 +88,8 @@ pub(super) struct Extent {
 
 #[derive(Clone, Debug)]
 struct Rule {
-    said: SaidRule,
-    extent: Extent,
+    spec: SaidRule,
+    config: RequestAuditConfig,
 }
 
 #[derive(Deserialize)]
@@ -155,44 +155,44 @@ impl Policy {
     /// A policy that upstream rejects. Unknown fields are logged and ignored, as upstream does.
     pub fn parse(text: &[u8]) -> Result<Policy, PolicyError> {
         let json = yaml::to_json(text).map_err(|why| PolicyError(format!("failed decoding: {why}")))?.json;
-        let said: Said =
+        let file: Said =
             serde_json::from_slice(&json).map_err(|why| PolicyError(format!("failed decoding: {why}")))?;
-        if (said.api_version.as_str(), said.kind.as_str()) != ("audit.k8s.io/v1", "Policy") {
-            let (version, kind) = (&said.api_version, &said.kind);
+        if (file.api_version.as_str(), file.kind.as_str()) != ("audit.k8s.io/v1", "Policy") {
+            let (version, kind) = (&file.api_version, &file.kind);
             return Err(PolicyError(format!("unknown group version field {version}, Kind={kind} in policy")));
         }
-        let faults = said.faults();
-        if !faults.is_empty() {
-            return Err(PolicyError(aggregate(&faults)));
+        let errors = file.validate();
+        if !errors.is_empty() {
+            return Err(PolicyError(aggregate(&errors)));
         }
-        if said.rules.is_empty() {
+        if file.rules.is_empty() {
             return Err(PolicyError("loaded illegal policy with 0 rules".to_owned()));
         }
-        let unknown = said.unknown();
+        let unknown = file.unknown();
         if !unknown.is_empty() {
             tracing::warn!(fields = unknown.join(", "), "ignoring unknown fields in the audit policy");
         }
-        Ok(Policy::of(said))
+        Ok(Policy::of(file))
     }
 
-    fn of(said: Said) -> Policy {
-        let omit_stages = stages(&said.omit_stages);
-        let omit_managed_fields = said.omit_managed_fields;
+    fn of(file: Said) -> Policy {
+        let omit_stages = stages(&file.omit_stages);
+        let omit_managed_fields = file.omit_managed_fields;
         let rule = |rule: SaidRule| {
             let level =
                 LEVELS.iter().find(|(name, _)| *name == rule.level).map_or(Level::None, |found| found.1);
             let omit_stages = [omit_stages.clone(), stages(&rule.omit_stages)].concat();
             let omit_managed_fields = rule.omit_managed_fields.unwrap_or(omit_managed_fields);
-            Rule { said: rule, extent: Extent { level, omit_stages, omit_managed_fields } }
+            Rule { spec: rule, config: RequestAuditConfig { level, omit_stages, omit_managed_fields } }
         };
-        let rules = said.rules.into_iter().map(rule).collect();
+        let rules = file.rules.into_iter().map(rule).collect();
         Policy { rules, omit_stages, omit_managed_fields }
     }
 
     /// Evaluates the policy for a request; `caller` is `None` if it is unauthenticated.
-    pub(super) fn extent(&self, who: Option<&Identity>, asked: &Attributes) -> Extent {
-        let found = self.rules.iter().find(|rule| rule.said.fits(who, asked));
-        found.map(|rule| rule.extent.clone()).unwrap_or_else(|| Extent {
+    pub(super) fn evaluate(&self, caller: Option<&Identity>, attributes: &Attributes) -> RequestAuditConfig {
+        let found = self.rules.iter().find(|rule| rule.spec.matches(caller, attributes));
+        found.map(|rule| rule.config.clone()).unwrap_or_else(|| RequestAuditConfig {
             level: Level::None,
             omit_stages: self.omit_stages.clone(),
             omit_managed_fields: self.omit_managed_fields,
@@ -210,42 +210,44 @@ fn allows(list: &[String], wanted: &str) -> bool {
 }
 
 impl SaidRule {
-    fn fits(&self, who: Option<&Identity>, asked: &Attributes) -> bool {
-        let user = who.map_or("", |who| who.user.as_str());
-        if (who.is_none() && !(self.users.is_empty() && self.user_groups.is_empty()))
+    fn matches(&self, caller: Option<&Identity>, attributes: &Attributes) -> bool {
+        let user = caller.map_or("", |caller| caller.user.as_str());
+        if (caller.is_none() && !(self.users.is_empty() && self.user_groups.is_empty()))
             || !allows(&self.users, user)
         {
             return false;
         }
-        let is_of = |group: &String| who.is_some_and(|who| who.is_of(group));
+        let is_of = |group: &String| caller.is_some_and(|caller| caller.is_in_group(group));
         if !self.user_groups.is_empty() && !self.user_groups.iter().any(is_of) {
             return false;
         }
-        if !allows(&self.verbs, &asked.verb) {
+        if !allows(&self.verbs, &attributes.verb) {
             return false;
         }
         if !self.namespaces.is_empty() || !self.resources.is_empty() {
-            let fits = self.resources.is_empty() || self.resources.iter().any(|held| held.fit(asked));
-            return asked.is_resource && allows(&self.namespaces, &asked.namespace) && fits;
+            let fits =
+                self.resources.is_empty() || self.resources.iter().any(|held| held.matches(attributes));
+            return attributes.is_resource && allows(&self.namespaces, &attributes.namespace) && fits;
         }
         self.urls.is_empty()
-            || (!asked.is_resource && self.urls.iter().any(|url| url_covers(url, &asked.path)))
+            || (!attributes.is_resource && self.urls.iter().any(|url| url_covers(url, &attributes.path)))
     }
 }
 
 impl Resources {
-    fn fit(&self, asked: &Attributes) -> bool {
-        if self.group != "*" && self.group != asked.group {
+    fn matches(&self, attributes: &Attributes) -> bool {
+        if self.group != "*" && self.group != attributes.group {
             return false;
         }
-        let is_named = self.resource_names.is_empty() || self.resource_names.contains(&asked.name);
-        self.resources.is_empty() || (is_named && self.resources.iter().any(|held| is_meant(held, asked)))
+        let is_named = self.resource_names.is_empty() || self.resource_names.contains(&attributes.name);
+        self.resources.is_empty()
+            || (is_named && self.resources.iter().any(|held| resource_matches(held, attributes)))
     }
 }
 
 /// `pods` matches pods alone, `pods/log` their logs, `pods/*` pods and all their subresources, `*/scale` every scale.
-fn is_meant(held: &str, asked: &Attributes) -> bool {
-    let (resource, below) = (asked.resource.as_str(), asked.subresource.as_str());
+fn resource_matches(held: &str, attributes: &Attributes) -> bool {
+    let (resource, below) = (attributes.resource.as_str(), attributes.subresource.as_str());
     let is_whole = match held.strip_prefix(resource) {
         Some("") => below.is_empty(),
         Some("/*") => true,
@@ -267,36 +269,36 @@ impl Said {
         found
     }
 
-    fn faults(&self) -> Vec<FieldError> {
-        let mut faults = stage_faults(&self.omit_stages, "omitStages");
+    fn validate(&self) -> Vec<FieldError> {
+        let mut errors = validate_stages(&self.omit_stages, "omitStages");
         for (at, rule) in self.rules.iter().enumerate() {
-            rule.faults(&format!("rules[{at}]"), &mut faults);
+            rule.validate(&format!("rules[{at}]"), &mut errors);
         }
-        faults
+        errors
     }
 }
 
-fn stage_faults(names: &[String], path: &str) -> Vec<FieldError> {
+fn validate_stages(names: &[String], path: &str) -> Vec<FieldError> {
     let known = STAGES.map(|(name, _)| name);
     let why = format!("allowed stages are {}", known.join(","));
     let unknown = names.iter().enumerate().filter(|(_, name)| !known.contains(&name.as_str()));
     unknown
-        .map(|(at, name)| FieldError::of_str(Fault::Invalid, format!("{path}[{at}]"), name, &*why))
+        .map(|(at, name)| FieldError::of_str(ErrorType::Invalid, format!("{path}[{at}]"), name, &*why))
         .collect()
 }
 
 impl SaidRule {
-    fn faults(&self, path: &str, faults: &mut Vec<FieldError>) {
+    fn validate(&self, path: &str, errors: &mut Vec<FieldError>) {
         let known = LEVELS.map(|(name, _)| name);
         match self.level.as_str() {
-            "" => faults.push(FieldError::new(Fault::Required, format!("{path}.level"), "")),
+            "" => errors.push(FieldError::new(ErrorType::Required, format!("{path}.level"), "")),
             level if known.contains(&level) => {}
-            level => faults.push(FieldError::not_supported(format!("{path}.level"), level, &known)),
+            level => errors.push(FieldError::not_supported(format!("{path}.level"), level, &known)),
         }
         let urls = format!("{path}.nonResourceURLs");
         for (at, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
             let mut refuse = |why: &str| {
-                faults.push(FieldError::of_str(Fault::Invalid, format!("{urls}[{at}]"), url, why));
+                errors.push(FieldError::of_str(ErrorType::Invalid, format!("{urls}[{at}]"), url, why));
             };
             if !url.starts_with('/') {
                 refuse("non-resource URL rules must begin with a '/' character");
@@ -306,30 +308,35 @@ impl SaidRule {
             }
         }
         for resources in &self.resources {
-            resources.faults(&format!("{path}.resources"), faults);
+            resources.validate(&format!("{path}.resources"), errors);
         }
-        faults.extend(stage_faults(&self.omit_stages, &format!("{path}.omitStages")));
+        errors.extend(validate_stages(&self.omit_stages, &format!("{path}.omitStages")));
         let is_of_resources = !self.resources.is_empty() || !self.namespaces.is_empty();
         if !self.urls.is_empty() && is_of_resources {
             let why = "rules cannot apply to both regular resources and non-resource URLs";
-            faults.push(FieldError::of(Fault::Invalid, urls, listed(&self.urls), why));
+            errors.push(FieldError::of(ErrorType::Invalid, urls, listed(&self.urls), why));
         }
     }
 }
 
 impl Resources {
-    fn faults(&self, path: &str, faults: &mut Vec<FieldError>) {
+    fn validate(&self, path: &str, errors: &mut Vec<FieldError>) {
         if !self.group.is_empty() && self.group != "*" {
             let wrong = names::dns_subdomain(&self.group);
             if !wrong.is_empty() {
                 let why = wrong.join(",");
-                faults.push(FieldError::of_str(Fault::Invalid, format!("{path}.group"), &self.group, why));
+                errors.push(FieldError::of_str(
+                    ErrorType::Invalid,
+                    format!("{path}.group"),
+                    &self.group,
+                    why,
+                ));
             }
         }
         if !self.resource_names.is_empty() && self.resources.is_empty() {
             let (why, shown) =
                 ("using resourceNames requires at least one resource", listed(&self.resource_names));
-            faults.push(FieldError::of(Fault::Invalid, format!("{path}.resourceNames"), shown, why));
+            errors.push(FieldError::of(ErrorType::Invalid, format!("{path}.resourceNames"), shown, why));
         }
     }
 }

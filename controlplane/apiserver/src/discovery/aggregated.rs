@@ -11,37 +11,37 @@ use std::fmt::Write;
 use keelson_schema::{Object, Schema, Text, Value, json};
 use sha2::{Digest, Sha512};
 
-use super::{document, set_words};
-use crate::catalog::{Catalog, Group, Kind, Served, Version};
+use super::{document, set_string_list};
+use crate::catalog::{Catalog, Group, Kind, ServedResource, Version};
 
 /// `apidiscovery.k8s.io/v2`, and `v2beta1`, which clients from before 1.30 ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Edition {
+pub enum DiscoveryVersion {
     /// Current.
     V2,
     /// The same under its older name.
     V2Beta1,
 }
 
-impl Edition {
+impl DiscoveryVersion {
     /// Its name.
     pub fn name(self) -> &'static str {
         match self {
-            Edition::V2 => "v2",
-            Edition::V2Beta1 => "v2beta1",
+            DiscoveryVersion::V2 => "v2",
+            DiscoveryVersion::V2Beta1 => "v2beta1",
         }
     }
 
     fn api_version(self) -> &'static str {
         match self {
-            Edition::V2 => "apidiscovery.k8s.io/v2",
-            Edition::V2Beta1 => "apidiscovery.k8s.io/v2beta1",
+            DiscoveryVersion::V2 => "apidiscovery.k8s.io/v2",
+            DiscoveryVersion::V2Beta1 => "apidiscovery.k8s.io/v2beta1",
         }
     }
 }
 
 /// The document of the core group, or of all others.
-pub fn groups(catalog: &Catalog, core: bool, edition: Edition) -> Object {
+pub fn groups(catalog: &Catalog, core: bool, edition: DiscoveryVersion) -> Object {
     let mut object = document("APIGroupDiscoveryList", edition.api_version());
     let wanted = catalog.groups().iter().filter(|group| group.name.is_empty() == core);
     object.set("items", Value::List(wanted.map(group).collect()));
@@ -49,7 +49,7 @@ pub fn groups(catalog: &Catalog, core: bool, edition: Edition) -> Object {
 }
 
 /// The ETag of a document: a digest of its JSON without kind and version.
-pub fn tag(schema: Schema, mut object: Object) -> String {
+pub fn etag(schema: Schema, mut object: Object) -> String {
     let id = schema.kind("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList").expect("the schema has it");
     object.remove("kind");
     object.remove("apiVersion");
@@ -74,7 +74,7 @@ fn group(group: &Group) -> Value {
 }
 
 fn version(version: &Version) -> Value {
-    if let Some(elsewhere) = &version.elsewhere {
+    if let Some(elsewhere) = &version.remote_discovery {
         return Value::Object((**elsewhere).clone());
     }
     let mut object = Object::new();
@@ -99,34 +99,34 @@ fn version(version: &Version) -> Value {
     Value::Object(object)
 }
 
-fn scope(served: &Served) -> Value {
+fn scope(served: &ServedResource) -> Value {
     Value::from(if served.resource.namespaced { "Namespaced" } else { "Cluster" })
 }
 
-fn verbs(served: &Served) -> Value {
+fn verbs(served: &ServedResource) -> Value {
     Value::List(served.verbs().map(Value::from).collect())
 }
 
-fn resource(served: &Served) -> Object {
+fn resource(served: &ServedResource) -> Object {
     let mut object = Object::new();
     object.set("resource", Value::from(served.resource.name));
     object.set("responseKind", kind(served));
     object.set("scope", scope(served));
-    object.set("singularResource", Value::from(served.resource.word("singular").unwrap_or_default()));
+    object.set("singularResource", Value::from(served.resource.attribute("singular").unwrap_or_default()));
     object.set("verbs", verbs(served));
-    set_words(&mut object, "shortNames", served.resource.word("short"));
-    set_words(&mut object, "categories", served.resource.word("categories"));
+    set_string_list(&mut object, "shortNames", served.resource.attribute("short"));
+    set_string_list(&mut object, "categories", served.resource.attribute("categories"));
     object
 }
 
-fn only_subresources(name: &str, served: &Served) -> Object {
+fn only_subresources(name: &str, served: &ServedResource) -> Object {
     let mut object = Object::new();
     object.set("resource", Value::from(name));
     object.set("scope", scope(served));
     object
 }
 
-fn add(resource: &mut Object, name: &str, served: &Served) {
+fn add(resource: &mut Object, name: &str, served: &ServedResource) {
     let mut object = Object::new();
     object.set("subresource", Value::from(name));
     object.set("responseKind", kind(served));
@@ -140,7 +140,7 @@ fn add(resource: &mut Object, name: &str, served: &Served) {
 }
 
 /// The `responseKind`; group and version only where they differ from the resource's.
-fn kind(served: &Served) -> Value {
+fn kind(served: &ServedResource) -> Value {
     let resource = served.resource;
     let Kind { group, version, kind } = served.kind;
     // For custom resources upstream always sets both.

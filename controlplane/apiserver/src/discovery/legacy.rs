@@ -10,8 +10,8 @@ use base64::engine::general_purpose::STANDARD;
 use keelson_schema::{Object, Text, Value};
 use sha2::{Digest, Sha256};
 
-use super::{document, set_words};
-use crate::catalog::{Catalog, Group, Kind, Served, Version};
+use super::{document, set_string_list};
+use crate::catalog::{Catalog, Group, Kind, ServedResource, Version};
 
 /// `/api`: the versions of the core group, and where the server is reached.
 pub fn versions(catalog: &Catalog, address: &str) -> Object {
@@ -64,11 +64,11 @@ pub fn resources(group: &Group, version: &Version) -> Object {
     object
 }
 
-fn resource(served: &Served) -> Value {
+fn resource(served: &ServedResource) -> Value {
     let resource = served.resource;
     let mut object = Object::new();
     object.set("name", Value::from(resource.name));
-    object.set("singularName", Value::from(resource.word("singular").unwrap_or_default()));
+    object.set("singularName", Value::from(resource.attribute("singular").unwrap_or_default()));
     object.set("namespaced", Value::Bool(resource.namespaced));
     if (served.kind.group, served.kind.version) != (resource.group, resource.version) {
         for (name, value) in [("group", served.kind.group), ("version", served.kind.version)] {
@@ -79,8 +79,8 @@ fn resource(served: &Served) -> Value {
     }
     object.set("kind", Value::from(served.kind.kind));
     object.set("verbs", Value::List(served.verbs().map(Value::from).collect()));
-    set_words(&mut object, "shortNames", resource.word("short"));
-    set_words(&mut object, "categories", resource.word("categories"));
+    set_string_list(&mut object, "shortNames", resource.attribute("short"));
+    set_string_list(&mut object, "categories", resource.attribute("categories"));
     if let Some(stored) = &served.stored {
         object.set("storageVersionHash", Value::from(hash(&stored.kind).as_str()));
     }

@@ -19,7 +19,7 @@ fn document(kind: &'static str, api_version: &'static str) -> Object {
 }
 
 /// Sets a field to a list of strings, unless there are none.
-fn set_words(object: &mut Object, name: &'static str, words: Option<&str>) {
+fn set_string_list(object: &mut Object, name: &'static str, words: Option<&str>) {
     if let Some(words) = words {
         object.set(Text::fixed(name), Value::List(words.split(',').map(Value::from).collect()));
     }

@@ -15,104 +15,104 @@ use http_body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 
-use crate::Refusal;
+use crate::StatusError;
 
 /// The unit of the memory budget.
 const STEP_BYTES: usize = 64 << 10;
 
-pub(super) struct Bodies {
+pub(super) struct BodyReader {
     each_bytes_max: usize,
     /// The free units.
-    room: Arc<Semaphore>,
+    budget: Arc<Semaphore>,
 }
 
 /// A body's share of the budget, released on drop.
-pub(super) type Room = Option<OwnedSemaphorePermit>;
+pub(super) type BodyPermit = Option<OwnedSemaphorePermit>;
 
-impl Bodies {
-    pub(super) fn new(each_bytes_max: usize, all_bytes_max: usize) -> Bodies {
-        Bodies { each_bytes_max, room: Arc::new(Semaphore::new(all_bytes_max / STEP_BYTES)) }
+impl BodyReader {
+    pub(super) fn new(each_bytes_max: usize, all_bytes_max: usize) -> BodyReader {
+        BodyReader { each_bytes_max, budget: Arc::new(Semaphore::new(all_bytes_max / STEP_BYTES)) }
     }
 
     /// Reads a body.
     ///
     /// # Errors
     /// The body is too large or truncated, or the budget is exhausted.
-    pub(super) async fn whole<B>(&self, mut body: B) -> Result<(Bytes, Room), Refusal>
+    pub(super) async fn read<B>(&self, mut body: B) -> Result<(Bytes, BodyPermit), StatusError>
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let too_large = || Refusal::too_large(&format!("limit is {}", self.each_bytes_max));
+        let too_large = || StatusError::too_large(&format!("limit is {}", self.each_bytes_max));
         // Up to twice the limit is drained, since a client that is still sending would miss the response.
-        let patience = 2 * self.each_bytes_max;
-        if body.size_hint().lower() > patience as u64 {
+        let drain_bytes_max = 2 * self.each_bytes_max;
+        if body.size_hint().lower() > drain_bytes_max as u64 {
             return Err(too_large());
         }
         // Capacity is reserved for the declared length, but only touched as bytes arrive.
         let announced =
             usize::try_from(body.size_hint().lower()).unwrap_or_default().min(self.each_bytes_max);
         let (mut first, mut rest, mut bytes, mut rested) = (Bytes::new(), BytesMut::new(), 0, 0);
-        let mut room: Room = None;
-        while let Some(piece) = next_piece(&mut body).await? {
-            bytes += piece.len();
+        let mut permit: BodyPermit = None;
+        while let Some(chunk) = next_chunk(&mut body).await? {
+            bytes += chunk.len();
             if bytes - rested > STEP_BYTES {
                 // A client that sends without pause would monopolize this thread.
                 rested = bytes;
                 yield_now().await;
             }
             if bytes > self.each_bytes_max {
-                (first, rest, room) = (Bytes::new(), BytesMut::new(), None);
-                if bytes > patience {
+                (first, rest, permit) = (Bytes::new(), BytesMut::new(), None);
+                if bytes > drain_bytes_max {
                     break;
                 }
                 continue;
             }
-            self.make_room(&mut room, bytes)?;
+            self.reserve(&mut permit, bytes)?;
             if first.is_empty() {
                 // Most bodies come in one piece, which need not be copied.
-                first = piece;
+                first = chunk;
             } else {
                 if rest.is_empty() {
                     rest.reserve(announced);
                     rest.extend_from_slice(&first);
                 }
-                rest.extend_from_slice(&piece);
+                rest.extend_from_slice(&chunk);
             }
         }
         match bytes {
             bytes if bytes > self.each_bytes_max => Err(too_large()),
-            _ if rest.is_empty() => Ok((first, room)),
-            _ => Ok((rest.freeze(), room)),
+            _ if rest.is_empty() => Ok((first, permit)),
+            _ => Ok((rest.freeze(), permit)),
         }
     }
 
-    fn make_room(&self, room: &mut Room, bytes: usize) -> Result<(), Refusal> {
-        let has = room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+    fn reserve(&self, permit: &mut BodyPermit, bytes: usize) -> Result<(), StatusError> {
+        let has = permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let missing = bytes.div_ceil(STEP_BYTES).saturating_sub(has);
         if missing == 0 {
             return Ok(());
         }
         let missing = u32::try_from(missing).unwrap_or(u32::MAX);
-        let more = Arc::clone(&self.room)
+        let more = Arc::clone(&self.budget)
             .try_acquire_many_owned(missing)
-            .map_err(|_| Refusal::too_many_requests("Too many requests, please try again later.", 1))?;
-        match room {
-            Some(room) => room.merge(more),
-            None => *room = Some(more),
+            .map_err(|_| StatusError::too_many_requests("Too many requests, please try again later.", 1))?;
+        match permit {
+            Some(permit) => permit.merge(more),
+            None => *permit = Some(more),
         }
         Ok(())
     }
 }
 
 /// The next bytes of a body; none at its end.
-async fn next_piece<B>(body: &mut B) -> Result<Option<Bytes>, Refusal>
+async fn next_chunk<B>(body: &mut B) -> Result<Option<Bytes>, StatusError>
 where
     B: Body<Data = Bytes> + Unpin,
 {
     while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
-        let frame = frame.map_err(|_| Refusal::bad_request("could not read the whole request body"))?;
-        if let Ok(piece) = frame.into_data() {
-            return Ok(Some(piece));
+        let frame = frame.map_err(|_| StatusError::bad_request("could not read the whole request body"))?;
+        if let Ok(chunk) = frame.into_data() {
+            return Ok(Some(chunk));
         }
     }
     Ok(None)
@@ -137,25 +137,25 @@ mod tests {
             mut self: Pin<&mut Self>,
             _: &mut Context<'_>,
         ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-            Poll::Ready(self.0.pop_front().map(|piece| Ok(Frame::data(piece))))
+            Poll::Ready(self.0.pop_front().map(|chunk| Ok(Frame::data(chunk))))
         }
     }
 
-    fn read(bodies: &Bodies, pieces: &[usize]) -> Result<(Bytes, Room), Refusal> {
+    fn read(bodies: &BodyReader, pieces: &[usize]) -> Result<(Bytes, BodyPermit), StatusError> {
         let pieces = pieces.iter().map(|bytes| Bytes::from(vec![b'a'; *bytes])).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(bodies.whole(Pieces(pieces)))
+        runtime.block_on(bodies.read(Pieces(pieces)))
     }
 
     #[test]
     fn a_body_has_a_limit_and_all_together_have_one() {
-        let bodies = Bodies::new(2 * STEP_BYTES, 4 * STEP_BYTES);
-        let (whole, room) = read(&bodies, &[1, STEP_BYTES, STEP_BYTES - 1]).unwrap();
+        let bodies = BodyReader::new(2 * STEP_BYTES, 4 * STEP_BYTES);
+        let (whole, permit) = read(&bodies, &[1, STEP_BYTES, STEP_BYTES - 1]).unwrap();
         assert_eq!(whole.len(), 2 * STEP_BYTES);
         assert_eq!(read(&bodies, &[2 * STEP_BYTES, 1]).unwrap_err().code, 413);
         let more = read(&bodies, &[STEP_BYTES]).unwrap();
         assert_eq!(read(&bodies, &[STEP_BYTES + 1]).unwrap_err().code, 429);
-        drop((room, more));
+        drop((permit, more));
         assert!(read(&bodies, &[STEP_BYTES + 1]).is_ok());
     }
 }

@@ -17,18 +17,18 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Edge;
-use super::sent::{Sent, Ticket};
-use super::traffic::{Fate, Traffic};
+use super::response_body::{RequestGuard, ResponseBody};
+use super::traffic::{Disposition, Traffic};
 use crate::access::Identity;
 
 /// Boxed, or the compiler would instantiate the whole handler for each stream type, in the caller's crate.
 #[inline(never)]
-fn answered(
+fn handle_boxed(
     edge: Arc<Edge>,
     request: Request<Incoming>,
-    ticket: Ticket,
-) -> BoxFuture<'static, Response<Sent>> {
-    Box::pin(async move { edge.answer(request, ticket).await })
+    guard: RequestGuard,
+) -> BoxFuture<'static, Response<ResponseBody>> {
+    Box::pin(async move { edge.handle(request, guard).await })
 }
 
 impl Edge {
@@ -39,7 +39,7 @@ impl Edge {
     ///
     /// # Cancel safety
     /// Dropping it ends the connection and all requests on it.
-    pub async fn serve<S>(self: Arc<Edge>, stream: S, who: Option<Identity>)
+    pub async fn serve<S>(self: Arc<Edge>, stream: S, user: Option<Identity>)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -48,49 +48,49 @@ impl Edge {
         let service = service_fn({
             let (edge, traffic) = (Arc::clone(&self), Arc::clone(&traffic));
             move |mut request: Request<Incoming>| {
-                if let Some(who) = &who {
-                    request.extensions_mut().insert(who.clone());
+                if let Some(user) = &user {
+                    request.extensions_mut().insert(user.clone());
                 }
                 // Before any await: a request may be reset before it is first polled.
                 let due = edge.server.ambient.uptime() + 2 * edge.limits.request_time;
-                let ticket = Ticket::new(Arc::clone(&edge.server), Some(traffic.begin(due)));
-                let answer = answered(Arc::clone(&edge), request, ticket);
-                async move { Ok::<_, Infallible>(answer.await) }
+                let guard = RequestGuard::new(Arc::clone(&edge.server), Some(traffic.begin(due)));
+                let response = handle_boxed(Arc::clone(&edge), request, guard);
+                async move { Ok::<_, Infallible>(response.await) }
             }
         });
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        let mut left = pin!(self.server.left());
-        let mut look = ambient.sleep(limits.first_request_time);
-        let (mut leaves, mut told, mut seen) = (false, false, 0);
+        let mut shutdown = pin!(self.server.shutdown_signal());
+        let mut next_check = ambient.sleep(limits.first_request_time);
+        let (mut is_draining, mut saw_shutdown, mut seen) = (false, false, 0);
         loop {
-            let fate = tokio::select! {
+            let disposition = tokio::select! {
                 ended = connection.as_mut() => {
                     if let Err(error) = ended {
                         tracing::debug!(%error, "connection closed with an error");
                     }
                     return;
                 }
-                fate = traffic.doomed(), if !leaves => fate,
-                () = &mut left, if !told => {
-                    told = true;
+                disposition = traffic.closing(), if !is_draining => disposition,
+                () = &mut shutdown, if !saw_shutdown => {
+                    saw_shutdown = true;
                     // A new connection still gets one request, such as a readiness probe.
-                    if traffic.has_begun() { Fate::Leaves } else { Fate::Stays }
+                    if traffic.has_begun() { Disposition::Drain } else { Disposition::KeepOpen }
                 }
-                () = &mut look => {
-                    look = ambient.sleep(limits.idle_time);
-                    traffic.look(ambient.uptime(), &mut seen)
+                () = &mut next_check => {
+                    next_check = ambient.sleep(limits.idle_time);
+                    traffic.check_timeouts(ambient.uptime(), &mut seen)
                 }
             };
-            match fate {
-                Fate::Stays => {}
+            match disposition {
+                Disposition::KeepOpen => {}
                 // Still idle after the time it had to drain.
-                Fate::Leaves if leaves => return,
-                Fate::Leaves => {
-                    leaves = true;
+                Disposition::Drain if is_draining => return,
+                Disposition::Drain => {
+                    is_draining = true;
                     connection.as_mut().graceful_shutdown();
-                    look = ambient.sleep(limits.first_request_time);
+                    next_check = ambient.sleep(limits.first_request_time);
                 }
-                Fate::Ends => return,
+                Disposition::Close => return,
             }
         }
     }

@@ -16,7 +16,7 @@ use futures::{StreamExt, stream};
 use http::{HeaderMap, HeaderValue, header};
 use keelson_schema::codec::Format;
 
-use crate::answer::{BrokenOff, Shared, word};
+use crate::response::{ResponseAborted, SharedChunk, header_value};
 
 /// Responses up to this size are not compressed.
 const PLAIN_BYTES_MAX: usize = 128 << 10;
@@ -27,12 +27,13 @@ const EVENTS_MAX: usize = 64;
 
 /// Whether the client accepts gzip. As upstream, a token with a quality value does not count.
 pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
-    word(headers, header::ACCEPT_ENCODING.as_str()).split(',').any(|word| word.trim() == "gzip")
+    header_value(headers, header::ACCEPT_ENCODING.as_str()).split(',').any(|word| word.trim() == "gzip")
 }
 
 /// Whether to compress a response: it is large, and JSON, YAML or protobuf.
 pub(super) fn is_worthwhile(headers: &HeaderMap, body: &Bytes) -> bool {
-    let media_type = word(headers, header::CONTENT_TYPE.as_str()).split(';').next().unwrap_or_default();
+    let media_type =
+        header_value(headers, header::CONTENT_TYPE.as_str()).split(';').next().unwrap_or_default();
     let forms = [Format::Json, Format::Yaml, Format::Protobuf];
     body.len() > PLAIN_BYTES_MAX
         && !headers.contains_key(header::CONTENT_ENCODING)
@@ -40,25 +41,25 @@ pub(super) fn is_worthwhile(headers: &HeaderMap, body: &Bytes) -> bool {
 }
 
 /// Sets the headers of a compressed response.
-pub(super) fn tell(headers: &mut HeaderMap) {
+pub(super) fn set_headers(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
 }
 
 /// A body that is compressed as it is read.
-pub(super) struct Packer {
+pub(super) struct Compressor {
     rest: Bytes,
     /// None once the end is written.
     encoder: Option<GzEncoder<Vec<u8>>>,
 }
 
-impl Packer {
-    pub(super) fn new(body: Bytes) -> Packer {
-        Packer { rest: body, encoder: Some(encoder()) }
+impl Compressor {
+    pub(super) fn new(body: Bytes) -> Compressor {
+        Compressor { rest: body, encoder: Some(encoder()) }
     }
 
     /// The next chunk; none at the end.
-    pub(super) fn piece(&mut self) -> Option<Bytes> {
+    pub(super) fn next_chunk(&mut self) -> Option<Bytes> {
         let mut encoder = self.encoder.take()?;
         if self.rest.is_empty() {
             return encoder.finish().ok().map(Bytes::from);
@@ -66,9 +67,9 @@ impl Packer {
         let step = self.rest.split_to(self.rest.len().min(STEP_BYTES));
         // Flushed, so that each step has output; this costs five bytes per 64 KiB.
         encoder.write_all(&step).and_then(|()| encoder.flush()).ok()?;
-        let packed = std::mem::take(encoder.get_mut());
+        let compressed = std::mem::take(encoder.get_mut());
         self.encoder = Some(encoder);
-        Some(packed.into())
+        Some(compressed.into())
     }
 }
 
@@ -79,15 +80,18 @@ pub(super) fn events(events: BoxStream<'static, Bytes>) -> BoxStream<'static, By
 
 /// Compresses each chunk of a streamed response separately.
 pub(super) fn parts(
-    parts: BoxStream<'static, Result<Bytes, BrokenOff>>,
-) -> BoxStream<'static, Result<Bytes, BrokenOff>> {
+    parts: BoxStream<'static, Result<Bytes, ResponseAborted>>,
+) -> BoxStream<'static, Result<Bytes, ResponseAborted>> {
     parts.map(|part| part.map(|part| member(&[part]))).boxed()
 }
 
 /// The chunks of a response that several clients share.
-pub(super) fn shared(parts: Vec<Arc<Shared>>, packed: bool) -> BoxStream<'static, Result<Bytes, BrokenOff>> {
-    let part = move |part: Arc<Shared>| match packed {
-        true => part.packed(|plain| member(std::slice::from_ref(plain))).clone(),
+pub(super) fn shared(
+    parts: Vec<Arc<SharedChunk>>,
+    compressed: bool,
+) -> BoxStream<'static, Result<Bytes, ResponseAborted>> {
+    let part = move |part: Arc<SharedChunk>| match compressed {
+        true => part.compressed(|plain| member(std::slice::from_ref(plain))).clone(),
         false => part.plain().clone(),
     };
     stream::iter(parts).map(move |shared| Ok(part(shared))).boxed()
@@ -96,8 +100,8 @@ pub(super) fn shared(parts: Vec<Arc<Shared>>, packed: bool) -> BoxStream<'static
 /// One gzip member. Decoders read concatenated members as one stream.
 fn member(pieces: &[Bytes]) -> Bytes {
     let mut encoder = encoder();
-    for piece in pieces {
-        encoder.write_all(piece).expect("a vector takes everything");
+    for chunk in pieces {
+        encoder.write_all(chunk).expect("a vector takes everything");
     }
     // At the end of a member, Go's reader looks for the next one before it returns the last bytes. Without this flush, the last
     // event would wait for the one after it.

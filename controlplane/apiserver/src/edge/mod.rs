@@ -15,19 +15,19 @@
 
 mod bodies;
 mod connection;
+mod filters;
 mod gzip;
 mod limits;
-mod places;
-mod request;
-mod requests;
-mod sent;
+mod max_in_flight;
+mod response_body;
+mod service;
 mod traffic;
-mod watched;
+mod watch_stream;
 pub(crate) mod websocket;
 
 pub use limits::Limits;
-pub use requests::Requests;
-pub use sent::Sent;
+pub use response_body::ResponseBody;
+pub use service::RequestService;
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,22 +35,22 @@ use std::sync::Arc;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto;
 
-use crate::flow::Flows;
+use crate::flowcontrol::FlowControl;
 use crate::server::Server;
-use bodies::Bodies;
-use places::Places;
+use bodies::BodyReader;
+use max_in_flight::MaxInFlight;
 
 /// A callback in a request's extensions that receives the authenticated user's name, so that a listener can share its threads
 /// fairly among users.
 #[derive(Clone)]
-pub struct Payer(pub Arc<dyn Fn(&str) + Send + Sync>);
+pub struct UserReporter(pub Arc<dyn Fn(&str) + Send + Sync>);
 
 pub struct Edge {
     server: Arc<Server>,
     limits: Limits,
-    places: Places,
-    flows: Option<Flows>,
-    bodies: Bodies,
+    in_flight: MaxInFlight,
+    flows: Option<FlowControl>,
+    bodies: BodyReader,
     http: auto::Builder<TokioExecutor>,
 }
 
@@ -70,19 +70,19 @@ impl Edge {
             .initial_connection_window_size(limits.connection_window_bytes)
             .keep_alive_interval(limits.ping_interval)
             .keep_alive_timeout(limits.ping_timeout);
-        let places = Places::new(&limits, server.metrics());
+        let places = MaxInFlight::new(&limits, server.metrics());
         let seats = limits.reads_max + limits.writes_max;
-        let flows = limits
-            .fair
-            .then(|| Flows::new(seats, Arc::clone(&server.ambient), server.metrics().flows.clone()));
-        let bodies = Bodies::new(limits.body_bytes_max, limits.bodies_bytes_max);
-        Arc::new(Edge { server, limits, places, flows, bodies, http })
+        let flows = limits.fair.then(|| {
+            FlowControl::new(seats, Arc::clone(&server.ambient), server.metrics().flow_control.clone())
+        });
+        let bodies = BodyReader::new(limits.body_bytes_max, limits.bodies_bytes_max);
+        Arc::new(Edge { server, limits, in_flight: places, flows, bodies, http })
     }
 
     /// Keeps the priority and fairness configuration in sync with the cluster's objects, until it is dropped.
-    pub async fn follow(self: Arc<Edge>) {
+    pub async fn sync_flow_control(self: Arc<Edge>) {
         if let Some(flows) = &self.flows {
-            flows.follow(&self.server).await;
+            flows.run(&self.server).await;
         }
     }
 }

@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 
 /// The decision about a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fate {
+pub(super) enum Disposition {
     #[default]
-    Stays,
+    KeepOpen,
     /// Accept no more requests, and close after the last response.
-    Leaves,
+    Drain,
     /// Close at once.
-    Ends,
+    Close,
 }
 
 pub(super) struct Traffic {
@@ -38,7 +38,7 @@ struct State {
     /// Abandoned requests that are not forgiven yet, and until when they were counted.
     abandoned: u32,
     forgiven: Duration,
-    fate: Fate,
+    disposition: Disposition,
 }
 
 impl Traffic {
@@ -47,12 +47,12 @@ impl Traffic {
     }
 
     /// Registers a request whose response must be delivered by `due`.
-    pub(super) fn begin(self: &Arc<Traffic>, due: Duration) -> Passage {
+    pub(super) fn begin(self: &Arc<Traffic>, due: Duration) -> OpenRequest {
         let mut state = self.state.lock();
         state.begun += 1;
         let number = state.begun;
         state.open.insert(number, Some(due));
-        Passage { traffic: Arc::clone(self), number, taken: false }
+        OpenRequest { traffic: Arc::clone(self), number, delivered: false }
     }
 
     /// Whether there was a request.
@@ -61,33 +61,33 @@ impl Traffic {
     }
 
     /// Completes when the connection is to be drained or closed.
-    pub(super) async fn doomed(&self) -> Fate {
+    pub(super) async fn closing(&self) -> Disposition {
         loop {
             let changed = self.changed.notified();
-            let fate = self.state.lock().fate;
-            if fate != Fate::Stays {
-                return fate;
+            let disposition = self.state.lock().disposition;
+            if disposition != Disposition::KeepOpen {
+                return disposition;
             }
             changed.await;
         }
     }
 
     /// Checks for overdue responses and idleness. `seen` is the request count at the previous check.
-    pub(super) fn look(&self, now: Duration, seen: &mut u64) -> Fate {
+    pub(super) fn check_timeouts(&self, now: Duration, seen: &mut u64) -> Disposition {
         let state = self.state.lock();
         let late = state.open.values().flatten().any(|due| *due < now);
         let idle = state.open.is_empty() && state.begun == *seen;
         *seen = state.begun;
-        match (late || state.fate == Fate::Ends, idle) {
-            (true, _) => Fate::Ends,
-            (false, true) => Fate::Leaves,
-            (false, false) => Fate::Stays,
+        match (late || state.disposition == Disposition::Close, idle) {
+            (true, _) => Disposition::Close,
+            (false, true) => Disposition::Drain,
+            (false, false) => Disposition::KeepOpen,
         }
     }
 
-    fn doom(&self, fate: Fate) {
+    fn escalate(&self, disposition: Disposition) {
         let mut state = self.state.lock();
-        state.fate = state.fate.max(fate);
+        state.disposition = state.disposition.max(disposition);
         self.changed.notify_one();
     }
 
@@ -101,40 +101,40 @@ impl Traffic {
         }
         state.abandoned += 1;
         if state.abandoned > self.abandoned_max {
-            state.fate = Fate::Ends;
+            state.disposition = Disposition::Close;
             self.changed.notify_one();
         }
     }
 }
 
 /// A request in flight.
-pub(super) struct Passage {
+pub(super) struct OpenRequest {
     traffic: Arc<Traffic>,
     number: u64,
-    taken: bool,
+    delivered: bool,
 }
 
-impl Passage {
+impl OpenRequest {
     /// Removes the response's deadline.
-    pub(super) fn goes_on(&self) {
+    pub(super) fn mark_long_running(&self) {
         self.traffic.state.lock().open.insert(self.number, None);
     }
 
     /// Records that the client has the whole response.
-    pub(super) fn taken(&mut self) {
-        self.taken = true;
+    pub(super) fn delivered(&mut self) {
+        self.delivered = true;
     }
 
     /// Stops the connection from accepting more requests.
-    pub(super) fn is_last(&self) {
-        self.traffic.doom(Fate::Leaves);
+    pub(super) fn drain_connection(&self) {
+        self.traffic.escalate(Disposition::Drain);
     }
 
     /// Unregisters the request.
     pub(super) fn end(&self, now: Duration) {
         let mut state = self.traffic.state.lock();
         state.open.remove(&self.number);
-        if !self.taken {
+        if !self.delivered {
             self.traffic.abandon(&mut state, now);
         }
     }
@@ -151,36 +151,36 @@ mod tests {
         let traffic = Traffic::new(200);
         let abandon = |times: u32, now: Duration| {
             (0..times).for_each(|_| traffic.begin(now + SECOND).end(now));
-            traffic.state.lock().fate
+            traffic.state.lock().disposition
         };
-        assert_eq!(abandon(200, SECOND), Fate::Stays);
-        assert_eq!(abandon(20, 11 * SECOND), Fate::Stays, "two are forgiven each second");
-        assert_eq!(abandon(1, 11 * SECOND), Fate::Ends);
+        assert_eq!(abandon(200, SECOND), Disposition::KeepOpen);
+        assert_eq!(abandon(20, 11 * SECOND), Disposition::KeepOpen, "two are forgiven each second");
+        assert_eq!(abandon(1, 11 * SECOND), Disposition::Close);
     }
 
     #[test]
-    fn answers_that_are_taken_are_not_abandoned() {
+    fn delivered_responses_are_not_abandoned() {
         let traffic = Traffic::new(1);
         for _ in 0..100 {
-            let mut passage = traffic.begin(SECOND);
-            passage.taken();
-            passage.end(SECOND);
+            let mut open_request = traffic.begin(SECOND);
+            open_request.delivered();
+            open_request.end(SECOND);
         }
-        assert_eq!(traffic.state.lock().fate, Fate::Stays);
+        assert_eq!(traffic.state.lock().disposition, Disposition::KeepOpen);
     }
 
     #[test]
-    fn what_lies_idle_leaves_and_what_is_not_taken_ends() {
+    fn idle_connections_drain_and_stalled_ones_close() {
         let traffic = Traffic::new(10);
         let mut seen = 0;
-        assert_eq!(traffic.look(SECOND, &mut seen), Fate::Leaves, "no request came");
-        let passage = traffic.begin(5 * SECOND);
-        assert_eq!(traffic.look(SECOND, &mut seen), Fate::Stays);
-        assert_eq!(traffic.look(4 * SECOND, &mut seen), Fate::Stays);
-        assert_eq!(traffic.look(6 * SECOND, &mut seen), Fate::Ends);
-        passage.goes_on();
-        assert_eq!(traffic.look(60 * SECOND, &mut seen), Fate::Stays);
-        passage.end(SECOND);
-        assert_eq!(traffic.look(60 * SECOND, &mut seen), Fate::Leaves);
+        assert_eq!(traffic.check_timeouts(SECOND, &mut seen), Disposition::Drain, "no request came");
+        let open_request = traffic.begin(5 * SECOND);
+        assert_eq!(traffic.check_timeouts(SECOND, &mut seen), Disposition::KeepOpen);
+        assert_eq!(traffic.check_timeouts(4 * SECOND, &mut seen), Disposition::KeepOpen);
+        assert_eq!(traffic.check_timeouts(6 * SECOND, &mut seen), Disposition::Close);
+        open_request.mark_long_running();
+        assert_eq!(traffic.check_timeouts(60 * SECOND, &mut seen), Disposition::KeepOpen);
+        open_request.end(SECOND);
+        assert_eq!(traffic.check_timeouts(60 * SECOND, &mut seen), Disposition::Drain);
     }
 }

@@ -22,40 +22,40 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSocketConfig};
 
 use crate::access::authenticate::without_token;
-use crate::answer::{Answer, Payload, word};
+use crate::response::{ApiResponse, Payload, header_value};
 
 /// Appended to the client's key before it is hashed (RFC 6455, section 1.3).
 const ACCEPT_SALT: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The maximum message size on streams such as exec, as in golang.org/x/net.
-const SAID_BYTES_MAX: usize = 32 << 20;
+const STREAM_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// The maximum message size on watches, where incoming messages are ignored.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// The length prefix of a protobuf event, which a WebSocket message does not need.
 const LENGTH_BYTES: usize = 4;
 
 /// Whether a request asks for a WebSocket.
-pub(super) fn is_asked(headers: &HeaderMap) -> bool {
-    let connection = word(headers, header::CONNECTION.as_str()).to_ascii_lowercase();
+pub(super) fn is_requested(headers: &HeaderMap) -> bool {
+    let connection = header_value(headers, header::CONNECTION.as_str()).to_ascii_lowercase();
     connection.contains("upgrade")
-        && word(headers, header::UPGRADE.as_str()).eq_ignore_ascii_case("websocket")
+        && header_value(headers, header::UPGRADE.as_str()).eq_ignore_ascii_case("websocket")
 }
 
 /// The response that accepts (101) or rejects the upgrade of a watch.
-pub(super) fn accept(headers: &HeaderMap) -> Answer {
+pub(super) fn accept(headers: &HeaderMap) -> ApiResponse {
     let protocol = without_token(headers);
-    let answer = agreed(headers, &protocol);
-    if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return answer;
+    let response = handshake(headers, &protocol);
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return response;
     }
-    if word(headers, header::ORIGIN.as_str()).parse::<Uri>().is_err() {
+    if header_value(headers, header::ORIGIN.as_str()).parse::<Uri>().is_err() {
         return plain(StatusCode::FORBIDDEN, "");
     }
-    if protocol.contains(',') { plain(StatusCode::BAD_REQUEST, "") } else { answer }
+    if protocol.contains(',') { plain(StatusCode::BAD_REQUEST, "") } else { response }
 }
 
 /// The response that accepts (101) or rejects an upgrade. `protocol` is the sub-protocol, or empty.
-pub(crate) fn agreed(headers: &HeaderMap, protocol: &str) -> Answer {
-    let text = |name: header::HeaderName| word(headers, name.as_str());
+pub(crate) fn handshake(headers: &HeaderMap, protocol: &str) -> ApiResponse {
+    let text = |name: header::HeaderName| header_value(headers, name.as_str());
     let key = text(header::SEC_WEBSOCKET_KEY);
     if key.is_empty() {
         return plain(StatusCode::BAD_REQUEST, "missing or bad challenge response");
@@ -66,8 +66,8 @@ pub(crate) fn agreed(headers: &HeaderMap, protocol: &str) -> Answer {
         return refused;
     }
     let accepted = BASE64_STANDARD.encode(Sha1::new().chain_update(key).chain_update(ACCEPT_SALT).finalize());
-    let mut answer = plain(StatusCode::SWITCHING_PROTOCOLS, "");
-    let told = answer.headers_mut();
+    let mut response = plain(StatusCode::SWITCHING_PROTOCOLS, "");
+    let told = response.headers_mut();
     told.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
     told.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     told.insert(header::SEC_WEBSOCKET_ACCEPT, HeaderValue::from_str(&accepted).expect("base64"));
@@ -76,21 +76,21 @@ pub(crate) fn agreed(headers: &HeaderMap, protocol: &str) -> Answer {
     {
         told.insert(header::SEC_WEBSOCKET_PROTOCOL, protocol);
     }
-    answer
+    response
 }
 
-fn plain(code: StatusCode, text: &'static str) -> Answer {
-    let mut answer = Response::new(Payload::Whole(Bytes::from_static(text.as_bytes())));
-    *answer.status_mut() = code;
-    answer
+fn plain(code: StatusCode, text: &'static str) -> ApiResponse {
+    let mut response = Response::new(Payload::Full(Bytes::from_static(text.as_bytes())));
+    *response.status_mut() = code;
+    response
 }
 
 /// The server's side of a WebSocket.
 pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> WebSocketStream<S> {
-    with_messages_to(stream, SAID_BYTES_MAX).await
+    with_message_limit(stream, STREAM_MESSAGE_BYTES_MAX).await
 }
 
-async fn with_messages_to<S>(stream: S, bytes_max: usize) -> WebSocketStream<S>
+async fn with_message_limit<S>(stream: S, bytes_max: usize) -> WebSocketStream<S>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -99,12 +99,12 @@ where
 }
 
 /// The close frame of a normal closure.
-pub(crate) fn farewell() -> Message {
+pub(crate) fn close_message() -> Message {
     Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))
 }
 
 /// Sends events until they end or the client disconnects. The upgrade completes only after the response of [`accept`] is sent.
-pub(super) fn carry(
+pub(super) fn send_events(
     request: &mut Request<Bytes>,
     mut events: BoxStream<'static, Bytes>,
     format: Format,
@@ -115,7 +115,7 @@ pub(super) fn carry(
             Ok(upgraded) => TokioIo::new(upgraded),
             Err(error) => return tracing::debug!(%error, "WebSocket upgrade failed"),
         };
-        let mut socket = with_messages_to(stream, MESSAGE_BYTES_MAX).await;
+        let mut socket = with_message_limit(stream, MESSAGE_BYTES_MAX).await;
         loop {
             let event = tokio::select! {
                 event = events.next() => event,
@@ -131,7 +131,7 @@ pub(super) fn carry(
             }
         }
         // Fails only if the client has disconnected.
-        socket.send(farewell()).await.ok();
+        socket.send(close_message()).await.ok();
     }
 }
 

@@ -52,7 +52,7 @@ impl Service<Uri> for Connector {
             let port = uri.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
             let (host, port) = address.unwrap_or_else(|| (own.clone(), port));
             let stream =
-                network.connect(&host, port).await.map_err(|error| unreached(&host, port, &error))?;
+                network.connect(&host, port).await.map_err(|error| dial_error(&host, port, &error))?;
             if is_plain {
                 return Ok(TokioIo::new(stream));
             }
@@ -65,7 +65,7 @@ impl Service<Uri> for Connector {
 }
 
 /// A dial error with Go's message.
-fn unreached(host: &str, port: u16, error: &io::Error) -> io::Error {
+fn dial_error(host: &str, port: u16, error: &io::Error) -> io::Error {
     let why = match error.kind() {
         io::ErrorKind::NotFound => return io::Error::other(format!("dial tcp: lookup {host}: no such host")),
         io::ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),

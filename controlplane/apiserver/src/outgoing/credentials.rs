@@ -88,11 +88,13 @@ impl Credentials {
             None => None,
             Some(cluster) => {
                 if cluster["insecure-skip-tls-verify"] == true {
-                    return Err(refused(&"insecure-skip-tls-verify: not supported, set certificate-authority"));
+                    return Err(refused(
+                        &"insecure-skip-tls-verify: not supported, set certificate-authority",
+                    ));
                 }
                 let peer = Peer {
-                    authorities: content(&cluster, "certificate-authority", &read)?.unwrap_or_default(),
-                    name: cluster["tls-server-name"].as_str().unwrap_or_default().to_owned(),
+                    ca_bundle: content(&cluster, "certificate-authority", &read)?.unwrap_or_default(),
+                    server_name: cluster["tls-server-name"].as_str().unwrap_or_default().to_owned(),
                     login: current.clone().unwrap_or_default(),
                     ..Peer::default()
                 };
@@ -207,7 +209,7 @@ mod tests {
                     users: [{name: u, user: {token: t}}]\n";
         let found = Credentials::new(&Bytes::from(text), |_| Err(String::new())).unwrap();
         let (url, peer) = found.server().unwrap();
-        assert_eq!((url, &peer.authorities[..]), ("https://x:1/p", &b"a"[..]));
+        assert_eq!((url, &peer.ca_bundle[..]), ("https://x:1/p", &b"a"[..]));
         assert_eq!(peer.login.authorization.as_deref(), Some("Bearer t"));
         let open = text.replace("certificate-authority-data: YQ==", "insecure-skip-tls-verify: true");
         assert!(Credentials::new(&Bytes::from(open), |_| Err(String::new())).is_err());

@@ -19,32 +19,32 @@ use rustls::CertificateError;
 pub struct CallError {
     text: String,
     /// Whether the request timed out.
-    pub is_late: bool,
+    pub is_timeout: bool,
     /// Whether the connection broke, as when the peer restarts.
     pub is_reset: bool,
 }
 
 /// A request's method and URL, as the prefix of its errors.
-pub(super) struct Asked(String);
+pub(super) struct RequestLabel(String);
 
-impl Asked {
-    pub(super) fn of(request: &Request<Bytes>) -> Asked {
+impl RequestLabel {
+    pub(super) fn of(request: &Request<Bytes>) -> RequestLabel {
         let method = match *request.method() {
             Method::GET => "Get",
             _ => "Post",
         };
-        Asked(format!("{method} {}", quoted(&request.uri().to_string())))
+        RequestLabel(format!("{method} {}", quoted(&request.uri().to_string())))
     }
 
     pub(super) fn failed(&self, error: &(dyn Error + 'static)) -> CallError {
         let text = format!("{}: {}", self.0, cause(error));
         let is_reset = text.ends_with("connection reset by peer") || text.ends_with(": EOF");
-        CallError { text, is_late: false, is_reset }
+        CallError { text, is_timeout: false, is_reset }
     }
 
-    pub(super) fn late(&self) -> CallError {
+    pub(super) fn timed_out(&self) -> CallError {
         let text = format!("{}: context deadline exceeded", self.0);
-        CallError { text, is_late: true, is_reset: false }
+        CallError { text, is_timeout: true, is_reset: false }
     }
 
     /// A failure while reading the response body.
@@ -57,7 +57,7 @@ impl Asked {
                 cause(error)
             )
         };
-        CallError { text: cause, is_late: false, is_reset: false }
+        CallError { text: cause, is_timeout: false, is_reset: false }
     }
 }
 

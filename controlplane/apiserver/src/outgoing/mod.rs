@@ -14,17 +14,17 @@ mod review;
 mod service;
 mod simulated;
 mod target;
-mod trust;
+mod tls;
 
 pub use connect::Stream;
 pub use credentials::{Credentials, CredentialsError, Login};
 pub use failure::CallError;
-pub(crate) use review::{Form, PAUSE};
-pub(crate) use service::{Reference, SERVICE, lot, slices};
+pub(crate) use review::{INITIAL_BACKOFF, ReviewKind};
+pub(crate) use service::{SERVICE, ServiceReference, random_index, slices};
 pub use simulated::IsSimulated;
 pub(crate) use simulated::{never, reason};
-pub(crate) use target::{Caller, Target};
-pub use trust::TrustError;
+pub(crate) use target::{Target, WebhookClient};
+pub use tls::TrustError;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -43,12 +43,12 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
-use crate::answer::BrokenOff;
+use crate::response::ResponseAborted;
 use crate::server::Ambient;
 use connect::Connector;
 
 /// The largest response that is read: a base64 patch of the maximum request size, plus a margin.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Limit on peers with pooled connections, as upstream's.
 const PEERS_MAX: usize = 200;
 /// Limit on idle connections per peer.
@@ -62,19 +62,19 @@ pub trait Network: Send + Sync {
     fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>;
 
     /// The system's root CAs, for peers without a CA bundle.
-    fn authorities(&self) -> Vec<CertificateDer<'static>>;
+    fn system_roots(&self) -> Vec<CertificateDer<'static>>;
 }
 
 /// A network in which every host is unreachable.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Nowhere;
+pub struct NoNetwork;
 
-impl Network for Nowhere {
+impl Network for NoNetwork {
     fn connect(&self, _: &str, _: u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
         Box::pin(future::ready(Err(io::ErrorKind::NetworkUnreachable.into())))
     }
 
-    fn authorities(&self) -> Vec<CertificateDer<'static>> {
+    fn system_roots(&self) -> Vec<CertificateDer<'static>> {
         Vec::new()
     }
 }
@@ -83,28 +83,28 @@ impl Network for Nowhere {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Peer {
     /// CA certificates as PEM; if empty, the system's roots.
-    pub authorities: Bytes,
+    pub ca_bundle: Bytes,
     /// TLS server name; if empty, the host of the URL.
-    pub name: String,
+    pub server_name: String,
     /// Host and port to connect to, where they are not those of the URL.
     pub address: Option<(String, u16)>,
     /// Whether any server certificate is accepted.
-    pub is_unchecked: bool,
+    pub skip_tls_verify: bool,
     /// This server's client credentials.
     pub login: Arc<Login>,
 }
 
 /// The body of an outgoing request.
-pub(crate) type Rest = UnsyncBoxBody<Bytes, BrokenOff>;
+pub(crate) type OutgoingBody = UnsyncBoxBody<Bytes, ResponseAborted>;
 
 pub struct Outgoing {
     network: Arc<dyn Network>,
-    clients: Mutex<HashMap<Peer, Client<Connector, Rest>>>,
+    clients: Mutex<HashMap<Peer, Client<Connector, OutgoingBody>>>,
 }
 
 impl Default for Outgoing {
     fn default() -> Outgoing {
-        Outgoing::new(Arc::new(Nowhere))
+        Outgoing::new(Arc::new(NoNetwork))
     }
 }
 
@@ -123,27 +123,27 @@ impl Outgoing {
         ambient: &dyn Ambient,
         peer: &Peer,
         mut request: Request<Bytes>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Response<Bytes>, CallError> {
         // Credentials are not sent over plain HTTP; client-go omits them too.
         if request.uri().scheme_str() != Some("http") {
             peer.login.add_to(request.headers_mut());
         }
-        let asked = failure::Asked::of(&request);
+        let asked = failure::RequestLabel::of(&request);
         let client = self.client(peer).map_err(|error| asked.failed(&error))?;
         let (parts, body) = request.into_parts();
         let answered = async {
-            let answer = client.request(Request::from_parts(parts, whole(body))).await;
-            let (parts, body) = answer.map_err(|error| asked.failed(&error))?.into_parts();
-            match Limited::new(body, ANSWER_BYTES_MAX).collect().await {
+            let response = client.request(Request::from_parts(parts, full_body(body))).await;
+            let (parts, body) = response.map_err(|error| asked.failed(&error))?.into_parts();
+            match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
                 Ok(body) => Ok(Response::from_parts(parts, body.to_bytes())),
                 Err(error) => Err(asked.broken(&*error)),
             }
         };
         let answered = std::pin::pin!(answered);
-        match future::select(answered, ambient.sleep(within)).await {
+        match future::select(answered, ambient.sleep(timeout)).await {
             Either::Left((answered, _)) => answered,
-            Either::Right(_) => Err(asked.late()),
+            Either::Right(_) => Err(asked.timed_out()),
         }
     }
 
@@ -153,25 +153,25 @@ impl Outgoing {
     /// The failure, with Go's message.
     /// # Cancel safety
     /// Dropping the future, or the response before its end, closes the connection.
-    pub(crate) async fn pass(
+    pub(crate) async fn send_streaming(
         &self,
         peer: &Peer,
-        request: Request<Rest>,
+        request: Request<OutgoingBody>,
     ) -> Result<Response<Incoming>, String> {
         let client = self.client(peer).map_err(|error| error.to_string())?;
         client.request(request).await.map_err(|error| failure::cause(&error))
     }
 
     /// The client for a peer, with the connections it has.
-    fn client(&self, peer: &Peer) -> Result<Client<Connector, Rest>, TrustError> {
+    fn client(&self, peer: &Peer) -> Result<Client<Connector, OutgoingBody>, TrustError> {
         if let Some(client) = self.clients.lock().get(peer) {
             return Ok(client.clone());
         }
-        let settings = trust::settings(peer, || self.network.authorities())?;
+        let settings = tls::settings(peer, || self.network.system_roots())?;
         let connector = Connector {
             network: Arc::clone(&self.network),
             settings: Arc::new(settings),
-            name: peer.name.clone(),
+            name: peer.server_name.clone(),
             address: peer.address.clone(),
         };
         let client = Client::builder(TokioExecutor::new())
@@ -189,7 +189,7 @@ impl Outgoing {
 }
 
 /// A body that is already in memory.
-pub(crate) fn whole(body: Bytes) -> Rest {
+pub(crate) fn full_body(body: Bytes) -> OutgoingBody {
     Full::new(body).map_err(|never| match never {}).boxed_unsync()
 }
 

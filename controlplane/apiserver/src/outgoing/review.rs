@@ -15,28 +15,28 @@ use keelson_schema::json::TypeMeta;
 use keelson_schema::{Object, Schema, Value};
 
 use super::{CallError, Outgoing, Peer};
-use crate::answer::word;
 use crate::metadata;
+use crate::response::header_value;
 use crate::server::Ambient;
 use keelson_schema::go::quoted;
 
 /// Bytes of a text response that are quoted in an error.
-const WORDS_BYTES_MAX: usize = 2048;
+const ERROR_BODY_BYTES_MAX: usize = 2048;
 
 /// Attempts per review, including retries.
 const ATTEMPTS: usize = 5;
 /// Default delay before the first retry.
-pub(crate) const PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Group, version and kind of a review.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Form {
+pub(crate) struct ReviewKind {
     pub(crate) group: &'static str,
     pub(crate) version: &'static str,
     pub(crate) kind: &'static str,
 }
 
-impl Form {
+impl ReviewKind {
     /// Upstream's user agent for this kind.
     fn agent(self) -> &'static str {
         match self.group {
@@ -48,7 +48,7 @@ impl Form {
 
     /// The object with `apiVersion` and `kind` set.
     fn of(self, object: &Object) -> Object {
-        let Form { group, version, kind } = self;
+        let ReviewKind { group, version, kind } = self;
         let mut object = object.clone();
         metadata::set(&mut object, "kind", kind);
         metadata::set(&mut object, "apiVersion", &format!("{group}/{version}"));
@@ -58,25 +58,25 @@ impl Form {
 
 /// A failed review call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum AskError {
+pub(crate) enum ReviewError {
     /// No response.
     #[error(transparent)]
     Call(#[from] CallError),
     /// An error status, or a body that is not the expected object.
     #[error("{text}")]
-    Refused { status: u16, text: String },
+    BadResponse { status: u16, text: String },
 }
 
 impl Outgoing {
     /// Posts a review and returns the decoded response.
-    pub(crate) async fn ask(
+    pub(crate) async fn review(
         &self,
         ambient: &dyn Ambient,
         peer: &Peer,
         url: &str,
-        question: (Form, &Object),
-        within: Duration,
-    ) -> Result<Object, AskError> {
+        question: (ReviewKind, &Object),
+        timeout: Duration,
+    ) -> Result<Object, ReviewError> {
         let (form, object) = question;
         let schema = Schema::current();
         let id = schema.kind(form.group, form.version, form.kind).expect("the schema has all questions");
@@ -87,50 +87,52 @@ impl Outgoing {
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::USER_AGENT, form.agent())
             .body(Bytes::from(codec::encode(schema, Format::Json, id, &form.of(object))));
-        let request = request
-            .map_err(|error| AskError::Refused { status: 0, text: format!("Unparsable URL: {error}") })?;
-        let answer = self.send(ambient, peer, request, within).await?;
-        read(schema, form, &answer)
+        let request = request.map_err(|error| ReviewError::BadResponse {
+            status: 0,
+            text: format!("Unparsable URL: {error}"),
+        })?;
+        let response = self.send(ambient, peer, request, timeout).await?;
+        read(schema, form, &response)
     }
 
     /// As [`Outgoing::review`], with retries of transient errors and exponential backoff from `pause`.
-    pub(crate) async fn insist(
+    pub(crate) async fn review_with_retries(
         &self,
         ambient: &dyn Ambient,
         peer: &Peer,
         url: &str,
-        question: (Form, &Object),
-        within: Duration,
+        question: (ReviewKind, &Object),
+        timeout: Duration,
         mut pause: Duration,
-    ) -> Result<Object, AskError> {
+    ) -> Result<Object, ReviewError> {
         for _ in 1..ATTEMPTS {
-            match self.ask(ambient, peer, url, question, within).await {
-                Err(error) if error.may_pass() => ambient.sleep(pause).await,
+            match self.review(ambient, peer, url, question, timeout).await {
+                Err(error) if error.is_retriable() => ambient.sleep(pause).await,
                 answered => return answered,
             }
             pause = pause * 3 / 2;
         }
-        self.ask(ambient, peer, url, question, within).await
+        self.review(ambient, peer, url, question, timeout).await
     }
 }
 
-impl AskError {
-    fn may_pass(&self) -> bool {
+impl ReviewError {
+    fn is_retriable(&self) -> bool {
         match self {
-            AskError::Call(error) => error.is_reset,
-            AskError::Refused { status, .. } => matches!(status, 429 | 500 | 504),
+            ReviewError::Call(error) => error.is_reset,
+            ReviewError::BadResponse { status, .. } => matches!(status, 429 | 500 | 504),
         }
     }
 }
 
-fn read(schema: Schema, form: Form, answer: &Response<Bytes>) -> Result<Object, AskError> {
-    let (status, body) = (answer.status(), answer.body());
-    let refused = |text| AskError::Refused { status: status.as_u16(), text };
+fn read(schema: Schema, form: ReviewKind, response: &Response<Bytes>) -> Result<Object, ReviewError> {
+    let (status, body) = (response.status(), response.body());
+    let refused = |text| ReviewError::BadResponse { status: status.as_u16(), text };
     if !(StatusCode::OK..=StatusCode::PARTIAL_CONTENT).contains(&status) {
-        return Err(refused(said(schema, body).unwrap_or_else(|| unexpected(answer))));
+        return Err(refused(status_message(schema, body).unwrap_or_else(|| unexpected(response))));
     }
-    let media_type =
-        Some(word(answer.headers(), header::CONTENT_TYPE.as_str())).filter(|found| !found.is_empty());
+    let media_type = Some(header_value(response.headers(), header::CONTENT_TYPE.as_str()))
+        .filter(|found| !found.is_empty());
     if body.is_empty() {
         return Err(refused(format!(
             "0-length response with status code: {} and content type: {}",
@@ -160,7 +162,7 @@ fn undecodable(why: String) -> String {
 }
 
 /// The message of a response that is a failure Status.
-fn said(schema: Schema, body: &Bytes) -> Option<String> {
+fn status_message(schema: Schema, body: &Bytes) -> Option<String> {
     let default = TypeMeta { group: String::new(), version: "v1".to_owned(), kind: String::new() };
     let decoded = codec::decode(schema, Format::Json, body, Some(&default), false).ok()?;
     let failed = decoded.meta.kind == "Status" && decoded.object.str("status") == Some("Failure");
@@ -168,12 +170,12 @@ fn said(schema: Schema, body: &Bytes) -> Option<String> {
 }
 
 /// Upstream's generic message for an unexpected status code.
-fn unexpected(answer: &Response<Bytes>) -> String {
-    let media_type = word(answer.headers(), header::CONTENT_TYPE.as_str());
+fn unexpected(response: &Response<Bytes>) -> String {
+    let media_type = header_value(response.headers(), header::CONTENT_TYPE.as_str());
     let is_text = media_type.is_empty() || media_type.starts_with("text/");
-    let body = &answer.body()[..answer.body().len().min(WORDS_BYTES_MAX)];
+    let body = &response.body()[..response.body().len().min(ERROR_BODY_BYTES_MAX)];
     let words = if is_text { String::from_utf8_lossy(body).trim().to_owned() } else { "unknown".to_owned() };
-    let known = match answer.status().as_u16() {
+    let known = match response.status().as_u16() {
         400 => "the server rejected our request for an unknown reason",
         401 => "the server has asked for the client to provide credentials",
         403 | 415 => return words,

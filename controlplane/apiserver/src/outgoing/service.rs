@@ -8,10 +8,10 @@
 
 use keelson_schema::{Object, Schema, Value};
 
-use super::Caller;
+use super::WebhookClient;
 use crate::catalog::Kind;
-use crate::kept;
 use crate::server::Ambient;
+use crate::storage_codec;
 use crate::store::{Filter, Keys, Range, Store, StoreError};
 
 pub(crate) const SERVICE: Kind = Kind { group: "", version: "v1", kind: "Service" };
@@ -19,13 +19,13 @@ const SLICE: Kind = Kind { group: "discovery.k8s.io", version: "v1", kind: "Endp
 
 /// A service that a webhook names.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reference<'a> {
+pub(crate) struct ServiceReference<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) name: &'a str,
     pub(crate) port: u16,
 }
 
-impl Reference<'_> {
+impl ServiceReference<'_> {
     /// The DNS name that its certificate must have.
     pub(crate) fn host(&self) -> String {
         format!("{}.{}.svc", self.name, self.namespace)
@@ -35,12 +35,13 @@ impl Reference<'_> {
     ///
     /// # Errors
     /// Upstream's message for a missing service, port or endpoint.
-    pub(crate) async fn address(&self, caller: &Caller) -> Result<(String, u16), String> {
-        let Reference { namespace, name, port } = *self;
+    pub(crate) async fn address(&self, caller: &WebhookClient) -> Result<(String, u16), String> {
+        let ServiceReference { namespace, name, port } = *self;
         let key = format!("/registry/services/specs/{namespace}/{name}");
         let found = caller.store.get(&key).await.map_err(|error| error.to_string())?.found;
         let found = found.ok_or_else(|| format!("service {} not found", keelson_schema::go::quoted(name)))?;
-        let service = kept::open(caller.schema, &found, SERVICE).map_err(|refusal| refusal.message)?;
+        let service =
+            storage_codec::decode(caller.schema, &found, SERVICE).map_err(|refusal| refusal.message)?;
         let spec = service.object("spec").cloned().unwrap_or_default();
         if spec.str("type") == Some("ExternalName") {
             return Ok((spec.str("externalName").unwrap_or_default().to_owned(), port));
@@ -56,7 +57,7 @@ impl Reference<'_> {
             .map_err(|error| error.to_string())?;
         let family = spec.list("ipFamilies").first().and_then(Value::as_str).unwrap_or_default();
         slices.sort_by_key(|slice| slice.str("addressType") != Some(family));
-        let lot = lot(&*caller.ambient);
+        let lot = random_index(&*caller.ambient);
         let found = slices.iter().find_map(|slice| endpoint(slice, port_name, lot));
         let Endpoint { address, port, node } =
             found.ok_or_else(|| format!("no endpoints available for service {quoted}"))?;
@@ -74,18 +75,22 @@ pub(crate) async fn slices(
     namespace: &str,
     service: &str,
 ) -> Result<Vec<Object>, StoreError> {
-    let keys = Keys::Under(format!("/registry/endpointslices/{namespace}/"));
-    let range = Range { filter: Some(Filter::with(&[service])), ..Range::of(keys) };
-    let found = store.list(range).await?.found.kept;
+    let keys = Keys::Prefix(format!("/registry/endpointslices/{namespace}/"));
+    let range = Range { filter: Some(Filter::containing(&[service])), ..Range::of(keys) };
+    let found = store.list(range).await?.found.items;
     let of_service = |slice: &Object| {
         let owner = slice.at(&["metadata", "labels", "kubernetes.io/service-name"]);
         owner.and_then(Value::as_str) == Some(service)
     };
-    Ok(found.iter().filter_map(|kept| kept::open(schema, kept, SLICE).ok()).filter(of_service).collect())
+    Ok(found
+        .iter()
+        .filter_map(|kept| storage_codec::decode(schema, kept, SLICE).ok())
+        .filter(of_service)
+        .collect())
 }
 
 /// A random number for choosing an endpoint.
-pub(crate) fn lot(ambient: &dyn Ambient) -> usize {
+pub(crate) fn random_index(ambient: &dyn Ambient) -> usize {
     let mut lot = [0; 4];
     ambient.random(&mut lot);
     u32::from_le_bytes(lot) as usize

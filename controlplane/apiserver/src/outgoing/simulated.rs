@@ -5,10 +5,10 @@
 
 use keelson_schema::Object;
 
-use super::Caller;
-use crate::Refusal;
+use super::WebhookClient;
+use crate::StatusError;
 use crate::catalog::Kind;
-use crate::kept;
+use crate::storage_codec;
 
 const NODE: Kind = Kind { group: "", version: "v1", kind: "Node" };
 
@@ -26,7 +26,7 @@ pub(crate) fn reason(node: &str) -> String {
     format!("node {node} is simulated: its pods are played, not run, and nothing can connect to them")
 }
 
-impl Caller {
+impl WebhookClient {
     /// Whether the pods of a node can be reached.
     ///
     /// # Errors
@@ -34,8 +34,8 @@ impl Caller {
     pub(crate) async fn check_node(&self, name: &str) -> Result<(), String> {
         let found = self.store.get(&format!("/registry/minions/{name}")).await;
         let found = found.map_err(|error| error.to_string())?.found;
-        let node = found.map(|found| kept::open(self.schema, &found, NODE)).transpose();
-        let node = node.map_err(|refusal: Refusal| refusal.message)?;
+        let node = found.map(|found| storage_codec::decode(self.schema, &found, NODE)).transpose();
+        let node = node.map_err(|refusal: StatusError| refusal.message)?;
         if (self.is_simulated)(name, node.as_ref()) { Err(reason(name)) } else { Ok(()) }
     }
 }

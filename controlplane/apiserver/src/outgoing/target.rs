@@ -11,7 +11,7 @@ use bytes::Bytes;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Schema, Value};
 
-use super::{Credentials, IsSimulated, Outgoing, Peer, Reference};
+use super::{Credentials, IsSimulated, Outgoing, Peer, ServiceReference};
 use crate::server::{Ambient, Server};
 use crate::store::Store;
 
@@ -24,7 +24,7 @@ pub(crate) enum Target {
 
 /// The parts of the server that a webhook call needs.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct WebhookClient {
     pub(crate) schema: Schema,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) ambient: Arc<dyn Ambient>,
@@ -34,8 +34,8 @@ pub(crate) struct Caller {
 }
 
 impl Server {
-    pub(crate) fn caller(&self) -> Caller {
-        Caller {
+    pub(crate) fn webhook_client(&self) -> WebhookClient {
+        WebhookClient {
             schema: self.catalog.schema(),
             store: Arc::clone(&self.store),
             ambient: Arc::clone(&self.ambient),
@@ -70,14 +70,14 @@ impl Target {
     ///
     /// # Errors
     /// The URL is malformed, or the service cannot be resolved.
-    pub(crate) async fn reach(
+    pub(crate) async fn resolve(
         &self,
-        caller: &Caller,
+        caller: &WebhookClient,
         authorities: &Bytes,
         query: &str,
     ) -> Result<(String, Peer), String> {
         let peer = |host: &str, port, address| Peer {
-            authorities: authorities.clone(),
+            ca_bundle: authorities.clone(),
             address,
             login: caller.credentials.login(host, port),
             ..Peer::default()
@@ -91,7 +91,7 @@ impl Target {
                 Ok((url, peer(host, port, None)))
             }
             Target::Service { namespace, name, port, path } => {
-                let service = Reference { namespace, name, port: *port };
+                let service = ServiceReference { namespace, name, port: *port };
                 let host = service.host();
                 let url = format!("https://{host}:{port}{}{query}", tidy(path));
                 let address = service.address(caller).await;

@@ -45,7 +45,7 @@ pub struct RequestInfo {
 }
 
 /// Subresources of a Namespace, as opposed to resources in it.
-const OF_NAMESPACES: [&str; 2] = ["status", "finalize"];
+const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 
 impl RequestInfo {
     /// Reads a request. `path` is decoded.
@@ -82,7 +82,7 @@ impl RequestInfo {
         }
         if let ["namespaces", namespace, rest @ ..] = parts {
             info.namespace = (*namespace).to_owned();
-            if rest.first().is_some_and(|first| !OF_NAMESPACES.contains(first)) {
+            if rest.first().is_some_and(|first| !NAMESPACE_SUBRESOURCES.contains(first)) {
                 parts = rest;
                 info.namespaced = true;
             }
@@ -93,7 +93,7 @@ impl RequestInfo {
         if info.verb != "proxy" {
             info.subresource = parts.get(2).copied().unwrap_or_default().to_owned();
         }
-        info.settle_verb(query);
+        info.resolve_verb(query);
         if !by_path && matches!(info.verb.as_str(), "list" | "watch" | "deletecollection") {
             info.field_selector = query.first("fieldSelector").unwrap_or_default().to_owned();
             info.label_selector = query.first("labelSelector").unwrap_or_default().to_owned();
@@ -102,7 +102,7 @@ impl RequestInfo {
     }
 
     /// Without a name, `get` becomes `list` or `watch`, and `delete` becomes `deletecollection`.
-    fn settle_verb(&mut self, query: Query<'_>) {
+    fn resolve_verb(&mut self, query: Query<'_>) {
         if !self.name.is_empty() {
             return;
         }

@@ -1,7 +1,7 @@
 //! Request parsing: path and method ([`info`]), query options ([`options`]) and media types ([`negotiation`]).
 
 pub mod info;
-pub mod media;
+pub mod negotiation;
 pub mod options;
 pub mod query;
 

@@ -7,7 +7,7 @@
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1`, `apis/meta/internalversion` (conversion and validation of options).
 
-use crate::field::{Fault, FieldError};
+use crate::field::{ErrorType, FieldError};
 use crate::selector::{fields, labels};
 use keelson_schema::go::{is_printable, quoted};
 
@@ -65,9 +65,10 @@ impl ListOptions {
     }
 
     /// Validates the combination of options.
-    pub fn faults(&self) -> Vec<FieldError> {
-        let mut faults = Vec::new();
-        let mut forbid = |path: &str, why: &str| faults.push(FieldError::new(Fault::Forbidden, path, why));
+    pub fn validate(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        let mut forbid =
+            |path: &str, why: &str| errors.push(FieldError::new(ErrorType::Forbidden, path, why));
         let matching = self.resource_version_match.as_str();
         let path = "resourceVersionMatch";
         let with_continue = "resourceVersionMatch is forbidden when continue is provided";
@@ -76,7 +77,7 @@ impl ListOptions {
                 forbid(path, "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
             }
             if matching.is_empty() {
-                return faults;
+                return errors;
             }
             if self.initial_events.is_none() {
                 forbid(
@@ -85,12 +86,12 @@ impl ListOptions {
                 );
             }
             if matching != "NotOlderThan" {
-                faults.push(FieldError::not_supported(path, matching, &["NotOlderThan"]));
+                errors.push(FieldError::not_supported(path, matching, &["NotOlderThan"]));
             }
             if !self.continue_token.is_empty() {
-                faults.push(FieldError::new(Fault::Forbidden, path, with_continue));
+                errors.push(FieldError::new(ErrorType::Forbidden, path, with_continue));
             }
-            return faults;
+            return errors;
         }
         if !matching.is_empty() {
             if self.resource_version.is_empty() {
@@ -101,18 +102,18 @@ impl ListOptions {
             }
             if !matches!(matching, "Exact" | "NotOlderThan") {
                 let known = ["Exact", "NotOlderThan", ""];
-                faults.push(FieldError::not_supported(path, matching, &known));
+                errors.push(FieldError::not_supported(path, matching, &known));
             }
             if matching == "Exact" && self.resource_version == "0" {
                 let why = "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"";
-                faults.push(FieldError::new(Fault::Forbidden, path, why));
+                errors.push(FieldError::new(ErrorType::Forbidden, path, why));
             }
         }
         if self.initial_events.is_some() {
             let why = "sendInitialEvents is forbidden for list";
-            faults.push(FieldError::new(Fault::Forbidden, "sendInitialEvents", why));
+            errors.push(FieldError::new(ErrorType::Forbidden, "sendInitialEvents", why));
         }
-        faults
+        errors
     }
 }
 
@@ -131,9 +132,9 @@ pub struct WriteOptions {
 
 /// The kind of write, which determines the valid options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Writing {
+pub enum WriteKind {
     /// Create or update.
-    Whole,
+    CreateOrUpdate,
     /// Any patch other than an apply.
     Patch,
     /// A server-side apply.
@@ -157,34 +158,38 @@ impl WriteOptions {
     }
 
     /// Validates the options.
-    pub fn faults(&self, writing: Writing) -> Vec<FieldError> {
-        let mut faults = Vec::new();
-        match writing {
-            Writing::Apply if self.field_manager.is_empty() => {
-                faults.push(FieldError::new(Fault::Required, "fieldManager", "is required for apply patch"));
+    pub fn validate(&self, kind: WriteKind) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        match kind {
+            WriteKind::Apply if self.field_manager.is_empty() => {
+                errors.push(FieldError::new(
+                    ErrorType::Required,
+                    "fieldManager",
+                    "is required for apply patch",
+                ));
             }
-            Writing::Patch if self.force.is_some() => {
+            WriteKind::Patch if self.force.is_some() => {
                 let why = "may not be specified for non-apply patch";
-                faults.push(FieldError::new(Fault::Forbidden, "force", why));
+                errors.push(FieldError::new(ErrorType::Forbidden, "force", why));
             }
             _ => {}
         }
         if self.field_manager.len() > MANAGER_BYTES_MAX {
             let why = format!("may not be more than {MANAGER_BYTES_MAX} bytes");
-            faults.push(FieldError::new(Fault::TooLong, "fieldManager", why));
+            errors.push(FieldError::new(ErrorType::TooLong, "fieldManager", why));
         }
         for (at, hidden) in
             self.field_manager.char_indices().filter(|(_, character)| !is_printable(*character))
         {
             let why = format!("invalid character U+{:04X} (at position {at})", u32::from(hidden));
-            faults.push(FieldError::of_str(Fault::Invalid, "fieldManager", &self.field_manager, why));
+            errors.push(FieldError::of_str(ErrorType::Invalid, "fieldManager", &self.field_manager, why));
         }
-        faults.extend(dry_run_fault(&self.dry_run));
+        errors.extend(validate_dry_run(&self.dry_run));
         if !matches!(self.field_validation.as_str(), "" | "Ignore" | "Warn" | "Strict") {
             let known = ["", "Ignore", "Strict", "Warn"];
-            faults.push(FieldError::not_supported("fieldValidation", &self.field_validation, &known));
+            errors.push(FieldError::not_supported("fieldValidation", &self.field_validation, &known));
         }
-        faults
+        errors
     }
 }
 
@@ -204,7 +209,7 @@ pub struct DeleteOptions {
     /// A precondition on the resource version.
     pub resource_version: Option<String>,
     /// Whether an object that cannot be read may be deleted nevertheless.
-    pub unreadable: Option<bool>,
+    pub ignore_store_read_error: Option<bool>,
 }
 
 impl DeleteOptions {
@@ -221,7 +226,7 @@ impl DeleteOptions {
             dry_run: query.all("dryRun"),
             uid: some("uid"),
             resource_version: some("resourceVersion"),
-            unreadable: query.flag("ignoreStoreReadErrorWithClusterBreakingPotential"),
+            ignore_store_read_error: query.flag("ignoreStoreReadErrorWithClusterBreakingPotential"),
         })
     }
 
@@ -231,28 +236,28 @@ impl DeleteOptions {
     }
 
     /// Validates the options.
-    pub fn faults(&self) -> Vec<FieldError> {
-        let mut faults = Vec::new();
+    pub fn validate(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
         if let Some(policy) = &self.propagation_policy {
             let path = "propagationPolicy";
             if self.orphan_dependents.is_some() {
                 let why = "orphanDependents and deletionPropagation cannot be both set";
-                faults.push(FieldError::of(Fault::Invalid, path, quoted(policy), why));
+                errors.push(FieldError::of(ErrorType::Invalid, path, quoted(policy), why));
             }
             let known = ["Foreground", "Background", "Orphan", "nil"];
             if !known[..3].contains(&policy.as_str()) {
-                faults.push(FieldError::not_supported(path, policy, &known));
+                errors.push(FieldError::not_supported(path, policy, &known));
             }
         }
-        faults.extend(dry_run_fault(&self.dry_run));
-        faults.extend(self.unreadable_faults());
-        faults
+        errors.extend(validate_dry_run(&self.dry_run));
+        errors.extend(self.validate_unsafe_delete());
+        errors
     }
 
     /// The unsafe deletion of a corrupt object excludes all other options.
-    fn unreadable_faults(&self) -> Vec<FieldError> {
+    fn validate_unsafe_delete(&self) -> Vec<FieldError> {
         let path = "ignoreStoreReadErrorWithClusterBreakingPotential";
-        if self.unreadable != Some(true) {
+        if self.ignore_store_read_error != Some(true) {
             return Vec::new();
         }
         let others = [
@@ -263,18 +268,18 @@ impl DeleteOptions {
             (self.uid.is_some() || self.resource_version.is_some(), ".preconditions"),
         ];
         let fault = |(_, other): &(bool, &str)| {
-            FieldError::of(Fault::Invalid, path, true, format!("cannot be set together with {other}"))
+            FieldError::of(ErrorType::Invalid, path, true, format!("cannot be set together with {other}"))
         };
         others.iter().filter(|(set, _)| *set).map(fault).collect()
     }
 }
 
-fn dry_run_fault(values: &[String]) -> Option<FieldError> {
+fn validate_dry_run(values: &[String]) -> Option<FieldError> {
     if values.iter().all(|value| value == "All") {
         return None;
     }
     let shown: Vec<_> =
         values.iter().map(|value| serde_json::Value::from(value.as_str()).to_string()).collect();
     let list = format!("[{}]", shown.join(","));
-    Some(FieldError::of(Fault::NotSupported, "dryRun", list, "supported values: \"All\""))
+    Some(FieldError::of(ErrorType::NotSupported, "dryRun", list, "supported values: \"All\""))
 }

@@ -1,8 +1,8 @@
 //! Fencing of writes by a leader election Lease.
 
-use crate::Refusal;
-use crate::refusal::Qualified;
-use crate::store::{Then, Write};
+use crate::StatusError;
+use crate::status_error::Qualified;
+use crate::store::{Write, WriteOp};
 
 /// A request extension: the request may only write while a Lease in `kube-system` has this resource version. A leader attaches
 /// it, so that a write in flight when another leader takes over has no effect.
@@ -18,13 +18,13 @@ impl Fence {
     pub(super) fn condition(&self) -> Write {
         Write {
             key: format!("/registry/leases/kube-system/{}", self.lease),
-            after: self.version,
-            then: Then::Keep,
+            mod_revision: self.version,
+            op: WriteOp::Compare,
         }
     }
 
-    pub(super) fn is_passed(&self) -> Refusal {
+    pub(super) fn conflict(&self) -> StatusError {
         let leases = Qualified { group: "coordination.k8s.io", name: "leases" };
-        Refusal::conflict(leases, self.lease, "the leader lease has changed since the request was sent")
+        StatusError::conflict(leases, self.lease, "the leader lease has changed since the request was sent")
     }
 }

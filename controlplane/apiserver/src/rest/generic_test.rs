@@ -16,7 +16,7 @@ fn names_in(source: &str) -> BTreeSet<&'static str> {
     let lines = source.lines().take_while(|line| *line != "mod tests {");
     let code: String = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
     let schema = Schema::current();
-    let stored = schema.resources().filter(|resource| resource.word("path").is_some());
+    let stored = schema.resources().filter(|resource| resource.attribute("path").is_some());
     let names = stored.flat_map(|resource| [resource.kind, resource.name, resource.group]);
     names.filter(|name| !name.is_empty() && code.contains(&format!("\"{name}\""))).collect()
 }

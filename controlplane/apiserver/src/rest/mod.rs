@@ -24,13 +24,13 @@ mod subresources;
 mod watch;
 mod write;
 
-pub(crate) use custom_resources::{check_custom_route, remove_all};
+pub(crate) use custom_resources::{check_custom_route, delete_custom_resources};
 pub use fence::Fence;
-pub(crate) use list::LongList;
-pub(crate) use read::encoding::Form;
-pub(crate) use watch::Wishes;
-pub(crate) use write::managed_fields::own_status;
-pub(crate) use write::patch::is_patch;
+pub(crate) use list::ListKey;
+pub(crate) use read::encoding::EventEncoding;
+pub(crate) use watch::SharedWatches;
+pub(crate) use write::managed_fields::manage_status_fields;
+pub(crate) use write::patch::check_patch_type;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -44,45 +44,45 @@ use keelson_schema::codec::Format;
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::access::Identity;
-use crate::access::authorize::{Given, check_given};
-use crate::admission::{Attempt, Operation, Rounds};
-use crate::answer::{self, Answer, Wanted};
-use crate::audit::Trail;
-use crate::catalog::{Kind, Served, Stored, Version};
-use crate::request::media::{Choice, Shape};
+use crate::access::authorize::{RbacWrite, confirm_no_escalation};
+use crate::admission::{AdmissionAttributes, Operation, Reinvocation};
+use crate::audit::AuditContext;
+use crate::catalog::{Kind, ServedResource, StorageLocation, Version};
+use crate::request::negotiation::{ResponseKind, Shape};
 use crate::request::{Query, RequestInfo};
+use crate::response::{self, ApiResponse, Negotiated};
 use crate::server::Server;
 use crate::store::{Store, StoreError};
 use read::partial_metadata;
 use subresources::Handler;
 
 /// How long a read waits for this server to reach a revision, as upstream.
-const CATCH_UP: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of retries after conflicts. Each conflict means that another write succeeded, so the system makes progress;
 /// after this many the client gets the conflict.
-const ROUNDS_MAX: usize = 1000;
+const RETRIES_MAX: usize = 1000;
 
 /// Handles a request for a served resource or subresource. `versions` are the served versions of its group or CRD.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     server: &Server,
     versions: &[Version],
-    served: &Served,
+    served: &ServedResource,
     info: &RequestInfo,
     query: Query<'_>,
     request: &Request<Bytes>,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, StatusError> {
     let shown = served.custom.as_ref().map(|custom| custom.store(server));
     let store = shown.as_ref().unwrap_or(&server.store);
     let version = versions.iter().find(|version| version.name == info.version);
-    let places = Places { server, store, versions };
+    let places = Backend { server, store, versions };
     let call = subresources::target(&server.catalog, version, served, info)
         .and_then(|(whole, part)| Call::new(places, served, whole, part, info, query, request))
-        .ok_or_else(|| Refusal::unavailable(format!("{} is not served yet", served.resource.name)))?;
+        .ok_or_else(|| StatusError::unavailable(format!("{} is not served yet", served.resource.name)))?;
     match call.handler() {
-        Handler::Generic => call.answer().await,
+        Handler::Generic => call.dispatch().await,
         Handler::Eviction => call.evict().await,
         Handler::Binding => call.bind().await,
         Handler::Review => call.review().await,
@@ -91,7 +91,7 @@ pub(crate) async fn answer(
 
 /// The server, store and versions that serve a resource.
 #[derive(Clone, Copy)]
-struct Places<'a> {
+struct Backend<'a> {
     server: &'a Server,
     store: &'a Arc<dyn Store>,
     versions: &'a [Version],
@@ -108,12 +108,12 @@ struct Call<'a> {
     /// The schema, including the group's custom kinds.
     schema: Schema,
     /// The resource or subresource of the request and response bodies.
-    served: &'a Served,
+    served: &'a ServedResource,
     /// The stored resource; the same as `served` unless that is a subresource or virtual.
-    whole: &'a Served,
+    parent: &'a ServedResource,
     part: Part,
     strategy: &'static Strategy,
-    stored: Stored,
+    stored: StorageLocation,
     /// The type of the objects.
     id: TypeId,
     info: &'a RequestInfo,
@@ -124,15 +124,15 @@ struct Call<'a> {
 impl<'a> Call<'a> {
     /// None unless the resource is stored and the schema has its type.
     fn new(
-        places: Places<'a>,
-        served: &'a Served,
-        whole: &'a Served,
+        places: Backend<'a>,
+        served: &'a ServedResource,
+        whole: &'a ServedResource,
         part: Part,
         info: &'a RequestInfo,
         query: Query<'a>,
         request: &'a Request<Bytes>,
     ) -> Option<Call<'a>> {
-        let Places { server, store, versions } = places;
+        let Backend { server, store, versions } = places;
         let (mut stored, id, strategy) = (whole.stored?, served.id?, server.catalog.strategy(whole));
         if whole.custom.is_some() {
             // The store of a custom resource converts to and from the version of the request.
@@ -145,7 +145,7 @@ impl<'a> Call<'a> {
             versions,
             schema,
             served,
-            whole,
+            parent: whole,
             part,
             strategy,
             stored,
@@ -157,7 +157,7 @@ impl<'a> Call<'a> {
     }
 
     /// Runs the handler of the verb.
-    async fn answer(&self) -> Result<Answer, Refusal> {
+    async fn dispatch(&self) -> Result<ApiResponse, StatusError> {
         match self.info.verb.as_str() {
             "get" => self.get().await,
             "list" => self.list().await,
@@ -167,27 +167,27 @@ impl<'a> Call<'a> {
             "patch" => self.patch().await,
             "deletecollection" => self.delete_collection().await,
             "delete" => self.delete().await,
-            verb => Err(Refusal::unavailable(format!("{verb} is not served yet"))),
+            verb => Err(StatusError::unavailable(format!("{verb} is not served yet"))),
         }
     }
 
-    fn wanted(&self) -> Result<Wanted, Refusal> {
-        self.wanted_as(Choice::Shaped)
+    fn negotiate(&self) -> Result<Negotiated, StatusError> {
+        self.negotiate_as(ResponseKind::Transformable)
     }
 
-    fn wanted_as(&self, choice: Choice) -> Result<Wanted, Refusal> {
+    fn negotiate_as(&self, choice: ResponseKind) -> Result<Negotiated, StatusError> {
         let is_text = self.custom().is_some();
-        Wanted::of_objects(self.request.headers(), self.query, choice, is_text)
+        Negotiated::for_objects(self.request.headers(), self.query, choice, is_text)
     }
 
     /// The caller's identity, from the request's extensions.
-    fn who(&self) -> Result<&'a Identity, Refusal> {
-        let who = self.request.extensions().get();
-        who.ok_or_else(|| Refusal::bad_request("no user present on request"))
+    fn user(&self) -> Result<&'a Identity, StatusError> {
+        let user = self.request.extensions().get();
+        user.ok_or_else(|| StatusError::bad_request("no user present on request"))
     }
 
     /// None if the request is not audited.
-    fn trail(&self) -> Option<&'a Trail> {
+    fn audit_context(&self) -> Option<&'a AuditContext> {
         self.request.extensions().get()
     }
 
@@ -201,25 +201,25 @@ impl<'a> Call<'a> {
     }
 
     /// One object in the negotiated format.
-    fn object_answer(&self, wanted: &Wanted, code: StatusCode, object: &Object) -> Answer {
+    fn object_response(&self, negotiated: &Negotiated, code: StatusCode, object: &Object) -> ApiResponse {
         let schema = self.schema;
-        match wanted.shape() {
-            None => answer::object(schema, wanted, code, self.id, object),
+        match negotiated.shape() {
+            None => response::object(schema, negotiated, code, self.id, object),
             Some(Shape::PartialObjectMetadata) => {
-                let (id, partial) = partial_metadata::object(schema, wanted, object);
-                answer::object(schema, wanted, code, id, &partial)
+                let (id, partial) = partial_metadata::object(schema, negotiated, object);
+                response::object(schema, negotiated, code, id, &partial)
             }
-            Some(Shape::Table) => match self.tables(wanted) {
+            Some(Shape::Table) => match self.table_converter(negotiated) {
                 Ok(tables) => {
-                    let (id, table) = tables.of_one(object);
-                    answer::object(schema, wanted, code, id, &table)
+                    let (id, table) = tables.convert_object(object);
+                    response::object(schema, negotiated, code, id, &table)
                 }
-                Err(refusal) => self.refused(&refusal),
+                Err(error) => self.error_response(&error),
             },
             Some(shape) => {
                 let why = format!("but the requested object is not a list (*{})", self.type_name());
-                let refusal = Refusal::not_acceptable(format!("you requested {shape:?}, {why}"));
-                self.refused(&refusal)
+                let error = StatusError::not_acceptable(format!("you requested {shape:?}, {why}"));
+                self.error_response(&error)
             }
         }
     }
@@ -231,23 +231,27 @@ impl<'a> Call<'a> {
     }
 
     /// The response for a result, success or error, with warning headers.
-    fn told(&self, answer: Result<Answer, Refusal>, warnings: &[String]) -> Answer {
-        answer::with_warnings(answer.unwrap_or_else(|refusal| self.refused(&refusal)), warnings)
+    fn respond(&self, response: Result<ApiResponse, StatusError>, warnings: &[String]) -> ApiResponse {
+        response::with_warnings(response.unwrap_or_else(|error| self.error_response(&error)), warnings)
     }
 
-    fn refused(&self, refusal: &Refusal) -> Answer {
-        let wanted = Wanted::new(self.request.headers(), self.query, Choice::Plain);
-        let wanted = wanted.unwrap_or_else(|_| Wanted::fallback());
-        answer::refusal(self.schema, &wanted, refusal)
+    fn error_response(&self, error: &StatusError) -> ApiResponse {
+        let negotiated = Negotiated::new(self.request.headers(), self.query, ResponseKind::Plain);
+        let negotiated = negotiated.unwrap_or_else(|_| Negotiated::fallback());
+        response::error(self.schema, &negotiated, error)
     }
 
-    fn attempt(&self, operation: Operation, dry_run: bool) -> Result<Attempt<'a>, Refusal> {
+    fn admission_attributes(
+        &self,
+        operation: Operation,
+        dry_run: bool,
+    ) -> Result<AdmissionAttributes<'a>, StatusError> {
         let Call { server, versions, served, info, query, request, .. } = *self;
-        let who = self.who()?;
-        Ok(Attempt {
+        let user = self.user()?;
+        Ok(AdmissionAttributes {
             server,
             versions,
-            who,
+            caller: user,
             operation,
             served,
             info,
@@ -255,41 +259,41 @@ impl<'a> Call<'a> {
             request,
             dry_run,
             deletion: None,
-            seen: AtomicU64::default(),
-            rounds: Rounds::default(),
+            read_revision: AtomicU64::default(),
+            reinvocation: Reinvocation::default(),
         })
     }
 
-    fn overtaken(&self) -> Refusal {
-        Refusal::conflict(self.served.qualified(), &self.info.name, write::update::MODIFIED)
+    fn retries_exhausted(&self) -> StatusError {
+        StatusError::conflict(self.served.qualified(), &self.info.name, write::update::MODIFIED)
     }
 
     /// RBAC escalation prevention: the caller must hold the permissions that the object grants.
-    async fn check_rights(&self, object: &Object, old: Option<&Object>) -> Result<(), Refusal> {
-        let given = Given { resource: self.served.qualified(), object, old };
-        check_given(self.server, self.who()?, self.info, given).await
+    async fn check_escalation(&self, object: &Object, old: Option<&Object>) -> Result<(), StatusError> {
+        let given = RbacWrite { resource: self.served.qualified(), object, old };
+        confirm_no_escalation(self.server, self.user()?, self.info, given).await
     }
 
     /// An Invalid error for options of this kind, if there are field errors.
-    fn checked_options(kind: &str, faults: &[crate::field::FieldError]) -> Result<(), Refusal> {
-        let kind = crate::refusal::Qualified { group: "meta.k8s.io", name: kind };
-        if faults.is_empty() { Ok(()) } else { Err(Refusal::invalid(kind, "", faults)) }
+    fn check_options(kind: &str, errors: &[crate::field::FieldError]) -> Result<(), StatusError> {
+        let kind = crate::status_error::Qualified { group: "meta.k8s.io", name: kind };
+        if errors.is_empty() { Ok(()) } else { Err(StatusError::invalid(kind, "", errors)) }
     }
 }
 
 impl Call<'_> {
     /// Runs a read. If the client has seen a newer revision on another server, waits up to `CATCH_UP_TIMEOUT` for it.
-    async fn caught_up<T, F>(&self, read: impl Fn() -> F) -> Result<T, StoreError>
+    async fn read_when_fresh<T, F>(&self, read: impl Fn() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
         let error = match read().await {
-            Err(error @ StoreError::Ahead { .. }) => error,
-            answer => return answer,
+            Err(error @ StoreError::FutureRevision { .. }) => error,
+            response => return response,
         };
-        let StoreError::Ahead { requested, .. } = error else { return Err(error) };
-        let reached = self.store.reached(requested);
-        match future::select(reached, self.server.ambient.sleep(CATCH_UP)).await {
+        let StoreError::FutureRevision { requested, .. } = error else { return Err(error) };
+        let reached = self.store.wait_for_revision(requested);
+        match future::select(reached, self.server.ambient.sleep(CATCH_UP_TIMEOUT)).await {
             Either::Left((reached, _)) => reached?,
             Either::Right(_) => return Err(error),
         }
@@ -298,25 +302,28 @@ impl Call<'_> {
 }
 
 /// The API error for a store error.
-pub(crate) fn from_store(error: &StoreError) -> Refusal {
+pub(crate) fn from_store_error(error: &StoreError) -> StatusError {
     match error {
         StoreError::Compacted { .. } => {
-            Refusal::expired("The resourceVersion for the provided list is too old.")
+            StatusError::expired("The resourceVersion for the provided list is too old.")
         }
-        StoreError::Ahead { requested, newest } => {
-            Refusal::too_large_resource_version(*requested, *newest, 1)
+        StoreError::FutureRevision { requested, newest } => {
+            StatusError::too_large_resource_version(*requested, *newest, 1)
         }
-        StoreError::Leaderless(why) => Refusal::unavailable(why.as_str()).retry_after(1),
-        StoreError::Late(why) => Refusal::timeout(why, 0),
-        StoreError::Unconverted(why) => Refusal::unclassified(why),
-        StoreError::Unreadable(_) => Refusal::unclassified(error.to_string()),
-        StoreError::Failed(why) => Refusal::internal(why),
+        StoreError::NoLeader(why) => StatusError::unavailable(why.as_str()).retry_after(1),
+        StoreError::Timeout(why) => StatusError::timeout(why, 0),
+        StoreError::Conversion(why) => StatusError::unclassified(why),
+        StoreError::Unreadable(_) => StatusError::unclassified(error.to_string()),
+        StoreError::Failed(why) => StatusError::internal(why),
     }
 }
 
 /// The format of the body, from `Content-Type`.
-fn body_format(request: &Request<Bytes>) -> Result<Format, Refusal> {
-    crate::request::media::sent(answer::word(request.headers(), http::header::CONTENT_TYPE.as_str()))
+fn body_format(request: &Request<Bytes>) -> Result<Format, StatusError> {
+    crate::request::negotiation::request_format(response::header_value(
+        request.headers(),
+        http::header::CONTENT_TYPE.as_str(),
+    ))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use keelson_schema::transcode::{NotSimple, Part};
+use keelson_schema::transcode::{MessageView, NeedsFullDecode};
 use keelson_schema::{Object, Value, json};
 
 use super::fields::Selector;
@@ -18,13 +18,13 @@ use keelson_schema::go::quoted;
 
 /// Where a field's value is.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Place {
+pub(crate) enum FieldSource {
     /// A string.
-    Text(&'static [&'static str]),
+    String(&'static [&'static str]),
     /// A string that is filled in, for example by defaulting, if it is missing.
-    Filled(&'static [&'static str]),
+    Defaulted(&'static [&'static str]),
     /// A boolean.
-    Flag(&'static [&'static str]),
+    Bool(&'static [&'static str]),
     /// A number.
     Number(&'static [&'static str]),
     /// The first address of a Pod.
@@ -32,11 +32,11 @@ pub(crate) enum Place {
     /// The component an Event is from.
     EventSource,
     /// Any JSON scalar, as Go prints it.
-    Plain(&'static [&'static str]),
+    Scalar(&'static [&'static str]),
 }
 
 /// A field and where its value is.
-pub(crate) type Field = (&'static str, Place);
+pub(crate) type Field = (&'static str, FieldSource);
 
 /// The fields of a custom resource: name, namespace and the CRD's `selectableFields`.
 pub(crate) fn custom(
@@ -44,12 +44,12 @@ pub(crate) fn custom(
     paths: impl Iterator<Item = (&'static str, &'static [&'static str])>,
 ) -> Box<[Field]> {
     let own = [Some(NAME), namespaced.then_some(NAMESPACE)].into_iter().flatten();
-    own.chain(paths.map(|(path, steps)| (path, Place::Plain(steps)))).collect()
+    own.chain(paths.map(|(path, steps)| (path, FieldSource::Scalar(steps)))).collect()
 }
 
 /// The wording of a kind's error for an unsupported field.
 #[derive(Clone, Copy, Debug)]
-enum Words {
+enum ErrorStyle {
     /// `field label not supported: spec.x`
     Label,
     /// `field label "spec.x" not supported for Job`
@@ -65,52 +65,56 @@ enum Words {
 pub(crate) struct Selectable {
     kind: Kind,
     fields: &'static [Field],
-    words: Words,
+    error_style: ErrorStyle,
 }
 
-const NAME: Field = ("metadata.name", Place::Text(&["metadata", "name"]));
-const NAMESPACE: Field = ("metadata.namespace", Place::Text(&["metadata", "namespace"]));
-const SIGNER: Field = ("spec.signerName", Place::Filled(&["spec", "signerName"]));
-const NODE: Field = ("spec.nodeName", Place::Text(&["spec", "nodeName"]));
+const NAME: Field = ("metadata.name", FieldSource::String(&["metadata", "name"]));
+const NAMESPACE: Field = ("metadata.namespace", FieldSource::String(&["metadata", "namespace"]));
+const SIGNER: Field = ("spec.signerName", FieldSource::Defaulted(&["spec", "signerName"]));
+const NODE: Field = ("spec.nodeName", FieldSource::String(&["spec", "nodeName"]));
 
 impl Selectable {
     /// Those of a kind.
     pub(crate) fn of(kind: Kind) -> Selectable {
-        let (fields, words): (&'static [Field], Words) = match (kind.group, kind.kind) {
-            ("", "Pod") => (POD, Words::Label),
-            ("", "Node") => {
-                (&[NAME, ("spec.unschedulable", Place::Flag(&["spec", "unschedulable"]))], Words::Label)
-            }
-            ("", "ReplicationController") => (
-                &[NAME, NAMESPACE, ("status.replicas", Place::Number(&["status", "replicas"]))],
-                Words::Label,
+        let (fields, error_style): (&'static [Field], ErrorStyle) = match (kind.group, kind.kind) {
+            ("", "Pod") => (POD, ErrorStyle::Label),
+            ("", "Node") => (
+                &[NAME, ("spec.unschedulable", FieldSource::Bool(&["spec", "unschedulable"]))],
+                ErrorStyle::Label,
             ),
-            ("", "Event") => (EVENT, Words::Label),
-            ("events.k8s.io", "Event") => (NEWER_EVENT, Words::Label),
+            ("", "ReplicationController") => (
+                &[NAME, NAMESPACE, ("status.replicas", FieldSource::Number(&["status", "replicas"]))],
+                ErrorStyle::Label,
+            ),
+            ("", "Event") => (EVENT, ErrorStyle::Label),
+            ("events.k8s.io", "Event") => (NEWER_EVENT, ErrorStyle::Label),
             ("", "Namespace") => {
-                (&[NAME, ("status.phase", Place::Filled(&["status", "phase"]))], Words::Label)
+                (&[NAME, ("status.phase", FieldSource::Defaulted(&["status", "phase"]))], ErrorStyle::Label)
             }
-            ("", "Secret") => (&[NAME, NAMESPACE, ("type", Place::Filled(&["type"]))], Words::Label),
-            ("", "Service") => (SERVICE, Words::Label),
+            ("", "Secret") => {
+                (&[NAME, NAMESPACE, ("type", FieldSource::Defaulted(&["type"]))], ErrorStyle::Label)
+            }
+            ("", "Service") => (SERVICE, ErrorStyle::Label),
             ("batch", "Job") => (
-                &[NAME, NAMESPACE, ("status.successful", Place::Number(&["status", "succeeded"]))],
-                Words::LabelFor,
+                &[NAME, NAMESPACE, ("status.successful", FieldSource::Number(&["status", "succeeded"]))],
+                ErrorStyle::LabelFor,
             ),
             ("certificates.k8s.io", "CertificateSigningRequest" | "ClusterTrustBundle") => {
-                (&[NAME, SIGNER], Words::Label)
+                (&[NAME, SIGNER], ErrorStyle::Label)
             }
-            ("certificates.k8s.io", "PodCertificateRequest") => {
-                (&[NAME, SIGNER, ("spec.podName", Place::Text(&["spec", "podName"])), NODE], Words::Label)
-            }
-            ("resource.k8s.io", "ResourceSlice") => (SLICE, Words::LabelForKind),
-            _ => (&[NAME, NAMESPACE], Words::Default),
+            ("certificates.k8s.io", "PodCertificateRequest") => (
+                &[NAME, SIGNER, ("spec.podName", FieldSource::String(&["spec", "podName"])), NODE],
+                ErrorStyle::Label,
+            ),
+            ("resource.k8s.io", "ResourceSlice") => (SLICE, ErrorStyle::LabelForKind),
+            _ => (&[NAME, NAMESPACE], ErrorStyle::Default),
         };
-        Selectable { kind, fields, words }
+        Selectable { kind, fields, error_style }
     }
 
     /// Those of a custom resource.
     pub(crate) fn of_custom(kind: Kind, fields: &'static [Field]) -> Selectable {
-        Selectable { kind, fields, words: Words::Label }
+        Selectable { kind, fields, error_style: ErrorStyle::Label }
     }
 
     /// Whether the kind has all fields of a selector.
@@ -118,16 +122,18 @@ impl Selectable {
     /// # Errors
     /// The first unsupported field.
     pub(crate) fn check(&self, selector: &Selector) -> Result<(), String> {
-        let unknown = selector.terms().iter().find(|term| self.place(&term.field).is_none());
+        let unknown = selector.terms().iter().find(|term| self.source(&term.field).is_none());
         let Some(field) = unknown.map(|term| term.field.as_str()) else { return Ok(()) };
-        Err(match self.words {
-            Words::Label => format!("field label not supported: {field}"),
-            Words::LabelFor => format!("field label {} not supported for {}", quoted(field), self.kind.kind),
-            Words::LabelForKind => {
+        Err(match self.error_style {
+            ErrorStyle::Label => format!("field label not supported: {field}"),
+            ErrorStyle::LabelFor => {
+                format!("field label {} not supported for {}", quoted(field), self.kind.kind)
+            }
+            ErrorStyle::LabelForKind => {
                 let (version, kind) = (self.kind.api_version(), self.kind.kind);
                 format!("field label not supported for {version}, Kind={kind}: {field}")
             }
-            Words::Default => {
+            ErrorStyle::Default => {
                 let field = quoted(field);
                 format!(
                     "{field} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
@@ -145,10 +151,14 @@ impl Selectable {
     ///
     /// # Errors
     /// The object has to be decoded.
-    pub(crate) fn matches_stored(&self, selector: &Selector, object: Part<'_>) -> Result<bool, NotSimple> {
+    pub(crate) fn matches_stored(
+        &self,
+        selector: &Selector,
+        object: MessageView<'_>,
+    ) -> Result<bool, NeedsFullDecode> {
         for term in selector.terms() {
-            let place = self.place(&term.field).ok_or(NotSimple)?;
-            if (stored_value(place, object)? == term.value) != term.equal {
+            let source = self.source(&term.field).ok_or(NeedsFullDecode)?;
+            if (stored_value(source, object)? == term.value) != term.equal {
                 return Ok(false);
             }
         }
@@ -158,26 +168,29 @@ impl Selectable {
     /// All fields of a stored object, as far as its bytes determine them.
     pub(crate) fn stored_values<'a>(
         &self,
-        object: Part<'a>,
-    ) -> impl Iterator<Item = (&'static str, Result<Cow<'a, str>, NotSimple>)> {
-        self.fields.iter().map(move |(field, place)| (*field, stored_value(*place, object)))
+        object: MessageView<'a>,
+    ) -> impl Iterator<Item = (&'static str, Result<Cow<'a, str>, NeedsFullDecode>)> {
+        self.fields.iter().map(move |(field, source)| (*field, stored_value(*source, object)))
     }
 
     /// The labels of a stored object in its own version.
     ///
     /// # Errors
     /// The object has to be decoded: two kinds have defaulted labels.
-    pub(crate) fn stored_labels<'a>(&self, object: Part<'a>) -> Result<Vec<(&'a str, &'a str)>, NotSimple> {
+    pub(crate) fn stored_labels<'a>(
+        &self,
+        object: MessageView<'a>,
+    ) -> Result<Vec<(&'a str, &'a str)>, NeedsFullDecode> {
         let mut labels = Vec::new();
         if let Some(metadata) = object.child("metadata")? {
-            metadata.texts("labels", |key, value| labels.push((key, value)))?;
+            metadata.string_map("labels", |key, value| labels.push((key, value)))?;
         }
         let is_whole = match (self.kind.group, self.kind.kind) {
             ("", "Namespace") => labels.iter().any(|(key, _)| *key == "kubernetes.io/metadata.name"),
             ("", "ReplicationController") => !labels.is_empty(),
             _ => true,
         };
-        if is_whole { Ok(labels) } else { Err(NotSimple) }
+        if is_whole { Ok(labels) } else { Err(NeedsFullDecode) }
     }
 
     /// All fields of an object.
@@ -186,33 +199,33 @@ impl Selectable {
         self.fields.iter().map(|(field, _)| (*field, self.value(field, object)))
     }
 
-    fn place(&self, field: &str) -> Option<Place> {
-        self.fields.iter().find(|(name, _)| *name == field).map(|(_, place)| *place)
+    fn source(&self, field: &str) -> Option<FieldSource> {
+        self.fields.iter().find(|(name, _)| *name == field).map(|(_, source)| *source)
     }
 
     fn value<'a>(&self, field: &str, object: &'a Object) -> Cow<'a, str> {
         let text = |path: &[&str]| object.at(path).and_then(Value::as_str).unwrap_or_default();
-        match self.place(field) {
+        match self.source(field) {
             None => Cow::Borrowed(""),
-            Some(Place::Text(path) | Place::Filled(path)) => text(path).into(),
-            Some(Place::Flag(path)) => {
+            Some(FieldSource::String(path) | FieldSource::Defaulted(path)) => text(path).into(),
+            Some(FieldSource::Bool(path)) => {
                 let flag = object.at(path).and_then(Value::as_bool).unwrap_or_default();
                 if flag { "true" } else { "false" }.into()
             }
-            Some(Place::Number(path)) => {
+            Some(FieldSource::Number(path)) => {
                 object.at(path).and_then(Value::as_i64).unwrap_or_default().to_string().into()
             }
-            Some(Place::Plain(path)) => match object.at(path) {
+            Some(FieldSource::Scalar(path)) => match object.at(path) {
                 None | Some(Value::Null) => "".into(),
                 Some(Value::String(text)) => text.as_str().into(),
                 Some(value) => String::from_utf8_lossy(&json::encode_any(value)).into_owned().into(),
             },
-            Some(Place::PodIp) => {
+            Some(FieldSource::PodIp) => {
                 let addresses = object.object("status").map_or(&[][..], |status| status.list("podIPs"));
                 let first = addresses.first().and_then(Value::as_object);
                 first.and_then(|address| address.str("ip")).unwrap_or_default().into()
             }
-            Some(Place::EventSource) => match text(&["source", "component"]) {
+            Some(FieldSource::EventSource) => match text(&["source", "component"]) {
                 "" => text(&["reportingComponent"]).into(),
                 component => component.into(),
             },
@@ -221,39 +234,39 @@ impl Selectable {
 }
 
 /// A field's value, read from the stored bytes.
-fn stored_value(place: Place, object: Part<'_>) -> Result<Cow<'_, str>, NotSimple> {
+fn stored_value(source: FieldSource, object: MessageView<'_>) -> Result<Cow<'_, str>, NeedsFullDecode> {
     let inside = |path: &[&'static str]| {
-        let (last, path) = path.split_last().ok_or(NotSimple)?;
+        let (last, path) = path.split_last().ok_or(NeedsFullDecode)?;
         let mut part = Some(object);
         for name in path {
             part = part.map_or(Ok(None), |part| part.child(name))?;
         }
-        Ok::<_, NotSimple>((part, *last))
+        Ok::<_, NeedsFullDecode>((part, *last))
     };
     let text = |path| match inside(path)? {
-        (Some(part), name) => part.text(name),
+        (Some(part), name) => part.string(name),
         (None, _) => Ok(""),
     };
     let number = |path| match inside(path)? {
         (Some(part), name) => part.number(name),
         (None, _) => Ok(0),
     };
-    let said = |text: &str| if text.is_empty() { Err(NotSimple) } else { Ok(()) };
-    Ok(match place {
-        Place::Text(path) => text(path)?.into(),
-        Place::Filled(path) => {
+    let said = |text: &str| if text.is_empty() { Err(NeedsFullDecode) } else { Ok(()) };
+    Ok(match source {
+        FieldSource::String(path) => text(path)?.into(),
+        FieldSource::Defaulted(path) => {
             let text = text(path)?;
             said(text)?;
             text.into()
         }
-        Place::Flag(path) => if number(path)? != 0 { "true" } else { "false" }.into(),
-        Place::Number(path) => number(path)?.to_string().into(),
-        Place::PodIp => {
+        FieldSource::Bool(path) => if number(path)? != 0 { "true" } else { "false" }.into(),
+        FieldSource::Number(path) => number(path)?.to_string().into(),
+        FieldSource::PodIp => {
             let text = text(&["status", "podIPs", "ip"])?;
             said(text)?;
             text.into()
         }
-        Place::EventSource | Place::Plain(_) => return Err(NotSimple),
+        FieldSource::EventSource | FieldSource::Scalar(_) => return Err(NeedsFullDecode),
     })
 }
 
@@ -262,61 +275,61 @@ const POD: &[Field] = &[
     NAMESPACE,
     NODE,
     // Its older name.
-    ("spec.host", Place::Text(&["spec", "nodeName"])),
-    ("spec.restartPolicy", Place::Filled(&["spec", "restartPolicy"])),
-    ("spec.schedulerName", Place::Filled(&["spec", "schedulerName"])),
-    ("spec.serviceAccountName", Place::Filled(&["spec", "serviceAccountName"])),
-    ("spec.hostNetwork", Place::Flag(&["spec", "hostNetwork"])),
-    ("status.phase", Place::Text(&["status", "phase"])),
-    ("status.podIP", Place::PodIp),
+    ("spec.host", FieldSource::String(&["spec", "nodeName"])),
+    ("spec.restartPolicy", FieldSource::Defaulted(&["spec", "restartPolicy"])),
+    ("spec.schedulerName", FieldSource::Defaulted(&["spec", "schedulerName"])),
+    ("spec.serviceAccountName", FieldSource::Defaulted(&["spec", "serviceAccountName"])),
+    ("spec.hostNetwork", FieldSource::Bool(&["spec", "hostNetwork"])),
+    ("status.phase", FieldSource::String(&["status", "phase"])),
+    ("status.podIP", FieldSource::PodIp),
     // Upstream accepts this field but never sets it.
-    ("status.podIPs", Place::Text(&[])),
-    ("status.nominatedNodeName", Place::Text(&["status", "nominatedNodeName"])),
+    ("status.podIPs", FieldSource::String(&[])),
+    ("status.nominatedNodeName", FieldSource::String(&["status", "nominatedNodeName"])),
 ];
 
 const SERVICE: &[Field] = &[
     NAME,
     NAMESPACE,
-    ("spec.clusterIP", Place::Filled(&["spec", "clusterIP"])),
-    ("spec.type", Place::Filled(&["spec", "type"])),
+    ("spec.clusterIP", FieldSource::Defaulted(&["spec", "clusterIP"])),
+    ("spec.type", FieldSource::Defaulted(&["spec", "type"])),
 ];
 
 const SLICE: &[Field] = &[
     NAME,
     NODE,
-    ("spec.driver", Place::Text(&["spec", "driver"])),
-    ("spec.pool.name", Place::Text(&["spec", "pool", "name"])),
+    ("spec.driver", FieldSource::String(&["spec", "driver"])),
+    ("spec.pool.name", FieldSource::String(&["spec", "pool", "name"])),
 ];
 
 const EVENT: &[Field] = &[
     NAME,
     NAMESPACE,
-    ("involvedObject.kind", Place::Text(&["involvedObject", "kind"])),
-    ("involvedObject.namespace", Place::Text(&["involvedObject", "namespace"])),
-    ("involvedObject.name", Place::Text(&["involvedObject", "name"])),
-    ("involvedObject.uid", Place::Text(&["involvedObject", "uid"])),
-    ("involvedObject.apiVersion", Place::Text(&["involvedObject", "apiVersion"])),
-    ("involvedObject.resourceVersion", Place::Text(&["involvedObject", "resourceVersion"])),
-    ("involvedObject.fieldPath", Place::Text(&["involvedObject", "fieldPath"])),
-    ("reason", Place::Text(&["reason"])),
-    ("reportingComponent", Place::Text(&["reportingComponent"])),
-    ("source", Place::EventSource),
-    ("type", Place::Text(&["type"])),
+    ("involvedObject.kind", FieldSource::String(&["involvedObject", "kind"])),
+    ("involvedObject.namespace", FieldSource::String(&["involvedObject", "namespace"])),
+    ("involvedObject.name", FieldSource::String(&["involvedObject", "name"])),
+    ("involvedObject.uid", FieldSource::String(&["involvedObject", "uid"])),
+    ("involvedObject.apiVersion", FieldSource::String(&["involvedObject", "apiVersion"])),
+    ("involvedObject.resourceVersion", FieldSource::String(&["involvedObject", "resourceVersion"])),
+    ("involvedObject.fieldPath", FieldSource::String(&["involvedObject", "fieldPath"])),
+    ("reason", FieldSource::String(&["reason"])),
+    ("reportingComponent", FieldSource::String(&["reportingComponent"])),
+    ("source", FieldSource::EventSource),
+    ("type", FieldSource::String(&["type"])),
 ];
 
 const NEWER_EVENT: &[Field] = &[
     NAME,
     NAMESPACE,
-    ("regarding.kind", Place::Text(&["regarding", "kind"])),
-    ("regarding.namespace", Place::Text(&["regarding", "namespace"])),
-    ("regarding.name", Place::Text(&["regarding", "name"])),
-    ("regarding.uid", Place::Text(&["regarding", "uid"])),
-    ("regarding.apiVersion", Place::Text(&["regarding", "apiVersion"])),
-    ("regarding.resourceVersion", Place::Text(&["regarding", "resourceVersion"])),
-    ("regarding.fieldPath", Place::Text(&["regarding", "fieldPath"])),
-    ("reason", Place::Text(&["reason"])),
-    ("reportingController", Place::Text(&["reportingController"])),
-    ("type", Place::Text(&["type"])),
+    ("regarding.kind", FieldSource::String(&["regarding", "kind"])),
+    ("regarding.namespace", FieldSource::String(&["regarding", "namespace"])),
+    ("regarding.name", FieldSource::String(&["regarding", "name"])),
+    ("regarding.uid", FieldSource::String(&["regarding", "uid"])),
+    ("regarding.apiVersion", FieldSource::String(&["regarding", "apiVersion"])),
+    ("regarding.resourceVersion", FieldSource::String(&["regarding", "resourceVersion"])),
+    ("regarding.fieldPath", FieldSource::String(&["regarding", "fieldPath"])),
+    ("reason", FieldSource::String(&["reason"])),
+    ("reportingController", FieldSource::String(&["reportingController"])),
+    ("type", FieldSource::String(&["type"])),
 ];
 
 #[cfg(test)]
@@ -348,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_refuse_in_their_own_words() {
+    fn each_kind_has_its_own_error_message() {
         let selector = Selector::parse("spec.x=1").unwrap();
         let refused = |kind: Kind| Selectable::of(kind).check(&selector).unwrap_err();
         assert_eq!(refused(KIND), "field label not supported: spec.x");

@@ -8,13 +8,13 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use keelson_schema::transcode::{NotSimple, Part};
+use keelson_schema::transcode::{MessageView, NeedsFullDecode};
 use keelson_schema::{Schema, proto};
 
 use super::labels::Operator;
 use super::selectable::Selectable;
 use super::{fields, labels};
-use crate::catalog::{Catalog, Kind, Stored};
+use crate::catalog::{Catalog, Kind, StorageLocation};
 
 /// Changes with what is hashed below.
 const FORMAT: u64 = 1;
@@ -33,7 +33,7 @@ impl Terms {
     pub fn new(catalog: &Catalog) -> Terms {
         let versions = catalog.groups().iter().flat_map(|group| &group.versions);
         let stored = versions.flat_map(|version| &version.resources).filter_map(|served| served.stored);
-        let kinds = stored.map(|Stored { path, kind }| (path, kind)).collect();
+        let kinds = stored.map(|StorageLocation { path, kind }| (path, kind)).collect();
         Terms { schema: catalog.schema(), kinds }
     }
 
@@ -52,8 +52,8 @@ impl Terms {
         self.kind(key).is_some_and(|kind| self.add_stored(kind, value, terms).is_ok())
     }
 
-    fn add_stored(&self, kind: Kind, value: &Bytes, terms: &mut Vec<u32>) -> Result<(), NotSimple> {
-        let envelope = proto::open(value).map_err(|_| NotSimple)?;
+    fn add_stored(&self, kind: Kind, value: &Bytes, terms: &mut Vec<u32>) -> Result<(), NeedsFullDecode> {
+        let envelope = proto::parse_envelope(value).map_err(|_| NeedsFullDecode)?;
         let object = stored(self.schema, kind, &envelope)?;
         let fields = Selectable::of(kind);
         for (key, value) in fields.stored_labels(object)? {
@@ -62,7 +62,7 @@ impl Terms {
         for (field, value) in fields.stored_values(object) {
             terms.push(match value {
                 Ok(value) => hash(&["field", field, &value]),
-                Err(NotSimple) => hash(&["any", field]),
+                Err(NeedsFullDecode) => hash(&["any", field]),
             });
         }
         Ok(())
@@ -76,7 +76,7 @@ impl Terms {
 }
 
 /// Groups of terms; a matching object has at least one of each. Fields are those of the stored kind.
-pub fn sought(labels: &labels::Selector, fields: Option<&fields::Selector>) -> Vec<Vec<u32>> {
+pub fn required(labels: &labels::Selector, fields: Option<&fields::Selector>) -> Vec<Vec<u32>> {
     let mut groups = Vec::new();
     for requirement in labels.requirements() {
         let key = requirement.key.as_str();
@@ -98,14 +98,18 @@ pub fn sought(labels: &labels::Selector, fields: Option<&fields::Selector>) -> V
 }
 
 /// The message of a stored object that is of the kind it should be.
-pub(super) fn stored(schema: Schema, kind: Kind, envelope: &proto::Envelope) -> Result<Part<'_>, NotSimple> {
+pub(super) fn stored(
+    schema: Schema,
+    kind: Kind,
+    envelope: &proto::Envelope,
+) -> Result<MessageView<'_>, NeedsFullDecode> {
     let version = envelope.api_version.strip_suffix(kind.version);
     let group = version.map(|group| group.strip_suffix('/').unwrap_or(group));
     if *envelope.kind != *kind.kind || group != Some(kind.group) {
-        return Err(NotSimple);
+        return Err(NeedsFullDecode);
     }
-    let id = schema.kind(kind.group, kind.version, kind.kind).ok_or(NotSimple)?;
-    Ok(Part::new(schema, id, &envelope.raw))
+    let id = schema.kind(kind.group, kind.version, kind.kind).ok_or(NeedsFullDecode)?;
+    Ok(MessageView::new(schema, id, &envelope.raw))
 }
 
 /// Hashes a sequence of strings, none of which contains a zero byte.
@@ -123,10 +127,10 @@ mod tests {
     use keelson_schema::codec::{self, Format};
 
     use super::*;
-    use crate::kept;
-    use crate::offer::Offer;
     use crate::request::options::ListOptions;
-    use crate::selector::choice::Choice;
+    use crate::selector::predicate::SelectionPredicate;
+    use crate::served_versions::ServedVersions;
+    use crate::storage_codec;
 
     /// Keys and values recorded from a real server's store.
     fn recorded() -> Vec<(String, Bytes)> {
@@ -142,7 +146,7 @@ mod tests {
 
     /// All that a selector can demand of an object.
     fn demands(schema: Schema, value: &Bytes, kind: Kind) -> Vec<ListOptions> {
-        let object = kept::read(schema, value, kind).unwrap();
+        let object = storage_codec::decode_value(schema, value, kind).unwrap();
         let mut demands = Vec::new();
         let labels = object.object("metadata").and_then(|metadata| metadata.object("labels"));
         for (key, value) in labels.into_iter().flat_map(Object::iter) {
@@ -163,7 +167,7 @@ mod tests {
     #[test]
     fn an_object_has_a_term_of_all_that_selects_it() {
         let schema = Schema::current();
-        let terms = Terms::new(&Catalog::new(schema, &Offer::default()));
+        let terms = Terms::new(&Catalog::new(schema, &ServedVersions::default()));
         let (mut asked, mut readable) = (0, 0);
         for (key, value) in recorded() {
             let Some(kind) = terms.kind(key.as_bytes()) else { continue };
@@ -173,7 +177,7 @@ mod tests {
                 let metadata = decoded.object.remove("metadata").unwrap();
                 decoded.object = Object::new();
                 decoded.object.set("metadata", metadata);
-                kept::dress(&mut decoded.object, kind);
+                storage_codec::set_type_meta(&mut decoded.object, kind);
                 Bytes::from(codec::encode(schema, Format::Protobuf, decoded.id, &decoded.object))
             });
             for value in [Some(value), bare.ok()].into_iter().flatten() {
@@ -181,10 +185,10 @@ mod tests {
                 let is_readable = terms.add(key.as_bytes(), &value, &mut held);
                 readable += usize::from(is_readable);
                 for options in demands(schema, &value, kind) {
-                    let (stored, known) = (Stored { path: "", kind }, Selectable::of(kind));
-                    let choice = Choice::new(schema, kind, &stored, known, &options).unwrap();
-                    assert_eq!(choice.has(&value), Some(true), "{key}: {options:?}");
-                    let sought = choice.sought();
+                    let (stored, known) = (StorageLocation { path: "", kind }, Selectable::of(kind));
+                    let choice = SelectionPredicate::new(schema, kind, &stored, known, &options).unwrap();
+                    assert_eq!(choice.matches(&value), Some(true), "{key}: {options:?}");
+                    let sought = choice.required_terms();
                     let has_all = sought.iter().all(|any| any.iter().any(|term| held.contains(term)));
                     assert!(!is_readable || (has_all && !sought.is_empty()), "{key}: {options:?}");
                     asked += 1;

@@ -19,7 +19,7 @@ pub enum StoreError {
     },
     /// The revision is not reached yet.
     #[error("revision {requested} is ahead, the newest is {newest}")]
-    Ahead {
+    FutureRevision {
         /// The requested revision.
         requested: u64,
         /// The current revision.
@@ -27,13 +27,13 @@ pub enum StoreError {
     },
     /// There is no quorum. Nothing was done, and it may be tried again.
     #[error("{0}")]
-    Leaderless(String),
+    NoLeader(String),
     /// The request timed out; a write may have been committed, or may still be.
     #[error("{0}")]
-    Late(String),
+    Timeout(String),
     /// An object cannot be converted to its storage version. Nothing was written.
     #[error("{0}")]
-    Unconverted(String),
+    Conversion(String),
     /// Stored values cannot be decoded as requested: at least one and at most [`UNREADABLE_MAX`], in key order.
     #[error("{}", .0.first().map(Unreadable::to_string).unwrap_or_default())]
     Unreadable(Vec<Unreadable>),

@@ -38,7 +38,7 @@ impl Leases {
     ///
     /// # Errors
     /// The lease grant failed.
-    pub async fn lasting(
+    pub async fn for_ttl(
         &self,
         seconds: u64,
         store: &Arc<dyn Store>,

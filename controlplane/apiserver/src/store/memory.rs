@@ -18,8 +18,8 @@ use parking_lot::Mutex;
 
 use super::steps::{self, Read, Step};
 use super::{
-    At, Change, Committed, Found, Kept, Keys, Lease, Pages, Range, Store, StoreError, Then, Told, Watch,
-    Write, check_writes,
+    At, Change, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoreEvent, StoredObject,
+    Watch, Write, WriteOp, check_writes,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ struct State {
 struct Watcher {
     keys: Keys,
     after: u64,
-    tell: mpsc::UnboundedSender<Result<Told, StoreError>>,
+    sender: mpsc::UnboundedSender<Result<StoreEvent, StoreError>>,
 }
 
 impl Default for State {
@@ -75,7 +75,7 @@ impl Memory {
     }
 
     /// Expires a lease.
-    pub fn end(&self, lease: Lease) {
+    pub fn expire(&self, lease: Lease) {
         let mut state = self.state.lock();
         let Some(keys) = position(lease).and_then(|at| state.leases.get_mut(at)).map(std::mem::take) else {
             return;
@@ -101,7 +101,7 @@ pub fn folder(key: &str) -> Option<&str> {
 }
 
 fn check_resources(writes: &[Write]) {
-    let written = writes.iter().filter(|write| write.then != Then::Keep);
+    let written = writes.iter().filter(|write| write.op != WriteOp::Compare);
     let mut folders: Vec<&str> = written.filter_map(|write| folder(&write.key)).collect();
     folders.sort_unstable();
     let twice = folders.windows(2).find(|pair| pair[0] == pair[1]);
@@ -109,18 +109,18 @@ fn check_resources(writes: &[Write]) {
 }
 
 impl State {
-    fn at(&self, key: &[u8], revision: u64) -> Option<Kept> {
+    fn at(&self, key: &[u8], revision: u64) -> Option<StoredObject> {
         let (key, versions) = self.keys.get_key_value(key)?;
         let (revision, value) = versions.iter().rev().find(|(changed, _)| *changed <= revision)?;
-        Some(Kept { key: key.clone(), value: value.clone()?, revision: *revision })
+        Some(StoredObject { key: key.clone(), value: value.clone()?, revision: *revision })
     }
 
     /// The revision that a read is served at.
-    fn shown(&self, at: At) -> Result<u64, StoreError> {
+    fn read_revision(&self, at: At) -> Result<u64, StoreError> {
         let newest = self.revision;
         match at {
-            At::Since(requested) | At::Exactly(requested) if requested > newest => {
-                Err(StoreError::Ahead { requested, newest })
+            At::NotOlderThan(requested) | At::Exactly(requested) if requested > newest => {
+                Err(StoreError::FutureRevision { requested, newest })
             }
             At::Exactly(requested) if requested < self.oldest => {
                 Err(StoreError::Compacted { requested, oldest: self.oldest })
@@ -139,12 +139,12 @@ impl State {
                 continue;
             }
             self.revision = revision;
-            let now = value.clone().map(|value| Kept { key: key.clone(), value, revision });
+            let now = value.clone().map(|value| StoredObject { key: key.clone(), value, revision });
             self.keys.entry(key.clone()).or_default().push((revision, value));
             let change = Change { revision, now, before };
             self.watches.retain(|watch| {
                 let concerns = revision > watch.after && watch.keys.contain(&key);
-                !concerns || watch.tell.unbounded_send(Ok(Told::Change(change.clone()))).is_ok()
+                !concerns || watch.sender.unbounded_send(Ok(StoreEvent::Change(change.clone()))).is_ok()
             });
             self.changes.push(change);
         }
@@ -152,52 +152,55 @@ impl State {
     }
 
     fn commit(&mut self, writes: Vec<Write>) -> Committed {
-        let held: Vec<_> = writes.iter().map(|write| self.at(write.key.as_bytes(), self.revision)).collect();
-        let revision = |held: &Option<Kept>| held.as_ref().map_or(0, |held| held.revision);
-        if writes.iter().zip(&held).any(|(write, held)| write.after != revision(held)) {
-            return Committed::Other(held);
+        let current: Vec<_> =
+            writes.iter().map(|write| self.at(write.key.as_bytes(), self.revision)).collect();
+        let revision =
+            |current: &Option<StoredObject>| current.as_ref().map_or(0, |current| current.revision);
+        if writes.iter().zip(&current).any(|(write, current)| write.mod_revision != revision(current)) {
+            return Committed::Conflict(current);
         }
         check_resources(&writes);
         let mut values = Vec::with_capacity(writes.len());
         for write in writes {
             let key = Bytes::from(write.key);
-            if write.then != Then::Keep {
+            if write.op != WriteOp::Compare {
                 self.leases.iter_mut().for_each(|keys| keys.retain(|leased| *leased != key));
             }
-            match write.then {
-                Then::Put(value, lease) => {
+            match write.op {
+                WriteOp::Put(value, lease) => {
                     if let Some(keys) = position(lease).and_then(|at| self.leases.get_mut(at)) {
                         keys.push(key.clone());
                     }
                     values.push((key, Some(value)));
                 }
-                Then::Delete => values.push((key, None)),
-                Then::Keep => {}
+                WriteOp::Delete => values.push((key, None)),
+                WriteOp::Compare => {}
             }
         }
         Committed::Done(self.change(values))
     }
 
     fn read(&self, step: &Step) -> Result<Read, StoreError> {
-        let revision = self.shown(step.at)?;
+        let revision = self.read_revision(step.at)?;
         let in_range = |key: &&Bytes| match step.end.as_ref() {
             [] => **key == step.from,
             [0] => true,
             end => &key[..] < end,
         };
         let keys = self.keys.range::<Bytes, _>((Bound::Included(&step.from), Bound::Unbounded));
-        let mut held = keys.map(|(key, _)| key).take_while(in_range).filter_map(|key| self.at(key, revision));
-        let kept: Vec<Kept> = held.by_ref().take(step.keys).collect();
-        let (last, left) = (kept.last().map(|kept| kept.key.clone()), held.count() as u64);
-        Ok(Read { kept, last, left, is_over: false, revision })
+        let mut current =
+            keys.map(|(key, _)| key).take_while(in_range).filter_map(|key| self.at(key, revision));
+        let stored: Vec<StoredObject> = current.by_ref().take(step.keys).collect();
+        let (last, left) = (stored.last().map(|stored| stored.key.clone()), current.count() as u64);
+        Ok(Read { items: stored, last, remaining: left, is_over: false, revision })
     }
 }
 
 #[async_trait]
 impl Store for Memory {
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
         let state = self.state.lock();
-        let revision = state.shown(at)?;
+        let revision = state.read_revision(at)?;
         Ok(Found { found: state.at(key.as_bytes(), revision), revision })
     }
 
@@ -212,26 +215,26 @@ impl Store for Memory {
     }
 
     async fn watch(&self, keys: Keys, after: u64) -> Result<Watch, StoreError> {
-        let (tell, told) = mpsc::unbounded();
+        let (sender, events) = mpsc::unbounded();
         let mut state = self.state.lock();
         if after + 1 < state.oldest {
             let gone = StoreError::Compacted { requested: after, oldest: state.oldest };
-            let _ = tell.unbounded_send(Err(gone));
-            return Ok(Watch { changes: told.boxed(), ask: Box::new(|| {}) });
+            let _ = sender.unbounded_send(Err(gone));
+            return Ok(Watch { changes: events.boxed(), request_progress: Box::new(|| {}) });
         }
         let past =
             state.changes.iter().filter(|change| change.revision > after && keys.contain(change.key()));
-        past.for_each(|change| drop(tell.unbounded_send(Ok(Told::Change(change.clone())))));
-        state.watches.push(Watcher { keys, after, tell: tell.clone() });
+        past.for_each(|change| drop(sender.unbounded_send(Ok(StoreEvent::Change(change.clone())))));
+        state.watches.push(Watcher { keys, after, sender: sender.clone() });
         let asked = self.state.clone();
         let ask = move || {
             let revision = asked.lock().revision;
             // A watch from a future revision has no progress to report.
             if revision >= after {
-                let _ = tell.unbounded_send(Ok(Told::Reached(revision)));
+                let _ = sender.unbounded_send(Ok(StoreEvent::Progress(revision)));
             }
         };
-        Ok(Watch { changes: told.boxed(), ask: Box::new(ask) })
+        Ok(Watch { changes: events.boxed(), request_progress: Box::new(ask) })
     }
 
     async fn changed(
@@ -241,7 +244,7 @@ impl Store for Memory {
         at: At,
     ) -> Result<Option<Found<Vec<Bytes>>>, StoreError> {
         let state = self.state.lock();
-        let revision = state.shown(at)?;
+        let revision = state.read_revision(at)?;
         if after + 1 < state.oldest {
             return Ok(None);
         }

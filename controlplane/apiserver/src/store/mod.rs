@@ -11,21 +11,21 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 
+pub mod encryption;
 mod errors;
 mod leases;
 pub mod memory;
 pub mod remote;
-pub mod sealed;
 pub mod steps;
 mod transaction;
-mod words;
+mod types;
 
 pub use errors::{StoreError, UNREADABLE_MAX, Unreadable};
 pub use leases::Leases;
 pub(crate) use transaction::{Merge, Reservation, Transaction};
-pub use words::{
-    At, Change, Changes, Committed, Filter, Found, Kept, Keys, Lease, Page, Pages, Range, Sought, Then, Told,
-    Turned, Watch, Write, Written, until_error,
+pub use types::{
+    At, Change, Changes, Committed, Filter, Found, IndexQuery, Keys, Lease, Page, Pages, Range, RoundTrip,
+    StoreEvent, StoredObject, Watch, Write, WriteOp, Written, until_error,
 };
 
 /// The maximum number of writes in a transaction: etcd's default limit.
@@ -44,7 +44,7 @@ pub trait Store: Send + Sync {
     ///
     /// # Errors
     /// [`StoreError::FutureRevision`], without waiting, if the store is behind `at`; see [`Store::wait_for_revision`].
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError>;
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError>;
 
     /// Reads a range in pages. The first is read before this returns.
     ///
@@ -68,7 +68,7 @@ pub trait Store: Send + Sync {
     async fn lease(&self, seconds: u64) -> Result<Lease, StoreError>;
 
     /// Reads a key at its newest revision, after everything acknowledged so far.
-    async fn get(&self, key: &str) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn get(&self, key: &str) -> Result<Found<Option<StoredObject>>, StoreError> {
         self.read(key, At::Newest).await
     }
 
@@ -78,21 +78,21 @@ pub trait Store: Send + Sync {
         let mut whole = Page::default();
         while let Some(page) = found.next().await {
             let page = page?;
-            whole.kept.extend(page.kept);
-            whole.left = page.left;
+            whole.items.extend(page.items);
+            whole.remaining = page.remaining;
         }
         Ok(Found { found: whole, revision })
     }
 
     /// Writes a key whose revision is `after`; 0 if it must not exist.
     async fn put(&self, key: &str, after: u64, value: Bytes) -> Result<Written, StoreError> {
-        let write = Write { key: key.to_owned(), after, then: Then::Put(value, 0) };
+        let write = Write { key: key.to_owned(), mod_revision: after, op: WriteOp::Put(value, 0) };
         self.commit(vec![write]).await.map(Written::from)
     }
 
     /// Deletes a key whose revision is `after`.
     async fn delete(&self, key: &str, after: u64) -> Result<Written, StoreError> {
-        let write = Write { key: key.to_owned(), after, then: Then::Delete };
+        let write = Write { key: key.to_owned(), mod_revision: after, op: WriteOp::Delete };
         self.commit(vec![write]).await.map(Written::from)
     }
 
@@ -100,18 +100,18 @@ pub trait Store: Send + Sync {
     ///
     /// # Errors
     /// [`StoreError::Conversion`] if either direction fails.
-    async fn turned(&self, value: &Bytes) -> Result<Turned, StoreError> {
-        Ok(Turned { kept: value.clone(), read: value.clone() })
+    async fn round_trip(&self, value: &Bytes) -> Result<RoundTrip, StoreError> {
+        Ok(RoundTrip { stored: value.clone(), read: value.clone() })
     }
 
     /// Whether a key's value is stored in an outdated form, so that even a no-op update should rewrite it.
-    async fn is_dated(&self, _key: &str) -> Result<bool, StoreError> {
+    async fn is_stale(&self, _key: &str) -> Result<bool, StoreError> {
         Ok(false)
     }
 
     /// Completes once the store has reached a revision. The timeout is up to the caller.
-    async fn reached(&self, revision: u64) -> Result<(), StoreError> {
-        let everything = Keys::Under(String::new());
+    async fn wait_for_revision(&self, revision: u64) -> Result<(), StoreError> {
+        let everything = Keys::Prefix(String::new());
         let mut watch = self.watch(everything, revision.saturating_sub(1)).await?;
         match watch.changes.next().await {
             Some(Err(error)) if !matches!(error, StoreError::Compacted { .. }) => Err(error),

@@ -28,12 +28,12 @@ use tonic::{Code, Status};
 
 use super::steps::{self, Read};
 use super::{
-    At, Change, Committed, Found, Kept, Keys, Lease, Pages, Range, Store, StoreError, Then, Told, Watch,
-    Write, check_writes, until_error,
+    At, Change, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoreEvent, StoredObject,
+    Watch, Write, WriteOp, check_writes, until_error,
 };
 
 /// The maximum size of a response; values may be large.
-const ANSWER_BYTES_MAX: usize = 1 << 30;
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Debug)]
 pub struct Remote {
@@ -54,9 +54,9 @@ impl Remote {
 
     /// A store behind a channel that is configured with its endpoints and TLS.
     pub fn over(channel: Channel) -> Remote {
-        let watches = WatchClient::new(channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
+        let watches = WatchClient::new(channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
         let leases = LeaseClient::new(channel.clone());
-        let client = KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        let client = KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         Remote { client, watches, leases }
     }
 
@@ -64,36 +64,38 @@ impl Remote {
     async fn range(&self, request: RangeRequest, at: At) -> Result<(RangeResponse, u64), StoreError> {
         let exactly = if let At::Exactly(revision) = at { revision } else { 0 };
         let request = RangeRequest { serializable: at == At::Any, revision: number(exactly), ..request };
-        let answer = self.client.clone().range(request).await;
-        let answer = match answer.map_err(|status| failed(&status, exactly)) {
+        let response = self.client.clone().range(request).await;
+        let response = match response.map_err(|status| failed(&status, exactly)) {
             // etcd's error does not include the current revision.
-            Err(StoreError::Ahead { requested, .. }) => {
+            Err(StoreError::FutureRevision { requested, .. }) => {
                 let newest = self.newest().await?;
-                return Err(StoreError::Ahead { requested, newest });
+                return Err(StoreError::FutureRevision { requested, newest });
             }
-            answer => answer?.into_inner(),
+            response => response?.into_inner(),
         };
-        let newest = revision(answer.header.as_ref());
+        let newest = revision(response.header.as_ref());
         match at {
-            At::Since(requested) if requested > newest => Err(StoreError::Ahead { requested, newest }),
-            At::Exactly(revision) => Ok((answer, revision)),
-            _ => Ok((answer, newest)),
+            At::NotOlderThan(requested) if requested > newest => {
+                Err(StoreError::FutureRevision { requested, newest })
+            }
+            At::Exactly(revision) => Ok((response, revision)),
+            _ => Ok((response, newest)),
         }
     }
 
     async fn newest(&self) -> Result<u64, StoreError> {
         let any = RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, ..Default::default() };
-        let answer = self.client.clone().range(any).await.map_err(|status| failed(&status, 0))?;
-        Ok(revision(answer.into_inner().header.as_ref()))
+        let response = self.client.clone().range(any).await.map_err(|status| failed(&status, 0))?;
+        Ok(revision(response.into_inner().header.as_ref()))
     }
 }
 
 #[async_trait]
 impl Store for Remote {
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
         let request = RangeRequest { key: Bytes::copy_from_slice(key.as_bytes()), ..Default::default() };
-        let (answer, revision) = self.range(request, at).await?;
-        Ok(Found { found: answer.kvs.into_iter().next().map(kept), revision })
+        let (response, revision) = self.range(request, at).await?;
+        Ok(Found { found: response.kvs.into_iter().next().map(to_stored), revision })
     }
 
     async fn scan(&self, range: Range) -> Result<Found<Pages>, StoreError> {
@@ -104,12 +106,12 @@ impl Store for Remote {
                 let limit = i64::try_from(step.keys).unwrap_or(i64::MAX);
                 let request =
                     RangeRequest { key: step.from, range_end: step.end, limit, ..Default::default() };
-                let (answer, revision) = store.range(request, step.at).await?;
-                let left = u64::try_from(answer.count).unwrap_or_default();
-                let left = left.saturating_sub(answer.kvs.len() as u64);
-                let kept: Vec<Kept> = answer.kvs.into_iter().map(kept).collect();
-                let last = kept.last().map(|kept| kept.key.clone());
-                Ok(Read { last, kept, left, is_over: false, revision })
+                let (response, revision) = store.range(request, step.at).await?;
+                let left = u64::try_from(response.count).unwrap_or_default();
+                let left = left.saturating_sub(response.kvs.len() as u64);
+                let stored: Vec<StoredObject> = response.kvs.into_iter().map(to_stored).collect();
+                let last = stored.last().map(|stored| stored.key.clone());
+                Ok(Read { last, items: stored, remaining: left, is_over: false, revision })
             }
             .boxed()
         };
@@ -121,17 +123,17 @@ impl Store for Remote {
         let request = TxnRequest {
             compare: writes.iter().map(unchanged).collect(),
             failure: writes.iter().map(|write| operation(read_again(write))).collect(),
-            success: writes.into_iter().filter_map(done).map(operation).collect(),
+            success: writes.into_iter().filter_map(to_request).map(operation).collect(),
         };
         let reply = self.client.clone().txn(request).await.map_err(|status| failed(&status, 0))?.into_inner();
         if reply.succeeded {
             return Ok(Committed::Done(revision(reply.header.as_ref())));
         }
-        let held = |response: ResponseOp| match response.response {
-            Some(Response::ResponseRange(read)) => Ok(read.kvs.into_iter().next().map(kept)),
+        let current = |response: ResponseOp| match response.response {
+            Some(Response::ResponseRange(read)) => Ok(read.kvs.into_iter().next().map(to_stored)),
             _ => Err(StoreError::Failed("unexpected response to a range request in a txn".to_owned())),
         };
-        reply.responses.into_iter().map(held).collect::<Result<_, _>>().map(Committed::Other)
+        reply.responses.into_iter().map(current).collect::<Result<_, _>>().map(Committed::Conflict)
     }
 
     async fn watch(&self, keys: Keys, after: u64) -> Result<Watch, StoreError> {
@@ -146,13 +148,13 @@ impl Store for Remote {
         // The event stream holds a sender too, which keeps the request stream open for as long as it lives.
         let (requests, sent) = mpsc::unbounded();
         let _ = requests.unbounded_send(request(RequestUnion::CreateRequest(create)));
-        let told =
+        let events =
             self.watches.clone().watch(sent).await.map_err(|status| failed(&status, after))?.into_inner();
         let open = requests.clone();
-        let told = told.flat_map(move |response| {
+        let events = events.flat_map(move |response| {
             let _ = &open;
             stream::iter(match response {
-                Ok(response) => tell(response, after),
+                Ok(response) => to_events(response, after),
                 Err(status) => vec![Err(failed(&status, after))],
             })
         });
@@ -160,7 +162,7 @@ impl Store for Remote {
             let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
             let _ = requests.unbounded_send(request(progress));
         };
-        Ok(Watch { changes: until_error(told), ask: Box::new(ask) })
+        Ok(Watch { changes: until_error(events), request_progress: Box::new(ask) })
     }
 
     async fn lease(&self, seconds: u64) -> Result<Lease, StoreError> {
@@ -176,7 +178,7 @@ fn unchanged(write: &Write) -> Compare {
         result: CompareResult::Equal as i32,
         target: CompareTarget::Mod as i32,
         key: Bytes::copy_from_slice(write.key.as_bytes()),
-        target_union: Some(TargetUnion::ModRevision(number(write.after))),
+        target_union: Some(TargetUnion::ModRevision(number(write.mod_revision))),
         ..Default::default()
     }
 }
@@ -186,14 +188,14 @@ fn read_again(write: &Write) -> Request {
     Request::RequestRange(RangeRequest { key, ..Default::default() })
 }
 
-fn done(write: Write) -> Option<Request> {
+fn to_request(write: Write) -> Option<Request> {
     let key = Bytes::from(write.key);
-    Some(match write.then {
-        Then::Put(value, lease) => {
+    Some(match write.op {
+        WriteOp::Put(value, lease) => {
             Request::RequestPut(PutRequest { key, value, lease, ..Default::default() })
         }
-        Then::Delete => Request::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() }),
-        Then::Keep => return None,
+        WriteOp::Delete => Request::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() }),
+        WriteOp::Compare => return None,
     })
 }
 
@@ -202,7 +204,7 @@ fn operation(request: Request) -> RequestOp {
 }
 
 /// The events of a watch response.
-fn tell(response: WatchResponse, after: u64) -> Vec<Result<Told, StoreError>> {
+fn to_events(response: WatchResponse, after: u64) -> Vec<Result<StoreEvent, StoreError>> {
     if response.canceled {
         return vec![Err(match response.compact_revision {
             0 => StoreError::Failed(format!("the watch was cancelled: {}", response.cancel_reason)),
@@ -210,9 +212,9 @@ fn tell(response: WatchResponse, after: u64) -> Vec<Result<Told, StoreError>> {
         })];
     }
     if response.events.is_empty() && !response.created {
-        return vec![Ok(Told::Reached(revision(response.header.as_ref())))];
+        return vec![Ok(StoreEvent::Progress(revision(response.header.as_ref())))];
     }
-    response.events.into_iter().map(|event| change(event, after).map(Told::Change)).collect()
+    response.events.into_iter().map(|event| change(event, after).map(StoreEvent::Change)).collect()
 }
 
 fn change(event: Event, after: u64) -> Result<Change, StoreError> {
@@ -223,12 +225,16 @@ fn change(event: Event, after: u64) -> Result<Change, StoreError> {
         // The previous value is already compacted, so it is unknown which watchers the change concerns.
         return Err(StoreError::Compacted { requested: after, oldest: 0 });
     }
-    let now = kept(now);
-    Ok(Change { revision: now.revision, now: is_put.then_some(now), before: event.prev_kv.map(kept) })
+    let now = to_stored(now);
+    Ok(Change { revision: now.revision, now: is_put.then_some(now), before: event.prev_kv.map(to_stored) })
 }
 
-fn kept(kv: KeyValue) -> Kept {
-    Kept { key: kv.key, value: kv.value, revision: u64::try_from(kv.mod_revision).unwrap_or_default() }
+fn to_stored(kv: KeyValue) -> StoredObject {
+    StoredObject {
+        key: kv.key,
+        value: kv.value,
+        revision: u64::try_from(kv.mod_revision).unwrap_or_default(),
+    }
 }
 
 fn revision(header: Option<&ResponseHeader>) -> u64 {
@@ -245,9 +251,11 @@ pub fn failed(status: &Status, requested: u64) -> StoreError {
         (Code::OutOfRange, text) if text.contains("compacted") => {
             StoreError::Compacted { requested, oldest: 0 }
         }
-        (Code::OutOfRange, text) if text.contains("future") => StoreError::Ahead { requested, newest: 0 },
-        (Code::Unavailable, text) if text.ends_with("no leader") => StoreError::Leaderless(text.to_owned()),
-        (Code::Unavailable, text) if text.contains("timed out") => StoreError::Late(text.to_owned()),
+        (Code::OutOfRange, text) if text.contains("future") => {
+            StoreError::FutureRevision { requested, newest: 0 }
+        }
+        (Code::Unavailable, text) if text.ends_with("no leader") => StoreError::NoLeader(text.to_owned()),
+        (Code::Unavailable, text) if text.contains("timed out") => StoreError::Timeout(text.to_owned()),
         (_, text) => StoreError::Failed(text.to_owned()),
     }
 }

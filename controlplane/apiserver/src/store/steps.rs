@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 
-use super::{At, Found, Kept, Page, Pages, Range, StoreError};
+use super::{At, Found, Page, Pages, Range, StoreError, StoredObject};
 
 /// The assumed size of a value until one has been read.
 const VALUE_BYTES: usize = 16 << 10;
@@ -31,11 +31,11 @@ pub struct Step {
 #[derive(Clone, Debug, Default)]
 pub struct Read {
     /// The values, in key order; those that cannot match the filter may be left out.
-    pub kept: Vec<Kept>,
+    pub items: Vec<StoredObject>,
     /// The last key it looked at.
     pub last: Option<Bytes>,
     /// The number of keys after `last`.
-    pub left: u64,
+    pub remaining: u64,
     /// Whether none of the remaining keys can match.
     pub is_over: bool,
     /// The revision that was read.
@@ -67,12 +67,12 @@ where
     }
     let (first, revision) = scan.step().await?;
     scan.range.at = At::Exactly(revision);
-    let rest = (first.left > 0 && scan.wanted > 0).then_some(scan);
+    let rest = (first.remaining > 0 && scan.wanted > 0).then_some(scan);
     let rest = stream::unfold(rest, |scan| async {
         let mut scan = scan?;
         Some(match scan.step().await {
             Ok((page, _)) => {
-                let more = page.left > 0 && scan.wanted > 0;
+                let more = page.remaining > 0 && scan.wanted > 0;
                 (Ok(page), more.then_some(scan))
             }
             Err(error) => (Err(error), None),
@@ -90,26 +90,26 @@ where
         // With a filter, the number of keys needed to fill the limit is unknown.
         let most = if filter.is_some() { self.keys } else { self.keys.min(self.wanted) };
         let step = Step { from: from.clone(), end: keys.end(), keys: most, at: *at };
-        let Read { mut kept, last, mut left, is_over, revision } = (self.read)(step).await?;
-        let bytes: usize = kept.iter().map(|kept| kept.key.len() + kept.value.len()).sum();
-        if let Some(average) = bytes.checked_div(kept.len()) {
+        let Read { items: mut stored, last, mut remaining, is_over, revision } = (self.read)(step).await?;
+        let bytes: usize = stored.iter().map(|stored| stored.key.len() + stored.value.len()).sum();
+        if let Some(average) = bytes.checked_div(stored.len()) {
             // Grow gradually: the next values may be larger.
             self.keys = (self.range.step_bytes / average.max(1)).clamp(1, KEYS_MAX.min(self.keys * 8));
         }
         if let Some(filter) = filter {
-            kept.retain(|kept| (filter.wants)(&kept.value));
+            stored.retain(|stored| (filter.matches)(&stored.value));
         }
-        if kept.len() >= self.wanted {
-            kept.truncate(self.wanted);
-            let is_last = kept.last().map(|kept| &kept.key) == last.as_ref();
-            left = if is_last { left } else { left.max(1) };
+        if stored.len() >= self.wanted {
+            stored.truncate(self.wanted);
+            let is_last = stored.last().map(|stored| &stored.key) == last.as_ref();
+            remaining = if is_last { remaining } else { remaining.max(1) };
         } else if is_over {
-            left = 0;
+            remaining = 0;
         }
-        self.wanted -= kept.len();
+        self.wanted -= stored.len();
         if let Some(last) = last {
             self.range.from = [&last[..], b"\0"].concat().into();
         }
-        Ok((Page { kept, left }, revision))
+        Ok((Page { items: stored, remaining }, revision))
     }
 }

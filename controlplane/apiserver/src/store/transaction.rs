@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Committed, Kept, Store, StoreError, Then, Write};
+use super::{Committed, Store, StoreError, StoredObject, Write, WriteOp};
 use crate::uncancelled::Uncancelled;
 
 /// A write that comes before a transaction.
@@ -33,20 +33,20 @@ use crate::uncancelled::Uncancelled;
 pub(crate) struct Reservation {
     pub(crate) write: Write,
     /// Undoes the write if the transaction fails. A key that the undo deletes belongs to this transaction alone.
-    pub(crate) undo: Then,
+    pub(crate) undo: WriteOp,
 }
 
 /// The maximum number of retries. Each one means that another writer has committed.
 const MERGES_MAX: usize = 1000;
 
 /// Recomputes a write's value from the key's current value; none if the change is no longer possible.
-type Follow = dyn Fn(&Kept) -> Option<Bytes> + Send + Sync;
+type Rebase = dyn Fn(&StoredObject) -> Option<Bytes> + Send + Sync;
 
 /// A change to a contended key, reapplied on conflict.
 #[derive(Clone)]
 pub(crate) struct Merge {
     pub(crate) key: String,
-    pub(crate) value: Arc<Follow>,
+    pub(crate) value: Arc<Rebase>,
 }
 
 impl fmt::Debug for Merge {
@@ -65,7 +65,7 @@ pub(crate) struct Transaction {
     /// Deletions that follow.
     pub(crate) releases: Vec<Write>,
     /// Dropped at the end, such as a lock that other requests wait for.
-    pub(crate) held: Vec<Arc<dyn Any + Send + Sync>>,
+    pub(crate) guards: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Transaction {
@@ -79,7 +79,7 @@ impl Transaction {
     }
 
     async fn run_in_steps(self, store: &dyn Store) -> Result<Committed, StoreError> {
-        let Transaction { reservations, mut writes, merges, releases, held: _held } = self;
+        let Transaction { reservations, mut writes, merges, releases, guards: _held } = self;
         let count = writes.len();
         let object = writes.first().map(condition);
         let mut undos = Vec::with_capacity(reservations.len());
@@ -89,20 +89,20 @@ impl Transaction {
             together.push(write);
             let revision = match commit(store, together, &merges).await {
                 Ok(Committed::Done(revision)) => revision,
-                Ok(Committed::Other(mut held)) => {
+                Ok(Committed::Conflict(mut current)) => {
                     undo_all(store, undos, None).await;
-                    held.truncate(count);
-                    return Ok(Committed::Other(held));
+                    current.truncate(count);
+                    return Ok(Committed::Conflict(current));
                 }
                 Err(error) => {
                     undo_all(store, undos, None).await;
                     return Err(error);
                 }
             };
-            if undo == Then::Delete {
-                writes.push(Write { key: key.clone(), after: revision, then: Then::Keep });
+            if undo == WriteOp::Delete {
+                writes.push(Write { key: key.clone(), mod_revision: revision, op: WriteOp::Compare });
             }
-            undos.push(Write { key, after: revision, then: undo });
+            undos.push(Write { key, mod_revision: revision, op: undo });
         }
         match commit(store, writes, &merges).await {
             Ok(Committed::Done(revision)) => {
@@ -111,10 +111,10 @@ impl Transaction {
                 }
                 Ok(Committed::Done(revision))
             }
-            Ok(Committed::Other(mut held)) => {
+            Ok(Committed::Conflict(mut current)) => {
                 undo_all(store, undos, None).await;
-                held.truncate(count);
-                Ok(Committed::Other(held))
+                current.truncate(count);
+                Ok(Committed::Conflict(current))
             }
             // The commit may have succeeded.
             Err(error) => {
@@ -136,7 +136,7 @@ async fn commit(
     }
     for _ in 0..MERGES_MAX {
         match store.commit(writes.clone()).await? {
-            Committed::Other(held) if follow(&mut writes, &held, merges).is_some() => {}
+            Committed::Conflict(current) if rebase(&mut writes, &current, merges).is_some() => {}
             committed => return Ok(committed),
         }
     }
@@ -144,23 +144,23 @@ async fn commit(
 }
 
 /// Rebases writes onto the current values; none if one cannot be rebased.
-fn follow(writes: &mut [Write], held: &[Option<Kept>], merges: &[Merge]) -> Option<()> {
-    for (write, held) in writes.iter_mut().zip(held) {
-        if held.as_ref().map_or(0, |held| held.revision) == write.after {
+fn rebase(writes: &mut [Write], current: &[Option<StoredObject>], merges: &[Merge]) -> Option<()> {
+    for (write, current) in writes.iter_mut().zip(current) {
+        if current.as_ref().map_or(0, |current| current.revision) == write.mod_revision {
             continue;
         }
-        let (held, merge) = (held.as_ref()?, merges.iter().find(|merge| merge.key == write.key)?);
-        if let Then::Put(value, _) = &mut write.then {
-            *value = (merge.value)(held)?;
+        let (current, merge) = (current.as_ref()?, merges.iter().find(|merge| merge.key == write.key)?);
+        if let WriteOp::Put(value, _) = &mut write.op {
+            *value = (merge.value)(current)?;
         }
-        write.after = held.revision;
+        write.mod_revision = current.revision;
     }
     Some(())
 }
 
 /// The same write as a mere condition.
 fn condition(write: &Write) -> Write {
-    Write { key: write.key.clone(), after: write.after, then: Then::Keep }
+    Write { key: write.key.clone(), mod_revision: write.mod_revision, op: WriteOp::Compare }
 }
 
 /// Undoes reservations, last first, as long as `condition` holds.
@@ -188,24 +188,27 @@ mod tests {
     use crate::store::{At, Found, Keys, Lease, Pages, Range, Watch};
 
     fn put(key: &str, after: u64) -> Write {
-        Write { key: key.to_owned(), after, then: Then::Put(Bytes::from_static(b"new"), 0) }
+        Write { key: key.to_owned(), mod_revision: after, op: WriteOp::Put(Bytes::from_static(b"new"), 0) }
     }
 
     /// The object `o` with the reserved keys `a` and `b`, and what `old` holds released.
     fn transaction(old: u64) -> Transaction {
-        let reserve = |key| Reservation { write: put(key, 0), undo: Then::Delete };
+        let reserve = |key| Reservation { write: put(key, 0), undo: WriteOp::Delete };
         Transaction {
             reservations: vec![reserve("a"), reserve("b")],
-            writes: vec![put("o", 0), Write { key: "relied-on".into(), after: 0, then: Then::Keep }],
+            writes: vec![
+                put("o", 0),
+                Write { key: "relied-on".into(), mod_revision: 0, op: WriteOp::Compare },
+            ],
             merges: Vec::new(),
-            releases: vec![Write { key: "old".into(), after: old, then: Then::Delete }],
-            held: Vec::new(),
+            releases: vec![Write { key: "old".into(), mod_revision: old, op: WriteOp::Delete }],
+            guards: Vec::new(),
         }
     }
 
     async fn names(store: &Memory) -> Vec<String> {
-        let all = store.list(Range::of(Keys::Under(String::new()))).await.unwrap().found.kept;
-        all.iter().map(|kept| String::from_utf8_lossy(&kept.key).into_owned()).collect()
+        let all = store.list(Range::of(Keys::Prefix(String::new()))).await.unwrap().found.items;
+        all.iter().map(|stored| String::from_utf8_lossy(&stored.key).into_owned()).collect()
     }
 
     #[tokio::test]
@@ -215,7 +218,7 @@ mod tests {
         let mut change = transaction(0);
         // The transaction has not read the current value.
         change.writes.push(put("many", 1));
-        let value = |held: &Kept| Some([&held.value[..], b"er"].concat().into());
+        let value = |current: &StoredObject| Some([&current.value[..], b"er"].concat().into());
         change.merges.push(Merge { key: "many".into(), value: Arc::new(value) });
         let store: Arc<dyn Store> = Arc::new(memory.clone());
         assert!(matches!(change.run(&store).await, Ok(Committed::Done(_))));
@@ -242,7 +245,7 @@ mod tests {
 
     #[async_trait]
     impl Store for Troubled {
-        async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+        async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
             self.inner.read(key, at).await
         }
 
@@ -252,12 +255,12 @@ mod tests {
 
         async fn commit(&self, writes: Vec<Write>) -> Result<Committed, StoreError> {
             let is_now = self.commits.fetch_add(1, Ordering::Relaxed) == self.at;
-            let late = Err(StoreError::Late("timed out".to_owned()));
+            let late = Err(StoreError::Timeout("timed out".to_owned()));
             match self.trouble {
                 Trouble::Failed if is_now => return late,
                 Trouble::Released if is_now => {
-                    let held = self.inner.get("a").await?.found.map_or(0, |held| held.revision);
-                    self.inner.delete("a", held).await?;
+                    let current = self.inner.get("a").await?.found.map_or(0, |current| current.revision);
+                    self.inner.delete("a", current).await?;
                 }
                 _ => {}
             }
@@ -291,8 +294,10 @@ mod tests {
             let memory = Memory::default();
             memory.commit(vec![put(taken, 0)]).await.unwrap();
             let store: Arc<dyn Store> = Arc::new(memory.clone());
-            let Ok(Committed::Other(held)) = transaction(0).run(&store).await else { panic!("{taken}") };
-            let is_held: Vec<bool> = held.iter().map(Option::is_some).collect();
+            let Ok(Committed::Conflict(current)) = transaction(0).run(&store).await else {
+                panic!("{taken}")
+            };
+            let is_held: Vec<bool> = current.iter().map(Option::is_some).collect();
             assert_eq!(is_held, [taken == "o", taken == "relied-on"]);
             assert_eq!(names(&memory).await, [taken]);
         }

@@ -11,19 +11,19 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 
-use super::guest::Rest;
 use super::network::Network;
 use super::pods::Location;
+use super::proxied::OutgoingBody;
 
 /// A failed request, with Go's message where there is one.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
     /// The backend is unreachable, or failed verification.
     #[error("{0}")]
-    Unreached(String),
+    Dial(String),
     /// The backend sent no valid response.
     #[error("{}", broken(.0))]
-    Broken(#[source] hyper::Error),
+    Http(#[source] hyper::Error),
 }
 
 fn broken(error: &hyper::Error) -> String {
@@ -41,10 +41,10 @@ pub(super) async fn send(
     location: &Location,
     method: Method,
     mut headers: HeaderMap,
-    body: Rest,
+    body: OutgoingBody,
 ) -> Result<Response<Incoming>, CallError> {
-    let stream = network.connect(&location.peer).await.map_err(CallError::Unreached)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(CallError::Broken)?;
+    let stream = network.connect(&location.peer).await.map_err(CallError::Dial)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(CallError::Http)?;
     // The task ends when the response body is dropped.
     tokio::spawn(connection.with_upgrades());
     if !headers.contains_key(HOST)
@@ -56,7 +56,6 @@ pub(super) async fn send(
     *request.method_mut() = method;
     *request.headers_mut() = headers;
     let target = location.target.parse();
-    *request.uri_mut() =
-        target.map_err(|error: http::uri::InvalidUri| CallError::Unreached(error.to_string()))?;
-    sender.send_request(request).await.map_err(CallError::Broken)
+    *request.uri_mut() = target.map_err(|error: http::uri::InvalidUri| CallError::Dial(error.to_string()))?;
+    sender.send_request(request).await.map_err(CallError::Http)
 }

@@ -5,9 +5,9 @@
 
 use keelson_schema::{Object, Value};
 
-use super::Call;
+use super::StreamRequest;
 use super::network::{Kubelets, Peer, Trust};
-use crate::{Refusal, outgoing};
+use crate::{StatusError, outgoing};
 
 /// The declared feature of nodes whose kubelet supports the WebSocket protocols of current clients.
 const WEBSOCKETS: &str = "ExtendWebSocketsToKubelet";
@@ -20,7 +20,7 @@ pub(super) struct Kubelet {
 }
 
 impl Kubelet {
-    fn of(node: &Object, known: &Kubelets) -> Result<Kubelet, Refusal> {
+    fn of(node: &Object, known: &Kubelets) -> Result<Kubelet, StatusError> {
         let texts = |address: &Object| {
             let text = |name| address.str(name).unwrap_or_default().to_owned();
             (text("type"), text("address"))
@@ -33,25 +33,25 @@ impl Kubelet {
             let addresses: Vec<_> =
                 addresses.iter().map(|(kind, host)| format!("{{{kind} {host}}}")).collect();
             let why = format!("no preferred addresses found; known addresses: [{}]", addresses.join(" "));
-            return Err(Refusal::unclassified(why));
+            return Err(StatusError::unclassified(why));
         };
         let port = node.at(&["status", "daemonEndpoints", "kubeletEndpoint", "Port"]);
         let port = port.and_then(Value::as_i64).and_then(|port| u16::try_from(port).ok());
         let port = port.filter(|port| *port > 0).unwrap_or(known.port);
         let features = status.map(|status| status.list("declaredFeatures")).unwrap_or_default();
         Ok(Kubelet {
-            peer: Peer { host: host.clone(), port, found: None, trust: Trust::Kubelet },
+            peer: Peer { host: host.clone(), port, resolved: None, trust: Trust::Kubelet },
             speaks_websocket: features.iter().any(|feature| feature.as_str() == Some(WEBSOCKETS)),
         })
     }
 }
 
-impl Call<'_> {
+impl StreamRequest<'_> {
     /// The kubelet of a node.
-    pub(super) async fn kubelet(&self, node: &str) -> Result<Kubelet, Refusal> {
+    pub(super) async fn kubelet(&self, node: &str) -> Result<Kubelet, StatusError> {
         let found = self.object("nodes", node).await?;
         if (self.server.is_simulated)(node, Some(&found)) {
-            return Err(Refusal::unavailable(outgoing::reason(node)));
+            return Err(StatusError::unavailable(outgoing::reason(node)));
         }
         Kubelet::of(&found, &self.server.streams.kubelets)
     }

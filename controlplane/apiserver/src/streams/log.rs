@@ -8,71 +8,72 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use keelson_schema::go::quoted;
 
-use super::options::Log;
+use super::options::LogOptions;
 use super::pods::{Location, node};
-use super::{Call, Trust, call, guest, messages, passing};
-use crate::Refusal;
-use crate::answer::{Answer, Payload};
-use crate::refusal::Details;
+use super::{StreamRequest, Trust, call, forwarding, log_websocket, proxied};
+use crate::StatusError;
+use crate::response::{ApiResponse, Payload};
+use crate::status_error::StatusDetails;
 
 /// The maximum size of a kubelet's error body.
 const FAILURE_BYTES_MAX: usize = 50_000;
 
-impl Call<'_> {
-    pub(super) async fn log(&self) -> Result<Answer, Refusal> {
+impl StreamRequest<'_> {
+    pub(super) async fn log(&self) -> Result<ApiResponse, StatusError> {
         let name = &self.info.name;
-        let wanted = Log::new(self.query, name)?;
+        let wanted = LogOptions::new(self.query, name)?;
         let pod = self.object("pods", name).await?;
         let container = self.container(&pod)?;
         let Some(node) = node(&pod) else {
             // An unscheduled pod has no log yet.
-            return Ok(plain(StatusCode::NO_CONTENT, Payload::Whole(Default::default())));
+            return Ok(plain(StatusCode::NO_CONTENT, Payload::Full(Default::default())));
         };
         let mut peer = self.kubelet(node).await?.peer;
-        if wanted.unchecked {
-            peer.trust = Trust::UncheckedKubelet;
+        if wanted.skip_tls_verify {
+            peer.trust = Trust::UnverifiedKubelet;
         }
         let path = format!("/containerLogs/{}/{name}/{container}", self.info.namespace);
         let location = Location::new(peer, &path, &wanted.to_query());
         let headers = HeaderMap::new();
-        let answer = call::send(self.network(), &location, Method::GET, headers, guest::nothing()).await;
-        let failed = |why| Refusal::unclassified(format!("Get {}: {why}", quoted(&location.url())));
-        let answer = answer.map_err(|error| failed(error.to_string()))?;
-        if answer.status().is_redirection() {
+        let response =
+            call::send(self.network(), &location, Method::GET, headers, proxied::empty_body()).await;
+        let failed = |why| StatusError::unclassified(format!("Get {}: {why}", quoted(&location.url())));
+        let response = response.map_err(|error| failed(error.to_string()))?;
+        if response.status().is_redirection() {
             return Err(failed("redirects forbidden".to_owned()));
         }
-        if !answer.status().is_success() {
-            return Err(refused(answer, name).await);
+        if !response.status().is_success() {
+            return Err(kubelet_error(response, name).await);
         }
-        let pieces = guest::pieces(answer.into_body());
-        if passing::is_websocket(self.request.headers()) {
-            return messages::send(self, pieces);
+        let chunks = proxied::chunks(response.into_body());
+        if forwarding::is_websocket(self.request.headers()) {
+            return log_websocket::send(self, chunks);
         }
-        let mut passed = plain(StatusCode::OK, Payload::Passed(pieces));
+        let mut passed = plain(StatusCode::OK, Payload::Proxied(chunks));
         passed.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         Ok(passed)
     }
 }
 
-fn plain(code: StatusCode, payload: Payload) -> Answer {
-    let mut answer = Response::new(payload);
-    *answer.status_mut() = code;
-    answer.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
-    answer
+fn plain(code: StatusCode, payload: Payload) -> ApiResponse {
+    let mut response = Response::new(payload);
+    *response.status_mut() = code;
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+    response
 }
 
 /// Converts a kubelet's error response to a Status.
-async fn refused(answer: Response<Incoming>, pod: &str) -> Refusal {
-    let code = answer.status().as_u16();
-    let words = match Limited::new(answer.into_body(), FAILURE_BYTES_MAX).collect().await {
-        Ok(words) => String::from_utf8_lossy(&words.to_bytes()).into_owned(),
-        Err(error) => return Refusal::internal(&error.to_string()),
+async fn kubelet_error(response: Response<Incoming>, pod: &str) -> StatusError {
+    let code = response.status().as_u16();
+    let body = match Limited::new(response.into_body(), FAILURE_BYTES_MAX).collect().await {
+        Ok(body) => String::from_utf8_lossy(&body.to_bytes()).into_owned(),
+        Err(error) => return StatusError::internal(&error.to_string()),
     };
     let (reason, message) = match code {
-        400 => return Refusal::bad_request(words),
-        500 => return Refusal::internal(&words),
+        400 => return StatusError::bad_request(body),
+        500 => return StatusError::internal(&body),
         401 => ("Unauthorized", "the server has asked for the client to provide credentials".to_owned()),
-        403 => ("Forbidden", words),
+        403 => ("Forbidden", body),
         404 => ("NotFound", "the server could not find the requested resource".to_owned()),
         405 => {
             ("MethodNotAllowed", "the server does not allow this method on the requested resource".to_owned())
@@ -87,10 +88,10 @@ async fn refused(answer: Response<Incoming>, pod: &str) -> Refusal {
             ("Timeout", why.to_owned())
         }
         501.. => {
-            let words = quoted(&words);
+            let body = quoted(&body);
             (
                 "InternalError",
-                format!("an error on the server ({words}) has prevented the request from succeeding"),
+                format!("an error on the server ({body}) has prevented the request from succeeding"),
             )
         }
         code => {
@@ -100,7 +101,8 @@ async fn refused(answer: Response<Incoming>, pod: &str) -> Refusal {
             ("", why)
         }
     };
-    let details = Details { name: pod.to_owned(), kind: "pods/log".to_owned(), ..Details::default() };
+    let details =
+        StatusDetails { name: pod.to_owned(), kind: "pods/log".to_owned(), ..StatusDetails::default() };
     let message = format!("{message} ( pods/log {pod})");
-    Refusal { code, reason, message, details: Some(Box::new(details)), ..Refusal::default() }
+    StatusError { code, reason, message, details: Some(Box::new(details)), ..StatusError::default() }
 }

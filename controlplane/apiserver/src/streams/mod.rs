@@ -13,26 +13,26 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/core/pod/rest`, `pkg/kubelet/client`; k8s.io/apiserver `util/proxy`.
 
-mod admitted;
 mod call;
-pub(crate) mod guest;
+mod connect_admission;
+pub(crate) mod forwarding;
 mod kubelet;
 mod log;
-mod messages;
+mod log_websocket;
 mod network;
 mod options;
-pub(crate) mod passing;
 mod pods;
+pub(crate) mod proxied;
 mod proxy;
-mod shell;
 mod spdy;
+mod translator;
 mod tunnel;
 pub(crate) mod upgrade;
 
-pub(crate) use guest::Guest;
-pub use guest::Origin;
 pub use network::{Kubelets, Network, Nowhere, Peer, Stream, Trust};
-pub(crate) use proxy::IN_PATHS;
+pub use proxied::ClientAddress;
+pub(crate) use proxied::ProxiedRequest;
+pub(crate) use proxy::PATH_ESCAPES;
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,12 +41,12 @@ use bytes::Bytes;
 use http::{Method, Request};
 use keelson_schema::Object;
 
-use crate::answer::Answer;
-use crate::catalog::Served;
-use crate::refusal::Qualified;
+use crate::catalog::ServedResource;
 use crate::request::{Query, RequestInfo};
+use crate::response::ApiResponse;
 use crate::server::Server;
-use crate::{Refusal, kept, names};
+use crate::status_error::Qualified;
+use crate::{StatusError, names, storage_codec};
 
 /// The network and the kubelet settings for reaching backends.
 pub struct Streams {
@@ -84,7 +84,7 @@ pub(crate) fn is_connection(subresource: &str) -> bool {
 }
 
 /// Whether a subresource allows a method. Browsers upgrade with GET.
-pub(crate) fn takes(subresource: &str, method: &Method) -> bool {
+pub(crate) fn allows_method(subresource: &str, method: &Method) -> bool {
     match subresource {
         "log" => *method == Method::GET,
         "proxy" => !matches!(*method, Method::CONNECT | Method::TRACE),
@@ -94,7 +94,7 @@ pub(crate) fn takes(subresource: &str, method: &Method) -> bool {
 
 /// A request to be forwarded.
 #[derive(Clone, Copy)]
-pub(crate) struct Call<'a> {
+pub(crate) struct StreamRequest<'a> {
     pub(crate) server: &'a Server,
     pub(crate) info: &'a RequestInfo,
     pub(crate) query: Query<'a>,
@@ -105,55 +105,58 @@ pub(crate) struct Call<'a> {
 ///
 /// # Errors
 /// As upstream: an unreachable backend, an unknown container, or no `create` permission.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     server: &Server,
-    served: &Served,
+    served: &ServedResource,
     info: &RequestInfo,
     query: Query<'_>,
     request: &Request<Bytes>,
-) -> Result<Answer, Refusal> {
-    let call = Call { server, info, query, request };
+) -> Result<ApiResponse, StatusError> {
+    let call = StreamRequest { server, info, query, request };
     if info.subresource == "log" {
         return call.log().await;
     }
     if query.first("dryRun").is_some() {
-        return Err(Refusal::bad_request("dryRun is not supported"));
+        return Err(StatusError::bad_request("dryRun is not supported"));
     }
-    admitted::check(&call, served).await?;
+    connect_admission::check(&call, served).await?;
     match info.subresource.as_str() {
-        "exec" | "attach" => call.shell().await,
+        "exec" | "attach" => call.exec_or_attach().await,
         "portforward" => call.port_forward().await,
         _ => call.proxy().await,
     }
 }
 
-impl<'a> Call<'a> {
+impl<'a> StreamRequest<'a> {
     fn network(&self) -> &'a dyn Network {
         &*self.server.streams.network
     }
 
     /// An object of the core group, in the namespace of the request if its kind has any.
-    async fn object(&self, resource: &str, name: &str) -> Result<Object, Refusal> {
+    async fn object(&self, resource: &str, name: &str) -> Result<Object, StatusError> {
         let catalog = &self.server.catalog;
         let found = catalog.find("", "v1", resource);
-        let served = found.ok_or_else(|| Refusal::unavailable(format!("{resource} are not served")))?;
+        let served = found.ok_or_else(|| StatusError::unavailable(format!("{resource} are not served")))?;
         let key = self.key(served, name)?;
         // As upstream, NotFound names the requested resource, even if the missing object is the pod's node.
         let asked = Qualified { group: &self.info.group, name: &self.info.resource };
         let held =
-            self.server.store.get(&key).await.map_err(|error| Refusal::internal(&error.to_string()))?;
-        let held = held.found.ok_or_else(|| Refusal::not_found(asked, name))?;
-        kept::open(catalog.schema(), &held, served.kind)
+            self.server.store.get(&key).await.map_err(|error| StatusError::internal(&error.to_string()))?;
+        let held = held.found.ok_or_else(|| StatusError::not_found(asked, name))?;
+        storage_codec::decode(catalog.schema(), &held, served.kind)
     }
 
-    fn key(&self, served: &Served, name: &str) -> Result<String, Refusal> {
+    fn key(&self, served: &ServedResource, name: &str) -> Result<String, StatusError> {
         let wrong = names::path_segment(name);
         if !wrong.is_empty() {
             let name = keelson_schema::go::quoted(name);
-            return Err(Refusal::bad_request(format!("Name parameter invalid: {name}: {}", wrong.join(";"))));
+            return Err(StatusError::bad_request(format!(
+                "Name parameter invalid: {name}: {}",
+                wrong.join(";")
+            )));
         }
         let namespace = if served.resource.namespaced { self.info.namespace.as_str() } else { "" };
-        let stored = served.stored.ok_or_else(|| Refusal::unavailable("the resource has no storage"))?;
+        let stored = served.stored.ok_or_else(|| StatusError::unavailable("the resource has no storage"))?;
         Ok(stored.key(namespace, name))
     }
 }

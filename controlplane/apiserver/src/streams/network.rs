@@ -17,11 +17,11 @@ pub enum Trust {
     /// No TLS.
     Plain,
     /// TLS without verification: the certificates of pods cannot be checked.
-    Anybody,
+    Unverified,
     /// Verified against the kubelet CA, with this server's client certificate.
     Kubelet,
     /// Unverified at the caller's request, with this server's client certificate.
-    UncheckedKubelet,
+    UnverifiedKubelet,
 }
 
 /// A backend to dial.
@@ -33,7 +33,7 @@ pub struct Peer {
     pub port: u16,
     /// The address that passed the proxy's check. If it is set the host is not resolved again, since DNS could return another
     /// address by then (CVE-2020-8562).
-    pub found: Option<IpAddr>,
+    pub resolved: Option<IpAddr>,
     /// The TLS mode.
     pub trust: Trust,
 }

@@ -9,15 +9,15 @@
 use form_urlencoded::Serializer;
 use keelson_schema::special::time::{self, Precision};
 
-use crate::Refusal;
-use crate::field::{Fault, FieldError};
-use crate::refusal::Qualified;
+use crate::StatusError;
+use crate::field::{ErrorType, FieldError};
 use crate::request::Query;
 use crate::request::query::unsigned;
+use crate::status_error::Qualified;
 
 /// The options of `exec` and `attach`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Shell {
+pub(super) struct ExecOptions {
     pub(super) stdin: bool,
     pub(super) stdout: bool,
     pub(super) stderr: bool,
@@ -25,11 +25,11 @@ pub(super) struct Shell {
     command: Vec<String>,
 }
 
-impl Shell {
-    pub(super) fn new(query: Query<'_>, is_exec: bool) -> Shell {
+impl ExecOptions {
+    pub(super) fn new(query: Query<'_>, is_exec: bool) -> ExecOptions {
         let flag = |name| query.flag(name) == Some(true);
         let command = if is_exec { query.all("command") } else { Vec::new() };
-        Shell {
+        ExecOptions {
             stdin: flag("stdin"),
             stdout: flag("stdout"),
             stderr: flag("stderr"),
@@ -57,11 +57,11 @@ impl Shell {
 ///
 /// # Errors
 /// An invalid port; the message is upstream's.
-pub(super) fn ports(query: Query<'_>) -> Result<String, Refusal> {
+pub(super) fn ports(query: Query<'_>) -> Result<String, StatusError> {
     let all = query.all("ports");
     let mut ports = Vec::new();
     for text in all.iter().flat_map(|texts| texts.split(',')) {
-        let refused = |why| Refusal::bad_request(format!("cannot convert to []int32: {why}"));
+        let refused = |why| StatusError::bad_request(format!("cannot convert to []int32: {why}"));
         let invalid = || unsigned("-").expect_err("no number").replace("\"-\"", "\"\"");
         let port = if text.is_empty() { Err(invalid()) } else { unsigned(text) }.map_err(refused)?;
         let text = keelson_schema::go::quoted(text);
@@ -77,7 +77,7 @@ pub(super) fn ports(query: Query<'_>) -> Result<String, Refusal> {
 
 /// `PodLogOptions`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Log {
+pub(super) struct LogOptions {
     follow: bool,
     previous: bool,
     timestamps: bool,
@@ -86,36 +86,40 @@ pub(super) struct Log {
     tail_lines: Option<i64>,
     limit_bytes: Option<i64>,
     /// `insecureSkipTLSVerifyBackend`.
-    pub(super) unchecked: bool,
+    pub(super) skip_tls_verify: bool,
 }
 
-impl Log {
+impl LogOptions {
     /// Parses and validates the options.
     ///
     /// # Errors
     /// Malformed or invalid options.
-    pub(super) fn new(query: Query<'_>, pod: &str) -> Result<Log, Refusal> {
+    pub(super) fn new(query: Query<'_>, pod: &str) -> Result<LogOptions, StatusError> {
         let flag = |name| query.flag(name) == Some(true);
-        let number = |name| query.number(name).map_err(Refusal::bad_request);
-        let log = Log {
+        let number = |name| query.number(name).map_err(StatusError::bad_request);
+        let log = LogOptions {
             follow: flag("follow"),
             previous: flag("previous"),
             since_seconds: number("sinceSeconds")?,
-            since_time: query.first("sinceTime").map(moment).transpose().map_err(Refusal::bad_request)?,
+            since_time: query
+                .first("sinceTime")
+                .map(timestamp)
+                .transpose()
+                .map_err(StatusError::bad_request)?,
             timestamps: flag("timestamps"),
             tail_lines: number("tailLines")?,
             limit_bytes: number("limitBytes")?,
-            unchecked: flag("insecureSkipTLSVerifyBackend"),
+            skip_tls_verify: flag("insecureSkipTLSVerifyBackend"),
         };
-        let faults = log.faults(query.first("stream").is_some());
+        let errors = log.validate(query.first("stream").is_some());
         let kind = Qualified { group: "", name: "PodLogOptions" };
-        if faults.is_empty() { Ok(log) } else { Err(Refusal::invalid(kind, pod, &faults)) }
+        if errors.is_empty() { Ok(log) } else { Err(StatusError::invalid(kind, pod, &errors)) }
     }
 
-    fn faults(&self, has_stream: bool) -> Vec<FieldError> {
-        let mut faults = Vec::new();
+    fn validate(&self, has_stream: bool) -> Vec<FieldError> {
+        let mut errors = Vec::new();
         let mut invalid = |name: &str, value: i64, why: &str| {
-            faults.push(FieldError::of(Fault::Invalid, name, value, why));
+            errors.push(FieldError::of(ErrorType::Invalid, name, value, why));
         };
         match self.tail_lines {
             Some(lines) if lines < 0 => invalid("tailLines", lines, "must be greater than or equal to 0"),
@@ -128,15 +132,15 @@ impl Log {
         match self.since_seconds {
             Some(_) if self.since_time.is_some() => {
                 let why = "at most one of `sinceTime` or `sinceSeconds` may be specified";
-                faults.push(FieldError::new(Fault::Forbidden, "[]", why));
+                errors.push(FieldError::new(ErrorType::Forbidden, "[]", why));
             }
             Some(seconds) if seconds < 1 => invalid("sinceSeconds", seconds, "must be greater than 0"),
             _ => {}
         }
         if has_stream {
-            faults.push(FieldError::new(Fault::Forbidden, "stream", "may not be specified"));
+            errors.push(FieldError::new(ErrorType::Forbidden, "stream", "may not be specified"));
         }
-        faults
+        errors
     }
 
     /// The query for the kubelet, in the order in which Go writes one.
@@ -163,7 +167,7 @@ impl Log {
 }
 
 /// A time as the kubelet reads it.
-fn moment(text: &str) -> Result<String, String> {
+fn timestamp(text: &str) -> Result<String, String> {
     let instant = match text {
         // Older clients write a JSON value.
         "" | "null" => time::Instant::ZERO,
@@ -182,12 +186,12 @@ mod tests {
     }
 
     #[test]
-    fn a_kubelet_is_told_what_the_client_wants_in_its_own_words() {
-        let shell = |query, is_exec| with(query, |query| Shell::new(query, is_exec).to_query());
+    fn options_become_the_kubelets_parameters() {
+        let shell = |query, is_exec| with(query, |query| ExecOptions::new(query, is_exec).to_query());
         let asked = "container=c&command=sh&command=-c&command=a+b&stdin=true&stdout=1&stderr=false&tty";
         assert_eq!(shell(asked, true), "command=sh&command=-c&command=a+b&input=1&output=1&tty=1");
         assert_eq!(shell(asked, false), "input=1&output=1&tty=1");
-        let log = |query| with(query, |query| Log::new(query, "a").map(|log| log.to_query()));
+        let log = |query| with(query, |query| LogOptions::new(query, "a").map(|log| log.to_query()));
         let asked = "follow=true&tailLines=5&sinceTime=2026-01-02T04:04:05%2B01:00&container=c";
         assert_eq!(log(asked).unwrap(), "follow=true&sinceTime=2026-01-02T03%3A04%3A05Z&tailLines=5");
         assert_eq!(with("ports=80,81&ports=82", |query| ports(query).unwrap()), "port=80%2C81%2C82");

@@ -9,13 +9,13 @@
 use keelson_schema::{Object, Value};
 
 use super::kubelet::Kubelet;
-use super::options::{self, Shell};
-use super::{Call, passing, shell, tunnel, upgrade};
-use crate::Refusal;
+use super::options::{self, ExecOptions};
+use super::{StreamRequest, forwarding, translator, tunnel, upgrade};
+use crate::StatusError;
 use crate::access::Identity;
-use crate::access::authorize::{Attributes, judge};
-use crate::answer::Answer;
-use crate::refusal::Qualified;
+use crate::access::authorize::{Attributes, authorize};
+use crate::response::ApiResponse;
+use crate::status_error::Qualified;
 
 /// A backend and a request target.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,63 +37,67 @@ impl Location {
     }
 }
 
-impl Call<'_> {
+impl StreamRequest<'_> {
     /// Handles `exec` and `attach`.
-    pub(super) async fn shell(&self) -> Result<Answer, Refusal> {
-        self.check_may_create().await?;
+    pub(super) async fn exec_or_attach(&self) -> Result<ApiResponse, StatusError> {
+        self.authorize_create().await?;
         let verb = self.info.subresource.as_str();
-        let wanted = Shell::new(self.query, verb == "exec");
+        let wanted = ExecOptions::new(self.query, verb == "exec");
         let pod = self.object("pods", &self.info.name).await?;
         let container = self.container(&pod)?;
         let kubelet = self.kubelet_of(&pod).await?;
         let path = format!("/{verb}/{}/{}/{container}", self.info.namespace, self.info.name);
         let location = Location::new(kubelet.peer, &path, &wanted.to_query());
-        if passing::protocols(self.request).any(shell::is_spoken) && !kubelet.speaks_websocket {
-            return shell::translate(self, location, wanted);
+        if forwarding::protocols(self.request).any(translator::is_supported) && !kubelet.speaks_websocket {
+            return translator::translate(self, location, wanted);
         }
-        upgrade::pass(self, &location).await
+        upgrade::forward(self, &location).await
     }
 
     /// Handles `portforward`.
-    pub(super) async fn port_forward(&self) -> Result<Answer, Refusal> {
+    pub(super) async fn port_forward(&self) -> Result<ApiResponse, StatusError> {
         let ports = options::ports(self.query)?;
-        self.check_may_create().await?;
+        self.authorize_create().await?;
         let pod = self.object("pods", &self.info.name).await?;
         let kubelet = self.kubelet_of(&pod).await?;
         let path = format!("/portForward/{}/{}", self.info.namespace, self.info.name);
         let location = Location::new(kubelet.peer, &path, &ports);
-        if passing::protocols(self.request).any(|protocol| tunnel::carried(protocol).is_some())
+        if forwarding::protocols(self.request).any(|protocol| tunnel::tunneled_protocol(protocol).is_some())
             && !kubelet.speaks_websocket
         {
             return tunnel::open(self, &location).await;
         }
-        upgrade::pass(self, &location).await
+        upgrade::forward(self, &location).await
     }
 
-    async fn check_may_create(&self) -> Result<(), Refusal> {
+    async fn authorize_create(&self) -> Result<(), StatusError> {
         if self.info.verb == "create" {
             return Ok(());
         }
-        let who = self.request.extensions().get::<Identity>();
-        let who = who.ok_or_else(|| Refusal::internal("no user on request"))?;
+        let user = self.request.extensions().get::<Identity>();
+        let user = user.ok_or_else(|| StatusError::internal("no user on request"))?;
         let asked = Attributes { verb: "create".to_owned(), ..Attributes::of(self.info, "") };
-        let judged = judge(self.server, who, &asked).await?;
+        let decision = authorize(self.server, user, &asked).await?;
         let pods = Qualified { group: &self.info.group, name: &self.info.resource };
-        if judged.allowed { Ok(()) } else { Err(Refusal::forbidden(pods, &self.info.name, &judged.reason)) }
+        if decision.allowed {
+            Ok(())
+        } else {
+            Err(StatusError::forbidden(pods, &self.info.name, &decision.reason))
+        }
     }
 
-    async fn kubelet_of(&self, pod: &Object) -> Result<Kubelet, Refusal> {
+    async fn kubelet_of(&self, pod: &Object) -> Result<Kubelet, StatusError> {
         match node(pod) {
             Some(node) => self.kubelet(node).await,
             None => {
                 let why = format!("pod {} does not have a host assigned", self.info.name);
-                Err(Refusal::bad_request(why))
+                Err(StatusError::bad_request(why))
             }
         }
     }
 
     /// The container that is meant: the one that is named, or the only one.
-    pub(super) fn container(&self, pod: &Object) -> Result<String, Refusal> {
+    pub(super) fn container(&self, pod: &Object) -> Result<String, StatusError> {
         let names = |list: &str| {
             let spec = pod.object("spec").map(|spec| spec.list(list)).unwrap_or_default();
             let names =
@@ -104,17 +108,17 @@ impl Call<'_> {
         let wanted = self.query.first("container").unwrap_or_default();
         let pod = &self.info.name;
         if !wanted.is_empty() {
-            let why = || Refusal::bad_request(format!("container {wanted} is not valid for pod {pod}"));
+            let why = || StatusError::bad_request(format!("container {wanted} is not valid for pod {pod}"));
             return all().find(|name| name == wanted).ok_or_else(why);
         }
         let own = names("containers");
         let unnamed = format!("a container name must be specified for pod {pod}");
         match own.as_slice() {
             [one] => Ok(one.clone()),
-            [] => Err(Refusal::bad_request(unnamed)),
+            [] => Err(StatusError::bad_request(unnamed)),
             _ => {
                 let all: Vec<_> = all().collect();
-                Err(Refusal::bad_request(format!("{unnamed}, choose one of: [{}]", all.join(" "))))
+                Err(StatusError::bad_request(format!("{unnamed}, choose one of: [{}]", all.join(" "))))
             }
         }
     }

@@ -138,7 +138,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 
 /// `SYN_STREAM` frames, each with one header. All headers share one zlib stream.
 pub(super) fn open(streams: impl IntoIterator<Item = (u32, &'static str, &'static str)>) -> Vec<u8> {
-    let mut packer = Compress::new(Compression::fast(), true);
+    let mut compressor = Compress::new(Compression::fast(), true);
     let mut frames = Vec::new();
     for (stream, name, value) in streams {
         let mut headers = Vec::new();
@@ -147,40 +147,40 @@ pub(super) fn open(streams: impl IntoIterator<Item = (u32, &'static str, &'stati
             headers.put_u32(text.len() as u32);
             headers.put_slice(text.as_bytes());
         }
-        let packed = pack(&mut packer, &headers);
+        let compressed = compress(&mut compressor, &headers);
         frames.put_u16(CONTROL);
         frames.put_u16(SYN_STREAM);
-        frames.put_u32(packed.len() as u32 + 10);
+        frames.put_u32(compressed.len() as u32 + 10);
         frames.put_u32(stream);
         // No other stream it belongs to, no priority, no certificate.
         frames.put_slice(&[0; 6]);
-        frames.put_slice(&packed);
+        frames.put_slice(&compressed);
     }
     frames
 }
 
 /// Compresses with a sync flush, so that the reader can decode the result without further input.
-fn pack(packer: &mut Compress, text: &[u8]) -> Vec<u8> {
-    let mut packed = Vec::with_capacity(2 * text.len() + 64);
-    let status = packer.compress_vec(text, &mut packed, FlushCompress::Sync);
-    debug_assert!(matches!(status, Ok(Status::Ok)) && packed.len() < packed.capacity());
-    packed
+fn compress(compressor: &mut Compress, text: &[u8]) -> Vec<u8> {
+    let mut compressed = Vec::with_capacity(2 * text.len() + 64);
+    let status = compressor.compress_vec(text, &mut compressed, FlushCompress::Sync);
+    debug_assert!(matches!(status, Ok(Status::Ok)) && compressed.len() < compressed.capacity());
+    compressed
 }
 
 /// Bytes of a stream; `last` ends it.
 pub(super) fn data(stream: u32, bytes: &[u8], last: bool) -> Vec<u8> {
     let mut frames = Vec::with_capacity(bytes.len() + HEAD_BYTES);
-    let mut pieces = bytes.chunks(DATA_BYTES_MAX).peekable();
-    let mut put = |piece: &[u8], fin: bool| {
+    let mut chunks = bytes.chunks(DATA_BYTES_MAX).peekable();
+    let mut put = |chunk: &[u8], fin: bool| {
         frames.put_u32(stream);
-        frames.put_u32(u32::from(fin) << 24 | piece.len() as u32);
-        frames.put_slice(piece);
+        frames.put_u32(u32::from(fin) << 24 | chunk.len() as u32);
+        frames.put_slice(chunk);
     };
     if bytes.is_empty() {
         put(&[], last);
     }
-    while let Some(piece) = pieces.next() {
-        put(piece, last && pieces.peek().is_none());
+    while let Some(chunk) = chunks.next() {
+        put(chunk, last && chunks.peek().is_none());
     }
     frames
 }
@@ -218,8 +218,8 @@ mod tests {
         sent.extend(control(GOAWAY, &[0; 8]));
         for size in [1, 3, 7, 1000] {
             let (mut decoder, mut found, mut text) = (Decoder::default(), Vec::new(), Vec::new());
-            for piece in sent.chunks(size) {
-                decoder.buffer.extend_from_slice(piece);
+            for chunk in sent.chunks(size) {
+                decoder.buffer.extend_from_slice(chunk);
                 while let Some(frame) = decoder.next() {
                     match frame {
                         Frame::Data { stream: 3, bytes, last } => {

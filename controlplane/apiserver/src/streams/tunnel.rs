@@ -14,10 +14,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_tungstenite::tungstenite::protocol::Message;
 
 use super::pods::Location;
-use super::{Call, call, guest, passing, upgrade};
-use crate::Refusal;
-use crate::answer::{self, Answer, word};
+use super::{StreamRequest, call, forwarding, proxied, upgrade};
+use crate::StatusError;
 use crate::edge::websocket;
+use crate::response::{self, ApiResponse, header_value};
 
 /// The prefix of sub-protocols that tunnel SPDY.
 const PREFIX: &str = "SPDY/3.1+";
@@ -27,7 +27,7 @@ const VERSION: &str = "x-stream-protocol-version";
 const PIECE_BYTES: usize = 32 << 10;
 
 /// The protocol inside a tunneling sub-protocol.
-pub(super) fn carried(protocol: &str) -> Option<&str> {
+pub(super) fn tunneled_protocol(protocol: &str) -> Option<&str> {
     protocol.strip_prefix(PREFIX).filter(|carried| carried.ends_with(".k8s.io"))
 }
 
@@ -35,45 +35,45 @@ pub(super) fn carried(protocol: &str) -> Option<&str> {
 ///
 /// # Errors
 /// As for any connection that is passed on.
-pub(super) async fn open(call: &Call<'_>, location: &Location) -> Result<Answer, Refusal> {
-    let mut headers = passing::onward(call);
+pub(super) async fn open(call: &StreamRequest<'_>, location: &Location) -> Result<ApiResponse, StatusError> {
+    let mut headers = forwarding::backend_headers(call);
     for name in [header::SEC_WEBSOCKET_PROTOCOL, header::SEC_WEBSOCKET_KEY, header::SEC_WEBSOCKET_VERSION] {
         headers.remove(name);
     }
     headers.remove(header::SEC_WEBSOCKET_EXTENSIONS);
     headers.insert(header::UPGRADE, HeaderValue::from_static("SPDY/3.1"));
     headers.remove(VERSION);
-    for protocol in passing::protocols(call.request).filter_map(carried) {
+    for protocol in forwarding::protocols(call.request).filter_map(tunneled_protocol) {
         headers.append(VERSION, HeaderValue::from_str(protocol).expect("it was part of a header"));
     }
-    let answer = call::send(call.network(), location, Method::POST, headers, guest::nothing()).await;
-    let answer = answer.map_err(|error| upgrade::unreached(&error))?;
-    if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return upgrade::refused(answer);
+    let response = call::send(call.network(), location, Method::POST, headers, proxied::empty_body()).await;
+    let response = response.map_err(|error| upgrade::dial_error(&error))?;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return upgrade::not_upgraded(response);
     }
-    let told = |name: &str| word(answer.headers(), name).to_ascii_lowercase();
+    let told = |name: &str| header_value(response.headers(), name).to_ascii_lowercase();
     if !told("connection").contains("upgrade") || !told("upgrade").contains("spdy/3.1") {
         let why = "unable to upgrade: missing upgrade headers in response\n";
-        return Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, why));
+        return Ok(response::text(StatusCode::INTERNAL_SERVER_ERROR, why));
     }
-    let taken = word(answer.headers(), VERSION).trim();
+    let taken = header_value(response.headers(), VERSION).trim();
     let taken = if taken.is_empty() { String::new() } else { format!("{PREFIX}{taken}") };
-    let agreed = websocket::agreed(call.request.headers(), &taken);
-    if agreed.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Ok(agreed);
+    let handshake = websocket::handshake(call.request.headers(), &taken);
+    if handshake.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(handshake);
     }
-    let (client, guest) = upgrade::client(call)?;
+    let (client, proxied) = upgrade::hijack(call)?;
     tokio::spawn(async move {
-        match futures::try_join!(client, hyper::upgrade::on(answer)) {
-            Ok((client, agent)) => carry(TokioIo::new(client), TokioIo::new(agent)).await,
+        match futures::try_join!(client, hyper::upgrade::on(response)) {
+            Ok((client, agent)) => relay(TokioIo::new(client), TokioIo::new(agent)).await,
             Err(error) => tracing::debug!(%error, "port-forward tunnel upgrade failed"),
         }
-        drop(guest);
+        drop(proxied);
     });
-    Ok(agreed)
+    Ok(handshake)
 }
 
-async fn carry<C, A>(client: C, agent: A)
+async fn relay<C, A>(client: C, agent: A)
 where
     C: AsyncRead + AsyncWrite + Unpin,
     A: AsyncRead + AsyncWrite,
@@ -97,8 +97,8 @@ where
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
             }
-            let piece: Bytes = buffer.split().freeze();
-            if to_client.send(Message::Binary(piece)).await.is_err() {
+            let chunk: Bytes = buffer.split().freeze();
+            if to_client.send(Message::Binary(chunk)).await.is_err() {
                 return;
             }
         }
@@ -108,5 +108,5 @@ where
         () = downward => {}
     }
     // These fail only if a side has disconnected.
-    drop((to_client.send(websocket::farewell()).await, to_agent.shutdown().await));
+    drop((to_client.send(websocket::close_message()).await, to_agent.shutdown().await));
 }

@@ -15,11 +15,11 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 
 use super::call::CallError;
-use super::guest::Guest;
 use super::pods::Location;
-use super::{Call, call, guest, passing};
-use crate::Refusal;
-use crate::answer::{Answer, Payload};
+use super::proxied::ProxiedRequest;
+use super::{StreamRequest, call, forwarding, proxied};
+use crate::StatusError;
+use crate::response::{ApiResponse, Payload};
 
 /// The buffer size of Go's `io.Copy`.
 const PIECE_BYTES: usize = 32 << 10;
@@ -28,25 +28,28 @@ const PIECE_BYTES: usize = 32 << 10;
 ///
 /// # Errors
 /// The request is not an upgrade, the backend is unreachable, or its response is invalid.
-pub(super) async fn pass(call: &Call<'_>, location: &Location) -> Result<Answer, Refusal> {
-    if !passing::is_upgrade(call.request.headers()) {
-        return Err(Refusal::bad_request("Upgrade request required"));
+pub(super) async fn forward(
+    call: &StreamRequest<'_>,
+    location: &Location,
+) -> Result<ApiResponse, StatusError> {
+    if !forwarding::is_upgrade(call.request.headers()) {
+        return Err(StatusError::bad_request("Upgrade request required"));
     }
-    let headers = passing::onward(call);
+    let headers = forwarding::backend_headers(call);
     let method = call.request.method().clone();
-    let answer = call::send(call.network(), location, method, headers, guest::nothing()).await;
-    let answer = answer.map_err(|error| unreached(&error))?;
-    match answer.status() {
-        StatusCode::SWITCHING_PROTOCOLS => join(call, answer),
-        _ => refused(answer),
+    let response = call::send(call.network(), location, method, headers, proxied::empty_body()).await;
+    let response = response.map_err(|error| dial_error(&error))?;
+    match response.status() {
+        StatusCode::SWITCHING_PROTOCOLS => join(call, response),
+        _ => not_upgraded(response),
     }
 }
 
 /// The client's error for a failed backend request.
-pub(super) fn unreached(error: &CallError) -> Refusal {
+pub(super) fn dial_error(error: &CallError) -> StatusError {
     match error {
-        CallError::Unreached(why) => Refusal::unclassified(format!("error dialing backend: {why}")),
-        CallError::Broken(_) => Refusal::unclassified(error.to_string()),
+        CallError::Dial(why) => StatusError::unclassified(format!("error dialing backend: {why}")),
+        CallError::Http(_) => StatusError::unclassified(error.to_string()),
     }
 }
 
@@ -54,39 +57,44 @@ pub(super) fn unreached(error: &CallError) -> Refusal {
 ///
 /// # Errors
 /// The response is neither an upgrade nor an error.
-pub(super) fn refused(answer: Response<Incoming>) -> Result<Answer, Refusal> {
-    let code = answer.status().as_u16();
+pub(super) fn not_upgraded(response: Response<Incoming>) -> Result<ApiResponse, StatusError> {
+    let code = response.status().as_u16();
     if code < 400 {
-        return Err(Refusal::unclassified(format!("invalid upgrade response: status code {code}")));
+        return Err(StatusError::unclassified(format!("invalid upgrade response: status code {code}")));
     }
-    Ok(passing::back(answer))
+    Ok(forwarding::client_response(response))
 }
 
 /// The client's connection, available once the response is sent, and the resources to hold while it is open.
-pub(super) fn client(call: &Call<'_>) -> Result<(OnUpgrade, Option<Arc<Guest>>), Refusal> {
+pub(super) fn hijack(
+    call: &StreamRequest<'_>,
+) -> Result<(OnUpgrade, Option<Arc<ProxiedRequest>>), StatusError> {
     let extensions = call.request.extensions();
     let client = extensions.get::<OnUpgrade>().cloned();
-    let client = client.ok_or_else(|| Refusal::unclassified("request connection cannot be hijacked"))?;
-    Ok((client, extensions.get::<Arc<Guest>>().cloned()))
+    let client = client.ok_or_else(|| StatusError::unclassified("request connection cannot be hijacked"))?;
+    Ok((client, extensions.get::<Arc<ProxiedRequest>>().cloned()))
 }
 
 /// Joins the client's connection with that of a backend that has accepted the upgrade.
 ///
 /// # Errors
 /// The client's connection cannot be upgraded.
-pub(crate) fn join(call: &Call<'_>, answer: Response<Incoming>) -> Result<Answer, Refusal> {
-    let (client, guest) = client(call)?;
-    let mut agreed = Response::new(Payload::Whole(Default::default()));
-    *agreed.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    agreed.headers_mut().clone_from(answer.headers());
+pub(crate) fn join(
+    call: &StreamRequest<'_>,
+    response: Response<Incoming>,
+) -> Result<ApiResponse, StatusError> {
+    let (client, proxied) = hijack(call)?;
+    let mut handshake = Response::new(Payload::Full(Default::default()));
+    *handshake.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    handshake.headers_mut().clone_from(response.headers());
     tokio::spawn(async move {
-        match futures::try_join!(client, hyper::upgrade::on(answer)) {
+        match futures::try_join!(client, hyper::upgrade::on(response)) {
             Ok((client, agent)) => copy(TokioIo::new(client), TokioIo::new(agent)).await,
             Err(error) => tracing::debug!(%error, "could not upgrade proxied connection"),
         }
-        drop(guest);
+        drop(proxied);
     });
-    Ok(agreed)
+    Ok(handshake)
 }
 
 /// Carries bytes both ways until one side is done.

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{
-    At, Committed, Found, Kept, Keys, Lease, Pages, Range, Store, StoreError, Watch, Write,
+    At, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoredObject, Watch, Write,
 };
 use tokio::task::yield_now;
 
@@ -12,7 +12,7 @@ pub(crate) struct Far(pub(crate) Memory);
 
 #[async_trait]
 impl Store for Far {
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
         yield_now().await;
         self.0.read(key, at).await
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::Request;
 use keelson_apiserver::access::{Identity, MASTERS};
 use keelson_apiserver::admission::Settings;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
 use keelson_apiserver::store::Store;
 use keelson_schema::Schema;
@@ -71,18 +71,26 @@ impl Ambient for World {
 
 /// A server over a store, with a document for `/version`.
 pub(crate) fn server(store: Arc<dyn Store>, version: &str) -> Server {
-    offering(Offer::default(), store, version)
+    offering(ServedVersions::default(), store, version)
 }
 
 /// The same with more versions.
-pub(crate) fn offering(offer: Offer, store: Arc<dyn Store>, version: &str) -> Server {
+pub(crate) fn offering(offer: ServedVersions, store: Arc<dyn Store>, version: &str) -> Server {
     within(Arc::new(Still::default()), offer, store, version)
 }
 
 /// The same with another clock and randomness.
-pub(crate) fn within(world: Arc<dyn Ambient>, offer: Offer, store: Arc<dyn Store>, version: &str) -> Server {
-    let options =
-        Options { offer, address: "192.0.2.1:6443".to_owned(), version: Bytes::from(version.to_owned()) };
+pub(crate) fn within(
+    world: Arc<dyn Ambient>,
+    offer: ServedVersions,
+    store: Arc<dyn Store>,
+    version: &str,
+) -> Server {
+    let options = Options {
+        served_versions: offer,
+        address: "192.0.2.1:6443".to_owned(),
+        version: Bytes::from(version.to_owned()),
+    };
     // As the peer that the records are from.
     let admission = Settings { disabled: vec!["ServiceAccount".to_owned()], ..Settings::default() };
     Server::new(Schema::current(), store, world, options).with_admission(&admission)
@@ -98,7 +106,7 @@ pub(crate) async fn with_addresses(server: &Server) {
         [("/apis/networking.k8s.io/v1/servicecidrs", range), ("/api/v1/namespaces/default/services", first)];
     for (path, body) in places {
         let request = Request::post(path).header("Content-Type", "application/json").extension(admin());
-        let answer = server.answer(&request.body(Bytes::from(body)).unwrap()).await;
+        let answer = server.handle(&request.body(Bytes::from(body)).unwrap()).await;
         assert_eq!(answer.status(), 201, "{path}");
     }
 }

@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::FutureExt;
 use keelson_apiserver::access::Identity;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Ambient, Server, Sleep};
 use keelson_apiserver::store::memory::Memory;
 
@@ -83,7 +83,7 @@ pub(crate) fn replay(exchanges: &[Exchange]) -> Vec<Outcome<'_>> {
 
 async fn replayed(scene: &[Exchange]) -> Vec<Outcome<'_>> {
     let world = Arc::new(Watched::default());
-    let server = common::within(world.clone(), Offer::default(), Arc::new(Memory::default()), "{}");
+    let server = common::within(world.clone(), ServedVersions::default(), Arc::new(Memory::default()), "{}");
     let mut said = Said::default();
     for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
         let body = serde_json::json!({ "metadata": { "name": name } });
@@ -127,7 +127,7 @@ async fn answer(server: &Server, asked: &Request, name: &str, said: &mut Said) -
     };
     let request = request.body(body).expect("a request that was sent before");
     let answered = async {
-        let (parts, payload) = server.answer(&request).await.into_parts();
+        let (parts, payload) = server.handle(&request).await.into_parts();
         (parts, payload.collected().await)
     };
     let Ok((parts, body)) = AssertUnwindSafe(answered).catch_unwind().await else {

@@ -18,7 +18,7 @@ async fn loopback(limits: Limits) -> Loopback {
 }
 
 #[tokio::test]
-async fn who_sends_no_whole_request_is_cut_off() {
+async fn an_incomplete_request_is_cut_off() {
     let loopback =
         loopback(Limits { first_request_time: Duration::from_millis(200), ..Limits::default() }).await;
     for beginning in ["", "GET /version HTTP/1.1\r\nHost: x\r\nA: ", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {

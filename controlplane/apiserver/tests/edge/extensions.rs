@@ -54,7 +54,7 @@ impl Network for Here {
         })
     }
 
-    fn authorities(&self) -> Vec<CertificateDer<'static>> {
+    fn system_roots(&self) -> Vec<CertificateDer<'static>> {
         Vec::new()
     }
 }
@@ -108,7 +108,7 @@ async fn bodies_and_connections_reach_the_extension_server() {
 /// CVE-2018-1002105: after an upgrade that an extension server refused, the client went on talking to it as the API server.
 /// CVE-2022-3172: an extension server led clients elsewhere, with their credentials.
 #[tokio::test]
-async fn an_extension_server_leads_nobody_elsewhere() {
+async fn an_extension_server_cannot_redirect() {
     let server = server().await;
     let (status, headers, _) = server.ask(Request::get(format!("{THINGS}/moved/b")).body("").unwrap()).await;
     assert_eq!((status, headers.get("location")), (StatusCode::BAD_GATEWAY, None));

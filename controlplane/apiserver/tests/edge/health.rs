@@ -24,7 +24,7 @@ async fn loopback() -> (Loopback, Arc<AtomicBool>) {
 }
 
 #[tokio::test]
-async fn a_page_tells_each_check_to_who_asks() {
+async fn verbose_output_lists_each_check() {
     let (loopback, _) = loopback().await;
     let alive = "[+]ping ok\n[+]etcd ok\n[+]poststarthook/bootstrap-controller ok\n";
     let ready = "[+]ping ok\n[+]etcd ok\n[+]etcd-readiness ok\n[+]poststarthook/bootstrap-controller ok\n[+]shutdown ok\n";
@@ -42,7 +42,7 @@ async fn a_page_tells_each_check_to_who_asks() {
 }
 
 #[tokio::test]
-async fn what_fails_is_named_and_may_be_left_out() {
+async fn failed_checks_are_named_and_can_be_excluded() {
     let (loopback, written) = loopback().await;
     written.store(false, Ordering::Relaxed);
     let told = "[+]ping ok\n[+]etcd ok\n[-]poststarthook/bootstrap-controller failed: reason withheld\n";
@@ -62,7 +62,7 @@ async fn what_fails_is_named_and_may_be_left_out() {
 #[tokio::test]
 async fn a_server_that_leaves_is_alive_and_not_ready() {
     let (loopback, _) = loopback().await;
-    loopback.server.leave();
+    loopback.server.begin_shutdown();
     assert_eq!(loopback.get("/livez").await.0, 200);
     let (status, told) = loopback.get("/readyz").await;
     assert!(status == 500 && told.contains("[-]shutdown failed: reason withheld\n"), "{told}");

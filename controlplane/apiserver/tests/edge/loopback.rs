@@ -14,7 +14,7 @@ use keelson_apiserver::access::Identity;
 use keelson_apiserver::admission::Settings;
 use keelson_apiserver::edge::{Edge, Limits};
 use keelson_apiserver::health::Check;
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::Store;
 use keelson_schema::Schema;
@@ -61,7 +61,11 @@ impl Loopback {
         who: Option<Identity>,
         build: impl FnOnce(Server) -> Server,
     ) -> Loopback {
-        let options = Options { offer: Offer::default(), address: String::new(), version: "{}".into() };
+        let options = Options {
+            served_versions: ServedVersions::default(),
+            address: String::new(),
+            version: "{}".into(),
+        };
         // No controller makes the accounts that pods run as.
         let admission = Settings { disabled: vec!["ServiceAccount".to_owned()], ..Settings::default() };
         let clock = Arc::new(Clock::default());

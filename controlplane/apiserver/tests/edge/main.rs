@@ -8,7 +8,7 @@ mod common;
 mod extensions;
 mod health;
 mod loopback;
-mod numbers;
+mod metrics;
 mod raw;
 mod requests;
 mod streams;

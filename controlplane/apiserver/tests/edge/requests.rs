@@ -13,7 +13,7 @@ use keelson_apiserver::edge::Limits;
 use keelson_apiserver::health::Check;
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{
-    At, Committed, Found, Kept, Keys, Lease, Pages, Range, Store, StoreError, Watch, Write,
+    At, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoredObject, Watch, Write,
 };
 use tokio::io::AsyncWriteExt;
 
@@ -23,7 +23,7 @@ struct Cursed(Memory);
 
 #[async_trait]
 impl Store for Cursed {
-    async fn read(&self, key: &str, at: At) -> Result<Found<Option<Kept>>, StoreError> {
+    async fn read(&self, key: &str, at: At) -> Result<Found<Option<StoredObject>>, StoreError> {
         match key.rsplit('/').next() {
             Some("panics") => panic!("the key is cursed"),
             Some("hangs") => std::future::pending().await,
@@ -57,7 +57,7 @@ fn accepting(path: &str, encoding: &str) -> Request<&'static str> {
 }
 
 #[tokio::test]
-async fn large_answers_are_packed_for_who_takes_them_so() {
+async fn large_responses_are_compressed_if_gzip_is_accepted() {
     let loopback = loopback(Limits::default()).await;
     let loopback = loopback.with_config_map("small", &"a".repeat(100 << 10)).await;
     let loopback = loopback.with_config_map("large", &"abc".repeat(100 << 10)).await;
@@ -132,7 +132,7 @@ async fn a_body_above_the_limit_is_refused_in_upstreams_words() {
 }
 
 #[tokio::test]
-async fn who_is_not_known_sends_no_body() {
+async fn an_unauthenticated_body_is_not_read() {
     let loopback = Loopback::for_user(Arc::new(Memory::default()), Limits::default(), None).await;
     let mut stream = loopback.stream().await;
     let head = "POST /api/v1/namespaces HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n";
@@ -175,7 +175,7 @@ async fn a_request_that_panics_is_alone_in_it() {
 }
 
 #[tokio::test]
-async fn who_finds_no_place_is_told_to_come_back() {
+async fn requests_over_the_limit_get_retry_after() {
     turns_away(Limits { reads_max: 1, fair: false, ..Limits::default() }).await;
     // Without a word of the cluster there is one level for everybody, in which nobody waits.
     turns_away(Limits { reads_max: 1, writes_max: 0, ..Limits::default() }).await;

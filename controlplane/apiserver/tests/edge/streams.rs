@@ -36,7 +36,7 @@ impl Network for Here {
         let is_there = peer.port != 1 && matches!(peer.trust, Trust::Kubelet | Trust::Plain);
         // A name that was judged is not looked up again.
         let is_there =
-            is_there && (peer.host != "moves.example" || peer.found == Some([192, 0, 2, 9].into()));
+            is_there && (peer.host != "moves.example" || peer.resolved == Some([192, 0, 2, 9].into()));
         Box::pin(async move {
             if !is_there {
                 return Err(refused);
@@ -168,7 +168,7 @@ async fn a_log_comes_from_the_kubelet_of_the_pods_node() {
 }
 
 #[tokio::test]
-async fn what_is_said_after_an_upgrade_goes_through_unread() {
+async fn upgraded_connections_pass_through_unread() {
     let server = server().await;
     let answer = server.send(upgrade("a/exec?command=x&stdout=1", "SPDY/3.1").body("").unwrap()).await;
     assert_eq!(answer.status(), 101);
@@ -231,7 +231,7 @@ async fn a_proxy_passes_on_bodies_and_leads_links_back() {
 
 /// CVE-2018-1002102, CVE-2020-8559: a kubelet led the server, or its client, to somebody else.
 #[tokio::test]
-async fn a_kubelet_leads_nobody_elsewhere() {
+async fn a_kubelet_cannot_redirect() {
     let server = server().await;
     let (status, text) = server.get(&format!("{PODS}/moved/log")).await;
     assert!(status == 500 && text.contains("redirects forbidden"), "{text}");
@@ -262,7 +262,7 @@ async fn after_a_refused_upgrade_nobody_talks_to_the_kubelet() {
 /// CVE-2020-8555, CVE-2022-3294, CVE-2020-8562: nodes and pods that say they are at the server's own address, or were when it was
 /// looked up. The words are those of a kube-apiserver 1.37.
 #[tokio::test]
-async fn no_proxy_leads_to_this_machine_or_to_who_is_close_to_it() {
+async fn the_proxy_rejects_loopback_and_link_local_addresses() {
     let server = server().await;
     let status = async |path: String, status: String| {
         let patch =

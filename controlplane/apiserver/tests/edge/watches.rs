@@ -10,8 +10,8 @@ use flate2::read::MultiGzDecoder;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use http::Request;
-use keelson_apiserver::answer::Payload;
 use keelson_apiserver::edge::Limits;
+use keelson_apiserver::response::Payload;
 use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
@@ -62,12 +62,12 @@ async fn a_watch_ends_with_its_time_and_with_the_server() {
     assert_eq!((status.as_u16(), body.lines().count()), (200, 1));
     let mut body = loopback.send(Request::get(WATCH).body("").unwrap()).await.into_body();
     assert!(piece(&mut body).await.is_some());
-    loopback.server.leave();
+    loopback.server.begin_shutdown();
     assert_eq!(piece(&mut body).await, None);
 }
 
 #[tokio::test]
-async fn a_list_that_comes_as_events_is_packed_event_by_event() {
+async fn a_watch_list_is_compressed_event_by_event() {
     let loopback = loopback().await;
     let path =
         format!("{WATCH}&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true");
@@ -107,7 +107,7 @@ async fn joined(loopback: &Loopback, path: &str, number: usize) -> Vec<BoxStream
     request.extensions_mut().insert(crate::common::admin());
     let mut watches = Vec::new();
     for _ in 0..number {
-        let Payload::Events(events) = loopback.server.answer(&request).await.into_body() else {
+        let Payload::Events(events) = loopback.server.handle(&request).await.into_body() else {
             panic!("a watch is answered by events")
         };
         watches.push(events);
@@ -119,7 +119,7 @@ async fn joined(loopback: &Loopback, path: &str, number: usize) -> Vec<BoxStream
 }
 
 #[tokio::test]
-async fn who_watches_with_others_and_reads_late_is_told_the_same() {
+async fn a_slow_reader_of_a_shared_watch_gets_the_same_events() {
     /// More than a common reader keeps.
     const PAIRS: u64 = 700;
     let store = Arc::new(Memory::default());
@@ -156,7 +156,7 @@ async fn who_watches_with_others_and_reads_late_is_told_the_same() {
 /// Its reader has asked how far the store is and was left behind before the answer came; then the others went away. The cursor that it
 /// got instead was once not asked.
 #[tokio::test]
-async fn who_falls_behind_others_that_go_away_is_told_how_far_it_is() {
+async fn a_lagging_watcher_gets_bookmarks_after_the_others_leave() {
     /// More than a common reader keeps.
     const PAIRS: u64 = 700;
     let store = Arc::new(Memory::default());
@@ -183,7 +183,7 @@ async fn who_falls_behind_others_that_go_away_is_told_how_far_it_is() {
 }
 
 #[tokio::test]
-async fn each_of_those_who_watch_the_same_is_told_how_far_it_is() {
+async fn every_watcher_of_a_shared_watch_gets_bookmarks() {
     let loopback = loopback().await;
     let path = format!("{WATCH}&allowWatchBookmarks=true&timeoutSeconds=3");
     let all = futures::future::join_all([loopback.get(&path), loopback.get(&path), loopback.get(&path)]);
@@ -227,7 +227,7 @@ async fn over_a_websocket_an_event_is_a_message() {
     let (_, numbers) = loopback.get("/metrics").await;
     let count = r#"apiserver_longrunning_requests{component="apiserver",group="",resource="configmaps",scope="namespace",subresource="",verb="WATCH",version="v1"} 1"#;
     assert!(numbers.contains(count), "{numbers}");
-    loopback.server.leave();
+    loopback.server.begin_shutdown();
     let last = socket.next().await.unwrap().unwrap();
     assert!(matches!(&last, Message::Close(Some(frame)) if u16::from(frame.code) == 1000), "{last:?}");
 }

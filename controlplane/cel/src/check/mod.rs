@@ -12,15 +12,15 @@ mod unify;
 use keelson_schema::Text;
 
 use self::unify::{Bindings, most_general};
-use crate::declare::{Environment, Overload};
-use crate::expression::{Call, Constant, Entry, Expression, Form, Id, List, Loop, Object, Select};
-use crate::source::{Findings, Place};
+use crate::ast::{Call, Comprehension, Constant, Entry, ExprKind, Expression, Id, List, Object, Select};
+use crate::environment::{Environment, Overload};
+use crate::source::{Errors, Location};
 use crate::syntax::Parsed;
 use crate::types::Type;
 
 /// A resolved identifier or call.
 #[derive(Clone, Debug)]
-pub(crate) enum Meaning {
+pub(crate) enum Reference {
     /// A variable, by its full name.
     Variable(Text),
     Type(Type),
@@ -30,69 +30,72 @@ pub(crate) enum Meaning {
 
 /// An expression's types and references, by node ID.
 #[derive(Debug)]
-pub(crate) struct Knowledge {
+pub(crate) struct TypeInfo {
     types: Vec<Type>,
-    meanings: Vec<Option<Meaning>>,
+    references: Vec<Option<Reference>>,
 }
 
-impl Knowledge {
-    pub(crate) fn of(&self, expression: &Expression) -> &Type {
+impl TypeInfo {
+    pub(crate) fn type_of(&self, expression: &Expression) -> &Type {
         &self.types[expression.id as usize]
     }
 
-    pub(crate) fn meaning(&self, expression: &Expression) -> Option<&Meaning> {
-        self.meanings[expression.id as usize].as_ref()
+    pub(crate) fn reference(&self, expression: &Expression) -> Option<&Reference> {
+        self.references[expression.id as usize].as_ref()
     }
 }
 
 /// Checks a tree, which has no errors of syntax.
-pub(crate) fn check(environment: &Environment, parsed: &Parsed, findings: &mut Findings) -> Knowledge {
-    let count = parsed.places.len();
+pub(crate) fn check(environment: &Environment, parsed: &Parsed, errors: &mut Errors) -> TypeInfo {
+    let count = parsed.locations.len();
     let mut checker = Checker {
         environment,
-        places: &parsed.places,
-        findings,
-        knowledge: Knowledge { types: vec![Type::Error; count], meanings: vec![None; count] },
+        locations: &parsed.locations,
+        errors,
+        type_info: TypeInfo { types: vec![Type::Error; count], references: vec![None; count] },
         bindings: Bindings::default(),
         locals: Vec::new(),
     };
     checker.check(&parsed.tree);
-    let Checker { mut knowledge, bindings, .. } = checker;
-    for of in &mut knowledge.types {
+    let Checker { mut type_info, bindings, .. } = checker;
+    for of in &mut type_info.types {
         *of = bindings.resolved(of, true);
     }
-    if findings.is_empty() {
-        literals::check(parsed, &knowledge, findings);
+    if errors.is_empty() {
+        literals::check(parsed, &type_info, errors);
     }
-    knowledge
+    type_info
 }
 
 struct Checker<'a> {
     environment: &'a Environment,
-    places: &'a [Place],
-    findings: &'a mut Findings,
-    knowledge: Knowledge,
+    locations: &'a [Location],
+    errors: &'a mut Errors,
+    type_info: TypeInfo,
     bindings: Bindings,
     /// The variables of the enclosing comprehensions, innermost last.
     locals: Vec<(Text, Type)>,
 }
 
 impl Checker<'_> {
-    fn complain(&mut self, id: Id, text: String) {
-        self.findings.add(self.places[id as usize], text);
+    fn report_error(&mut self, id: Id, text: String) {
+        self.errors.add(self.locations[id as usize], text);
     }
 
     fn undeclared(&mut self, id: Id, name: &str) -> Type {
-        self.complain(id, format!("undeclared reference to '{name}' (in container '')"));
+        self.report_error(id, format!("undeclared reference to '{name}' (in container '')"));
         Type::Error
     }
 
     fn mismatch(&mut self, at: &Expression, expected: &Type, found: &Type) {
-        self.complain(at.id, format!("expected type '{}' but found '{}'", expected.short(), found.short()));
+        self.report_error(
+            at.id,
+            format!("expected type '{}' but found '{}'", expected.short(), found.short()),
+        );
     }
 
-    fn mean(&mut self, expression: &Expression, meaning: Meaning) {
-        self.knowledge.meanings[expression.id as usize] = Some(meaning);
+    fn set_reference(&mut self, expression: &Expression, reference: Reference) {
+        self.type_info.references[expression.id as usize] = Some(reference);
     }
 
     fn known(&self, of: &Type) -> Type {
@@ -100,9 +103,9 @@ impl Checker<'_> {
     }
 
     fn check(&mut self, expression: &Expression) -> Type {
-        let found = match &expression.form {
-            Form::Nothing => Type::Error,
-            Form::Constant(constant) => match constant {
+        let found = match &expression.kind {
+            ExprKind::Unspecified => Type::Error,
+            ExprKind::Constant(constant) => match constant {
                 Constant::Null => Type::Null,
                 Constant::Bool(_) => Type::Bool,
                 Constant::Int(_) => Type::Int,
@@ -111,18 +114,18 @@ impl Checker<'_> {
                 Constant::String(_) => Type::String,
                 Constant::Bytes(_) => Type::Bytes,
             },
-            Form::Name(name) => match self.name(expression, name, true) {
+            ExprKind::Ident(name) => match self.name(expression, name, true) {
                 Some(of) => of,
                 None => self.undeclared(expression.id, name),
             },
-            Form::Select(select) => self.select(expression, select),
-            Form::Call(call) => self.call(expression, call),
-            Form::List(list) => self.list(list),
-            Form::Map(entries) => self.map(entries),
-            Form::Object(object) => self.object(expression, object),
-            Form::Loop(parts) => self.fold(parts),
+            ExprKind::Select(select) => self.select(expression, select),
+            ExprKind::Call(call) => self.call(expression, call),
+            ExprKind::List(list) => self.list(list),
+            ExprKind::Map(entries) => self.map(entries),
+            ExprKind::Object(object) => self.object(expression, object),
+            ExprKind::Comprehension(parts) => self.fold(parts),
         };
-        self.knowledge.types[expression.id as usize] = found.clone();
+        self.type_info.types[expression.id as usize] = found.clone();
         found
     }
 
@@ -131,9 +134,9 @@ impl Checker<'_> {
         let first = name.split('.').next().unwrap_or_default();
         let local = self.locals.iter().rev().find(|(known, _)| known == first);
         if let Some((known, of)) = local {
-            let (meaning, of) = (Meaning::Variable(known.clone()), of.clone());
+            let (reference, of) = (Reference::Variable(known.clone()), of.clone());
             return simple.then(|| {
-                self.mean(expression, meaning);
+                self.set_reference(expression, reference);
                 of
             });
         }
@@ -141,22 +144,22 @@ impl Checker<'_> {
         if let Some(of) = self.environment.variable(full) {
             let hidden = self.locals.iter().any(|(known, _)| known == full);
             let full = if hidden { format!(".{full}") } else { full.to_owned() };
-            self.mean(expression, Meaning::Variable(full.into()));
+            self.set_reference(expression, Reference::Variable(full.into()));
             return Some(of.clone());
         }
         let of = self.environment.type_named(full)?;
-        self.mean(expression, Meaning::Type(of.clone()));
+        self.set_reference(expression, Reference::Type(of.clone()));
         Some(of.of())
     }
 
     fn select(&mut self, expression: &Expression, select: &Select) -> Type {
-        let name = (!select.tests).then(|| expression.qualified_name()).flatten();
+        let name = (!select.test_only).then(|| expression.qualified_name()).flatten();
         if let Some(of) = name.and_then(|name| self.name(expression, &name, false)) {
             return of;
         }
         let operand = self.check(&select.operand);
         let of = self.field(expression.id, &operand, &select.field, false);
-        if select.tests { Type::Bool } else { self.known(&of) }
+        if select.test_only { Type::Bool } else { self.known(&of) }
     }
 
     fn field(&mut self, id: Id, operand: &Type, field: &str, optional: bool) -> Type {
@@ -168,7 +171,7 @@ impl Checker<'_> {
         let of = match target {
             Type::Map(pair) => pair.1.clone(),
             Type::Object(name) => self.environment.field(name, field).unwrap_or_else(|| {
-                self.complain(id, format!("undefined field '{field}'"));
+                self.report_error(id, format!("undefined field '{field}'"));
                 Type::Error
             }),
             open if open.is_open() => {
@@ -177,7 +180,7 @@ impl Checker<'_> {
             }
             Type::Dyn | Type::Any | Type::Error => Type::Dyn,
             other => {
-                self.complain(id, format!("type '{}' does not support field selection", other.short()));
+                self.report_error(id, format!("type '{}' does not support field selection", other.short()));
                 Type::Dyn
             }
         };
@@ -190,7 +193,7 @@ impl Checker<'_> {
             let Some(Constant::String(field)) = field.constant() else { return Type::Error };
             let operand = self.check(operand);
             let of = self.field(expression.id, &operand, field, true);
-            self.mean(expression, Meaning::Function(call.function.clone(), Vec::new()));
+            self.set_reference(expression, Reference::Function(call.function.clone(), Vec::new()));
             return self.known(&of);
         }
         let mut arguments: Vec<Type> = call.arguments.iter().map(|argument| self.check(argument)).collect();
@@ -253,10 +256,10 @@ impl Checker<'_> {
             let target = if is_member { texts.next().unwrap_or_default() + "." } else { String::new() };
             let rest = texts.collect::<Vec<_>>().join(", ");
             let text = format!("found no matching overload for '{name}' applied to '{target}({rest})'");
-            self.complain(expression.id, text);
+            self.report_error(expression.id, text);
             return Type::Error;
         };
-        self.mean(expression, Meaning::Function(name.into(), found));
+        self.set_reference(expression, Reference::Function(name.into(), found));
         result
     }
 
@@ -274,7 +277,7 @@ impl Checker<'_> {
                 result = Type::Error;
             }
         }
-        self.mean(expression, Meaning::Function(call.function.clone(), overloads.to_vec()));
+        self.set_reference(expression, Reference::Function(call.function.clone(), overloads.to_vec()));
         result
     }
 
@@ -352,16 +355,16 @@ impl Checker<'_> {
         let Some(of) = self.environment.type_named(&object.name) else {
             return self.undeclared(expression.id, &object.name);
         };
-        self.mean(expression, Meaning::Type(of.clone()));
+        self.set_reference(expression, Reference::Type(of.clone()));
         let Type::Object(name) = &of else {
-            self.complain(expression.id, format!("'{}' is not a message type", of.name()));
+            self.report_error(expression.id, format!("'{}' is not a message type", of.name()));
             return Type::Error;
         };
         for field in &object.fields {
             let mut given = self.check(&field.value);
             let wanted = self.environment.field(name, &field.name).unwrap_or_else(|| {
-                self.findings
-                    .add(self.places[field.id as usize], format!("undefined field '{}'", field.name));
+                self.errors
+                    .add(self.locations[field.id as usize], format!("undefined field '{}'", field.name));
                 Type::Error
             });
             if field.optional {
@@ -371,19 +374,19 @@ impl Checker<'_> {
                 let (name, wanted, given) = (&field.name, wanted.short(), given.short());
                 let text =
                     format!("expected type of field '{name}' is '{wanted}' but provided type is '{given}'");
-                self.complain(field.id, text);
+                self.report_error(field.id, text);
             }
         }
         of
     }
 
-    fn fold(&mut self, parts: &Loop) -> Type {
+    fn fold(&mut self, parts: &Comprehension) -> Type {
         let range = self.check(&parts.range);
-        let result = self.check(&parts.start);
+        let result = self.check(&parts.accu_init);
         let range = self.known(&range);
         let outside = self.locals.len();
-        self.locals.push((parts.result_name.clone(), result.clone()));
-        let has_second = parts.second.is_some();
+        self.locals.push((parts.accu_var.clone(), result.clone()));
+        let has_second = parts.iter_var2.is_some();
         let (first, second) = match &range {
             Type::List(of) if has_second => (Type::Int, (**of).clone()),
             Type::List(of) => ((**of).clone(), Type::Error),
@@ -398,12 +401,12 @@ impl Checker<'_> {
                     "expression of type '{}' cannot be range of a comprehension (must be list, map, or dynamic)",
                     other.short()
                 );
-                self.complain(parts.range.id, text);
+                self.report_error(parts.range.id, text);
                 (Type::Error, Type::Error)
             }
         };
-        self.locals.push((parts.variable.clone(), first));
-        self.locals.extend(parts.second.clone().map(|name| (name, second)));
+        self.locals.push((parts.iter_var.clone(), first));
+        self.locals.extend(parts.iter_var2.clone().map(|name| (name, second)));
         for (part, wanted) in [(&parts.condition, &Type::Bool), (&parts.step, &result)] {
             let of = self.check(part);
             if !self.bindings.assignable(&[wanted], &[&of]) {

@@ -71,14 +71,14 @@ impl Bindings {
 
     fn fits(&mut self, one: &Type, other: &Type) -> bool {
         if other.is_open() {
-            match self.stands_for(one, other) {
+            match self.try_substitute(one, other) {
                 Fit::Yes => return true,
                 Fit::Never => return false,
                 Fit::Unknown => {}
             }
         }
         if one.is_open() {
-            return matches!(self.stands_for(other, one), Fit::Yes);
+            return matches!(self.try_substitute(other, one), Fit::Yes);
         }
         if one.is_dyn() || other.is_dyn() || *one == Type::Error || *other == Type::Error {
             return true;
@@ -105,7 +105,7 @@ impl Bindings {
     }
 
     /// Whether the type variable `open` can be `of`; binds it if it is unbound.
-    fn stands_for(&mut self, of: &Type, open: &Type) -> Fit {
+    fn try_substitute(&mut self, of: &Type, open: &Type) -> Fit {
         if of == open {
             return Fit::Yes;
         }
@@ -147,10 +147,10 @@ enum Fit {
 
 /// The more general of two assignable types.
 pub(super) fn most_general<'a>(one: &'a Type, other: &'a Type) -> &'a Type {
-    if says_no_more(one, other) { one } else { other }
+    if is_equal_or_less_specific(one, other) { one } else { other }
 }
 
-fn says_no_more(one: &Type, other: &Type) -> bool {
+fn is_equal_or_less_specific(one: &Type, other: &Type) -> bool {
     if one.is_dyn() || one.is_open() {
         return true;
     }
@@ -161,9 +161,11 @@ fn says_no_more(one: &Type, other: &Type) -> bool {
         (Type::Type(_), Type::Type(_)) => true,
         (Type::List(_), Type::List(_))
         | (Type::Map(_), Type::Map(_))
-        | (Type::Optional(_), Type::Optional(_)) => {
-            one.parameters().iter().zip(other.parameters()).all(|(one, other)| says_no_more(one, other))
-        }
+        | (Type::Optional(_), Type::Optional(_)) => one
+            .parameters()
+            .iter()
+            .zip(other.parameters())
+            .all(|(one, other)| is_equal_or_less_specific(one, other)),
         _ => one == other,
     }
 }

@@ -5,10 +5,10 @@
 //!
 //! Source: cel-go, checker/cost.go.
 
-use super::{Estimate, Node, Range, joined, library};
-use crate::check::Meaning;
-use crate::expression::{Call, Expression};
-use crate::program::{PATTERN, READING};
+use super::{CostEstimator, Node, Range, joined, library};
+use crate::ast::{Call, Expression};
+use crate::check::Reference;
+use crate::program::{REGEX_LENGTH_FACTOR, STRING_TRAVERSAL_FACTOR};
 
 /// A call's estimated cost, without its arguments, and its result size.
 #[derive(Clone, Copy, Debug)]
@@ -23,15 +23,15 @@ impl From<Range> for Cost {
     }
 }
 
-impl<'a> Estimate<'a> {
+impl<'a> CostEstimator<'a> {
     pub(super) fn function(&mut self, expression: &'a Expression, call: &'a Call) -> Range {
         let (mut costs, mut arguments) = (Vec::new(), Vec::new());
         for argument in &call.arguments {
             costs.push(self.cost(argument));
             arguments.push(self.node(argument));
         }
-        let (name, ids) = match self.knowledge.meaning(expression) {
-            Some(Meaning::Function(name, overloads)) => {
+        let (name, ids) = match self.type_info.reference(expression) {
+            Some(Reference::Function(name, overloads)) => {
                 (name.clone(), overloads.iter().map(|overload| overload.id).collect::<Vec<_>>())
             }
             _ => return Range::of(0),
@@ -107,31 +107,37 @@ fn size(node: &Node<'_>) -> Range {
 fn language(id: &str, target: Option<&Node<'_>>, arguments: &[Node<'_>]) -> Option<Cost> {
     let with = |cost: Range, min: u64, max: u64| Some(Cost { cost, size: Some(Range { min, max }) });
     match (id, target, arguments) {
-        ("string_format", Some(target), _) => Some(size(target).by(READING).into()),
+        ("string_format", Some(target), _) => Some(size(target).by(STRING_TRAVERSAL_FACTOR).into()),
         ("string_to_bytes", _, [one]) => {
             let one = size(one);
-            with(one.by(READING), one.min, one.max.wrapping_mul(4))
+            with(one.by(STRING_TRAVERSAL_FACTOR), one.min, one.max.wrapping_mul(4))
         }
         ("bytes_to_string", _, [one]) => {
             let one = size(one);
-            with(one.by(READING), one.min / 4, one.max)
+            with(one.by(STRING_TRAVERSAL_FACTOR), one.min / 4, one.max)
         }
         ("strings_quote", _, [one]) => {
             let one = size(one);
-            with(one.by(READING), one.min.wrapping_add(2), one.max.wrapping_mul(2).wrapping_add(2))
+            with(
+                one.by(STRING_TRAVERSAL_FACTOR),
+                one.min.wrapping_add(2),
+                one.max.wrapping_mul(2).wrapping_add(2),
+            )
         }
-        ("starts_with_string" | "ends_with_string", _, [one]) => Some(size(one).by(READING).into()),
+        ("starts_with_string" | "ends_with_string", _, [one]) => {
+            Some(size(one).by(STRING_TRAVERSAL_FACTOR).into())
+        }
         ("in_list", _, [_, list]) => Some(size(list).by(1.0).into()),
         ("matches_string", Some(text), [pattern]) | ("matches", None, [text, pattern]) => {
-            let reading = size(text).plus(Range::of(1)).by(READING);
-            Some(reading.times(size(pattern).by(PATTERN)).into())
+            let reading = size(text).plus(Range::of(1)).by(STRING_TRAVERSAL_FACTOR);
+            Some(reading.times(size(pattern).by(REGEX_LENGTH_FACTOR)).into())
         }
         ("contains_string", Some(text), [part]) => {
-            Some(size(text).by(READING).times(size(part).by(READING)).into())
+            Some(size(text).by(STRING_TRAVERSAL_FACTOR).times(size(part).by(STRING_TRAVERSAL_FACTOR)).into())
         }
         ("add_string" | "add_bytes", _, [one, other]) => {
             let sum = size(one).plus(size(other));
-            Some(Cost { cost: sum.by(READING), size: Some(sum) })
+            Some(Cost { cost: sum.by(STRING_TRAVERSAL_FACTOR), size: Some(sum) })
         }
         ("add_list", _, [one, other]) => {
             Some(Cost { cost: Range::of(1), size: Some(size(one).plus(size(other))) })
@@ -151,7 +157,7 @@ fn language(id: &str, target: Option<&Node<'_>>, arguments: &[Node<'_>]) -> Opti
             [one, other],
         ) => {
             let max = size(one).max.min(size(other).max);
-            Some(Range { min: max.min(1), max }.by(READING).into())
+            Some(Range { min: max.min(1), max }.by(STRING_TRAVERSAL_FACTOR).into())
         }
         _ => None,
     }

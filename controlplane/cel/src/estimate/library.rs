@@ -8,12 +8,12 @@
 use keelson_schema::Text;
 
 use super::calls::Cost;
-use super::{Node, Range, Sizes};
-use crate::expression::Constant;
-use crate::program::{PATTERN, QUESTION, READING, is_plain};
+use super::{Node, Range, SizeEstimator};
+use crate::ast::Constant;
+use crate::program::{AUTHZ_CHECK_COST, REGEX_LENGTH_FACTOR, STRING_TRAVERSAL_FACTOR, has_unit_cost};
 use crate::types::Type;
 
-fn size(sizes: &dyn Sizes, node: &Node<'_>) -> Range {
+fn size(sizes: &dyn SizeEstimator, node: &Node<'_>) -> Range {
     let known = node.size.or_else(|| sizes.size(&node.path).filter(|_| !node.path.is_empty()));
     known.unwrap_or(Range::UNKNOWN)
 }
@@ -28,7 +28,7 @@ fn number(node: &Node<'_>, otherwise: u64) -> u64 {
 }
 
 pub(super) fn lists(
-    sizes: &dyn Sizes,
+    sizes: &dyn SizeEstimator,
     id: &str,
     target: Option<&Node<'_>>,
     arguments: &[Node<'_>],
@@ -37,7 +37,11 @@ pub(super) fn lists(
         |factor: f64, size: Range| Some(Cost { cost: size.by(factor).plus(Range::of(11)), size: Some(size) });
     let square = |node: &Node<'_>| size(sizes, node).times(size(sizes, node));
     let sorted = |id: &str| {
-        if id.starts_with("list_string") || id.starts_with("list_bytes") { 2.0 + READING } else { 2.0 }
+        if id.starts_with("list_string") || id.starts_with("list_bytes") {
+            2.0 + STRING_TRAVERSAL_FACTOR
+        } else {
+            2.0
+        }
     };
     match (id, target, arguments) {
         ("list_slice", Some(target), [start, end]) => {
@@ -63,7 +67,7 @@ pub(super) fn lists(
 }
 
 pub(super) fn kubernetes(
-    sizes: &dyn Sizes,
+    sizes: &dyn SizeEstimator,
     name: &str,
     id: &str,
     target: Option<&Node<'_>>,
@@ -71,13 +75,13 @@ pub(super) fn kubernetes(
 ) -> Option<Cost> {
     let first = || arguments.first().map(|first| size(sizes, first));
     let of_target = || target.map(|target| size(sizes, target));
-    let same = |size: Range| Cost { cost: size.by(READING), size: Some(size) };
+    let same = |size: Range| Cost { cost: size.by(STRING_TRAVERSAL_FACTOR), size: Some(size) };
     Some(match name {
-        "check" => Range::of(QUESTION).into(),
-        name if is_plain(name) => Range::of(1).into(),
+        "check" => Range::of(AUTHZ_CHECK_COST).into(),
+        name if has_unit_cost(name) => Range::of(1).into(),
         "fieldSelector" | "labelSelector" if arguments.len() == 1 => {
             let length = first()?;
-            Range::of(10).plus(length.by(READING)).plus(length.by(0.5).by(50.0)).into()
+            Range::of(10).plus(length.by(STRING_TRAVERSAL_FACTOR)).plus(length.by(0.5).by(50.0)).into()
         }
         "isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf" | "includes" => {
             traversed(sizes, name, target?).into()
@@ -86,37 +90,39 @@ pub(super) fn kubernetes(
         "lowerAscii" | "upperAscii" | "substring" | "trim" => same(of_target()?),
         "replace" if arguments.len() >= 2 => {
             let (text, old, new) = (of_target()?, first()?, size(sizes, &arguments[1]));
-            Cost { cost: text.by(2.0 * READING), size: Some(replaced(text, old, new)) }
+            Cost { cost: text.by(2.0 * STRING_TRAVERSAL_FACTOR), size: Some(replaced(text, old, new)) }
         }
         "split" => {
             let text = of_target()?;
-            let max = match arguments.get(1).and_then(|most| most.expression?.constant()) {
-                Some(Constant::Int(most)) => *most as u64,
+            let max = match arguments.get(1).and_then(|limit| limit.expression?.constant()) {
+                Some(Constant::Int(limit)) => *limit as u64,
                 _ => text.max,
             };
-            Cost { cost: text.by(2.0 * READING), size: Some(Range { min: 0, max }) }
+            Cost { cost: text.by(2.0 * STRING_TRAVERSAL_FACTOR), size: Some(Range { min: 0, max }) }
         }
         "join" => same(combined(sizes, target?, arguments)),
         "find" | "findAll" if !arguments.is_empty() => {
             let text = of_target()?;
-            let cost = text.plus(Range::of(1)).by(READING).times(first()?.by(PATTERN));
+            let cost =
+                text.plus(Range::of(1)).by(STRING_TRAVERSAL_FACTOR).times(first()?.by(REGEX_LENGTH_FACTOR));
             Cost { cost, size: Some(Range { min: 0, max: text.max }) }
         }
         "ip" if id == "cidr_ip" => Range::of(1).into(),
         "cidr" | "isIP" | "isCIDR" | "ip" | "quantity" | "isQuantity" | "semver" | "isSemver" => {
-            first()?.by(READING).into()
+            first()?.by(STRING_TRAVERSAL_FACTOR).into()
         }
-        "ip.isCanonical" => first()?.by(2.0 * READING).into(),
+        "ip.isCanonical" => first()?.by(2.0 * STRING_TRAVERSAL_FACTOR).into(),
         "containsIP" | "containsCIDR" => {
             let address = Range { min: 4, max: 16 };
-            let mut cost = address.plus(address).by(READING);
+            let mut cost = address.plus(address).by(STRING_TRAVERSAL_FACTOR);
             if name == "containsCIDR" {
-                cost = cost.plus(address.by(READING)).plus(Range::of(1));
+                cost = cost.plus(address.by(STRING_TRAVERSAL_FACTOR)).plus(Range::of(1));
             }
-            let parsed = if id.ends_with("_string") { first()?.by(READING) } else { Range::of(0) };
+            let parsed =
+                if id.ends_with("_string") { first()?.by(STRING_TRAVERSAL_FACTOR) } else { Range::of(0) };
             cost.plus(parsed).into()
         }
-        "validate" => first()?.by(READING).by(128.0 * PATTERN).into(),
+        "validate" => first()?.by(STRING_TRAVERSAL_FACTOR).by(128.0 * REGEX_LENGTH_FACTOR).into(),
         "_==_" => return compared(arguments),
         _ => return None,
     })
@@ -132,19 +138,19 @@ fn element<'a>(list: &Node<'a>) -> Option<Node<'a>> {
     Some(Node { expression: None, path, of, size: None })
 }
 
-fn traversed(sizes: &dyn Sizes, name: &str, target: &Node<'_>) -> Range {
+fn traversed(sizes: &dyn SizeEstimator, name: &str, target: &Node<'_>) -> Range {
     let length = size(sizes, target);
     match element(target) {
         Some(element) if matches!(element.of, Type::String | Type::Bytes) => {
-            length.times(Range::of(1).plus(size(sizes, &element).by(READING)))
+            length.times(Range::of(1).plus(size(sizes, &element).by(STRING_TRAVERSAL_FACTOR)))
         }
         Some(_) => length,
         None if name == "includes" => length,
-        None => length.by(READING),
+        None => length.by(STRING_TRAVERSAL_FACTOR),
     }
 }
 
-fn combined(sizes: &dyn Sizes, target: &Node<'_>, arguments: &[Node<'_>]) -> Range {
+fn combined(sizes: &dyn SizeEstimator, target: &Node<'_>, arguments: &[Node<'_>]) -> Range {
     let length = size(sizes, target);
     let parts = element(target).map_or(Range::of(0), |element| length.times(size(sizes, &element)));
     let Some(separator) = arguments.first() else { return parts };
@@ -181,10 +187,12 @@ fn compared(arguments: &[Node<'_>]) -> Option<Cost> {
         Type::Opaque(_) => Some(Range::of(1).into()),
         Type::Object(name) => match &**name {
             "kubernetes.Quantity" | "kubernetes.Semver" => Some(Range::of(1).into()),
-            "kubernetes.NamedFormat" => Some(Range { min: 1, max: 64 }.by(READING).into()),
-            "kubernetes.URL" => {
-                Some(Range { min: 1, max: other.size.map_or(1, |size| size.max) }.by(READING).into())
-            }
+            "kubernetes.NamedFormat" => Some(Range { min: 1, max: 64 }.by(STRING_TRAVERSAL_FACTOR).into()),
+            "kubernetes.URL" => Some(
+                Range { min: 1, max: other.size.map_or(1, |size| size.max) }
+                    .by(STRING_TRAVERSAL_FACTOR)
+                    .into(),
+            ),
             name if name.starts_with("kubernetes.authorization.") => Some(Range::of(1).into()),
             _ => None,
         },

@@ -13,20 +13,20 @@ use hashbrown::HashMap;
 use keelson_schema::Text;
 
 pub use self::range::Range;
-use crate::check::{Knowledge, Meaning};
+use crate::ast::{Call, Comprehension, Constant, ExprKind, Expression, Id};
+use crate::check::{Reference, TypeInfo};
 use crate::compile::Checked;
-use crate::expression::{Call, Constant, Expression, Form, Id, Loop};
 use crate::syntax::RESULT;
 use crate::types::Type;
 
 /// Estimates the sizes of inputs.
-pub trait Sizes {
+pub trait SizeEstimator {
     /// The size of the value at a path: a variable, then fields, `@items`, `@keys` and `@values`.
     fn size(&self, path: &[Text]) -> Option<Range>;
 }
 
 /// Nothing is known of the inputs.
-impl Sizes for () {
+impl SizeEstimator for () {
     fn size(&self, _: &[Text]) -> Option<Range> {
         None
     }
@@ -34,9 +34,9 @@ impl Sizes for () {
 
 impl Checked {
     /// The estimated cost of an evaluation.
-    pub fn cost(&self, sizes: &dyn Sizes) -> Range {
-        Estimate {
-            knowledge: &self.knowledge,
+    pub fn cost(&self, sizes: &dyn SizeEstimator) -> Range {
+        CostEstimator {
+            type_info: &self.type_info,
             sizes,
             paths: HashMap::new(),
             locals: Vec::new(),
@@ -67,9 +67,9 @@ struct Local {
     entries: Option<Entries>,
 }
 
-struct Estimate<'a> {
-    knowledge: &'a Knowledge,
-    sizes: &'a dyn Sizes,
+struct CostEstimator<'a> {
+    type_info: &'a TypeInfo,
+    sizes: &'a dyn SizeEstimator,
     paths: HashMap<Id, Vec<Text>>,
     locals: Vec<Local>,
     found: HashMap<Id, Range>,
@@ -85,29 +85,29 @@ struct Node<'a> {
     size: Option<Range>,
 }
 
-impl<'a> Estimate<'a> {
+impl<'a> CostEstimator<'a> {
     fn cost(&mut self, expression: &'a Expression) -> Range {
-        match &expression.form {
-            Form::Nothing | Form::Constant(_) => Range::of(0),
-            Form::Name(name) => self.name(expression, name),
-            Form::Select(select) => {
-                if let Some(Meaning::Variable(name)) = self.knowledge.meaning(expression) {
+        match &expression.kind {
+            ExprKind::Unspecified | ExprKind::Constant(_) => Range::of(0),
+            ExprKind::Ident(name) => self.name(expression, name),
+            ExprKind::Select(select) => {
+                if let Some(Reference::Variable(name)) = self.type_info.reference(expression) {
                     return self.name(expression, name);
                 }
                 let cost = self.cost(&select.operand);
-                if select.tests {
+                if select.test_only {
                     return cost;
                 }
                 let mut path = self.path(&select.operand);
                 path.push(select.field.clone());
                 self.paths.insert(expression.id, path);
-                match self.knowledge.of(&select.operand) {
+                match self.type_info.type_of(&select.operand) {
                     Type::Map(_) | Type::Object(_) => cost.plus(Range::of(1)),
                     _ => cost,
                 }
             }
-            Form::Call(call) => self.call(expression, call),
-            Form::List(list) => {
+            ExprKind::Call(call) => self.call(expression, call),
+            ExprKind::List(list) => {
                 let empty = Range::of(0);
                 let (mut cost, mut held) = (Range::of(10), None);
                 for element in &list.elements {
@@ -119,7 +119,7 @@ impl<'a> Estimate<'a> {
                 self.entries.insert(expression.id, Entries { is_list: true, key: Range::of(1), value });
                 cost
             }
-            Form::Map(entries) => {
+            ExprKind::Map(entries) => {
                 let (mut cost, mut held) = (Range::of(30), None);
                 for entry in entries {
                     cost = cost.plus(self.cost(&entry.key)).plus(self.cost(&entry.value));
@@ -131,11 +131,11 @@ impl<'a> Estimate<'a> {
                 self.entries.insert(expression.id, Entries { is_list: false, key, value });
                 cost
             }
-            Form::Object(object) => {
+            ExprKind::Object(object) => {
                 object.fields.iter().fold(Range::of(40), |cost, field| cost.plus(self.cost(&field.value)))
             }
-            Form::Loop(parts) if is_bind(parts) => self.bind(expression, parts),
-            Form::Loop(parts) => self.fold(expression, parts),
+            ExprKind::Comprehension(parts) if is_bind(parts) => self.bind(expression, parts),
+            ExprKind::Comprehension(parts) => self.fold(expression, parts),
         }
     }
 
@@ -150,8 +150,8 @@ impl<'a> Estimate<'a> {
     }
 
     fn local_of(&self, expression: &Expression) -> Option<&Local> {
-        match &expression.form {
-            Form::Name(name) => self.local(name),
+        match &expression.kind {
+            ExprKind::Ident(name) => self.local(name),
             _ => None,
         }
     }
@@ -168,7 +168,7 @@ impl<'a> Estimate<'a> {
         if path.first().is_some_and(|first| first == RESULT) {
             path.clear();
         }
-        let (of, size) = (self.knowledge.of(expression).clone(), self.size(expression));
+        let (of, size) = (self.type_info.type_of(expression).clone(), self.size(expression));
         Node { expression: Some(expression), path, of, size }
     }
 
@@ -176,12 +176,12 @@ impl<'a> Estimate<'a> {
         if let Some(size) = self.found.get(&expression.id) {
             return Some(*size);
         }
-        let known = match &expression.form {
-            Form::Constant(Constant::String(text)) => Some(text.chars().count()),
-            Form::Constant(Constant::Bytes(bytes)) => Some(bytes.len()),
-            Form::Constant(_) => Some(1),
-            Form::List(list) => Some(list.elements.len()),
-            Form::Map(entries) => Some(entries.len()),
+        let known = match &expression.kind {
+            ExprKind::Constant(Constant::String(text)) => Some(text.chars().count()),
+            ExprKind::Constant(Constant::Bytes(bytes)) => Some(bytes.len()),
+            ExprKind::Constant(_) => Some(1),
+            ExprKind::List(list) => Some(list.elements.len()),
+            ExprKind::Map(entries) => Some(entries.len()),
             _ => None,
         };
         if let Some(size) = known {
@@ -192,7 +192,7 @@ impl<'a> Estimate<'a> {
             self.found.insert(expression.id, size);
             return Some(size);
         }
-        if is_scalar(self.knowledge.of(expression)) {
+        if is_scalar(self.type_info.type_of(expression)) {
             return Some(Range::of(1));
         }
         self.local_of(expression).and_then(|local| local.size)
@@ -238,9 +238,9 @@ impl<'a> Estimate<'a> {
         self.locals.push(Local { name: name.clone(), path, size, entries: None });
     }
 
-    fn bind(&mut self, expression: &Expression, parts: &'a Loop) -> Range {
-        let cost = self.cost(&parts.range).plus(self.cost(&parts.start));
-        self.push(&parts.result_name, &parts.start);
+    fn bind(&mut self, expression: &Expression, parts: &'a Comprehension) -> Range {
+        let cost = self.cost(&parts.range).plus(self.cost(&parts.accu_init));
+        self.push(&parts.accu_var, &parts.accu_init);
         let cost = cost.plus(self.cost(&parts.result));
         let (size, entries) = (self.size(&parts.result), self.entries_of(&parts.result));
         self.locals.pop();
@@ -249,34 +249,34 @@ impl<'a> Estimate<'a> {
         cost
     }
 
-    fn fold(&mut self, expression: &Expression, parts: &'a Loop) -> Range {
-        let mut cost = self.cost(&parts.range).plus(self.cost(&parts.start));
-        self.push(&parts.result_name, &parts.start);
+    fn fold(&mut self, expression: &Expression, parts: &'a Comprehension) -> Range {
+        let mut cost = self.cost(&parts.range).plus(self.cost(&parts.accu_init));
+        self.push(&parts.accu_var, &parts.accu_init);
         let outside = self.locals.len();
         let is_list = match self.entries_of(&parts.range) {
             Some(entries) => entries.is_list,
-            None => matches!(self.knowledge.of(&parts.range), Type::List(_)),
+            None => matches!(self.type_info.type_of(&parts.range), Type::List(_)),
         };
-        match (&parts.second, is_list) {
+        match (&parts.iter_var2, is_list) {
             (Some(second), _) => {
                 let (keys, values) = if is_list { ("@indices", "@items") } else { ("@keys", "@values") };
-                self.push_part(&parts.variable, &parts.range, keys, |entries| entries.key);
+                self.push_part(&parts.iter_var, &parts.range, keys, |entries| entries.key);
                 self.push_part(second, &parts.range, values, |entries| entries.value);
             }
-            (None, true) => self.push_part(&parts.variable, &parts.range, "@items", |entries| entries.value),
-            (None, false) => self.push_part(&parts.variable, &parts.range, "@keys", |entries| entries.key),
+            (None, true) => self.push_part(&parts.iter_var, &parts.range, "@items", |entries| entries.value),
+            (None, false) => self.push_part(&parts.iter_var, &parts.range, "@keys", |entries| entries.key),
         }
         let turn = self.cost(&parts.condition).plus(self.cost(&parts.step));
         self.locals.truncate(outside);
         cost = cost.plus(self.cost(&parts.result));
         self.locals.pop();
         let turns = self.size_or_unknown(&parts.range);
-        match &parts.start.form {
-            Form::Constant(_) => {
-                let size = self.size(&parts.start);
+        match &parts.accu_init.kind {
+            ExprKind::Constant(_) => {
+                let size = self.size(&parts.accu_init);
                 self.set_size(expression, size);
             }
-            Form::List(_) | Form::Map(_) => {
+            ExprKind::List(_) | ExprKind::Map(_) => {
                 self.set_size(expression, Some(turns));
                 let entries = self.entries_of(&parts.step);
                 self.set_entries(expression, entries);
@@ -299,8 +299,8 @@ impl<'a> Estimate<'a> {
 }
 
 /// `cel.bind`, which is a comprehension over an empty list.
-fn is_bind(parts: &Loop) -> bool {
-    let is_empty = matches!(&parts.range.form, Form::List(list) if list.elements.is_empty());
+fn is_bind(parts: &Comprehension) -> bool {
+    let is_empty = matches!(&parts.range.kind, ExprKind::List(list) if list.elements.is_empty());
     is_empty && parts.condition.constant() == Some(&Constant::Bool(false))
 }
 

@@ -11,9 +11,9 @@ use keelson_schema::Text;
 use keelson_schema::go::{duration, float, quoted};
 
 use super::Run;
-use super::time::{self, Moment};
+use super::time::{self, Time};
 use crate::types::Type;
-use crate::value::{Outcome, Value, error};
+use crate::value::{Value, ValueResult, error};
 
 pub(super) fn run(id: &str) -> Option<Run> {
     let run: Run = match id {
@@ -47,10 +47,10 @@ pub(super) fn run(id: &str) -> Option<Run> {
     Some(run)
 }
 
-fn to<'a>(value: &Value<'a>, wanted: &Type) -> Outcome<'a> {
+fn to<'a>(value: &Value<'a>, wanted: &Type) -> ValueResult<'a> {
     let converted = match (wanted, value) {
         (Type::String, Value::Bytes(bytes)) => match std::str::from_utf8(bytes) {
-            Ok(text) => return Ok(Value::text(text)),
+            Ok(text) => return Ok(Value::string(text)),
             Err(_) => return error("invalid UTF-8 in bytes, cannot convert to string"),
         },
         (Type::String, value) => to_text(value).map(Value::String),
@@ -84,8 +84,8 @@ fn to<'a>(value: &Value<'a>, wanted: &Type) -> Outcome<'a> {
         },
         (Type::Bytes, Value::String(text)) => Some(Value::Bytes(text.as_bytes().to_vec().into())),
         (Type::Duration, Value::String(text)) => duration::parse(text).ok().map(Value::Duration),
-        (Type::Timestamp, Value::Int(seconds)) if time::is_within(*seconds) => {
-            Some(Value::Timestamp(Moment { seconds: *seconds, nanos: 0, offset: 0 }))
+        (Type::Timestamp, Value::Int(seconds)) if time::is_in_range(*seconds) => {
+            Some(Value::Timestamp(Time { seconds: *seconds, nanos: 0, offset: 0 }))
         }
         (Type::Timestamp, Value::Int(_)) => return error("timestamp overflow"),
         (Type::Timestamp, Value::String(text)) => time::parse(text).map(Value::Timestamp),
@@ -127,7 +127,7 @@ fn seconds(nanos: i64) -> f64 {
 
 impl Value<'_> {
     /// The value as messages print it: strings unquoted, others as literals.
-    pub fn plain(&self) -> String {
+    pub fn to_message_string(&self) -> String {
         to_text(self).map_or_else(|| self.to_string(), |text| text.to_string())
     }
 
@@ -154,7 +154,7 @@ impl Value<'_> {
             Value::Ip(_) => "cel.IP",
             Value::Cidr(..) => "cel.CIDR",
             Value::Format(_) => "cel.Format",
-            Value::Wrong(_) => "*types.Err",
+            Value::Error(_) => "*types.Err",
             Value::Authorization(_) => "library.receiverOnlyObjectVal",
         }
     }
@@ -187,7 +187,7 @@ impl Display for Value<'_> {
             }
             Value::Duration(nanos) => write!(out, "duration(\"{}s\")", seconds(*nanos)),
             Value::Timestamp(moment) => {
-                write!(out, "timestamp(\"{}\")", Moment { offset: 0, ..*moment }.text())
+                write!(out, "timestamp(\"{}\")", Time { offset: 0, ..*moment }.text())
             }
             Value::List(list) => {
                 out.write_str("[")?;
@@ -213,7 +213,7 @@ impl Display for Value<'_> {
             Value::Url(url) => out.write_str(&url.text),
             Value::Semver(version) => write!(out, "{version}"),
             Value::Format(format) => out.write_str(format.name),
-            Value::Wrong(why) => out.write_str(why),
+            Value::Error(why) => out.write_str(why),
             Value::Authorization(one) => out.write_str(one.name()),
             other => out.write_str(&to_text(other).unwrap_or_default()),
         }

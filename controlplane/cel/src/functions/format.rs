@@ -7,9 +7,9 @@
 
 use keelson_schema::go::quoted;
 
-use super::{Run, convert, fits};
+use super::{Run, check_size, convert};
 use crate::map::Map;
-use crate::value::{Failure, Outcome, Value, error, no_overload};
+use crate::value::{EvalError, Value, ValueResult, error, no_overload};
 
 /// A formatting clause: `%s`, `%d`, ...
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -25,7 +25,7 @@ pub(crate) enum Clause {
 
 impl Clause {
     /// The message for an argument of the wrong type.
-    pub(crate) fn refusal(self, of: &str) -> String {
+    pub(crate) fn type_error(self, of: &str) -> String {
         let rule = match self {
             Clause::Text => {
                 "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, types, \
@@ -44,7 +44,7 @@ impl Clause {
 
 const DIGITS: usize = 6;
 /// More decimal places than a double can have.
-const DIGITS_MOST: usize = 2_000;
+const DIGITS_MAX: usize = 2_000;
 
 /// Expands a format string; `write` formats each clause, given its argument's index.
 pub(crate) fn fill<E: From<String>>(
@@ -84,13 +84,13 @@ pub(crate) fn fill<E: From<String>>(
 fn clause(text: &str) -> Result<(Clause, &str), String> {
     let (mut digits, mut rest) = (DIGITS, text);
     if let Some(after) = text.strip_prefix('.') {
-        let told = |why: String| format!("error while parsing precision: {why}");
+        let wrap_error = |why: String| format!("error while parsing precision: {why}");
         let end = after.find(|one: char| !one.is_ascii_digit());
-        let end = end.ok_or_else(|| told("could not find end of precision specifier".to_owned()))?;
+        let end = end.ok_or_else(|| wrap_error("could not find end of precision specifier".to_owned()))?;
         digits = after[..end].parse().map_err(|_| {
             let why = if end == 0 { "invalid syntax" } else { "value out of range" };
             let number = quoted(&after[..end]);
-            told(format!(
+            wrap_error(format!(
                 "error while converting precision to integer: strconv.Atoi: parsing {number}: {why}"
             ))
         })?;
@@ -123,23 +123,23 @@ pub(super) fn run(id: &str) -> Option<Run> {
     Some(run)
 }
 
-fn formatted<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn formatted<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let [Value::String(template), Value::List(list)] = values else { return no_overload() };
     let mut bytes = template.len();
     let filled: String = fill(template, list.len(), true, |at, clause| {
         let value = list.get(at).unwrap_or(Value::Null);
-        let text = written(&value, clause).map_err(|failure| match failure {
-            Failure::Error(why) => Failure::Error(format!("error during formatting: {why}")),
+        let text = format_clause(&value, clause).map_err(|failure| match failure {
+            EvalError::Error(why) => EvalError::Error(format!("error during formatting: {why}")),
             failure => failure,
         })?;
         bytes = bytes.saturating_add(text.len());
-        fits(bytes).map(|()| text)
+        check_size(bytes).map(|()| text)
     })?;
-    Ok(Value::text(filled))
+    Ok(Value::string(filled))
 }
 
-fn written(value: &Value<'_>, clause: Clause) -> Result<String, Failure> {
-    let refused = || error(clause.refusal(value.kind().name()));
+fn format_clause(value: &Value<'_>, clause: Clause) -> Result<String, EvalError> {
+    let type_error = || error(clause.type_error(value.kind().name()));
     let radix = |number: i128, digits: fn(u128) -> String| {
         format!("{}{}", if number < 0 { "-" } else { "" }, digits(number.unsigned_abs()))
     };
@@ -150,7 +150,7 @@ fn written(value: &Value<'_>, clause: Clause) -> Result<String, Failure> {
     };
     let upper = |text: String, upper: bool| if upper { text.to_uppercase() } else { text };
     Ok(match (clause, whole, value) {
-        (Clause::Text, _, value) => shown(value, false)?,
+        (Clause::Text, _, value) => format_value(value, false)?,
         (Clause::Decimal, Some(number), _) => number.to_string(),
         (Clause::Binary, Some(number), _) => radix(number, |digits| format!("{digits:b}")),
         (Clause::Binary, _, Value::Bool(value)) => u8::from(*value).to_string(),
@@ -163,14 +163,14 @@ fn written(value: &Value<'_>, clause: Clause) -> Result<String, Failure> {
         }
         (Clause::Hexadecimal { upper: is }, _, Value::Bytes(bytes)) => upper(hexadecimal(bytes), is),
         (Clause::Fixed(digits), _, value) => match float(value) {
-            Some(number) => fixed(number, digits.min(DIGITS_MOST)),
-            None => return refused(),
+            Some(number) => fixed(number, digits.min(DIGITS_MAX)),
+            None => return type_error(),
         },
         (Clause::Scientific(digits), _, value) => match float(value) {
-            Some(number) => scientific(number, digits.min(DIGITS_MOST)),
-            None => return refused(),
+            Some(number) => scientific(number, digits.min(DIGITS_MAX)),
+            None => return type_error(),
         },
-        _ => return refused(),
+        _ => return type_error(),
     })
 }
 
@@ -235,20 +235,20 @@ fn scientific(number: f64, digits: usize) -> String {
 
 /// Joins with commas, checking the size on the way: a list can share one value many times, so only the output shows
 /// how large it gets.
-fn joined(parts: impl Iterator<Item = Result<String, Failure>>) -> Result<String, Failure> {
+fn joined(parts: impl Iterator<Item = Result<String, EvalError>>) -> Result<String, EvalError> {
     let mut out = String::new();
     for (at, part) in parts.enumerate() {
         out.push_str(if at > 0 { ", " } else { "" });
         out.push_str(&part?);
-        fits(out.len())?;
+        check_size(out.len())?;
     }
     Ok(out)
 }
 
 /// A value as text; within lists and maps as an expression would write it.
-fn shown(value: &Value<'_>, inside: bool) -> Result<String, Failure> {
+fn format_value(value: &Value<'_>, inside: bool) -> Result<String, EvalError> {
     Ok(match value {
-        Value::List(list) => format!("[{}]", joined(list.iter().map(|one| shown(&one, true)))?),
+        Value::List(list) => format!("[{}]", joined(list.iter().map(|one| format_value(&one, true)))?),
         Value::Map(map) if map.name().is_none() => format!("{{{}}}", entries(map)?),
         Value::Double(number) if inside => match special(*number) {
             Some("NaN") => "\"NaN\"".to_owned(),
@@ -271,18 +271,18 @@ fn shown(value: &Value<'_>, inside: bool) -> Result<String, Failure> {
         | Value::Duration(_)
         | Value::Type(_) => text(value)?,
         _ if inside => return error(format!("no formatting function for {}", value.kind().name())),
-        other => return error(Clause::Text.refusal(other.kind().name())),
+        other => return error(Clause::Text.type_error(other.kind().name())),
     })
 }
 
-fn text(value: &Value<'_>) -> Result<String, Failure> {
+fn text(value: &Value<'_>) -> Result<String, EvalError> {
     convert::to_text(value).map_or_else(
         || error("could not convert argument \"invalid UTF-8 in bytes, cannot convert to string\" to string"),
         |text| Ok(text.to_string()),
     )
 }
 
-fn entries(map: &Map<'_>) -> Result<String, Failure> {
+fn entries(map: &Map<'_>) -> Result<String, EvalError> {
     let mut entries = Vec::new();
     for (key, value) in map.entries() {
         let key = match &key {
@@ -295,5 +295,5 @@ fn entries(map: &Map<'_>) -> Result<String, Failure> {
         entries.push((key, value));
     }
     entries.sort_by(|one, other| one.0.cmp(&other.0));
-    joined(entries.into_iter().map(|(key, value)| Ok(format!("{key}:{}", shown(&value, true)?))))
+    joined(entries.into_iter().map(|(key, value)| Ok(format!("{key}:{}", format_value(&value, true)?))))
 }

@@ -7,10 +7,10 @@
 
 use std::cmp::Ordering;
 
-use super::{Run, fits, operators};
-use crate::value::{Failure, List, Outcome, Value, error, no_overload};
+use super::{Run, check_size, operators};
+use crate::value::{EvalError, List, Value, ValueResult, error, no_overload};
 
-const RANGE_MOST: i64 = 1_000_000;
+const RANGE_MAX: i64 = 1_000_000;
 
 pub(super) fn run(id: &str) -> Option<Run> {
     let run: Run = match id {
@@ -45,18 +45,18 @@ pub(super) fn run(id: &str) -> Option<Run> {
     Some(run)
 }
 
-fn list<'v, 'a>(value: &'v Value<'a>) -> Result<&'v List<'a>, Failure> {
+fn list<'v, 'a>(value: &'v Value<'a>) -> Result<&'v List<'a>, EvalError> {
     match value {
         Value::List(list) => Ok(list),
         _ => no_overload(),
     }
 }
 
-fn elements<'a>(value: &Value<'a>) -> Result<Vec<Value<'a>>, Failure> {
+fn elements<'a>(value: &Value<'a>) -> Result<Vec<Value<'a>>, EvalError> {
     Ok(list(value)?.iter().collect())
 }
 
-pub(super) fn flatten<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+pub(super) fn flatten<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let Value::List(list) = &values[0] else {
         let depth = values.get(1).map(|depth| depth.kind().to_string()).unwrap_or_default();
         return error(format!("no such overload: {}.flatten({depth})", values[0].kind()));
@@ -74,17 +74,17 @@ pub(super) fn flatten<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     Ok(Value::list(out))
 }
 
-fn flat<'a>(list: &List<'a>, depth: i64, out: &mut Vec<Value<'a>>) -> Result<(), Failure> {
+fn flat<'a>(list: &List<'a>, depth: i64, out: &mut Vec<Value<'a>>) -> Result<(), EvalError> {
     for one in list.iter() {
         match one {
             Value::List(inner) if depth > 0 => flat(&inner, depth - 1, out)?,
             other => out.push(other),
         }
     }
-    fits(out.len() * size_of::<Value<'_>>())
+    check_size(out.len() * size_of::<Value<'_>>())
 }
 
-fn slice<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn slice<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let (Value::List(list), Value::Int(start), Value::Int(end)) = (&values[0], &values[1], &values[2]) else {
         return no_overload();
     };
@@ -102,23 +102,23 @@ fn slice<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     Ok(Value::list((*start as usize..*end as usize).filter_map(|at| list.get(at)).collect()))
 }
 
-fn range<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn range<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     match values[0] {
         Value::Int(count) if count < 0 => {
             error(format!("lists.range: size must be non-negative, got {count}"))
         }
-        Value::Int(count) if count > RANGE_MOST => {
-            error(format!("lists.range: size {count} exceeds maximum allowed ({RANGE_MOST})"))
+        Value::Int(count) if count > RANGE_MAX => {
+            error(format!("lists.range: size {count} exceeds maximum allowed ({RANGE_MAX})"))
         }
         Value::Int(count) => {
-            fits(count as usize * size_of::<Value<'_>>())?;
+            check_size(count as usize * size_of::<Value<'_>>())?;
             Ok(Value::list((0..count).map(Value::Int).collect()))
         }
         _ => no_overload(),
     }
 }
 
-fn distinct<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn distinct<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let mut kept: Vec<Value<'a>> = Vec::new();
     for one in list(&values[0])?.iter() {
         if !kept.iter().any(|held| one.equals(held) == Ok(true)) {
@@ -128,14 +128,14 @@ fn distinct<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     Ok(Value::list(kept))
 }
 
-fn position<'a>(values: &[Value<'a>], last: bool) -> Outcome<'a> {
+fn position<'a>(values: &[Value<'a>], last: bool) -> ValueResult<'a> {
     let elements = elements(&values[0])?;
     let is = |one: &Value<'a>| one.equals(&values[1]) == Ok(true);
     let at = if last { elements.iter().rposition(is) } else { elements.iter().position(is) };
     Ok(Value::Int(at.map_or(-1, |at| at as i64)))
 }
 
-fn is_sorted<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn is_sorted<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let elements = elements(&values[0])?;
     if elements.iter().any(|one| operators::operator("_<_").is_some_and(|(_, orders)| !orders(one))) {
         return no_overload();
@@ -145,7 +145,7 @@ fn is_sorted<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     Ok(Value::Bool(!elements.windows(2).any(falls)))
 }
 
-fn extreme<'a>(values: &[Value<'a>], name: &str, replaces: Ordering) -> Outcome<'a> {
+fn extreme<'a>(values: &[Value<'a>], name: &str, replaces: Ordering) -> ValueResult<'a> {
     let mut found: Option<Value<'a>> = None;
     for one in list(&values[0])?.iter() {
         if operators::operator("_<_").is_some_and(|(_, orders)| !orders(&one)) {
@@ -158,16 +158,16 @@ fn extreme<'a>(values: &[Value<'a>], name: &str, replaces: Ordering) -> Outcome<
     found.map_or_else(|| error(format!("{name} called on empty list")), Ok)
 }
 
-fn sum<'a>(values: &[Value<'a>], start: Value<'a>) -> Outcome<'a> {
+fn sum<'a>(values: &[Value<'a>], start: Value<'a>) -> ValueResult<'a> {
     let (add, _) = operators::operator("_+_").expect("there is an operator for sums");
     list(&values[0])?.iter().try_fold(start, |sum, one| add(&[sum, one]))
 }
 
-pub(super) fn sort<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+pub(super) fn sort<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     sort_by_keys(&[values[0].clone(), values[0].clone()])
 }
 
-pub(super) fn sort_by_keys<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+pub(super) fn sort_by_keys<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let (elements, keys) = (elements(&values[0])?, elements(&values[1])?);
     if elements.len() != keys.len() {
         return error(format!(

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use keelson_schema::go::{ip, quoted};
 
 use super::Run;
-use crate::value::{Failure, Outcome, Value, error, no_overload};
+use crate::value::{EvalError, Value, ValueResult, error, no_overload};
 
 fn address(text: &str) -> Result<IpAddr, String> {
     let (address, zone) = ip::parse(text).map_err(|why| {
@@ -52,15 +52,15 @@ fn masked(address: IpAddr, bits: u8) -> IpAddr {
     }
 }
 
-fn holds(range: (IpAddr, u8), address: IpAddr) -> bool {
+fn cidr_contains(range: (IpAddr, u8), address: IpAddr) -> bool {
     range.0.is_ipv4() == address.is_ipv4() && masked(range.0, range.1) == masked(address, range.1)
 }
 
 pub(super) fn run(id: &str) -> Option<Run> {
     let run: Run = match id {
         "string_to_ip" => |values| to_address(&values[0]).map(Value::Ip),
-        "is_ip" => |values| told(values, |text| Ok(address(text).is_ok())),
-        "ip_is_canonical" => |values| told(values, |text| Ok(address(text)?.to_string() == text)),
+        "is_ip" => |values| string_predicate(values, |text| Ok(address(text).is_ok())),
+        "ip_is_canonical" => |values| string_predicate(values, |text| Ok(address(text)?.to_string() == text)),
         "ip_family" => |values| of(values).map(|one| Value::Int(if one.is_ipv4() { 4 } else { 6 })),
         "ip_is_unspecified" => |values| of(values).map(|one| Value::Bool(one.is_unspecified())),
         "ip_is_loopback" => |values| of(values).map(|one| Value::Bool(one.is_loopback())),
@@ -74,7 +74,7 @@ pub(super) fn run(id: &str) -> Option<Run> {
             })
         },
         "string_to_cidr" => |values| to_range(&values[0]).map(|(address, bits)| Value::Cidr(address, bits)),
-        "is_cidr" => |values| told(values, |text| Ok(range(text).is_ok())),
+        "is_cidr" => |values| string_predicate(values, |text| Ok(range(text).is_ok())),
         "cidr_ip" => |values| of_range(&values[0]).map(|(address, _)| Value::Ip(address)),
         "cidr_prefix_length" => |values| of_range(&values[0]).map(|(_, bits)| Value::Int(bits.into())),
         "cidr_masked" => {
@@ -86,7 +86,7 @@ pub(super) fn run(id: &str) -> Option<Run> {
                 // Upstream discards the parse error.
                 text => to_address(text).or_else(|_| no_overload())?,
             };
-            Ok(Value::Bool(holds(of_range(&values[0])?, other)))
+            Ok(Value::Bool(cidr_contains(of_range(&values[0])?, other)))
         },
         "cidr_contains_cidr" | "cidr_contains_cidr_string" => |values| {
             let other = match &values[1] {
@@ -94,7 +94,7 @@ pub(super) fn run(id: &str) -> Option<Run> {
                 text => to_range(text)?,
             };
             let range = of_range(&values[0])?;
-            Ok(Value::Bool(range.1 <= other.1 && holds(range, other.0)))
+            Ok(Value::Bool(range.1 <= other.1 && cidr_contains(range, other.0)))
         },
         _ => return None,
     };
@@ -115,30 +115,30 @@ fn is_local_multicast(address: IpAddr) -> bool {
     }
 }
 
-fn told<'a>(values: &[Value<'a>], is: fn(&str) -> Result<bool, String>) -> Outcome<'a> {
+fn string_predicate<'a>(values: &[Value<'a>], is: fn(&str) -> Result<bool, String>) -> ValueResult<'a> {
     let Value::String(text) = &values[0] else { return no_overload() };
-    is(text).map(Value::Bool).map_err(Failure::Error)
+    is(text).map(Value::Bool).map_err(EvalError::Error)
 }
 
-fn to_address(value: &Value<'_>) -> Result<IpAddr, Failure> {
+fn to_address(value: &Value<'_>) -> Result<IpAddr, EvalError> {
     let Value::String(text) = value else { return no_overload() };
-    address(text).map_err(Failure::Error)
+    address(text).map_err(EvalError::Error)
 }
 
-fn to_range(value: &Value<'_>) -> Result<(IpAddr, u8), Failure> {
+fn to_range(value: &Value<'_>) -> Result<(IpAddr, u8), EvalError> {
     let Value::String(text) = value else { return no_overload() };
     range(text)
         .or_else(|why| error(format!("network address parse error during conversion from string: {why}")))
 }
 
-fn of(values: &[Value<'_>]) -> Result<IpAddr, Failure> {
+fn of(values: &[Value<'_>]) -> Result<IpAddr, EvalError> {
     match &values[0] {
         Value::Ip(address) => Ok(*address),
         _ => no_overload(),
     }
 }
 
-fn of_range(value: &Value<'_>) -> Result<(IpAddr, u8), Failure> {
+fn of_range(value: &Value<'_>) -> Result<(IpAddr, u8), EvalError> {
     match value {
         Value::Cidr(address, bits) => Ok((*address, *bits)),
         _ => no_overload(),

@@ -7,9 +7,9 @@
 
 use std::cmp::Ordering;
 
-use super::{Run, fits, lists, regular, text};
-use crate::declared;
-use crate::value::{Failure, List, Outcome, Value, error, no_overload};
+use super::{Run, check_size, lists, regexp, strings};
+use crate::decl_type;
+use crate::value::{EvalError, List, Value, ValueResult, error, no_overload};
 
 /// An implementation, and a test of the first arguments that it supports.
 pub(crate) type Operator = (Run, fn(&Value<'_>) -> bool);
@@ -49,10 +49,10 @@ pub(crate) fn operator(name: &str) -> Option<Operator> {
         }),
         "type" => (|values| Ok(Type(values[0].kind())), any),
         "dyn" => (|values| Ok(values[0].clone()), any),
-        "matches" => (regular::matches, |one| matches!(one, String(_))),
-        "contains" => (text::contains, any),
-        "startsWith" => (text::starts_with, any),
-        "endsWith" => (text::ends_with, any),
+        "matches" => (regexp::matches, |one| matches!(one, String(_))),
+        "contains" => (strings::contains, any),
+        "startsWith" => (strings::starts_with, any),
+        "endsWith" => (strings::ends_with, any),
         "flatten" => (lists::flatten, any),
         "sort" => (lists::sort, |one| matches!(one, List(_))),
         "@sortByAssociatedKeys" => (lists::sort_by_keys, |one| matches!(one, List(_))),
@@ -60,39 +60,39 @@ pub(crate) fn operator(name: &str) -> Option<Operator> {
     })
 }
 
-fn int<'a>(number: Option<i64>) -> Outcome<'a> {
-    number.map(Value::Int).ok_or_else(|| Failure::Error("integer overflow".to_owned()))
+fn int<'a>(number: Option<i64>) -> ValueResult<'a> {
+    number.map(Value::Int).ok_or_else(|| EvalError::Error("integer overflow".to_owned()))
 }
 
-fn uint<'a>(number: Option<u64>) -> Outcome<'a> {
-    number.map(Value::Uint).ok_or_else(|| Failure::Error("unsigned integer overflow".to_owned()))
+fn uint<'a>(number: Option<u64>) -> ValueResult<'a> {
+    number.map(Value::Uint).ok_or_else(|| EvalError::Error("unsigned integer overflow".to_owned()))
 }
 
-fn duration<'a>(nanos: Option<i64>) -> Outcome<'a> {
+fn duration<'a>(nanos: Option<i64>) -> ValueResult<'a> {
     // Upstream checks durations as the integers they are.
-    nanos.map(Value::Duration).ok_or_else(|| Failure::Error("integer overflow".to_owned()))
+    nanos.map(Value::Duration).ok_or_else(|| EvalError::Error("integer overflow".to_owned()))
 }
 
-fn add<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn add<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     match (&values[0], &values[1]) {
         (Value::Int(one), Value::Int(other)) => int(one.checked_add(*other)),
         (Value::Uint(one), Value::Uint(other)) => uint(one.checked_add(*other)),
         (Value::Double(one), Value::Double(other)) => Ok(Value::Double(one + other)),
         (Value::String(one), Value::String(other)) => {
-            fits(one.len() + other.len())?;
-            Ok(Value::text([one.as_str(), other.as_str()].concat()))
+            check_size(one.len() + other.len())?;
+            Ok(Value::string([one.as_str(), other.as_str()].concat()))
         }
         (Value::Bytes(one), Value::Bytes(other)) => {
-            fits(one.len() + other.len())?;
+            check_size(one.len() + other.len())?;
             Ok(Value::Bytes([&one[..], &other[..]].concat().into()))
         }
         (Value::Duration(one), Value::Duration(other)) => duration(one.checked_add(*other)),
         (Value::Duration(nanos), Value::Timestamp(moment))
         | (Value::Timestamp(moment), Value::Duration(nanos)) => moment.plus(i128::from(*nanos)),
         (Value::List(one), Value::List(other)) => {
-            fits((one.len() + other.len()) * size_of::<Value<'_>>())?;
+            check_size((one.len() + other.len()) * size_of::<Value<'_>>())?;
             if let Some(identity) = one.identity() {
-                let joined = declared::joined(identity, one, other)?;
+                let joined = decl_type::concat_lists(identity, one, other)?;
                 return Ok(Value::List(List::Joined(joined.into(), identity)));
             }
             Ok(match (one.is_empty(), other.is_empty()) {
@@ -106,18 +106,18 @@ fn add<'a>(values: &[Value<'a>]) -> Outcome<'a> {
 }
 
 /// Appends to a list, in place if it is not shared: comprehensions accumulate this way.
-pub(crate) fn append<'a>(result: Value<'a>, more: Value<'a>) -> Outcome<'a> {
+pub(crate) fn append<'a>(result: Value<'a>, more: Value<'a>) -> ValueResult<'a> {
     match (result, more) {
-        (Value::List(List::Made(mut held)), Value::List(more)) => {
-            fits((held.len() + more.len()) * size_of::<Value<'_>>())?;
+        (Value::List(List::Owned(mut held)), Value::List(more)) => {
+            check_size((held.len() + more.len()) * size_of::<Value<'_>>())?;
             std::sync::Arc::make_mut(&mut held).extend(more.iter());
-            Ok(Value::List(List::Made(held)))
+            Ok(Value::List(List::Owned(held)))
         }
         (result, more) => add(&[result, more]),
     }
 }
 
-fn subtract<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn subtract<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     match (&values[0], &values[1]) {
         (Value::Int(one), Value::Int(other)) => int(one.checked_sub(*other)),
         (Value::Uint(one), Value::Uint(other)) => uint(one.checked_sub(*other)),
@@ -129,7 +129,7 @@ fn subtract<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-fn multiply<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn multiply<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     match (&values[0], &values[1]) {
         (Value::Int(one), Value::Int(other)) => int(one.checked_mul(*other)),
         (Value::Uint(one), Value::Uint(other)) => uint(one.checked_mul(*other)),
@@ -138,7 +138,7 @@ fn multiply<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-fn divide<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn divide<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     match (&values[0], &values[1]) {
         (Value::Int(_), Value::Int(0)) | (Value::Uint(_), Value::Uint(0)) => error("division by zero"),
         (Value::Int(one), Value::Int(other)) => int(one.checked_div(*other)),
@@ -148,7 +148,7 @@ fn divide<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-fn modulo<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn modulo<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     match (&values[0], &values[1]) {
         (Value::Int(_), Value::Int(0)) | (Value::Uint(_), Value::Uint(0)) => error("modulus by zero"),
         (Value::Int(one), Value::Int(other)) => int(one.checked_rem(*other)),
@@ -157,7 +157,7 @@ fn modulo<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-fn negate<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn negate<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     match &values[0] {
         Value::Int(number) => int(number.checked_neg()),
         Value::Double(number) => Ok(Value::Double(-number)),
@@ -166,11 +166,11 @@ fn negate<'a>(values: &[Value<'a>]) -> Outcome<'a> {
     }
 }
 
-fn not<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn not<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     values[0].as_bool().map_or_else(no_overload, |value| Ok(Value::Bool(!value)))
 }
 
-fn contains<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn contains<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let wanted = &values[0];
     match &values[1] {
         Value::List(list) => {
@@ -205,23 +205,22 @@ pub(crate) fn size_of_value(value: &Value<'_>) -> Option<usize> {
     })
 }
 
-fn size<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn size<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     size_of_value(&values[0]).map_or_else(no_overload, |size| Ok(Value::Int(size as i64)))
 }
 
-fn ordered<'a>(values: &[Value<'a>], is: fn(Ordering) -> bool) -> Outcome<'a> {
+fn ordered<'a>(values: &[Value<'a>], is: fn(Ordering) -> bool) -> ValueResult<'a> {
     compare(&values[0], &values[1]).map(|order| Value::Bool(is(order)))
 }
 
 /// Which of two values comes first.
-pub(crate) fn compare(one: &Value<'_>, other: &Value<'_>) -> Result<Ordering, Failure> {
+pub(crate) fn compare(one: &Value<'_>, other: &Value<'_>) -> Result<Ordering, EvalError> {
     match (one, other) {
         (
             Value::Int(_) | Value::Uint(_) | Value::Double(_),
             Value::Int(_) | Value::Uint(_) | Value::Double(_),
-        ) => {
-            number_order(one, other).ok_or_else(|| Failure::Error("NaN values cannot be ordered".to_owned()))
-        }
+        ) => number_order(one, other)
+            .ok_or_else(|| EvalError::Error("NaN values cannot be ordered".to_owned())),
         (Value::Double(number), _) if number.is_nan() => error("NaN values cannot be ordered"),
         (Value::Bool(one), Value::Bool(other)) => Ok(one.cmp(other)),
         (Value::String(one), Value::String(other)) => Ok(one.as_str().cmp(other.as_str())),

@@ -6,7 +6,7 @@
 //! Source: cel-go, cel/library.go, common/types/optional.go.
 
 use super::Run;
-use crate::value::{Outcome, Value, error, no_overload};
+use crate::value::{Value, ValueResult, error, no_overload};
 
 pub(super) fn run(id: &str) -> Option<Run> {
     let run: Run = match id {
@@ -29,13 +29,13 @@ pub(super) fn run(id: &str) -> Option<Run> {
     Some(run)
 }
 
-fn unwrapped<'a>(values: &[Value<'a>]) -> Outcome<'a> {
+fn unwrapped<'a>(values: &[Value<'a>]) -> ValueResult<'a> {
     let Value::List(list) = &values[0] else { return no_overload() };
     let mut out = Vec::new();
     for one in list.iter() {
         match one {
             Value::Optional(value) => out.extend(value.map(|value| (*value).clone())),
-            other => return error(format!("value {} is not optional", other.plain())),
+            other => return error(format!("value {} is not optional", other.to_message_string())),
         }
     }
     Ok(Value::list(out))
@@ -51,8 +51,8 @@ fn is_zero(value: &Value<'_>) -> bool {
         Value::Timestamp(moment) => moment.is_zero(),
         Value::String(text) => text.is_empty(),
         Value::Bytes(bytes) => bytes.is_empty(),
-        Value::List(crate::value::List::Made(list)) => list.is_empty(),
-        Value::Map(crate::map::Map::Made(_)) => matches!(value, Value::Map(map) if map.is_empty()),
+        Value::List(crate::value::List::Owned(list)) => list.is_empty(),
+        Value::Map(crate::map::Map::Owned(_)) => matches!(value, Value::Map(map) if map.is_empty()),
         Value::Object(object) => object.1.is_empty(),
         _ => false,
     }

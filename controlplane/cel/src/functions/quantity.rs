@@ -9,10 +9,10 @@
 use std::cmp::Ordering;
 use std::fmt::{self, Display, Formatter};
 
-use keelson_schema::special::quantity::{Format, canonical, held};
+use keelson_schema::special::quantity::{Format, canonical, int64_amount};
 
 use super::Run;
-use crate::value::{Failure, Outcome, Value, error, no_overload};
+use crate::value::{EvalError, Value, ValueResult, error, no_overload};
 
 const ONE: i128 = 1_000_000_000;
 
@@ -33,7 +33,7 @@ fn scaled(number: i128, exponent: i32) -> i128 {
 
 impl Quantity {
     fn parse(text: &str) -> Result<Quantity, String> {
-        let (format, small) = held(text).map_err(|error| error.to_string())?;
+        let (format, small) = int64_amount(text).map_err(|error| error.to_string())?;
         if let Some((number, exponent)) = small {
             return Ok(Quantity {
                 billionths: scaled(number.into(), exponent.saturating_add(9)),
@@ -165,14 +165,14 @@ pub(super) fn run(id: &str) -> Option<Run> {
     Some(run)
 }
 
-fn one<'v>(value: &'v Value<'_>) -> Result<&'v Quantity, Failure> {
+fn one<'v>(value: &'v Value<'_>) -> Result<&'v Quantity, EvalError> {
     match value {
         Value::Quantity(quantity) => Ok(quantity),
         _ => no_overload(),
     }
 }
 
-fn added<'a>(values: &[Value<'a>], change: fn(Quantity) -> Quantity) -> Outcome<'a> {
+fn added<'a>(values: &[Value<'a>], change: fn(Quantity) -> Quantity) -> ValueResult<'a> {
     let other = match &values[1] {
         Value::Int(number) => Quantity::of(*number),
         other => *one(other)?,

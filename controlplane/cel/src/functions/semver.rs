@@ -12,19 +12,19 @@ use std::fmt::{self, Display, Formatter};
 use keelson_schema::go::quoted;
 
 use super::Run;
-use crate::value::{Failure, Outcome, Value, error, no_overload};
+use crate::value::{EvalError, Value, ValueResult, error, no_overload};
 
 /// A version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
     numbers: [u64; 3],
-    before: Vec<Part>,
+    pre_release: Vec<PreRelease>,
     build: Vec<String>,
 }
 
 /// A pre-release identifier. Numeric ones sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
+enum PreRelease {
     Number(u64),
     Word(String),
 }
@@ -40,11 +40,11 @@ impl Version {
         };
         let (major, minor) = (number(major, "major", "Major")?, number(minor, "minor", "Minor")?);
         let (rest, build) = cut(rest, '+');
-        let (patch, before) = cut(rest, '-');
+        let (patch, pre_release) = cut(rest, '-');
         let patch = number(patch, "patch", "Patch")?;
-        let before = before.map_or(Ok(Vec::new()), |text| text.split('.').map(part).collect())?;
+        let pre_release = pre_release.map_or(Ok(Vec::new()), |text| text.split('.').map(part).collect())?;
         let build = build.map_or(Ok(Vec::new()), |text| text.split('.').map(meta).collect())?;
-        Ok(Version { numbers: [major, minor, patch], before, build })
+        Ok(Version { numbers: [major, minor, patch], pre_release, build })
     }
 
     /// Reads a version that may lack numbers, or begin with a `v` or with zeros.
@@ -59,8 +59,8 @@ impl Version {
     }
 
     pub(crate) fn compare(&self, other: &Version) -> Ordering {
-        let releases = self.before.is_empty().cmp(&other.before.is_empty());
-        self.numbers.cmp(&other.numbers).then(releases).then_with(|| self.before.cmp(&other.before))
+        let releases = self.pre_release.is_empty().cmp(&other.pre_release.is_empty());
+        self.numbers.cmp(&other.numbers).then(releases).then_with(|| self.pre_release.cmp(&other.pre_release))
     }
 }
 
@@ -68,11 +68,11 @@ impl Display for Version {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         let [major, minor, patch] = self.numbers;
         write!(out, "{major}.{minor}.{patch}")?;
-        for (at, part) in self.before.iter().enumerate() {
+        for (at, part) in self.pre_release.iter().enumerate() {
             out.write_str(if at == 0 { "-" } else { "." })?;
             match part {
-                Part::Number(number) => write!(out, "{number}")?,
-                Part::Word(word) => out.write_str(word)?,
+                PreRelease::Number(number) => write!(out, "{number}")?,
+                PreRelease::Word(word) => out.write_str(word)?,
             }
         }
         for (at, part) in self.build.iter().enumerate() {
@@ -120,20 +120,20 @@ fn number(text: &str, name: &str, title: &str) -> Result<u64, String> {
     read(text)
 }
 
-fn part(text: &str) -> Result<Part, String> {
+fn part(text: &str) -> Result<PreRelease, String> {
     if text.is_empty() {
         return Err("Prerelease is empty".to_owned());
     }
     if !is_numeric(text) {
         return match is_word(text) {
-            true => Ok(Part::Word(text.to_owned())),
+            true => Ok(PreRelease::Word(text.to_owned())),
             false => Err(format!("Invalid character(s) found in prerelease {}", quoted(text))),
         };
     }
     if text.len() > 1 && text.starts_with('0') {
         return Err(format!("Numeric PreRelease version must not contain leading zeroes {}", quoted(text)));
     }
-    read(text).map(Part::Number)
+    read(text).map(PreRelease::Number)
 }
 
 fn meta(text: &str) -> Result<String, String> {
@@ -164,7 +164,7 @@ pub(super) fn run(id: &str) -> Option<Run> {
     Some(run)
 }
 
-fn parsed(values: &[Value<'_>]) -> Result<Result<Version, String>, Failure> {
+fn parsed(values: &[Value<'_>]) -> Result<Result<Version, String>, EvalError> {
     match values {
         [Value::String(text)] | [Value::String(text), Value::Bool(false)] => Ok(Version::parse(text)),
         [Value::String(text), Value::Bool(true)] => Ok(Version::parse_loosely(text)),
@@ -172,14 +172,14 @@ fn parsed(values: &[Value<'_>]) -> Result<Result<Version, String>, Failure> {
     }
 }
 
-fn compared(values: &[Value<'_>]) -> Result<Ordering, Failure> {
+fn compared(values: &[Value<'_>]) -> Result<Ordering, EvalError> {
     match values {
         [Value::Semver(one), Value::Semver(other)] => Ok(one.compare(other)),
         _ => no_overload(),
     }
 }
 
-fn at<'a>(values: &[Value<'a>], at: usize) -> Outcome<'a> {
+fn at<'a>(values: &[Value<'a>], at: usize) -> ValueResult<'a> {
     match values {
         [Value::Semver(version)] => Ok(Value::Int(version.numbers[at] as i64)),
         _ => no_overload(),

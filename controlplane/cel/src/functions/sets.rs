@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::{Run, operators};
 use crate::map::{Entries, Map};
-use crate::value::{Outcome, Value, error, no_overload};
+use crate::value::{Value, ValueResult, error, no_overload};
 
 pub(super) fn run(id: &str) -> Option<Run> {
     let run: Run = match id {
@@ -32,7 +32,7 @@ fn has<'a>(list: &Value<'a>, element: Value<'a>) -> bool {
     matches!(contains(&[element, list.clone()]), Ok(Value::Bool(true)))
 }
 
-fn has_all<'a>(list: &Value<'a>, elements: &Value<'a>) -> Result<bool, crate::value::Failure> {
+fn has_all<'a>(list: &Value<'a>, elements: &Value<'a>) -> Result<bool, crate::value::EvalError> {
     match elements {
         Value::List(elements) => Ok(elements.iter().all(|one| has(list, one))),
         _ => no_overload(),
@@ -40,7 +40,7 @@ fn has_all<'a>(list: &Value<'a>, elements: &Value<'a>) -> Result<bool, crate::va
 }
 
 /// Adds an entry, or those of another map; in place if the map is not shared.
-pub(crate) fn insert<'a>(into: Value<'a>, more: &[Value<'a>]) -> Outcome<'a> {
+pub(crate) fn insert<'a>(into: Value<'a>, more: &[Value<'a>]) -> ValueResult<'a> {
     let Value::Map(into) = into else { return no_overload() };
     let more = match more {
         [Value::Map(more)] => more.entries(),
@@ -48,7 +48,7 @@ pub(crate) fn insert<'a>(into: Value<'a>, more: &[Value<'a>]) -> Outcome<'a> {
         _ => return no_overload(),
     };
     let mut held = match into {
-        Map::Made(held) => held,
+        Map::Owned(held) => held,
         other => {
             let mut entries = Entries::default();
             other.entries().into_iter().for_each(|(key, value)| entries.set(key, value));
@@ -58,9 +58,9 @@ pub(crate) fn insert<'a>(into: Value<'a>, more: &[Value<'a>]) -> Outcome<'a> {
     let entries = Arc::make_mut(&mut held);
     for (key, value) in more {
         if entries.get(&key).is_some() {
-            return error(format!("insert failed: key {} already exists", key.plain()));
+            return error(format!("insert failed: key {} already exists", key.to_message_string()));
         }
         entries.set(key, value);
     }
-    Ok(Value::Map(Map::Made(held)))
+    Ok(Value::Map(Map::Owned(held)))
 }

@@ -13,11 +13,11 @@ use keelson_schema::go::quoted;
 use keelson_schema::special::time::{Instant, Precision, format, parse as parse_time};
 
 use super::Run;
-use crate::value::{Failure, Outcome, Value, error, no_overload};
+use crate::value::{EvalError, Value, ValueResult, error, no_overload};
 
 /// A timestamp with its UTC offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub struct Time {
     /// Seconds since 1970.
     pub seconds: i64,
     /// Nanoseconds that count forward.
@@ -31,17 +31,17 @@ const LAST: i64 = 253_402_300_799;
 const SECOND: i128 = 1_000_000_000;
 
 /// Whether a timestamp is within CEL's range.
-pub(crate) fn is_within(seconds: i64) -> bool {
+pub(crate) fn is_in_range(seconds: i64) -> bool {
     (FIRST..=LAST).contains(&seconds)
 }
 
 /// A timestamp in UTC.
-pub(crate) fn of(instant: Instant) -> Moment {
-    Moment { seconds: instant.seconds, nanos: instant.nanos, offset: 0 }
+pub(crate) fn of(instant: Instant) -> Time {
+    Time { seconds: instant.seconds, nanos: instant.nanos, offset: 0 }
 }
 
 /// Reads RFC 3339.
-pub(crate) fn parse(text: &str) -> Option<Moment> {
+pub(crate) fn parse(text: &str) -> Option<Time> {
     let Instant { seconds, nanos } = parse_time(text, Precision::Second).ok()?;
     let zone = text.len().checked_sub(6).and_then(|at| text.get(at..)).filter(|_| !text.ends_with('Z'));
     let offset = zone.map_or(Some(0), |zone| {
@@ -49,10 +49,10 @@ pub(crate) fn parse(text: &str) -> Option<Moment> {
         let seconds = hours.parse::<i32>().ok()? * 3600 + minutes.parse::<i32>().ok()? * 60;
         Some(if zone.starts_with('-') { -seconds } else { seconds })
     })?;
-    is_within(seconds).then_some(Moment { seconds, nanos, offset })
+    is_in_range(seconds).then_some(Time { seconds, nanos, offset })
 }
 
-impl Moment {
+impl Time {
     pub(crate) fn instant(&self) -> (i64, u32) {
         (self.seconds, self.nanos)
     }
@@ -61,17 +61,17 @@ impl Moment {
         i128::from(self.seconds) * SECOND + i128::from(self.nanos)
     }
 
-    pub(crate) fn plus<'a>(&self, nanos: i128) -> Outcome<'a> {
+    pub(crate) fn plus<'a>(&self, nanos: i128) -> ValueResult<'a> {
         let total = self.total() + nanos;
         let seconds = total.div_euclid(SECOND) as i64;
-        if !is_within(seconds) {
+        if !is_in_range(seconds) {
             return error("timestamp overflow");
         }
-        Ok(Value::Timestamp(Moment { seconds, nanos: total.rem_euclid(SECOND) as u32, ..*self }))
+        Ok(Value::Timestamp(Time { seconds, nanos: total.rem_euclid(SECOND) as u32, ..*self }))
     }
 
     /// The nanoseconds since another timestamp; none on overflow.
-    pub(crate) fn since(&self, other: &Moment) -> Option<i64> {
+    pub(crate) fn since(&self, other: &Time) -> Option<i64> {
         i64::try_from(self.total() - other.total()).ok()
     }
 
@@ -97,7 +97,7 @@ impl Moment {
     }
 
     /// The civil time in a zone. The last days of the year 9999 have the offset of the days before them.
-    fn within(&self, zone: &TimeZone) -> Result<DateTime, Failure> {
+    fn within(&self, zone: &TimeZone) -> Result<DateTime, EvalError> {
         let seconds = self.seconds.clamp(Timestamp::MIN.as_second(), Timestamp::MAX.as_second());
         let offset = Timestamp::from_second(seconds).map(|moment| zone.to_offset(moment).seconds());
         let local = self.seconds + i64::from(offset.unwrap_or_default());
@@ -110,7 +110,7 @@ impl Moment {
 }
 
 /// A zone by its name, or by hours and minutes.
-fn zone(name: &str) -> Result<TimeZone, Failure> {
+fn zone(name: &str) -> Result<TimeZone, EvalError> {
     let Some((hours, minutes)) = name.split_once(':') else {
         if name.is_empty() || name == "UTC" {
             return Ok(TimeZone::UTC);
@@ -177,7 +177,7 @@ pub(super) fn run(id: &str) -> Option<Run> {
     Some(run)
 }
 
-fn part<'a>(values: &[Value<'a>], of: fn(&DateTime) -> i64) -> Outcome<'a> {
+fn part<'a>(values: &[Value<'a>], of: fn(&DateTime) -> i64) -> ValueResult<'a> {
     let Value::Timestamp(moment) = &values[0] else { return no_overload() };
     let zone = match values.get(1) {
         Some(Value::String(name)) => zone(name)?,
@@ -186,7 +186,7 @@ fn part<'a>(values: &[Value<'a>], of: fn(&DateTime) -> i64) -> Outcome<'a> {
     Ok(Value::Int(of(&moment.within(&zone)?)))
 }
 
-fn whole<'a>(values: &[Value<'a>], unit: i64) -> Outcome<'a> {
+fn whole<'a>(values: &[Value<'a>], unit: i64) -> ValueResult<'a> {
     match &values[0] {
         Value::Duration(nanos) => Ok(Value::Int(nanos / unit)),
         _ => no_overload(),

@@ -16,11 +16,11 @@ pub(super) const MAP: u64 = 30;
 pub(super) const OBJECT: u64 = 40;
 
 /// An authorization check: an expression can afford two.
-pub(crate) const QUESTION: u64 = 350_000;
+pub(crate) const AUTHZ_CHECK_COST: u64 = 350_000;
 /// The cost per character of traversing a string.
-pub(crate) const READING: f64 = 0.1;
+pub(crate) const STRING_TRAVERSAL_FACTOR: f64 = 0.1;
 /// The cost per character of a regex.
-pub(crate) const PATTERN: f64 = 0.25;
+pub(crate) const REGEX_LENGTH_FACTOR: f64 = 0.25;
 
 /// A size times a factor, rounded up.
 pub(crate) fn times(size: u64, factor: f64) -> u64 {
@@ -41,12 +41,12 @@ fn inner(value: Option<&Value<'_>>) -> u64 {
 
 /// The cost of a field or label selector: parsing it and creating its requirements.
 fn selector(length: u64) -> u64 {
-    LIST.saturating_add(times(length, READING))
+    LIST.saturating_add(times(length, STRING_TRAVERSAL_FACTOR))
         .saturating_add(times(times(length, 0.5), (LIST + OBJECT) as f64))
 }
 
 /// Whether a function costs one, whatever it is given.
-pub(crate) fn is_plain(name: &str) -> bool {
+pub(crate) fn has_unit_cost(name: &str) -> bool {
     matches!(
         name,
         "serviceAccount"
@@ -101,7 +101,7 @@ fn of_lists(id: &str, values: &[Value<'_>], result: Option<&Value<'_>>) -> Optio
         let Some(Value::List(list)) = list else { return allocated(2.0, 0) };
         let texts = matches!(list.get(0), Some(Value::String(_) | Value::Bytes(_)));
         let length = list.len() as u64;
-        allocated(if texts { 2.0 + READING } else { 2.0 }, length.saturating_mul(length))
+        allocated(if texts { 2.0 + STRING_TRAVERSAL_FACTOR } else { 2.0 }, length.saturating_mul(length))
     };
     let sets = |factor: u64| 1 + inner(values.first()).saturating_mul(inner(values.get(1))) * factor;
     Some(match id {
@@ -126,8 +126,8 @@ fn of_lists(id: &str, values: &[Value<'_>], result: Option<&Value<'_>>) -> Optio
 fn of_library(name: &str, id: Option<&str>, values: &[Value<'_>], result: Option<&Value<'_>>) -> Option<u64> {
     let (first, second) = (size(values.first()), size(values.get(1)));
     Some(match name {
-        "check" => QUESTION,
-        name if is_plain(name) => 1,
+        "check" => AUTHZ_CHECK_COST,
+        name if has_unit_cost(name) => 1,
         "fieldSelector" | "labelSelector" => selector(second),
         "isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf" | "includes" => {
             values.first().map_or(0, traversal)
@@ -144,21 +144,24 @@ fn of_library(name: &str, id: Option<&str>, values: &[Value<'_>], result: Option
         | "quantity"
         | "isQuantity"
         | "semver"
-        | "isSemver" => times(first, READING),
+        | "isSemver" => times(first, STRING_TRAVERSAL_FACTOR),
         "ip" if id == Some("cidr_ip") => 1,
-        "ip" => times(first, READING),
-        "replace" | "split" | "ip.isCanonical" => times(first * 2, READING),
-        "join" => times(size(result) * 2, READING),
-        "find" | "findAll" => times(first + 1, READING).saturating_mul(times(second, PATTERN)),
+        "ip" => times(first, STRING_TRAVERSAL_FACTOR),
+        "replace" | "split" | "ip.isCanonical" => times(first * 2, STRING_TRAVERSAL_FACTOR),
+        "join" => times(size(result) * 2, STRING_TRAVERSAL_FACTOR),
+        "find" | "findAll" => {
+            times(first + 1, STRING_TRAVERSAL_FACTOR).saturating_mul(times(second, REGEX_LENGTH_FACTOR))
+        }
         "containsIP" | "containsCIDR" => {
             let parsed = id.is_some_and(|id| id.ends_with("_string"));
-            let more = if name == "containsCIDR" { times(first, READING) + 1 } else { 0 };
-            times(first * 2, READING) + more + if parsed { times(second, READING) } else { 0 }
+            let more = if name == "containsCIDR" { times(first, STRING_TRAVERSAL_FACTOR) + 1 } else { 0 };
+            times(first * 2, STRING_TRAVERSAL_FACTOR)
+                + more
+                + if parsed { times(second, STRING_TRAVERSAL_FACTOR) } else { 0 }
         }
         "validate" => match values {
-            [Value::Format(format), ..] => {
-                times(second + 1, READING).saturating_mul(times(format.pattern, PATTERN))
-            }
+            [Value::Format(format), ..] => times(second + 1, STRING_TRAVERSAL_FACTOR)
+                .saturating_mul(times(format.pattern, REGEX_LENGTH_FACTOR)),
             _ => return None,
         },
         "_==_" => match values.first() {
@@ -180,9 +183,9 @@ fn of_library(name: &str, id: Option<&str>, values: &[Value<'_>], result: Option
 /// The cost of traversing a whole value.
 fn traversal(value: &Value<'_>) -> u64 {
     match value {
-        Value::String(text) => (text.len() as f64 * READING) as u64,
-        Value::Bytes(bytes) => (bytes.len() as f64 * READING) as u64,
-        Value::List(List::Made(list)) => list.iter().map(traversal).sum(),
+        Value::String(text) => (text.len() as f64 * STRING_TRAVERSAL_FACTOR) as u64,
+        Value::Bytes(bytes) => (bytes.len() as f64 * STRING_TRAVERSAL_FACTOR) as u64,
+        Value::List(List::Owned(list)) => list.iter().map(traversal).sum(),
         Value::List(list) => list.iter().map(|one| traversal(&one)).sum(),
         Value::Map(map) => map.entries().iter().map(|(key, value)| traversal(key) + traversal(value)).sum(),
         _ => 1,
@@ -192,8 +195,10 @@ fn traversal(value: &Value<'_>) -> u64 {
 fn of_language(id: Option<&str>, values: &[Value<'_>]) -> u64 {
     let (first, second) = (inner(values.first()), inner(values.get(1)));
     match id.unwrap_or_default() {
-        "starts_with_string" | "ends_with_string" => times(second, READING),
-        "string_to_bytes" | "bytes_to_string" | "strings_quote" | "string_format" => times(first, READING),
+        "starts_with_string" | "ends_with_string" => times(second, STRING_TRAVERSAL_FACTOR),
+        "string_to_bytes" | "bytes_to_string" | "strings_quote" | "string_format" => {
+            times(first, STRING_TRAVERSAL_FACTOR)
+        }
         "in_list" => second,
         "less_string"
         | "greater_string"
@@ -204,10 +209,14 @@ fn of_language(id: Option<&str>, values: &[Value<'_>]) -> u64 {
         | "less_equals_bytes"
         | "greater_equals_bytes"
         | "equals"
-        | "not_equals" => times(first.min(second), READING),
-        "add_string" | "add_bytes" => times(first + second, READING),
-        "matches" | "matches_string" => times(first + 1, READING).saturating_mul(times(second, PATTERN)),
-        "contains_string" => times(first, READING).saturating_mul(times(second, READING)),
+        | "not_equals" => times(first.min(second), STRING_TRAVERSAL_FACTOR),
+        "add_string" | "add_bytes" => times(first + second, STRING_TRAVERSAL_FACTOR),
+        "matches" | "matches_string" => {
+            times(first + 1, STRING_TRAVERSAL_FACTOR).saturating_mul(times(second, REGEX_LENGTH_FACTOR))
+        }
+        "contains_string" => {
+            times(first, STRING_TRAVERSAL_FACTOR).saturating_mul(times(second, STRING_TRAVERSAL_FACTOR))
+        }
         _ => 1,
     }
 }

@@ -6,9 +6,9 @@
 //!
 //! Source: cel-go, interpreter; cel/program.go.
 
+mod attributes;
 mod cost;
 mod evaluate;
-mod path;
 mod plan;
 
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use std::sync::Arc;
 use keelson_schema::Text;
 use regex::Regex;
 
-pub(crate) use self::cost::{PATTERN, QUESTION, READING, is_plain};
+pub(crate) use self::cost::{AUTHZ_CHECK_COST, REGEX_LENGTH_FACTOR, STRING_TRAVERSAL_FACTOR, has_unit_cost};
 pub(crate) use self::plan::plan;
-use crate::declare::Overload;
-use crate::value::{Outcome, Value};
+use crate::environment::Overload;
+use crate::value::{Value, ValueResult};
 
 /// The cost limit of one evaluation.
-pub const COST_MOST: u64 = 1_000_000;
+pub const PER_CALL_COST_LIMIT: u64 = 1_000_000;
 
 /// Gives variables their values.
-pub trait Scope<'a> {
+pub trait CelActivation<'a> {
     /// The value of a variable of the environment.
     fn value(&self, name: &str) -> Option<Value<'a>>;
 
     /// The value of a variable of the policy, for `variables.name`; none if it has no such variable.
-    fn variable(&self, _name: &str) -> Option<Outcome<'a>> {
+    fn variable(&self, _name: &str) -> Option<ValueResult<'a>> {
         None
     }
 }
@@ -39,7 +39,7 @@ pub trait Scope<'a> {
 #[derive(Debug)]
 pub struct Evaluation<'a> {
     /// The value, or why there is none.
-    pub outcome: Outcome<'a>,
+    pub outcome: ValueResult<'a>,
     /// The actual cost.
     pub cost: u64,
 }
@@ -52,8 +52,8 @@ pub struct Program {
 
 impl Program {
     /// Evaluates the expression.
-    pub fn run<'a>(&self, scope: &dyn Scope<'a>, cost_most: u64) -> Evaluation<'a> {
-        let evaluator = evaluate::Evaluator::new(scope, cost_most);
+    pub fn run<'a>(&self, scope: &dyn CelActivation<'a>, cost_limit: u64) -> Evaluation<'a> {
+        let evaluator = evaluate::Evaluator::new(scope, cost_limit);
         let outcome = evaluator.evaluate(&self.start, None);
         Evaluation { outcome, cost: evaluator.spent() }
     }
@@ -62,7 +62,7 @@ impl Program {
 #[derive(Debug)]
 enum Step {
     Constant(Value<'static>),
-    Path(Box<Path>),
+    Attribute(Box<Attribute>),
     /// `||`, or `&&` if `stops_at` is false.
     Logic {
         stops_at: bool,
@@ -73,7 +73,7 @@ enum Step {
         terms: Box<[Step; 2]>,
     },
     /// `or` and `orValue`: the second is evaluated only if the first has no value.
-    Otherwise {
+    OptionalOr {
         unwraps: bool,
         terms: Box<[Step; 2]>,
     },
@@ -84,7 +84,7 @@ enum Step {
     /// Key, value, and whether the entry is optional.
     Map(Vec<(Step, Step, bool)>),
     Object(Box<(Text, Vec<Field>)>),
-    Loop(Box<Loop>),
+    Fold(Box<Fold>),
 }
 
 /// A field's name and value, and whether it is optional.
@@ -92,11 +92,11 @@ type Field = (Text, Step, bool);
 
 /// A root value and a chain of qualifiers.
 #[derive(Debug)]
-struct Path {
+struct Attribute {
     root: Root,
-    then: Vec<Key>,
+    qualifiers: Vec<Qualifier>,
     /// Whether the last qualifier is a presence test.
-    tests: bool,
+    test_only: bool,
 }
 
 #[derive(Debug)]
@@ -106,7 +106,7 @@ enum Root {
     Local(usize, Local),
     Step(Step),
     /// `condition ? one : other`
-    Choice(Box<[Step; 3]>),
+    Conditional(Box<[Step; 3]>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -117,7 +117,7 @@ enum Local {
 }
 
 #[derive(Debug)]
-struct Key {
+struct Qualifier {
     step: Step,
     optional: bool,
 }
@@ -132,11 +132,11 @@ struct Call {
     /// The pattern, if it is constant.
     pattern: Option<Arc<Regex>>,
     /// Whether it accepts errors as arguments.
-    lenient: bool,
+    non_strict: bool,
 }
 
 #[derive(Debug)]
-struct Loop {
+struct Fold {
     range: Step,
     has_second: bool,
     start: Step,

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use keelson_schema::Text;
 
-use super::{Call, Key, Local, Loop, Path, Program, Root, Step};
+use super::{Attribute, Call, Fold, Local, Program, Qualifier, Root, Step};
+use crate::ast::{self, Constant, ExprKind, Expression};
 use crate::call;
-use crate::check::{Knowledge, Meaning};
-use crate::declare::Environment;
-use crate::expression::{self, Constant, Expression, Form};
-use crate::functions::regular;
+use crate::check::{Reference, TypeInfo};
+use crate::environment::Environment;
+use crate::functions::regexp;
 use crate::map::Map;
 use crate::types::Type;
 use crate::value::{List, Value};
@@ -26,16 +26,16 @@ use crate::value::{List, Value};
 /// Constant folding fails.
 pub(crate) fn plan(
     environment: &Environment,
-    knowledge: &Knowledge,
+    type_info: &TypeInfo,
     tree: &Expression,
 ) -> Result<Program, String> {
-    let start = Planner { environment, knowledge, loops: Vec::new() }.plan(tree)?;
+    let start = Planner { environment, type_info, loops: Vec::new() }.plan(tree)?;
     Ok(Program { start })
 }
 
 struct Planner<'a> {
     environment: &'a Environment,
-    knowledge: &'a Knowledge,
+    type_info: &'a TypeInfo,
     /// The variable names of the enclosing comprehensions, innermost last.
     loops: Vec<[Option<Text>; 3]>,
 }
@@ -53,36 +53,37 @@ fn constant(constant: &Constant) -> Value<'static> {
 }
 
 fn path(root: Root) -> Step {
-    Step::Path(Box::new(Path { root, then: Vec::new(), tests: false }))
+    Step::Attribute(Box::new(Attribute { root, qualifiers: Vec::new(), test_only: false }))
 }
 
 /// Appends a qualifier.
-fn extended(operand: Step, key: Key, tests: bool) -> Step {
+fn extended(operand: Step, key: Qualifier, tests: bool) -> Step {
     let mut path = match operand {
-        Step::Path(path) if !path.tests => path,
-        other => Box::new(Path { root: Root::Step(other), then: Vec::new(), tests: false }),
+        Step::Attribute(path) if !path.test_only => path,
+        other => Box::new(Attribute { root: Root::Step(other), qualifiers: Vec::new(), test_only: false }),
     };
-    path.then.push(key);
-    path.tests = tests;
-    Step::Path(path)
+    path.qualifiers.push(key);
+    path.test_only = tests;
+    Step::Attribute(path)
 }
 
 impl Planner<'_> {
     fn plan(&mut self, expression: &Expression) -> Result<Step, String> {
-        match &expression.form {
-            Form::Nothing => Err("unsupported expr".to_owned()),
-            Form::Constant(held) => Ok(Step::Constant(constant(held))),
-            Form::Name(_) => self.name(expression),
-            Form::Select(select) if self.knowledge.meaning(expression).is_none() => {
+        match &expression.kind {
+            ExprKind::Unspecified => Err("unsupported expr".to_owned()),
+            ExprKind::Constant(held) => Ok(Step::Constant(constant(held))),
+            ExprKind::Ident(_) => self.name(expression),
+            ExprKind::Select(select) if self.type_info.reference(expression).is_none() => {
                 let operand = self.plan(&select.operand)?;
-                let key = Key { step: Step::Constant(Value::String(select.field.clone())), optional: false };
-                Ok(extended(operand, key, select.tests))
+                let key =
+                    Qualifier { step: Step::Constant(Value::String(select.field.clone())), optional: false };
+                Ok(extended(operand, key, select.test_only))
             }
-            Form::Select(_) => self.name(expression),
-            Form::Call(call) => self.call(expression, call),
-            Form::List(list) => self.list(list),
-            Form::Map(entries) => self.map(entries),
-            Form::Object(object) => {
+            ExprKind::Select(_) => self.name(expression),
+            ExprKind::Call(call) => self.call(expression, call),
+            ExprKind::List(list) => self.list(list),
+            ExprKind::Map(entries) => self.map(entries),
+            ExprKind::Object(object) => {
                 let fields = object.fields.iter();
                 let fields: Result<Vec<_>, String> = fields
                     .map(|field| Ok((field.name.clone(), self.plan(&field.value)?, field.optional)))
@@ -90,20 +91,20 @@ impl Planner<'_> {
                 let name = object.name.strip_prefix('.').unwrap_or(&object.name);
                 Ok(Step::Object(Box::new((name.into(), fields?))))
             }
-            Form::Loop(parts) => self.fold(parts),
+            ExprKind::Comprehension(parts) => self.fold(parts),
         }
     }
 
     fn name(&self, expression: &Expression) -> Result<Step, String> {
         let name = expression.qualified_name();
         let qualified = name.as_ref().is_some_and(|name| name.contains("protobuf"));
-        match self.knowledge.meaning(expression) {
+        match self.type_info.reference(expression) {
             // Upstream's checker knows these two names, and its planner does not.
-            Some(Meaning::Type(Type::Duration | Type::Timestamp)) if !qualified => {
+            Some(Reference::Type(Type::Duration | Type::Timestamp)) if !qualified => {
                 Err(format!("reference to undefined type: {}", name.unwrap_or_default()))
             }
-            Some(Meaning::Type(of)) => Ok(Step::Constant(Value::Type(of.clone()))),
-            Some(Meaning::Variable(name)) => Ok(path(self.root(name))),
+            Some(Reference::Type(of)) => Ok(Step::Constant(Value::Type(of.clone()))),
+            Some(Reference::Variable(name)) => Ok(path(self.root(name))),
             _ => Ok(path(Root::Input(Text::default()))),
         }
     }
@@ -121,13 +122,13 @@ impl Planner<'_> {
         Root::Input(name.clone())
     }
 
-    fn pair(&mut self, call: &expression::Call) -> Result<Box<[Step; 2]>, String> {
+    fn pair(&mut self, call: &ast::Call) -> Result<Box<[Step; 2]>, String> {
         let mut terms = call.target.iter().chain(&call.arguments).map(|term| self.plan(term));
         let mut next = || terms.next().unwrap_or_else(|| Err("missing operand".to_owned()));
         Ok(Box::new([next()?, next()?]))
     }
 
-    fn call(&mut self, expression: &Expression, call: &expression::Call) -> Result<Step, String> {
+    fn call(&mut self, expression: &Expression, call: &ast::Call) -> Result<Step, String> {
         match &*call.function {
             "_&&_" => return Ok(Step::Logic { stops_at: false, terms: self.pair(call)? }),
             "_||_" => return Ok(Step::Logic { stops_at: true, terms: self.pair(call)? }),
@@ -138,19 +139,19 @@ impl Planner<'_> {
                     return Err("missing operand".to_owned());
                 };
                 let steps = [self.plan(condition)?, self.plan(one)?, self.plan(other)?];
-                return Ok(path(Root::Choice(Box::new(steps))));
+                return Ok(path(Root::Conditional(Box::new(steps))));
             }
             "_[_]" | "_[?_]" | "_?._" => {
                 let [operand, step] = *self.pair(call)?;
                 if let Step::Constant(key) = &step {
-                    super::path::check_key(key)?;
+                    super::attributes::check_key(key)?;
                 }
-                return Ok(extended(operand, Key { step, optional: &*call.function != "_[_]" }, false));
+                return Ok(extended(operand, Qualifier { step, optional: &*call.function != "_[_]" }, false));
             }
             _ => {}
         }
-        let (name, overloads) = match self.knowledge.meaning(expression) {
-            Some(Meaning::Function(name, overloads)) => (name.clone(), overloads.as_slice()),
+        let (name, overloads) = match self.type_info.reference(expression) {
+            Some(Reference::Function(name, overloads)) => (name.clone(), overloads.as_slice()),
             _ => (call.function.clone(), &[][..]),
         };
         let is_member = call.function == name;
@@ -163,7 +164,7 @@ impl Planner<'_> {
             None => self.environment.function(&name).unwrap_or_default(),
         };
         self.folded(Call {
-            lenient: &*name == "@not_strictly_false",
+            non_strict: &*name == "@not_strictly_false",
             name,
             overload,
             overloads,
@@ -180,7 +181,7 @@ impl Planner<'_> {
             ("or" | "orValue", [_, _]) if call.overload.is_none_or(|id| id.starts_with("optional_or")) => {
                 let unwraps = &*call.name == "orValue";
                 let terms = call.arguments.try_into().map_err(|_| "missing operand".to_owned())?;
-                return Ok(Step::Otherwise { unwraps, terms: Box::new(terms) });
+                return Ok(Step::OptionalOr { unwraps, terms: Box::new(terms) });
             }
             (name, [Step::Constant(value)]) if CONVERSIONS.contains(&name) => {
                 let made = call::dispatch(name, &call.overloads, std::slice::from_ref(value));
@@ -199,14 +200,14 @@ impl Planner<'_> {
                 }
             }
             ("matches" | "find" | "findAll", [_, Step::Constant(Value::String(pattern)), ..]) => {
-                call.pattern = Some(Arc::new(regular::pattern(pattern)?));
+                call.pattern = Some(Arc::new(regexp::pattern(pattern)?));
             }
             _ => {}
         }
         Ok(Step::Call(Box::new(call)))
     }
 
-    fn list(&mut self, list: &expression::List) -> Result<Step, String> {
+    fn list(&mut self, list: &ast::List) -> Result<Step, String> {
         let steps = list.elements.iter().enumerate();
         let steps: Result<Vec<_>, String> =
             steps.map(|(at, one)| Ok((self.plan(one)?, list.optional.contains(&at)))).collect();
@@ -216,12 +217,12 @@ impl Planner<'_> {
             _ => None,
         });
         Ok(match constants.collect::<Option<Vec<_>>>() {
-            Some(values) => Step::Constant(Value::List(List::Made(Arc::new(values)))),
+            Some(values) => Step::Constant(Value::List(List::Owned(Arc::new(values)))),
             None => Step::List(steps),
         })
     }
 
-    fn map(&mut self, entries: &[expression::Entry]) -> Result<Step, String> {
+    fn map(&mut self, entries: &[ast::Entry]) -> Result<Step, String> {
         let steps: Result<Vec<_>, String> = entries
             .iter()
             .map(|entry| Ok((self.plan(&entry.key)?, self.plan(&entry.value)?, entry.optional)))
@@ -232,17 +233,17 @@ impl Planner<'_> {
             _ => None,
         });
         Ok(match constants.collect::<Option<Vec<_>>>() {
-            Some(entries) => Step::Constant(Value::Map(Map::made(entries))),
+            Some(entries) => Step::Constant(Value::Map(Map::from_entries(entries))),
             None => Step::Map(steps),
         })
     }
 
-    fn fold(&mut self, parts: &expression::Loop) -> Result<Step, String> {
-        let (start, range) = (self.plan(&parts.start)?, self.plan(&parts.range)?);
+    fn fold(&mut self, parts: &ast::Comprehension) -> Result<Step, String> {
+        let (start, range) = (self.plan(&parts.accu_init)?, self.plan(&parts.range)?);
         self.loops.push([
-            Some(parts.result_name.clone()),
-            Some(parts.variable.clone()),
-            parts.second.clone(),
+            Some(parts.accu_var.clone()),
+            Some(parts.iter_var.clone()),
+            parts.iter_var2.clone(),
         ]);
         let (condition, step) = (self.plan(&parts.condition)?, self.plan(&parts.step)?);
         if let Some(names) = self.loops.last_mut() {
@@ -250,8 +251,8 @@ impl Planner<'_> {
         }
         let result = self.plan(&parts.result)?;
         self.loops.pop();
-        let has_second = parts.second.is_some();
-        Ok(Step::Loop(Box::new(Loop { range, has_second, start, condition, step, result })))
+        let has_second = parts.iter_var2.is_some();
+        Ok(Step::Fold(Box::new(Fold { range, has_second, start, condition, step, result })))
     }
 }
 

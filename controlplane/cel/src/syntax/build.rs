@@ -10,10 +10,10 @@ use keelson_schema::Text;
 
 use super::escape::unquote;
 use super::lexer::{Kind, Token, kind};
-use super::machine::{Node, NodeId, Part};
+use super::parser::{Node, NodeId, Part};
 use super::{Parsed, macros};
-use crate::expression::{Call, Constant, Entry, Expression, Field, Form, Id, List, Object, Select};
-use crate::source::{Findings, Place, Source};
+use crate::ast::{Call, Constant, Entry, ExprKind, Expression, Field, Id, List, Object, Select};
+use crate::source::{Errors, Location, Source};
 
 /// The rules of the grammar, by number.
 mod rule {
@@ -30,7 +30,7 @@ mod rule {
 }
 
 /// How deep operators, calls and selections may be nested in all.
-const DEPTH_MOST: u16 = 250;
+const DEPTH_MAX: u16 = 250;
 
 /// Reserved words: not identifiers, though allowed as field names.
 pub const RESERVED: [&str; 21] = [
@@ -60,8 +60,8 @@ pub const RESERVED: [&str; 21] = [
 pub(super) struct Builder<'t, 'a> {
     tree: &'t [Node<'a>],
     source: &'t Source<'a>,
-    findings: &'t mut Findings,
-    places: Vec<Place>,
+    errors: &'t mut Errors,
+    locations: Vec<Location>,
     depth: u16,
     /// Whether `cel.bind` is known.
     binds: bool,
@@ -71,19 +71,19 @@ impl<'t, 'a> Builder<'t, 'a> {
     pub(super) fn new(
         tree: &'t [Node<'a>],
         source: &'t Source<'a>,
-        findings: &'t mut Findings,
+        errors: &'t mut Errors,
         binds: bool,
     ) -> Builder<'t, 'a> {
-        Builder { tree, source, findings, places: Vec::new(), depth: 0, binds }
+        Builder { tree, source, errors, locations: Vec::new(), depth: 0, binds }
     }
 
     /// The tree; none if it is nested too deep, which is reported.
     pub(super) fn build(mut self) -> Option<Parsed> {
         let tree = self.visit(self.node_of(0, 0));
         if tree.is_none() {
-            self.findings.add(Place::NOWHERE, "max recursion depth exceeded");
+            self.errors.add(Location::NONE, "max recursion depth exceeded");
         }
-        Some(Parsed { tree: tree?, places: self.places })
+        Some(Parsed { tree: tree?, locations: self.locations })
     }
 
     fn node_of(&self, node: NodeId, skip: usize) -> Option<NodeId> {
@@ -109,36 +109,36 @@ impl<'t, 'a> Builder<'t, 'a> {
     }
 
     fn id(&mut self, token: Token<'_>) -> Id {
-        self.places.push(self.source.place(token.offset));
-        self.places.len() as Id - 1
+        self.locations.push(self.source.location(token.offset));
+        self.locations.len() as Id - 1
     }
 
-    fn make(&mut self, token: Token<'_>, form: Form) -> Expression {
-        Expression { id: self.id(token), form }
+    fn make(&mut self, token: Token<'_>, form: ExprKind) -> Expression {
+        Expression { id: self.id(token), kind: form }
     }
 
     fn constant(&mut self, token: Token<'_>, constant: Constant) -> Expression {
-        self.make(token, Form::Constant(constant))
+        self.make(token, ExprKind::Constant(constant))
     }
 
     fn nothing(&mut self) -> Expression {
-        self.places.push(Place::NOWHERE);
-        Expression { id: self.places.len() as Id - 1, form: Form::Nothing }
+        self.locations.push(Location::NONE);
+        Expression { id: self.locations.len() as Id - 1, kind: ExprKind::Unspecified }
     }
 
-    fn lost(&mut self) -> Expression {
-        self.places.push(Place::LOST);
-        Expression { id: self.places.len() as Id - 1, form: Form::Nothing }
+    fn missing_node(&mut self) -> Expression {
+        self.locations.push(Location::MISSING);
+        Expression { id: self.locations.len() as Id - 1, kind: ExprKind::Unspecified }
     }
 
-    fn wrong(&mut self, token: Token<'_>, text: impl Into<String>) -> Expression {
-        self.findings.add(self.source.place(token.offset), text);
-        self.make(token, Form::Nothing)
+    fn error_node(&mut self, token: Token<'_>, text: impl Into<String>) -> Expression {
+        self.errors.add(self.source.location(token.offset), text);
+        self.make(token, ExprKind::Unspecified)
     }
 
     fn call(&mut self, token: Token<'_>, function: &'static str, arguments: Vec<Expression>) -> Expression {
         let call = Call { function: Text::fixed(function), target: None, arguments };
-        self.make(token, Form::Call(Box::new(call)))
+        self.make(token, ExprKind::Call(Box::new(call)))
     }
 
     /// Goes down to the first rule that means something, and makes a node of it.
@@ -161,7 +161,7 @@ impl<'t, 'a> Builder<'t, 'a> {
                 (rule::LITERAL, _) => return Some(self.literal(at)),
                 (rule::EXPRESSION | rule::RELATION | rule::CALCULATION | rule::MEMBER, _) => {
                     self.depth += 1;
-                    if self.depth > DEPTH_MOST {
+                    if self.depth > DEPTH_MAX {
                         return None;
                     }
                     let made = match rule {
@@ -172,7 +172,7 @@ impl<'t, 'a> Builder<'t, 'a> {
                     self.depth -= 1;
                     return made;
                 }
-                _ => return Some(self.make(first, Form::Nothing)),
+                _ => return Some(self.make(first, ExprKind::Unspecified)),
             };
         }
     }
@@ -189,7 +189,7 @@ impl<'t, 'a> Builder<'t, 'a> {
         let marks: Vec<Token<'a>> = self.tokens(at).collect();
         let terms = self.nodes(at).map(|node| self.visit(Some(node))).collect::<Option<Vec<_>>>()?;
         if terms.len() <= marks.len() {
-            return Some(self.make(self.tree[at].first, Form::Nothing));
+            return Some(self.make(self.tree[at].first, ExprKind::Unspecified));
         }
         Some(self.balanced(&marks, &mut terms.into_iter(), function))
     }
@@ -229,7 +229,7 @@ impl<'t, 'a> Builder<'t, 'a> {
         let sign = self.tokens(at).next()?;
         match OPERATORS.iter().find(|(text, _)| *text == sign.text) {
             Some((_, function)) => Some(self.call(sign, function, vec![left, right])),
-            None => Some(self.wrong(self.tree[at].first, "operator not found")),
+            None => Some(self.error_node(self.tree[at].first, "operator not found")),
         }
     }
 
@@ -249,28 +249,28 @@ impl<'t, 'a> Builder<'t, 'a> {
         let call = self.tree[at].alternative == 2;
         if self.tree[at].alternative == 3 {
             let Some(open) = self.token_of(at, kind::LEFT_BRACKET) else {
-                return Some(self.make(first, Form::Nothing));
+                return Some(self.make(first, ExprKind::Unspecified));
             };
             let index = self.visit(self.node_of(at, 1))?;
             return Some(self.call(open, if optional { "_[?_]" } else { "_[_]" }, vec![operand, index]));
         }
         if call {
             let Some(name) = self.token_of(at, kind::NAME) else {
-                return Some(self.make(first, Form::Nothing));
+                return Some(self.make(first, ExprKind::Unspecified));
             };
             let arguments = self.arguments(self.node_of(at, 1))?;
             let open = self.token_of(at, kind::LEFT_PAREN).unwrap_or(name);
             return Some(self.call_or_macro(open, name.text.into(), Some(operand), arguments));
         }
         let (Some(name), Some(dot)) = (self.node_of(at, 1), self.token_of(at, kind::DOT)) else {
-            return Some(self.make(first, Form::Nothing));
+            return Some(self.make(first, ExprKind::Unspecified));
         };
         let field = self.field_name(name, self.tree[name].first);
         if optional {
             let field = self.constant(self.tree[name].first, Constant::String(field));
             return Some(self.call(dot, "_?._", vec![operand, field]));
         }
-        Some(self.make(dot, Form::Select(Box::new(Select { operand, field, tests: false }))))
+        Some(self.make(dot, ExprKind::Select(Box::new(Select { operand, field, test_only: false }))))
     }
 
     /// A field name, without backticks.
@@ -280,7 +280,7 @@ impl<'t, 'a> Builder<'t, 'a> {
             Some(Token { kind: kind::QUOTED_NAME, text, .. }) => text.trim_matches('`').into(),
             Some(Token { text, .. }) => text.into(),
             None => {
-                self.wrong(blamed, "unsupported ident kind");
+                self.error_node(blamed, "unsupported ident kind");
                 Text::default()
             }
         }
@@ -299,13 +299,13 @@ impl<'t, 'a> Builder<'t, 'a> {
         arguments: Vec<Expression>,
     ) -> Expression {
         let mut call = Call { function, target, arguments };
-        let place = self.source.place(open.offset);
-        match macros::expand(&mut self.places, place, self.binds, &mut call) {
+        let location = self.source.location(open.offset);
+        match macros::expand(&mut self.locations, location, self.binds, &mut call) {
             Ok(Some(made)) => made,
-            Ok(None) => self.make(open, Form::Call(Box::new(call))),
+            Ok(None) => self.make(open, ExprKind::Call(Box::new(call))),
             Err((blamed, text)) => {
-                self.findings.add(self.places[blamed as usize], text);
-                self.make(open, Form::Nothing)
+                self.errors.add(self.locations[blamed as usize], text);
+                self.make(open, ExprKind::Unspecified)
             }
         }
     }
@@ -316,15 +316,15 @@ impl<'t, 'a> Builder<'t, 'a> {
         match alternative {
             1 | 2 => {
                 let Some(name) = self.token_of(at, kind::NAME) else {
-                    return Some(self.lost());
+                    return Some(self.missing_node());
                 };
                 if RESERVED.contains(&name.text) {
-                    return Some(self.wrong(first, format!("reserved identifier: {}", name.text)));
+                    return Some(self.error_node(first, format!("reserved identifier: {}", name.text)));
                 }
                 let dot = if self.token_of(at, kind::DOT).is_some() { "." } else { "" };
                 let text = Text::from(format!("{dot}{}", name.text));
                 if alternative == 1 {
-                    return Some(self.make(name, Form::Name(text)));
+                    return Some(self.make(name, ExprKind::Ident(text)));
                 }
                 let arguments = self.arguments(self.node_of(at, 0))?;
                 let open = self.token_of(at, kind::LEFT_PAREN).unwrap_or(name);
@@ -339,7 +339,7 @@ impl<'t, 'a> Builder<'t, 'a> {
                         list.optional.push(position);
                     }
                 }
-                Some(self.make(first, Form::List(list)))
+                Some(self.make(first, ExprKind::List(list)))
             }
             5 => {
                 let mut entries = Vec::new();
@@ -348,7 +348,7 @@ impl<'t, 'a> Builder<'t, 'a> {
                     let (key, value) = (self.visit(self.node_of(key, 0))?, self.visit(Some(value))?);
                     entries.push(Entry { key, value, optional });
                 }
-                Some(self.make(brace.unwrap_or(first), Form::Map(entries)))
+                Some(self.make(brace.unwrap_or(first), ExprKind::Map(entries)))
             }
             6 => {
                 let name: String = self
@@ -369,9 +369,9 @@ impl<'t, 'a> Builder<'t, 'a> {
                     fields.push(Field { id, name, value: self.visit(Some(value))?, optional });
                 }
                 let object = Object { name: name.into(), fields };
-                Some(self.make(brace.unwrap_or(first), Form::Object(Box::new(object))))
+                Some(self.make(brace.unwrap_or(first), ExprKind::Object(Box::new(object))))
             }
-            _ => Some(self.lost()),
+            _ => Some(self.missing_node()),
         }
     }
 
@@ -397,38 +397,38 @@ impl<'t, 'a> Builder<'t, 'a> {
 
     fn literal(&mut self, at: NodeId) -> Expression {
         let first = self.tree[at].first;
-        let Some(token) = self.tokens(at).last() else { return self.make(first, Form::Nothing) };
+        let Some(token) = self.tokens(at).last() else { return self.make(first, ExprKind::Unspecified) };
         let sign = if first.kind == kind::MINUS { "-" } else { "" };
         let constant = match token.kind {
             kind::INT => {
                 let (radix, digits) = radix(token.text);
                 match i64::from_str_radix(&format!("{sign}{digits}"), radix) {
                     Ok(number) => Constant::Int(number),
-                    Err(_) => return self.wrong(first, "invalid int literal"),
+                    Err(_) => return self.error_node(first, "invalid int literal"),
                 }
             }
             kind::UINT => {
                 let (radix, digits) = radix(&token.text[..token.text.len() - 1]);
                 match u64::from_str_radix(digits, radix) {
                     Ok(number) => Constant::Uint(number),
-                    Err(_) => return self.wrong(first, "invalid uint literal"),
+                    Err(_) => return self.error_node(first, "invalid uint literal"),
                 }
             }
             kind::FLOAT => match format!("{sign}{}", token.text).parse::<f64>() {
                 Ok(number) if number.is_finite() => Constant::Double(number),
-                _ => return self.wrong(first, "invalid double literal"),
+                _ => return self.error_node(first, "invalid double literal"),
             },
             kind::STRING => match unquote(token.text, false) {
                 Ok(bytes) => Constant::String(Text::lossy(bytes.into())),
-                Err(text) => return self.wrong(first, text),
+                Err(text) => return self.error_node(first, text),
             },
             kind::BYTES => match unquote(&token.text[1..], true) {
                 Ok(bytes) => Constant::Bytes(bytes.into()),
-                Err(text) => return self.wrong(first, text),
+                Err(text) => return self.error_node(first, text),
             },
             kind::TRUE | kind::FALSE => Constant::Bool(token.kind == kind::TRUE),
             kind::NULL => Constant::Null,
-            _ => return self.make(first, Form::Nothing),
+            _ => return self.make(first, ExprKind::Unspecified),
         };
         self.constant(first, constant)
     }

@@ -17,7 +17,7 @@ pub(super) const END_OF_RULE: Tokens = 1 << 63;
 pub(super) type StateId = u16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum StateType {
     /// A step, or the end of a block.
     Plain,
     /// The start of alternatives or of an optional part.
@@ -36,7 +36,7 @@ pub(super) enum Shape {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Label {
-    Nothing,
+    Epsilon,
     /// Leads back out of a rule; whether from the outermost call of a left-recursive one, and which.
     Return {
         outermost: Option<u8>,
@@ -53,12 +53,12 @@ pub(super) enum Label {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Edge {
+pub(super) struct Transition {
     pub(super) label: Label,
     pub(super) target: StateId,
 }
 
-impl Edge {
+impl Transition {
     fn consumes(&self) -> bool {
         matches!(self.label, Label::Tokens(_))
     }
@@ -66,9 +66,9 @@ impl Edge {
 
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) shape: Shape,
+    pub(super) shape: StateType,
     pub(super) rule: u8,
-    pub(super) edges: Vec<Edge>,
+    pub(super) edges: Vec<Transition>,
     pub(super) decision: Option<u8>,
     /// The tokens that can follow within the rule.
     pub(super) next: Tokens,
@@ -76,13 +76,13 @@ pub(super) struct State {
 
 impl State {
     /// Whether nothing is consumed here.
-    pub(super) fn is_passage(&self) -> bool {
+    pub(super) fn is_epsilon_only(&self) -> bool {
         !self.edges.is_empty() && !self.edges[0].consumes()
     }
 
     /// The loop of a left-recursive rule: it goes on as long as the precedence allows.
     pub(super) fn is_precedence_loop(&self) -> bool {
-        self.shape == Shape::LoopEntry && LEFT_RECURSIVE.contains(&self.rule)
+        self.shape == StateType::LoopEntry && LEFT_RECURSIVE.contains(&self.rule)
     }
 }
 
@@ -123,14 +123,14 @@ impl Grammar {
                     take();
                 }
                 let shape = match kind {
-                    TYPE_BLOCK => Shape::Block,
-                    TYPE_STAR_BLOCK => Shape::StarBlock,
-                    TYPE_PLUS_BLOCK => Shape::PlusBlock,
-                    TYPE_RULE_STOP => Shape::RuleStop,
-                    TYPE_STAR_BACK => Shape::StarBack,
-                    TYPE_LOOP_ENTRY => Shape::LoopEntry,
-                    TYPE_PLUS_BACK => Shape::PlusBack,
-                    _ => Shape::Plain,
+                    TYPE_BLOCK => StateType::Block,
+                    TYPE_STAR_BLOCK => StateType::StarBlock,
+                    TYPE_PLUS_BLOCK => StateType::PlusBlock,
+                    TYPE_RULE_STOP => StateType::RuleStop,
+                    TYPE_STAR_BACK => StateType::StarBack,
+                    TYPE_LOOP_ENTRY => StateType::LoopEntry,
+                    TYPE_PLUS_BACK => StateType::PlusBack,
+                    _ => StateType::Plain,
                 };
                 State { shape, rule, edges: Vec::new(), decision: None, next: 0 }
             })
@@ -154,7 +154,7 @@ impl Grammar {
             let mut target = to as StateId;
             let label = match kind {
                 // An action of the grammar takes no token either.
-                1 | 6 => Label::Nothing,
+                1 | 6 => Label::Epsilon,
                 3 => {
                     target = one as StateId;
                     returns.push((two as u8, three, to as StateId));
@@ -166,15 +166,16 @@ impl Grammar {
                 10 => Label::Precedence(one as u8),
                 kind => unreachable!("the grammar has no transitions of kind {kind}"),
             };
-            states[from as usize].edges.push(Edge { label, target });
+            states[from as usize].edges.push(Transition { label, target });
         }
         for (decision, state) in (0..take()).map(|at| (at, take())).collect::<Vec<_>>() {
             states[state as usize].decision = Some(decision as u8);
         }
         for (rule, precedence, follow) in returns {
-            let stop = states.iter_mut().find(|state| state.shape == Shape::RuleStop && state.rule == rule);
+            let stop =
+                states.iter_mut().find(|state| state.shape == StateType::RuleStop && state.rule == rule);
             let outermost = (LEFT_RECURSIVE.contains(&rule) && precedence == 0).then_some(rule);
-            let edge = Edge { label: Label::Return { outermost }, target: follow };
+            let edge = Transition { label: Label::Return { outermost }, target: follow };
             stop.expect("every rule ends").edges.push(edge);
         }
         let next: Vec<Tokens> = (0..states.len()).map(|at| next(&states, at, &mut Vec::new())).collect();
@@ -188,7 +189,7 @@ impl Grammar {
 /// The tokens that can follow a state within its rule. No rule of this grammar can be empty, so the tokens after a called
 /// rule never count.
 fn next(states: &[State], at: usize, seen: &mut Vec<usize>) -> Tokens {
-    if states[at].shape == Shape::RuleStop {
+    if states[at].shape == StateType::RuleStop {
         return END_OF_RULE;
     }
     if seen.contains(&at) {

@@ -6,7 +6,7 @@
 //!
 //! Source: cel-go, parser/gen/CEL.g4.
 
-use crate::source::{Findings, Source};
+use crate::source::{Errors, Source};
 
 /// The kind of a token, numbered as in upstream's grammar, whose state machine speaks of these numbers; 0 is the end.
 pub(super) type Kind = u8;
@@ -126,7 +126,7 @@ impl Token<'_> {
 }
 
 /// All tokens, spaces and the end included.
-pub(super) fn tokens<'a>(text: &'a str, source: &Source<'_>, findings: &mut Findings) -> Vec<Token<'a>> {
+pub(super) fn tokens<'a>(text: &'a str, source: &Source<'_>, errors: &mut Errors) -> Vec<Token<'a>> {
     let (mut tokens, mut rest, mut offset) = (Vec::new(), text, 0);
     while !rest.is_empty() {
         let (kind, length) = match next(rest) {
@@ -136,8 +136,8 @@ pub(super) fn tokens<'a>(text: &'a str, source: &Source<'_>, findings: &mut Find
         let (piece, after) = rest.split_at(length);
         match kind {
             Some(kind) => tokens.push(Token { kind, text: piece, offset }),
-            None => findings
-                .add(source.place(offset), format!("Syntax error: token recognition error at: '{piece}'")),
+            None => errors
+                .add(source.location(offset), format!("Syntax error: token recognition error at: '{piece}'")),
         }
         offset += piece.chars().count() as i32;
         rest = after;

@@ -7,8 +7,8 @@
 
 use keelson_schema::Text;
 
-use crate::expression::{Call, Constant, Expression, Form, Id, List, Loop, Select};
-use crate::source::Place;
+use crate::ast::{Call, Comprehension, Constant, ExprKind, Expression, Id, List, Select};
+use crate::source::Location;
 
 /// The accumulator's name, which no expression can write.
 pub(crate) const RESULT: &str = "@result";
@@ -17,21 +17,21 @@ const UNUSED: &str = "#unused";
 const SORTED: &str = "@__sortBy_input__";
 
 /// The offending node and the message.
-type Wrong = (Id, String);
+type MacroError = (Id, String);
 
-struct Maker<'p> {
-    places: &'p mut Vec<Place>,
-    place: Place,
+struct ExprFactory<'p> {
+    locations: &'p mut Vec<Location>,
+    location: Location,
 }
 
 /// Expands a call if it is a macro, taking its arguments.
 pub(super) fn expand(
-    places: &mut Vec<Place>,
-    place: Place,
+    locations: &mut Vec<Location>,
+    location: Location,
     binds: bool,
     call: &mut Call,
-) -> Result<Option<Expression>, Wrong> {
-    let mut make = Maker { places, place };
+) -> Result<Option<Expression>, MacroError> {
+    let mut make = ExprFactory { locations, location };
     let count = call.arguments.len();
     let Some(target) = call.target.clone() else {
         return match (&*call.function, count) {
@@ -70,28 +70,28 @@ fn exactly<const N: usize>(arguments: Vec<Expression>) -> [Expression; N] {
     arguments.try_into().expect("macros are known by the number of their arguments")
 }
 
-fn named(expression: &Expression, otherwise: &str) -> Result<Text, Wrong> {
-    match &expression.form {
-        Form::Name(name) => Ok(name.clone()),
+fn named(expression: &Expression, otherwise: &str) -> Result<Text, MacroError> {
+    match &expression.kind {
+        ExprKind::Ident(name) => Ok(name.clone()),
         _ => Err((expression.id, otherwise.to_owned())),
     }
 }
 
-fn checked(expression: &Expression, name: Text) -> Result<Text, Wrong> {
+fn checked(expression: &Expression, name: Text) -> Result<Text, MacroError> {
     if name == RESULT || name == OLD_RESULT {
         return Err((expression.id, "iteration variable overwrites accumulator variable".to_owned()));
     }
     Ok(name)
 }
 
-impl Maker<'_> {
-    fn make(&mut self, form: Form) -> Expression {
-        self.places.push(self.place);
-        Expression { id: self.places.len() as Id - 1, form }
+impl ExprFactory<'_> {
+    fn make(&mut self, form: ExprKind) -> Expression {
+        self.locations.push(self.location);
+        Expression { id: self.locations.len() as Id - 1, kind: form }
     }
 
     fn call(&mut self, function: &'static str, arguments: Vec<Expression>) -> Expression {
-        self.make(Form::Call(Box::new(Call { function: Text::fixed(function), target: None, arguments })))
+        self.make(ExprKind::Call(Box::new(Call { function: Text::fixed(function), target: None, arguments })))
     }
 
     fn member(
@@ -101,23 +101,23 @@ impl Maker<'_> {
         arguments: Vec<Expression>,
     ) -> Expression {
         let call = Call { function: Text::fixed(function), target: Some(target), arguments };
-        self.make(Form::Call(Box::new(call)))
+        self.make(ExprKind::Call(Box::new(call)))
     }
 
     fn name(&mut self, name: &str) -> Expression {
-        self.make(Form::Name(name.into()))
+        self.make(ExprKind::Ident(name.into()))
     }
 
     fn result(&mut self) -> Expression {
-        self.make(Form::Name(Text::fixed(RESULT)))
+        self.make(ExprKind::Ident(Text::fixed(RESULT)))
     }
 
     fn constant(&mut self, constant: Constant) -> Expression {
-        self.make(Form::Constant(constant))
+        self.make(ExprKind::Constant(constant))
     }
 
     fn list(&mut self, elements: Vec<Expression>) -> Expression {
-        self.make(Form::List(List { elements, optional: Vec::new() }))
+        self.make(ExprKind::List(List { elements, optional: Vec::new() }))
     }
 
     /// A copy with fresh node IDs.
@@ -128,28 +128,28 @@ impl Maker<'_> {
     }
 
     fn renumber(&mut self, expression: &mut Expression) {
-        self.places.push(self.places[expression.id as usize]);
-        expression.id = self.places.len() as Id - 1;
-        match &mut expression.form {
-            Form::Nothing | Form::Constant(_) | Form::Name(_) => {}
-            Form::Select(select) => self.renumber(&mut select.operand),
-            Form::Call(call) => {
+        self.locations.push(self.locations[expression.id as usize]);
+        expression.id = self.locations.len() as Id - 1;
+        match &mut expression.kind {
+            ExprKind::Unspecified | ExprKind::Constant(_) | ExprKind::Ident(_) => {}
+            ExprKind::Select(select) => self.renumber(&mut select.operand),
+            ExprKind::Call(call) => {
                 call.target.iter_mut().chain(&mut call.arguments).for_each(|part| self.renumber(part));
             }
-            Form::List(list) => list.elements.iter_mut().for_each(|part| self.renumber(part)),
-            Form::Map(entries) => {
+            ExprKind::List(list) => list.elements.iter_mut().for_each(|part| self.renumber(part)),
+            ExprKind::Map(entries) => {
                 entries
                     .iter_mut()
                     .flat_map(|entry| [&mut entry.key, &mut entry.value])
                     .for_each(|part| self.renumber(part));
             }
-            Form::Object(object) => {
+            ExprKind::Object(object) => {
                 object.fields.iter_mut().for_each(|field| self.renumber(&mut field.value))
             }
-            Form::Loop(parts) => {
+            ExprKind::Comprehension(parts) => {
                 [
                     &mut parts.range,
-                    &mut parts.start,
+                    &mut parts.accu_init,
                     &mut parts.condition,
                     &mut parts.step,
                     &mut parts.result,
@@ -160,9 +160,11 @@ impl Maker<'_> {
         }
     }
 
-    fn has(&mut self, argument: Expression) -> Result<Expression, Wrong> {
-        match argument.form {
-            Form::Select(select) => Ok(self.make(Form::Select(Box::new(Select { tests: true, ..*select })))),
+    fn has(&mut self, argument: Expression) -> Result<Expression, MacroError> {
+        match argument.kind {
+            ExprKind::Select(select) => {
+                Ok(self.make(ExprKind::Select(Box::new(Select { test_only: true, ..*select }))))
+            }
             _ => Err((argument.id, "invalid argument to has() macro".to_owned())),
         }
     }
@@ -172,12 +174,12 @@ impl Maker<'_> {
         let (range, condition) = (self.list(Vec::new()), self.constant(Constant::Bool(false)));
         let step = self.name(&name);
         let variable = Text::fixed(UNUSED);
-        self.make(Form::Loop(Box::new(Loop {
+        self.make(ExprKind::Comprehension(Box::new(Comprehension {
             range,
-            variable,
-            second: None,
-            result_name: name,
-            start: value,
+            iter_var: variable,
+            iter_var2: None,
+            accu_var: name,
+            accu_init: value,
             condition,
             step,
             result,
@@ -189,7 +191,7 @@ impl Maker<'_> {
         function: &str,
         target: Expression,
         arguments: Vec<Expression>,
-    ) -> Result<Option<Expression>, Wrong> {
+    ) -> Result<Option<Expression>, MacroError> {
         let [name, result] = exactly(arguments);
         let name = named(&name, &format!("{function}() variable name must be a simple identifier"))?;
         let copy = self.copy(&target);
@@ -207,8 +209,11 @@ impl Maker<'_> {
         &mut self,
         target: Expression,
         arguments: Vec<Expression>,
-    ) -> Result<Option<Expression>, Wrong> {
-        if matches!(target.form, Form::Nothing | Form::Constant(_) | Form::Map(_) | Form::Object(_)) {
+    ) -> Result<Option<Expression>, MacroError> {
+        if matches!(
+            target.kind,
+            ExprKind::Unspecified | ExprKind::Constant(_) | ExprKind::Map(_) | ExprKind::Object(_)
+        ) {
             let text =
                 "sortBy can only be applied to a list, identifier, comprehension, call or select expression";
             return Err((target.id, text.to_owned()));
@@ -225,7 +230,7 @@ impl Maker<'_> {
         function: &str,
         range: Expression,
         mut arguments: Vec<Expression>,
-    ) -> Result<Expression, Wrong> {
+    ) -> Result<Expression, MacroError> {
         let element = arguments.remove(0);
         let plural = matches!(function, "map" | "filter");
         let otherwise =
@@ -245,7 +250,7 @@ impl Maker<'_> {
         function: &str,
         range: Expression,
         mut arguments: Vec<Expression>,
-    ) -> Result<Expression, Wrong> {
+    ) -> Result<Expression, MacroError> {
         let mut body = arguments.split_off(2);
         let [first, second] = exactly(arguments);
         let simple = "argument must be a simple name";
@@ -310,7 +315,7 @@ impl Maker<'_> {
                     let element = self.list(body);
                     step = self.call("_+_", vec![so_far, element]);
                 } else {
-                    start = self.make(Form::Map(Vec::new()));
+                    start = self.make(ExprKind::Map(Vec::new()));
                     body.insert(0, so_far);
                     step = self.call("cel.@mapInsert", body);
                 }
@@ -321,12 +326,12 @@ impl Maker<'_> {
             }
         }
         let result_name = Text::fixed(RESULT);
-        self.make(Form::Loop(Box::new(Loop {
+        self.make(ExprKind::Comprehension(Box::new(Comprehension {
             range,
-            variable,
-            second,
-            result_name,
-            start,
+            iter_var: variable,
+            iter_var2: second,
+            accu_var: result_name,
+            accu_init: start,
             condition,
             step,
             result,

@@ -11,25 +11,25 @@ mod build;
 mod escape;
 mod grammar;
 mod lexer;
-mod machine;
 mod macros;
+mod parser;
 mod predict;
 
-use crate::expression::Expression;
-use crate::source::{Findings, Issues, Place, Source};
+use crate::ast::Expression;
+use crate::source::{Errors, Issues, Location, Source};
 
 pub use build::RESERVED;
 pub(crate) use macros::RESULT;
 
 /// Maximum length of an expression.
-const CHARACTERS_MOST: usize = 100_000;
+const CODE_POINTS_MAX: usize = 100_000;
 
 /// An AST and the locations of its nodes.
 #[derive(Debug)]
 pub(crate) struct Parsed {
     pub(crate) tree: Expression,
     /// By node ID.
-    pub(crate) places: Vec<Place>,
+    pub(crate) locations: Vec<Location>,
 }
 
 /// Parses an expression.
@@ -38,19 +38,19 @@ pub(crate) struct Parsed {
 /// All syntax errors.
 pub(crate) fn parse(text: &str, binds: bool) -> Result<Parsed, Issues> {
     let source = Source::new(text);
-    let mut findings = Findings::default();
+    let mut errors = Errors::default();
     let length = text.chars().count();
-    if length > CHARACTERS_MOST {
+    if length > CODE_POINTS_MAX {
         let text =
-            format!("expression code point size exceeds limit: size: {length}, limit {CHARACTERS_MOST}");
-        findings.add(Place::NOWHERE, text);
+            format!("expression code point size exceeds limit: size: {length}, limit {CODE_POINTS_MAX}");
+        errors.add(Location::NONE, text);
     }
-    findings.report(&source)?;
-    let mut findings = Findings::default();
-    let tokens = lexer::tokens(text, &source, &mut findings);
-    let parsed = machine::Machine::new(&tokens, &source, &mut findings)
+    errors.report(&source)?;
+    let mut errors = Errors::default();
+    let tokens = lexer::tokens(text, &source, &mut errors);
+    let parsed = parser::Parser::new(&tokens, &source, &mut errors)
         .run()
-        .and_then(|tree| build::Builder::new(&tree, &source, &mut findings, binds).build());
-    findings.report(&source)?;
+        .and_then(|tree| build::Builder::new(&tree, &source, &mut errors, binds).build());
+    errors.report(&source)?;
     parsed.ok_or_else(|| unreachable!("what cannot be built has been reported"))
 }

@@ -10,7 +10,7 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::grammar::{Grammar, Label, Shape, StateId, Tokens};
+use super::grammar::{Grammar, Label, StateId, StateType, Tokens};
 use super::lexer::{Kind, kind};
 
 /// No alternative fits: the position of the token that none can have.
@@ -24,19 +24,19 @@ pub(super) type Callers = Vec<StateId>;
 
 /// An ATN configuration: a state reached within one alternative. Its stack is an index into `Stacks`.
 #[derive(Clone, Copy, Debug)]
-struct Walk {
+struct Config {
     state: StateId,
     alternative: u8,
     stack: u32,
     /// How often it left the rule in which the decision stands.
     outside: u32,
     /// It came out of the left-recursive rule by its outermost call, so the filter for precedence must not drop it.
-    kept: bool,
+    precedence_filter_suppressed: bool,
 }
 
 type Key = (StateId, u8, u32);
 
-impl Walk {
+impl Config {
     fn key(&self) -> Key {
         (self.state, self.alternative, self.stack)
     }
@@ -64,34 +64,34 @@ impl Stacks {
 
 /// Unique configurations in insertion order.
 #[derive(Default)]
-struct Walks {
-    list: Vec<Walk>,
+struct ConfigSet {
+    list: Vec<Config>,
     known: HashMap<Key, usize>,
 }
 
-impl Walks {
-    fn add(&mut self, walk: Walk) {
-        let at = *self.known.entry(walk.key()).or_insert(self.list.len());
+impl ConfigSet {
+    fn add(&mut self, config: Config) {
+        let at = *self.known.entry(config.key()).or_insert(self.list.len());
         match self.list.get_mut(at) {
             Some(held) => {
-                held.outside = held.outside.max(walk.outside);
-                held.kept |= walk.kept;
+                held.outside = held.outside.max(config.outside);
+                held.precedence_filter_suppressed |= config.precedence_filter_suppressed;
             }
-            None => self.list.push(walk),
+            None => self.list.push(config),
         }
     }
 
     /// The alternative that all belong to.
-    fn only(&self) -> Option<u8> {
+    fn unique_alternative(&self) -> Option<u8> {
         let first = self.list.first()?.alternative;
-        self.list.iter().all(|walk| walk.alternative == first).then_some(first)
+        self.list.iter().all(|config| config.alternative == first).then_some(first)
     }
 
     /// Bit sets of the alternatives of configurations with the same state and stack.
-    fn together(&self) -> HashMap<(StateId, u32), u32> {
+    fn alternative_subsets(&self) -> HashMap<(StateId, u32), u32> {
         let mut sets = HashMap::new();
-        for walk in &self.list {
-            *sets.entry((walk.state, walk.stack)).or_insert(0) |= 1 << walk.alternative;
+        for config in &self.list {
+            *sets.entry((config.state, config.stack)).or_insert(0) |= 1 << config.alternative;
         }
         sets
     }
@@ -131,22 +131,22 @@ impl<'a> Predictor<'a> {
     ) -> Result<u8, NoAlternative> {
         let state = &self.grammar.states[usize::from(decision)];
         self.looping = state.is_precedence_loop().then_some(state.rule);
-        let mut walks = self.begin(decision, 0, false);
+        let mut configs = self.begin(decision, 0, false);
         if self.looping.is_some() {
-            walks = filtered(walks);
+            configs = filtered(configs);
         }
         let mut at = start;
         loop {
-            let Some(reached) = self.step(&walks, self.kinds[at], false) else {
-                return finished(&walks).ok_or(NoAlternative { at });
+            let Some(reached) = self.step(&configs, self.kinds[at], false) else {
+                return finished(&configs).ok_or(NoAlternative { at });
             };
-            if let Some(only) = reached.only() {
+            if let Some(only) = reached.unique_alternative() {
                 return Ok(only);
             }
             if self.is_stuck(&reached) {
                 return self.with_callers(decision, callers, start);
             }
-            walks = reached;
+            configs = reached;
             at += usize::from(self.kinds[at] != kind::END);
         }
     }
@@ -158,120 +158,135 @@ impl<'a> Predictor<'a> {
         start: usize,
     ) -> Result<u8, NoAlternative> {
         let stack = callers.iter().fold(0, |below, &state| self.stacks.push(state, below));
-        let mut walks = self.begin(decision, stack, true);
+        let mut configs = self.begin(decision, stack, true);
         let mut at = start;
         loop {
-            let Some(reached) = self.step(&walks, self.kinds[at], true) else {
-                return finished(&walks).ok_or(NoAlternative { at });
+            let Some(reached) = self.step(&configs, self.kinds[at], true) else {
+                return finished(&configs).ok_or(NoAlternative { at });
             };
             // Whatever comes, the first of the alternatives that are left wins everywhere.
-            let mut firsts = reached.together().into_values().map(|set: u32| set.trailing_zeros() as u8);
+            let mut firsts =
+                reached.alternative_subsets().into_values().map(|set: u32| set.trailing_zeros() as u8);
             let first = firsts.next().unwrap_or_default();
-            if reached.only().is_some() || firsts.all(|other| other == first) {
-                return Ok(reached.only().unwrap_or(first));
+            if reached.unique_alternative().is_some() || firsts.all(|other| other == first) {
+                return Ok(reached.unique_alternative().unwrap_or(first));
             }
-            walks = reached;
+            configs = reached;
             at += usize::from(self.kinds[at] != kind::END);
         }
     }
 
     /// Whether more lookahead cannot resolve the conflict without the rule stack.
-    fn is_stuck(&self, walks: &Walks) -> bool {
-        if walks.list.iter().all(|walk| self.is_stop(walk.state)) {
+    fn is_stuck(&self, configs: &ConfigSet) -> bool {
+        if configs.list.iter().all(|config| self.is_stop(config.state)) {
             return true;
         }
         let mut of_state: HashMap<StateId, u32> = HashMap::new();
-        for walk in &walks.list {
-            *of_state.entry(walk.state).or_insert(0) |= 1 << walk.alternative;
+        for config in &configs.list {
+            *of_state.entry(config.state).or_insert(0) |= 1 << config.alternative;
         }
-        walks.together().values().any(|set| set.count_ones() > 1)
+        configs.alternative_subsets().values().any(|set| set.count_ones() > 1)
             && !of_state.values().any(|set| set.count_ones() == 1)
     }
 
     fn is_stop(&self, state: StateId) -> bool {
-        self.grammar.states[usize::from(state)].shape == Shape::RuleStop
+        self.grammar.states[usize::from(state)].shape == StateType::RuleStop
     }
 
-    fn begin(&mut self, decision: StateId, stack: u32, with_callers: bool) -> Walks {
-        let mut walks = Walks::default();
+    fn begin(&mut self, decision: StateId, stack: u32, with_callers: bool) -> ConfigSet {
+        let mut configs = ConfigSet::default();
         let mode = Mode { with_callers, checks: true, ended: false };
         let grammar = self.grammar;
         for (at, edge) in grammar.states[usize::from(decision)].edges.iter().enumerate() {
-            let walk = Walk { state: edge.target, alternative: at as u8 + 1, stack, outside: 0, kept: false };
-            self.close(walk, &mut walks, &mut HashSet::new(), mode, 0);
+            let config = Config {
+                state: edge.target,
+                alternative: at as u8 + 1,
+                stack,
+                outside: 0,
+                precedence_filter_suppressed: false,
+            };
+            self.closure(config, &mut configs, &mut HashSet::new(), mode, 0);
         }
-        walks
+        configs
     }
 
     /// The configurations reachable by a token; none if there are none.
-    fn step(&mut self, walks: &Walks, token: Kind, with_callers: bool) -> Option<Walks> {
-        let mut moved = Walks::default();
+    fn step(&mut self, configs: &ConfigSet, token: Kind, with_callers: bool) -> Option<ConfigSet> {
+        let mut moved = ConfigSet::default();
         let mut waiting = Vec::new();
-        for walk in &walks.list {
-            if self.is_stop(walk.state) {
+        for config in &configs.list {
+            if self.is_stop(config.state) {
                 if with_callers || token == kind::END {
-                    waiting.push(*walk);
+                    waiting.push(*config);
                 }
                 continue;
             }
-            for edge in &self.grammar.states[usize::from(walk.state)].edges {
+            for edge in &self.grammar.states[usize::from(config.state)].edges {
                 if matches!(edge.label, Label::Tokens(tokens) if tokens & bit(token) != 0) {
-                    moved.add(Walk { state: edge.target, ..*walk });
+                    moved.add(Config { state: edge.target, ..*config });
                 }
             }
         }
-        let mut reached = if waiting.is_empty() && token != kind::END && moved.only().is_some() {
+        let mut reached = if waiting.is_empty() && token != kind::END && moved.unique_alternative().is_some()
+        {
             moved
         } else {
             let mode = Mode { with_callers, checks: false, ended: token == kind::END };
-            let (mut reached, mut seen) = (Walks::default(), HashSet::new());
-            for walk in moved.list {
-                self.close(walk, &mut reached, &mut seen, mode, 0);
+            let (mut reached, mut seen) = (ConfigSet::default(), HashSet::new());
+            for config in moved.list {
+                self.closure(config, &mut reached, &mut seen, mode, 0);
             }
             reached
         };
-        if token == kind::END && !reached.list.iter().all(|walk| self.is_stop(walk.state)) {
-            let stopped = reached.list.iter().filter(|walk| self.is_stop(walk.state));
-            reached = stopped.fold(Walks::default(), |mut walks, walk| {
-                walks.add(*walk);
-                walks
+        if token == kind::END && !reached.list.iter().all(|config| self.is_stop(config.state)) {
+            let stopped = reached.list.iter().filter(|config| self.is_stop(config.state));
+            reached = stopped.fold(ConfigSet::default(), |mut configs, config| {
+                configs.add(*config);
+                configs
             });
         }
-        if !with_callers || !reached.list.iter().any(|walk| self.is_stop(walk.state)) {
-            waiting.into_iter().for_each(|walk| reached.add(walk));
+        if !with_callers || !reached.list.iter().any(|config| self.is_stop(config.state)) {
+            waiting.into_iter().for_each(|config| reached.add(config));
         }
         (!reached.list.is_empty()).then_some(reached)
     }
 
     /// The epsilon closure. `depth` falls below zero outside the rule of the decision.
-    fn close(&mut self, walk: Walk, walks: &mut Walks, seen: &mut HashSet<Key>, mode: Mode, depth: i32) {
+    fn closure(
+        &mut self,
+        config: Config,
+        configs: &mut ConfigSet,
+        seen: &mut HashSet<Key>,
+        mode: Mode,
+        depth: i32,
+    ) {
         let grammar = self.grammar;
-        let state = &grammar.states[usize::from(walk.state)];
-        let stops = state.shape == Shape::RuleStop;
+        let state = &grammar.states[usize::from(config.state)];
+        let stops = state.shape == StateType::RuleStop;
         if stops {
-            if let Some((state, stack)) = self.stacks.pop(walk.stack) {
-                return self.close(Walk { state, stack, ..walk }, walks, seen, mode, depth);
+            if let Some((state, stack)) = self.stacks.pop(config.stack) {
+                return self.closure(Config { state, stack, ..config }, configs, seen, mode, depth);
             }
             if mode.with_callers {
-                return walks.add(walk);
+                return configs.add(config);
             }
         }
-        if !state.is_passage() {
-            walks.add(walk);
+        if !state.is_epsilon_only() {
+            configs.add(config);
         }
         for edge in &state.edges {
-            let mut next = Walk { state: edge.target, ..walk };
+            let mut next = Config { state: edge.target, ..config };
             let mut depth = depth;
             match edge.label {
                 Label::Tokens(tokens) if !mode.ended || tokens & bit(kind::END) == 0 => continue,
                 Label::Tokens(_) if !seen.insert(next.key()) => continue,
                 Label::Precedence(level) if mode.checks && depth == 0 && level < self.precedence => continue,
                 Label::Rule { follow, .. } => {
-                    next.stack = self.stacks.push(follow, walk.stack);
+                    next.stack = self.stacks.push(follow, config.stack);
                     depth += i32::from(depth >= 0);
                 }
                 Label::Return { outermost } => {
-                    next.kept |= outermost.is_some() && outermost == self.looping;
+                    next.precedence_filter_suppressed |= outermost.is_some() && outermost == self.looping;
                     next.outside += 1;
                     depth -= 1;
                     if !seen.insert(next.key()) {
@@ -280,7 +295,7 @@ impl<'a> Predictor<'a> {
                 }
                 _ => {}
             }
-            self.close(next, walks, seen, mode, depth);
+            self.closure(next, configs, seen, mode, depth);
         }
     }
 }
@@ -290,23 +305,35 @@ fn bit(kind: Kind) -> Tokens {
 }
 
 /// The precedence filter: drops exits from a left-recursive loop that continuing covers too.
-fn filtered(walks: Walks) -> Walks {
-    let inside: HashMap<StateId, u32> =
-        walks.list.iter().filter(|walk| walk.alternative == 1).map(|walk| (walk.state, walk.stack)).collect();
-    let covered = |walk: &Walk| !walk.kept && inside.get(&walk.state) == Some(&walk.stack);
-    let mut left = Walks::default();
-    walks
+fn filtered(configs: ConfigSet) -> ConfigSet {
+    let inside: HashMap<StateId, u32> = configs
+        .list
+        .iter()
+        .filter(|config| config.alternative == 1)
+        .map(|config| (config.state, config.stack))
+        .collect();
+    let covered = |config: &Config| {
+        !config.precedence_filter_suppressed && inside.get(&config.state) == Some(&config.stack)
+    };
+    let mut left = ConfigSet::default();
+    configs
         .list
         .into_iter()
-        .filter(|walk| walk.alternative == 1 || !covered(walk))
-        .for_each(|walk| left.add(walk));
+        .filter(|config| config.alternative == 1 || !covered(config))
+        .for_each(|config| left.add(config));
     left
 }
 
 /// The first alternative that finished its rule before the mismatch; an outer rule then reports the error.
-fn finished(walks: &Walks) -> Option<u8> {
+fn finished(configs: &ConfigSet) -> Option<u8> {
     let grammar = Grammar::get();
-    let stops =
-        |walk: &Walk| grammar.states[usize::from(walk.state)].shape == Shape::RuleStop && walk.stack == 0;
-    walks.list.iter().filter(|walk| walk.outside > 0 || stops(walk)).map(|walk| walk.alternative).min()
+    let stops = |config: &Config| {
+        grammar.states[usize::from(config.state)].shape == StateType::RuleStop && config.stack == 0
+    };
+    configs
+        .list
+        .iter()
+        .filter(|config| config.outside > 0 || stops(config))
+        .map(|config| config.alternative)
+        .min()
 }

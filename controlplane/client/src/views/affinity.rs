@@ -7,8 +7,8 @@ use std::sync::Arc;
 use keelson_kinds::selector::labels::Selector;
 use serde::Deserialize;
 
+use super::common::selector;
 use super::node::Taint;
-use super::parts::selector;
 use crate::interned::name;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]

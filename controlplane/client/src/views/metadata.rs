@@ -266,8 +266,8 @@ impl<'de> Visitor<'de> for Entries {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Labels, A::Error> {
         struct Key(Option<Arc<str>>);
         /// Reads a key, and keeps it if it is wanted.
-        struct Wanted(fn(&str) -> bool);
-        impl<'de> serde::de::DeserializeSeed<'de> for Wanted {
+        struct KeyFilter(fn(&str) -> bool);
+        impl<'de> serde::de::DeserializeSeed<'de> for KeyFilter {
             type Value = Key;
             fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Key, D::Error> {
                 text(from, |text| Some(Key((self.0)(text).then(|| intern(text)))))
@@ -276,7 +276,7 @@ impl<'de> Visitor<'de> for Entries {
         #[derive(Deserialize)]
         struct Text(#[serde(deserialize_with = "name")] Arc<str>);
         let mut entries = Vec::new();
-        while let Some(Key(key)) = map.next_key_seed(Wanted(self.0))? {
+        while let Some(Key(key)) = map.next_key_seed(KeyFilter(self.0))? {
             match key {
                 Some(key) => entries.push((key, map.next_value::<Text>()?.0)),
                 None => drop(map.next_value::<serde::de::IgnoredAny>()?),
@@ -292,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_is_read_and_what_nobody_decides_by_is_not_kept() {
+    fn metadata_is_decoded_without_unused_annotations() {
         let text = r#"{
             "name": "a", "namespace": "n", "uid": "0a1b2c3d-0000-4000-8000-0123456789ab", "resourceVersion": "17",
             "labels": { "b": "2", "a": "1" }, "creationTimestamp": "2026-01-02T03:04:05Z", "deletionTimestamp": null,

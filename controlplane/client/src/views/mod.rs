@@ -8,11 +8,11 @@
 //! Source: k8s.io/api.
 
 mod affinity;
+mod common;
 mod metadata;
 mod network;
 mod node;
 mod others;
-mod parts;
 mod pod;
 mod storage;
 mod template;
@@ -23,11 +23,11 @@ use std::sync::Arc;
 use crate::discovery::path;
 use crate::reflector::{List, WatchEvent};
 pub use affinity::*;
+pub use common::{Condition, ResourceList, condition};
 pub use metadata::{Labels, Metadata, NamespacedName, OwnerReference, Uid};
 pub use network::*;
 pub use node::*;
 pub use others::*;
-pub use parts::{Condition, ResourceList, condition};
 pub use pod::*;
 pub use storage::*;
 pub use template::PodTemplate;
@@ -62,7 +62,7 @@ macro_rules! views {
                 $view(Arc<$view>),
             )*
             /// An object of a kind that has no view.
-            Other(Arc<Partial>),
+            Other(Arc<PartialObjectMetadata>),
         }
 
         impl Object {
@@ -118,7 +118,7 @@ macro_rules! views {
             pub(crate) fn event(self, text: &[u8]) -> serde_json::Result<WatchEvent<Object>> {
                 match self {
                     $(Reader::$view => serde_json::from_slice(text).map(WatchEvent::<$view>::shared),)*
-                    Reader::Other => serde_json::from_slice(text).map(WatchEvent::<Partial>::shared),
+                    Reader::Other => serde_json::from_slice(text).map(WatchEvent::<PartialObjectMetadata>::shared),
                 }
             }
 
@@ -126,15 +126,15 @@ macro_rules! views {
             pub(crate) fn list(self, text: &[u8]) -> serde_json::Result<List<Object>> {
                 match self {
                     $(Reader::$view => serde_json::from_slice(text).map(List::<$view>::shared),)*
-                    Reader::Other => serde_json::from_slice(text).map(List::<Partial>::shared),
+                    Reader::Other => serde_json::from_slice(text).map(List::<PartialObjectMetadata>::shared),
                 }
             }
         }
     };
 }
 
-impl From<Partial> for Object {
-    fn from(object: Partial) -> Object {
+impl From<PartialObjectMetadata> for Object {
+    fn from(object: PartialObjectMetadata) -> Object {
         Object::Other(Arc::new(object))
     }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use keelson_kinds::selector::labels::Selector;
 use serde::Deserialize;
 
+use super::common::{label_map, list};
 use super::metadata::Metadata;
-use super::parts::{label_map, list};
 use crate::interned::name;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

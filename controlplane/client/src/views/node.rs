@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer};
 
+use super::common::{self, Condition, ResourceList, condition};
 use super::metadata::Metadata;
-use super::parts::{self, Condition, ResourceList, condition};
-use crate::client::made;
+use crate::client::null_as_empty;
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name, shared};
 
@@ -33,7 +33,7 @@ pub struct NodeSpec {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "WrittenStatus")]
+#[serde(from = "RawNodeStatus")]
 pub struct NodeStatus {
     pub allocatable: Arc<ResourceList>,
     /// Whether `capacity` has extended resources that `allocatable` lacks.
@@ -48,20 +48,20 @@ pub struct NodeStatus {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct WrittenStatus {
+struct RawNodeStatus {
     #[serde(deserialize_with = "shared")]
     allocatable: Arc<ResourceList>,
     #[serde(deserialize_with = "shared")]
     capacity: Arc<ResourceList>,
-    conditions: Vec<parts::Written>,
+    conditions: Vec<common::RawCondition>,
     addresses: Box<[NodeAddress]>,
     #[serde(deserialize_with = "images")]
     images: Box<[Arc<ContainerImage>]>,
 }
 
-impl From<WrittenStatus> for NodeStatus {
-    fn from(written: WrittenStatus) -> NodeStatus {
-        let WrittenStatus { allocatable, capacity, conditions, addresses, images } = written;
+impl From<RawNodeStatus> for NodeStatus {
+    fn from(written: RawNodeStatus) -> NodeStatus {
+        let RawNodeStatus { allocatable, capacity, conditions, addresses, images } = written;
         let is_extended =
             |(name, amount): (&Arc<str>, i64)| name.contains('/') && allocatable.get(name) != Some(amount);
         let ready = conditions.iter().find(|condition| &*condition.kind == "Ready");
@@ -106,7 +106,7 @@ pub struct Taint {
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerImage {
     /// May be empty.
-    #[serde(deserialize_with = "made")]
+    #[serde(deserialize_with = "null_as_empty")]
     pub names: Vec<Box<str>>,
     pub size_bytes: i64,
 }

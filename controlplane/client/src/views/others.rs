@@ -13,7 +13,7 @@ use crate::interned::name;
 /// An object of any kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct Partial {
+pub struct PartialObjectMetadata {
     pub metadata: Metadata,
 }
 

@@ -15,13 +15,13 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, IntoDeserializer, MapAccess, Visitor};
 
 use super::affinity::{Affinity, Toleration, TopologySpreadConstraint};
+use super::common::{Condition, ResourceList, condition};
 use super::metadata::{Labels, Metadata, NamespacedName};
-use super::parts::{Condition, ResourceList, condition};
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Written")]
+#[serde(from = "RawPod")]
 pub struct Pod {
     pub metadata: Metadata,
     /// What does not differ between the pods of a template.
@@ -50,7 +50,7 @@ pub struct PodStatus {
     /// The highest restart count among the regular containers, and among the sidecars.
     pub restarts: [u32; 2],
     /// Allocated and actual resources; they differ from the spec during a resize.
-    pub given: Arc<Vec<GivenResources>>,
+    pub container_resources: Arc<Vec<ContainerResources>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
@@ -73,7 +73,7 @@ pub struct PodSpec {
     pub init_containers: Vec<Container>,
     pub overhead: ResourceList,
     /// Pod-level resources.
-    pub resources: Requirements,
+    pub resources: ResourceRequirements,
     /// Labels that its node must have.
     pub node_selector: Labels,
     pub tolerations: Vec<Toleration>,
@@ -84,7 +84,7 @@ pub struct PodSpec {
     pub preemption_policy: Arc<str>,
     #[serde(deserialize_with = "name")]
     pub scheduler_name: Arc<str>,
-    pub scheduling_gates: Vec<Gate>,
+    pub scheduling_gates: Vec<SchedulingGate>,
     /// Conditions that must hold before it is ready.
     pub readiness_gates: Vec<ReadinessGate>,
     /// `Always`, `OnFailure` or `Never`.
@@ -114,7 +114,7 @@ pub struct Container {
     #[serde(deserialize_with = "name")]
     pub image: Arc<str>,
     pub ports: Vec<ContainerPort>,
-    pub resources: Requirements,
+    pub resources: ResourceRequirements,
     /// Empty for that of the pod.
     #[serde(deserialize_with = "name")]
     pub restart_policy: Arc<str>,
@@ -138,7 +138,7 @@ pub struct ContainerPort {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default)]
-pub struct Requirements {
+pub struct ResourceRequirements {
     pub requests: ResourceList,
     pub limits: ResourceList,
 }
@@ -146,17 +146,17 @@ pub struct Requirements {
 /// The resources in a container's status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct GivenResources {
+pub struct ContainerResources {
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
     /// What its node has set aside.
     pub allocated_resources: Option<ResourceList>,
     /// What it runs with.
-    pub resources: Option<Requirements>,
+    pub resources: Option<ResourceRequirements>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
-pub struct Gate {
+pub struct SchedulingGate {
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
 }
@@ -189,13 +189,13 @@ pub struct Claim {
 
 impl Pod {
     /// Whether the phase is `Succeeded` or `Failed`.
-    pub fn has_ended(&self) -> bool {
+    pub fn is_terminal(&self) -> bool {
         matches!(self.status.phase, PodPhase::Succeeded | PodPhase::Failed)
     }
 
     /// Whether the pod is neither terminal nor terminating.
     pub fn is_active(&self) -> bool {
-        !self.has_ended() && !self.metadata.is_deleting()
+        !self.is_terminal() && !self.metadata.is_deleting()
     }
 
     /// The keys of the PersistentVolumeClaims that it mounts.
@@ -224,10 +224,10 @@ impl Pod {
     }
 }
 
-interned!(PodSpec, Affinity, Vec<Claim>, Vec<GivenResources>);
+interned!(PodSpec, Affinity, Vec<Claim>, Vec<ContainerResources>);
 
 #[derive(Deserialize)]
-struct Written {
+struct RawPod {
     #[serde(default)]
     metadata: Metadata,
     #[serde(default)]
@@ -239,12 +239,12 @@ struct Written {
 /// A spec, split into per-pod and shared fields.
 #[derive(Default)]
 struct Spec {
-    own: Own,
+    own: PerPodFields,
     shared: PodSpec,
 }
 
 #[derive(Default)]
-struct Own {
+struct PerPodFields {
     affinity: Option<Affinity>,
     volumes: Vec<Volume>,
     node_name: Name,
@@ -311,7 +311,7 @@ struct ContainerStatus {
     name: Arc<str>,
     restart_count: i64,
     allocated_resources: Option<ResourceList>,
-    resources: Option<Requirements>,
+    resources: Option<ResourceRequirements>,
 }
 
 impl<'de> Deserialize<'de> for Spec {
@@ -326,8 +326,9 @@ impl<'de> Deserialize<'de> for Spec {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Spec, A::Error> {
-                let mut own = Own::default();
-                let shared = PodSpec::deserialize(MapAccessDeserializer::new(Others { map, own: &mut own }))?;
+                let mut own = PerPodFields::default();
+                let shared =
+                    PodSpec::deserialize(MapAccessDeserializer::new(SharedFields { map, own: &mut own }))?;
                 Ok(Spec { own, shared })
             }
         }
@@ -337,12 +338,12 @@ impl<'de> Deserialize<'de> for Spec {
 }
 
 /// Yields the shared fields of a spec, and collects the per-pod ones on the way.
-struct Others<'a, A> {
+struct SharedFields<'a, A> {
     map: A,
-    own: &'a mut Own,
+    own: &'a mut PerPodFields,
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Others<'_, A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for SharedFields<'_, A> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
@@ -363,8 +364,8 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Others<'_, A> {
     }
 }
 
-impl From<Written> for Pod {
-    fn from(Written { metadata, spec: Spec { own, shared: mut spec }, status }: Written) -> Pod {
+impl From<RawPod> for Pod {
+    fn from(RawPod { metadata, spec: Spec { own, shared: mut spec }, status }: RawPod) -> Pod {
         let images = own.volumes.iter().filter_map(|volume| volume.image.as_ref());
         spec.image_volumes = images.map(|image| image.reference.clone()).collect();
         let claim = |volume: Volume| match volume {
@@ -378,7 +379,7 @@ impl From<Written> for Pod {
             _ => None,
         };
         let claims: Vec<Claim> = own.volumes.into_iter().filter_map(claim).collect();
-        let stays = |name: &str| {
+        let is_sidecar = |name: &str| {
             let is_it = |container: &&Container| *container.name == *name;
             spec.init_containers.iter().find(is_it).is_some_and(|found| &*found.restart_policy == "Always")
         };
@@ -388,11 +389,11 @@ impl From<Written> for Pod {
             u32::try_from(most).unwrap_or_default()
         };
         let restarts =
-            [most(&status.container_statuses, &|_| true), most(&status.init_container_statuses, &stays)];
+            [most(&status.container_statuses, &|_| true), most(&status.init_container_statuses, &is_sidecar)];
         let given = status.container_statuses.into_iter().chain(status.init_container_statuses);
         let given = given.filter(|status| status.allocated_resources.is_some() || status.resources.is_some());
         let given = given.map(|ContainerStatus { name, allocated_resources, resources, .. }| {
-            GivenResources { name, allocated_resources, resources }
+            ContainerResources { name, allocated_resources, resources }
         });
         Pod {
             status: PodStatus {
@@ -403,7 +404,7 @@ impl From<Written> for Pod {
                 start_time: status.start_time,
                 nominated_node_name: status.nominated_node_name.some(),
                 restarts,
-                given: intern(given.collect::<Vec<_>>()),
+                container_resources: intern(given.collect::<Vec<_>>()),
             },
             affinity: own.affinity.map(intern),
             claims: intern(claims),

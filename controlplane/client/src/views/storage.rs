@@ -7,10 +7,10 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::affinity::NodeSelector;
+use super::common::ResourceList;
 use super::metadata::Metadata;
 use super::network::ObjectReference;
-use super::parts::ResourceList;
-use super::pod::Requirements;
+use super::pod::ResourceRequirements;
 use crate::interned::name;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -29,7 +29,7 @@ pub struct PersistentVolumeClaimSpec {
     pub storage_class_name: Option<Arc<str>>,
     pub volume_attributes_class_name: Option<Arc<str>>,
     pub access_modes: Vec<Arc<str>>,
-    pub resources: Requirements,
+    pub resources: ResourceRequirements,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

@@ -11,7 +11,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use keelson_kinds::quota::Amount;
+use keelson_kinds::quota::Quantity;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
@@ -22,7 +22,7 @@ use crate::interned::shared;
 const HASH_LABEL: &str = "pod-template-hash";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Written")]
+#[serde(from = "RawTemplate")]
 pub struct PodTemplate {
     pub labels: Arc<Labels>,
     /// A digest of all other fields.
@@ -40,7 +40,7 @@ impl PodTemplate {
 }
 
 #[derive(Deserialize)]
-struct Written {
+struct RawTemplate {
     #[serde(default)]
     metadata: TemplateMetadata,
     #[serde(default)]
@@ -55,8 +55,8 @@ struct TemplateMetadata {
     others: Digest,
 }
 
-impl From<Written> for PodTemplate {
-    fn from(Written { metadata, spec }: Written) -> PodTemplate {
+impl From<RawTemplate> for PodTemplate {
+    fn from(RawTemplate { metadata, spec }: RawTemplate) -> PodTemplate {
         PodTemplate { labels: metadata.labels, rest: digest((metadata.others.0, spec.0)) }
     }
 }
@@ -67,7 +67,7 @@ struct Digest(u64);
 
 impl<'de> Deserialize<'de> for Digest {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Digest, D::Error> {
-        from.deserialize_any(Part { is_quantity: false }).map(Digest)
+        from.deserialize_any(DigestVisitor { is_quantity: false }).map(Digest)
     }
 }
 
@@ -79,12 +79,12 @@ fn digest(value: impl Hash) -> u64 {
 
 /// Reads a part of a template.
 #[derive(Clone, Copy)]
-struct Part {
+struct DigestVisitor {
     /// Whether its texts are quantities: `1Gi` is `1024Mi`.
     is_quantity: bool,
 }
 
-impl<'de> DeserializeSeed<'de> for Part {
+impl<'de> DeserializeSeed<'de> for DigestVisitor {
     type Value = u64;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<u64, D::Error> {
@@ -92,7 +92,7 @@ impl<'de> DeserializeSeed<'de> for Part {
     }
 }
 
-impl<'de> Visitor<'de> for Part {
+impl<'de> Visitor<'de> for DigestVisitor {
     type Value = u64;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -128,9 +128,9 @@ impl<'de> Visitor<'de> for Part {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
-        let amount = Some(text).filter(|_| self.is_quantity).and_then(Amount::parse);
+        let amount = Some(text).filter(|_| self.is_quantity).and_then(Quantity::parse);
         Ok(match amount {
-            Some(amount) => digest(("quantity", amount.thousandths())),
+            Some(amount) => digest(("quantity", amount.milli_value())),
             None => digest(("text", text)),
         })
     }
@@ -149,7 +149,8 @@ impl<'de> Visitor<'de> for Part {
         while let Some(name) = fields.next_key::<String>()? {
             let has_quantities =
                 matches!(&*name, "requests" | "limits" | "overhead" | "sizeLimit" | "divisor");
-            let value = fields.next_value_seed(Part { is_quantity: self.is_quantity || has_quantities })?;
+            let value =
+                fields.next_value_seed(DigestVisitor { is_quantity: self.is_quantity || has_quantities })?;
             if value != 0 {
                 sum = sum.wrapping_add(digest((name, value)));
             }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use keelson_kinds::selector::labels::Selector;
 use serde::Deserialize;
 
+use super::common::{Condition, label_map, selector};
 use super::metadata::Metadata;
-use super::parts::{Condition, label_map, selector};
 use super::template::PodTemplate;
 use crate::clock::Timestamp;
 use crate::interned::name;

@@ -18,7 +18,7 @@ const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 
 /// A token's expiration, if it has one; a malformed one counts as expired.
-fn end(secret: &Value) -> Option<Timestamp> {
+fn expiration(secret: &Value) -> Option<Timestamp> {
     let end = data::text(&secret["data"]["expiration"]);
     (!end.is_empty()).then(|| Timestamp::parse(&end).unwrap_or(Timestamp::from_seconds(0)))
 }

@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use keelson_client::{ApiError, Client, Clock, Controller, Event, IgnoreNotFound, Resource, WorkQueue};
 use serde_json::{Value, json};
 
-use super::{SECRETS, TYPE, end, is_token};
+use super::{SECRETS, TYPE, expiration, is_token};
 use crate::{Context, data};
 
 const MAP: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
@@ -57,16 +57,16 @@ impl BootstrapSigner {
     async fn tokens(&self) -> Result<BTreeMap<String, String>, ApiError> {
         let secrets: Vec<Value> = self.client.list(&format!("{SECRETS}?fieldSelector=type%3D{TYPE}")).await?;
         let now = self.clock.now();
-        let ends = secrets.iter().filter_map(end).filter(|end| *end > now);
+        let ends = secrets.iter().filter_map(expiration).filter(|end| *end > now);
         if let Some(next) = ends.min() {
             self.queue.add_after((), next.since(now));
         }
         let token = |secret: &Value| {
-            let said = |name: &str| data::text(&secret["data"][name]);
-            let (id, key) = (said("token-id"), said("token-secret"));
+            let value_of = |name: &str| data::text(&secret["data"][name]);
+            let (id, key) = (value_of("token-id"), value_of("token-secret"));
             let is_named = secret["metadata"]["name"] == format!("bootstrap-token-{id}") && id.len() == 6;
-            let may_sign =
-                said("usage-bootstrap-signing") == "true" && end(secret).is_none_or(|end| end > now);
+            let may_sign = value_of("usage-bootstrap-signing") == "true"
+                && expiration(secret).is_none_or(|end| end > now);
             (is_named && may_sign && !key.is_empty()).then_some((id, key))
         };
         Ok(secrets.iter().filter_map(token).collect())

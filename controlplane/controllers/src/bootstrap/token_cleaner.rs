@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use keelson_client::{ApiError, Client, Clock, Controller, DeleteOptions, Event, Resource, WorkQueue};
 use serde_json::Value;
 
-use super::{SECRETS, TYPE, end, is_token};
+use super::{SECRETS, TYPE, expiration, is_token};
 use crate::Context;
 
 pub(crate) struct TokenCleaner {
@@ -31,7 +31,7 @@ impl TokenCleaner {
         let path = format!("{SECRETS}/{name}");
         let secret = self.client.find::<Value>(&path).await?;
         let Some(secret) = secret.filter(|secret| secret["type"] == TYPE) else { return Ok(()) };
-        let Some(end) = end(&secret) else { return Ok(()) };
+        let Some(end) = expiration(&secret) else { return Ok(()) };
         let left = end.since(self.clock.now());
         if !left.is_zero() {
             self.queue.add_after(name, left);

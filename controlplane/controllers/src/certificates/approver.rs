@@ -11,41 +11,41 @@ use futures::future::BoxFuture;
 use keelson_client::{ApiError, Controller, Event, Resource};
 use serde_json::{Value, json};
 
-use super::{Error, GROUP, REQUESTS, Requests, WORKERS, asked, condition, note, texts};
+use super::{CsrQueue, Error, GROUP, REQUESTS, WORKERS, add_condition, condition, parse_csr, strings};
 use crate::Context;
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 
 pub(crate) struct CsrApproving {
-    requests: Requests,
+    requests: CsrQueue,
 }
 
 impl CsrApproving {
     pub(crate) fn new(context: &Context) -> CsrApproving {
-        CsrApproving { requests: Requests::new(context) }
+        CsrApproving { requests: CsrQueue::new(context) }
     }
 
     async fn approve(&self, name: Arc<str>) -> Result<(), Error> {
-        let Some(mut request) = self.requests.open(&name).await? else { return Ok(()) };
+        let Some(mut request) = self.requests.get_unissued(&name).await? else { return Ok(()) };
         if condition(&request, "Approved").or(condition(&request, "Denied")).is_some() {
             return Ok(());
         }
         let spec = &request["spec"];
-        let asked = asked(&request)?;
-        if spec["signerName"] != SIGNER || asked.fault_of_client(&texts(&spec["usages"])).is_some() {
+        let parsed = parse_csr(&request)?;
+        if spec["signerName"] != SIGNER || parsed.kubelet_client_error(&strings(&spec["usages"])).is_some() {
             return Ok(());
         }
-        let is_own = spec["username"] == *asked.name;
+        let is_own = spec["username"] == *parsed.common_name;
         let own =
             ("selfnodeclient", "Auto approving self kubelet client certificate after SubjectAccessReview.");
         let others = ("nodeclient", "Auto approving kubelet client certificate after SubjectAccessReview.");
         let mut tried = Vec::new();
-        for (right, message) in is_own.then_some(own).into_iter().chain([others]) {
-            tried.push(right);
-            if !self.may(&request["spec"], right).await? {
+        for (subresource, message) in is_own.then_some(own).into_iter().chain([others]) {
+            tried.push(subresource);
+            if !self.authorize(&request["spec"], subresource).await? {
                 continue;
             }
-            note(
+            add_condition(
                 &mut request,
                 json!({ "type": "Approved", "status": "True", "reason": "AutoApproved", "message": message }),
             );
@@ -59,13 +59,13 @@ impl CsrApproving {
     }
 
     /// Whether the requester is authorized for automatic approval.
-    async fn may(&self, spec: &Value, right: &str) -> Result<bool, ApiError> {
+    async fn authorize(&self, spec: &Value, subresource: &str) -> Result<bool, ApiError> {
         let mut review = json!({
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SubjectAccessReview",
             "spec": {
                 "resourceAttributes": {
-                    "group": GROUP, "version": "*", "resource": "certificatesigningrequests", "subresource": right,
+                    "group": GROUP, "version": "*", "resource": "certificatesigningrequests", "subresource": subresource,
                     "verb": "create",
                 },
             },

@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use keelson_client::{ApiError, Client, Clock, Controller, DeleteOptions, Event, Resource, Timestamp};
-use keelson_kinds::requests::end_of_certificate;
+use keelson_kinds::csr::certificate_not_after;
 use serde_json::Value;
 
 use super::REQUESTS;
 use crate::{Context, data};
 
-const EVERY: Duration = Duration::from_secs(3600);
-const DECIDED: Duration = Duration::from_secs(3600);
-const PENDING: Duration = Duration::from_secs(24 * 3600);
+const POLL_INTERVAL: Duration = Duration::from_secs(3600);
+const DECIDED_TTL: Duration = Duration::from_secs(3600);
+const PENDING_TTL: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) struct CsrCleaner {
     client: Client,
@@ -32,7 +32,7 @@ impl CsrCleaner {
     async fn clean(&self) -> Result<(), ApiError> {
         let now = self.clock.now();
         for request in self.client.list::<Value>(REQUESTS).await? {
-            if !is_over(&request, now) {
+            if !is_expired(&request, now) {
                 continue;
             }
             let name = request["metadata"]["name"].as_str().unwrap_or_default();
@@ -45,24 +45,24 @@ impl CsrCleaner {
     }
 }
 
-fn is_over(request: &Value, now: Timestamp) -> bool {
+fn is_expired(request: &Value, now: Timestamp) -> bool {
     let is_older = |time: &Value, than: Duration| {
         time.as_str().and_then(Timestamp::parse).is_some_and(|since| now.since(since) > than)
     };
     let certificate = &request["status"]["certificate"];
     let conditions = request["status"]["conditions"].as_array().map(Vec::as_slice).unwrap_or_default();
     if conditions.is_empty() {
-        return is_older(&request["metadata"]["creationTimestamp"], PENDING);
+        return is_older(&request["metadata"]["creationTimestamp"], PENDING_TTL);
     }
-    let end = || end_of_certificate(&data::bytes(certificate));
+    let end = || certificate_not_after(&data::bytes(certificate));
     conditions.iter().any(|condition| {
         let since = &condition["lastUpdateTime"];
         match condition["type"].as_str() {
-            Some("Denied" | "Failed") => is_older(since, DECIDED),
+            Some("Denied" | "Failed") => is_older(since, DECIDED_TTL),
             Some("Approved") if !certificate.is_null() => {
-                is_older(since, DECIDED) || end().is_some_and(|end| now.seconds() > end)
+                is_older(since, DECIDED_TTL) || end().is_some_and(|end| now.seconds() > end)
             }
-            Some("Approved") => is_older(since, PENDING),
+            Some("Approved") => is_older(since, PENDING_TTL),
             _ => false,
         }
     })
@@ -81,7 +81,7 @@ impl Controller for CsrCleaner {
                 if let Err(error) = self.clean().await {
                     tracing::warn!(%error, "cannot list CertificateSigningRequests");
                 }
-                self.clock.sleep(EVERY).await;
+                self.clock.sleep(POLL_INTERVAL).await;
             }
         })
     }
@@ -102,7 +102,7 @@ mod tests {
                 kind => json!([{ "type": kind, "lastUpdateTime": since }]),
             };
             let status = json!({ "certificate": certificate, "conditions": conditions });
-            is_over(&json!({ "metadata": { "creationTimestamp": since }, "status": status }), now)
+            is_expired(&json!({ "metadata": { "creationTimestamp": since }, "status": status }), now)
         };
         let (recent, hours, days) = ("2026-01-02T11:30:00Z", "2026-01-02T10:00:00Z", "2026-01-01T11:00:00Z");
         for kind in ["Denied", "Failed"] {

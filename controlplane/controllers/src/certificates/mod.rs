@@ -13,7 +13,7 @@ mod signer;
 use std::sync::Arc;
 
 use keelson_client::{ApiError, Client, Event, Resource, WorkQueue};
-use keelson_kinds::requests::Request;
+use keelson_kinds::csr::CertificateRequest;
 use serde_json::{Value, json};
 
 pub(crate) use approver::CsrApproving;
@@ -26,19 +26,19 @@ const WORKERS: usize = 5;
 const GROUP: &str = "certificates.k8s.io";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
-struct Requests {
+struct CsrQueue {
     client: Client,
     /// By name.
     queue: WorkQueue<Arc<str>>,
 }
 
-impl Requests {
-    fn new(context: &Context) -> Requests {
-        Requests { client: context.client.clone(), queue: WorkQueue::new(Arc::clone(&context.clock)) }
+impl CsrQueue {
+    fn new(context: &Context) -> CsrQueue {
+        CsrQueue { client: context.client.clone(), queue: WorkQueue::new(Arc::clone(&context.clock)) }
     }
 
     /// A request, if it is there and has no certificate yet.
-    async fn open(&self, name: &str) -> Result<Option<Value>, ApiError> {
+    async fn get_unissued(&self, name: &str) -> Result<Option<Value>, ApiError> {
         let request = self.client.find::<Value>(&format!("{REQUESTS}/{name}")).await?;
         Ok(request.filter(|request| request["status"]["certificate"].is_null()))
     }
@@ -57,7 +57,7 @@ fn is_watched(resource: &Resource) -> bool {
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Api(#[from] ApiError),
     #[error("{0}")]
     Other(String),
 }
@@ -68,20 +68,20 @@ fn condition<'a>(request: &'a Value, kind: &str) -> Option<&'a Value> {
     conditions.find(|condition| condition["type"] == kind)
 }
 
-fn note(request: &mut Value, condition: Value) {
+fn add_condition(request: &mut Value, condition: Value) {
     if !request["status"]["conditions"].is_array() {
         request["status"]["conditions"] = json!([]);
     }
     request["status"]["conditions"].as_array_mut().expect("it was made one").push(condition);
 }
 
-fn asked(request: &Value) -> Result<Request, Error> {
-    Request::read(&data::bytes(&request["spec"]["request"])).map_err(|why| {
+fn parse_csr(request: &Value) -> Result<CertificateRequest, Error> {
+    CertificateRequest::read(&data::bytes(&request["spec"]["request"])).map_err(|why| {
         let name = request["metadata"]["name"].as_str().unwrap_or_default();
         Error::Other(format!("unable to parse csr {name:?}: {why}"))
     })
 }
 
-fn texts(values: &Value) -> Vec<String> {
+fn strings(values: &Value) -> Vec<String> {
     values.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -13,35 +13,35 @@ use futures::future::BoxFuture;
 use keelson_client::{Clock, Controller, Event, Resource};
 use serde_json::json;
 
-use super::{Error, REQUESTS, Requests, WORKERS, asked, condition, note, texts};
-use crate::authority::{Authority, Wanted};
+use super::{CsrQueue, Error, REQUESTS, WORKERS, add_condition, condition, parse_csr, strings};
+use crate::signing::{ClusterSigner, SigningRequest};
 use crate::{Context, data};
 
 const LIFETIME_MIN: u64 = 600;
 const LIFETIME_MAX: u64 = 365 * 24 * 3600;
 
 pub(crate) struct CsrSigning {
-    requests: Requests,
+    requests: CsrQueue,
     clock: Arc<dyn Clock>,
-    authority: Arc<dyn Authority>,
+    signer: Arc<dyn ClusterSigner>,
 }
 
 impl CsrSigning {
     pub(crate) fn new(context: &Context) -> CsrSigning {
         CsrSigning {
-            requests: Requests::new(context),
+            requests: CsrQueue::new(context),
             clock: Arc::clone(&context.clock),
-            authority: Arc::clone(&context.authority),
+            signer: Arc::clone(&context.signer),
         }
     }
 
     async fn sign(&self, name: Arc<str>) -> Result<(), Error> {
-        let Some(mut request) = self.requests.open(&name).await? else { return Ok(()) };
+        let Some(mut request) = self.requests.get_unissued(&name).await? else { return Ok(()) };
         let is_approved =
             condition(&request, "Approved").is_some() && condition(&request, "Denied").is_none();
         let has_failed = condition(&request, "Failed").is_some_and(|failed| failed["status"] != "False");
         let spec = &request["spec"];
-        let (signer, usages) = (spec["signerName"].as_str().unwrap_or_default(), texts(&spec["usages"]));
+        let (signer, usages) = (spec["signerName"].as_str().unwrap_or_default(), strings(&spec["usages"]));
         let is_ours = matches!(
             signer,
             "kubernetes.io/kubelet-serving"
@@ -52,32 +52,33 @@ impl CsrSigning {
         if !is_approved || has_failed || !is_ours {
             return Ok(());
         }
-        let asked = asked(&request)?;
-        let fault = match signer {
-            "kubernetes.io/kubelet-serving" => asked.fault_of_server(&usages).map(str::to_owned),
+        let parsed = parse_csr(&request)?;
+        let violation = match signer {
+            "kubernetes.io/kubelet-serving" => parsed.kubelet_serving_error(&usages).map(str::to_owned),
             "kubernetes.io/kube-apiserver-client-kubelet" => {
-                asked.fault_of_client(&usages).map(str::to_owned)
+                parsed.kubelet_client_error(&usages).map(str::to_owned)
             }
-            "kubernetes.io/kube-apiserver-client" => fault_of_usages(&usages),
+            "kubernetes.io/kube-apiserver-client" => validate_client_usages(&usages),
             _ => None,
         };
         let status = format!("{REQUESTS}/{name}/status");
-        if let Some(fault) = fault {
+        if let Some(violation) = violation {
             let failed = json!({
                 "type": "Failed",
                 "status": "True",
                 "reason": "SignerValidationFailure",
-                "message": fault,
+                "message": violation,
                 "lastUpdateTime": self.clock.now(),
             });
-            note(&mut request, failed);
+            add_condition(&mut request, failed);
             self.requests.client.update(&status, &request).await?;
             return Ok(());
         }
         let seconds = spec["expirationSeconds"].as_u64();
         let seconds = seconds.map_or(LIFETIME_MAX, |seconds| seconds.clamp(LIFETIME_MIN, LIFETIME_MAX));
-        let wanted = Wanted { request: &asked.der, usages: &usages, lifetime: Duration::from_secs(seconds) };
-        let certificate = self.authority.certificate(&wanted);
+        let wanted =
+            SigningRequest { request: &parsed.der, usages: &usages, lifetime: Duration::from_secs(seconds) };
+        let certificate = self.signer.sign_certificate(&wanted);
         let certificate =
             certificate.map_err(|why| Error::Other(format!("error auto signing csr: {why}")))?;
         request["status"]["certificate"] = data::value(certificate.as_bytes());
@@ -101,7 +102,7 @@ impl Controller for CsrSigning {
 }
 
 /// The error message, if the usages do not fit a client certificate.
-fn fault_of_usages(usages: &[String]) -> Option<String> {
+fn validate_client_usages(usages: &[String]) -> Option<String> {
     let allowed = ["digital signature", "key encipherment", "client auth"];
     if let Some(other) = usages.iter().find(|usage| !allowed.contains(&usage.as_str())) {
         return Some(format!("invalid usage for client certificate: {other}"));

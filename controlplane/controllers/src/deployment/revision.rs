@@ -12,7 +12,7 @@
 use keelson_client::views::OwnerReference;
 use serde_json::{Map, Value, json};
 
-use super::sets::{DESIRED_REPLICAS, Limits, MAX_REPLICAS, REVISION};
+use super::replica_sets::{DESIRED_REPLICAS, Limits, MAX_REPLICAS, REVISION};
 
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
 /// The earlier revisions of a ReplicaSet.
@@ -23,7 +23,7 @@ pub(super) const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
 const HISTORY_MAX: usize = 2000;
 const NAME_MAX: usize = 253;
 /// Annotations that are not copied between a Deployment and its ReplicaSets.
-const OWN: [&str; 6] = [
+const ANNOTATIONS_TO_SKIP: [&str; 6] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
     REVISION_HISTORY,
@@ -33,21 +33,25 @@ const OWN: [&str; 6] = [
 ];
 
 /// Annotations that a Deployment and its ReplicaSets have in common.
-pub(super) fn common(annotations: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    annotations.as_object().into_iter().flatten().filter(|(name, _)| !OWN.contains(&name.as_str()))
+pub(super) fn copied_annotations(annotations: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    annotations
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(name, _)| !ANNOTATIONS_TO_SKIP.contains(&name.as_str()))
 }
 
 /// Copies the Deployment's annotations and raises the revision; returns whether anything changed.
 pub(super) fn annotate(set: &mut Map<String, Value>, deployment: &Value, revision: i64) -> bool {
     let mut is_changed = false;
-    for (name, value) in common(deployment) {
+    for (name, value) in copied_annotations(deployment) {
         if set.get(name) != Some(value) {
             set.insert(name.clone(), value.clone());
             is_changed = true;
         }
     }
-    let held = set.get(REVISION).and_then(Value::as_str).map(str::to_owned);
-    let number = match held.as_deref() {
+    let current = set.get(REVISION).and_then(Value::as_str).map(str::to_owned);
+    let number = match current.as_deref() {
         None | Some("") => 0,
         Some(text) => match text.parse::<i64>() {
             Ok(number) => number,
@@ -58,9 +62,9 @@ pub(super) fn annotate(set: &mut Map<String, Value>, deployment: &Value, revisio
         return is_changed;
     }
     set.insert(REVISION.to_owned(), revision.to_string().into());
-    if let Some(held) = held {
+    if let Some(current) = current {
         let history = set.get(REVISION_HISTORY).and_then(Value::as_str).unwrap_or_default();
-        if let Some(history) = remembered(history, &held) {
+        if let Some(history) = append_history(history, &current) {
             set.insert(REVISION_HISTORY.to_owned(), history.into());
         }
     }
@@ -68,7 +72,7 @@ pub(super) fn annotate(set: &mut Map<String, Value>, deployment: &Value, revisio
 }
 
 /// Appends a revision to the history, dropping the oldest if it grows too long.
-fn remembered(history: &str, number: &str) -> Option<String> {
+fn append_history(history: &str, number: &str) -> Option<String> {
     if history.is_empty() {
         return Some(number.to_owned());
     }
@@ -82,7 +86,7 @@ fn remembered(history: &str, number: &str) -> Option<String> {
 /// Notes in a ReplicaSet for which size of its Deployment its own was chosen.
 pub(super) fn annotate_size(set: &mut Map<String, Value>, limits: Limits) {
     set.insert(DESIRED_REPLICAS.to_owned(), limits.replicas.to_string().into());
-    set.insert(MAX_REPLICAS.to_owned(), limits.most().to_string().into());
+    set.insert(MAX_REPLICAS.to_owned(), limits.max_total().to_string().into());
 }
 
 /// A new ReplicaSet for the template of a Deployment, as it was read.
@@ -130,9 +134,10 @@ pub(super) fn restore(deployment: &mut Value, set: &Value) {
         labels.remove(HASH_LABEL);
     }
     deployment["spec"]["template"] = template;
-    let held = deployment["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    let own = held.into_iter().filter(|(name, _)| OWN.contains(&name.as_str()));
-    let restored = common(&set["metadata"]["annotations"]).map(|(name, value)| (name.clone(), value.clone()));
+    let current = deployment["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    let own = current.into_iter().filter(|(name, _)| ANNOTATIONS_TO_SKIP.contains(&name.as_str()));
+    let restored = copied_annotations(&set["metadata"]["annotations"])
+        .map(|(name, value)| (name.clone(), value.clone()));
     deployment["metadata"]["annotations"] = own.chain(restored).collect::<Map<_, _>>().into();
 }
 
@@ -174,9 +179,9 @@ mod tests {
     fn the_history_has_an_end() {
         let long = (100..600).map(|number| number.to_string()).collect::<Vec<_>>().join(",");
         assert_eq!(long.len(), 1999);
-        let next = remembered(&long, "7000").unwrap();
+        let next = append_history(&long, "7000").unwrap();
         assert!(next.len() <= HISTORY_MAX && next.starts_with("101,") && next.ends_with(",599,7000"));
-        assert_eq!(remembered("", "1").unwrap(), "1");
+        assert_eq!(append_history("", "1").unwrap(), "1");
     }
 
     #[test]

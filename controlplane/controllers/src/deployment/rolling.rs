@@ -10,30 +10,30 @@ use std::sync::Arc;
 
 use keelson_client::views::ReplicaSet;
 
-use super::sets::{Limits, Resize, Sets};
+use super::replica_sets::{Limits, ReplicaSets, Resize};
 
 /// The sizes that change now: first the new ReplicaSet grows, then old ones shrink. Empty where pods have to become available, or
 /// everything is done.
-pub(super) fn next(limits: Limits, sets: &Sets) -> Vec<Resize> {
+pub(super) fn next(limits: Limits, sets: &ReplicaSets) -> Vec<Resize> {
     let Some(new) = &sets.new else { return Vec::new() };
-    let size = new_size(limits, sets.wanted(), new.spec.replicas);
+    let size = new_size(limits, sets.total_replicas(), new.spec.replicas);
     if size != new.spec.replicas { vec![Resize::new(new, size)] } else { shrink(limits, sets, new) }
 }
 
 /// How many pods a new ReplicaSet can have that has `current`, where all are to have `total`.
 pub(super) fn new_size(limits: Limits, total: i32, current: i32) -> i32 {
     match limits.replicas - current {
-        missing if missing > 0 => current + (limits.most() - total).clamp(0, missing),
+        missing if missing > 0 => current + (limits.max_total() - total).clamp(0, missing),
         _ => limits.replicas,
     }
 }
 
-fn shrink(limits: Limits, sets: &Sets, new: &Arc<ReplicaSet>) -> Vec<Resize> {
+fn shrink(limits: Limits, sets: &ReplicaSets, new: &Arc<ReplicaSet>) -> Vec<Resize> {
     let mut old: Vec<(&Arc<ReplicaSet>, i32)> =
         sets.old.iter().map(|set| (set, set.spec.replicas)).filter(|(_, size)| *size > 0).collect();
     // New pods that are not available yet must not cost old ones.
     let unavailable = new.spec.replicas - new.status.available_replicas;
-    let most = sets.wanted() - limits.least() - unavailable;
+    let most = sets.total_replicas() - limits.min_available() - unavailable;
     if old.is_empty() || most <= 0 {
         return Vec::new();
     }
@@ -57,7 +57,7 @@ fn shrink(limits: Limits, sets: &Sets, new: &Arc<ReplicaSet>) -> Vec<Resize> {
         }
     }
     let available: i32 = old.iter().map(|(set, _)| set.status.available_replicas).sum();
-    let mut left = available + new.status.available_replicas - limits.least();
+    let mut left = available + new.status.available_replicas - limits.min_available();
     for (set, size) in &mut old {
         let count = left.min(*size);
         if count > 0 {
@@ -72,14 +72,14 @@ fn shrink(limits: Limits, sets: &Sets, new: &Arc<ReplicaSet>) -> Vec<Resize> {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::sets::tests::{deployment, set, texts};
+    use super::super::replica_sets::tests::{deployment, set, texts};
     use super::*;
 
     /// Sets by name, size and available pods; `n` is the new one.
     fn check(limits: (i32, Value, Value), all: &[(&str, i32, i32)], expected: &[&str]) {
         let deployment = deployment(limits.0, limits.1, limits.2);
         let all = all.iter().map(|(name, wanted, available)| set(name, *wanted, *available)).collect();
-        let resizes = next(Limits::new(&deployment), &Sets::new(&deployment, all));
+        let resizes = next(Limits::new(&deployment), &ReplicaSets::new(&deployment, all));
         assert_eq!(texts(&resizes), expected);
     }
 
@@ -123,7 +123,7 @@ mod tests {
                 let mut sizes = vec![("a", replicas), ("b", 0), ("n", 0)];
                 for turn in 0.. {
                     let all = sizes.iter().map(|(name, size)| set(name, *size, *size)).collect();
-                    let resizes = next(limits, &Sets::new(&deployment, all));
+                    let resizes = next(limits, &ReplicaSets::new(&deployment, all));
                     if resizes.is_empty() {
                         break;
                     }
@@ -131,7 +131,10 @@ mod tests {
                         let size = sizes.iter_mut().find(|(name, _)| **name == *set.metadata.name).unwrap();
                         size.1 = to;
                         let total: i32 = sizes.iter().map(|(_, size)| size).sum();
-                        assert!(total <= limits.most() && total >= limits.least(), "{limits:?} {sizes:?}");
+                        assert!(
+                            total <= limits.max_total() && total >= limits.min_available(),
+                            "{limits:?} {sizes:?}"
+                        );
                     }
                     assert!(turn < 50, "{limits:?} goes on for ever: {sizes:?}");
                 }

@@ -13,10 +13,12 @@ use std::sync::Arc;
 
 use keelson_client::views::{Deployment, ReplicaSet};
 
-use super::sets::{DESIRED_REPLICAS, Limits, MAX_REPLICAS, Resize, Sets, by_age, count, is_rolling};
+use super::replica_sets::{
+    DESIRED_REPLICAS, Limits, MAX_REPLICAS, ReplicaSets, Resize, by_age, count, is_rolling,
+};
 
 /// Whether some ReplicaSet got its size when the Deployment had another.
-pub(super) fn is_scaling_event(deployment: &Deployment, sets: &Sets) -> bool {
+pub(super) fn is_scaling_event(deployment: &Deployment, sets: &ReplicaSets) -> bool {
     sets.active().into_iter().any(|set| is_behind(deployment, set))
 }
 
@@ -25,7 +27,7 @@ fn is_behind(deployment: &Deployment, set: &ReplicaSet) -> bool {
 }
 
 /// The ReplicaSets whose replicas or size annotations must change.
-pub(super) fn scale(deployment: &Deployment, sets: &Sets) -> Vec<Resize> {
+pub(super) fn scale(deployment: &Deployment, sets: &ReplicaSets) -> Vec<Resize> {
     let (limits, active) = (Limits::new(deployment), sets.active());
     let sizes: Vec<Resize> = match active[..] {
         [] => sets
@@ -58,7 +60,7 @@ fn is_saturated(deployment: &Deployment, set: &ReplicaSet) -> bool {
 }
 
 fn proportional(deployment: &Deployment, limits: Limits, mut active: Vec<&Arc<ReplicaSet>>) -> Vec<Resize> {
-    let most = if limits.replicas > 0 { limits.most() } else { 0 };
+    let most = if limits.replicas > 0 { limits.max_total() } else { 0 };
     let total: i32 = active.iter().map(|set| set.spec.replicas).sum();
     let change = most - total;
     // The largest goes first; of equal ones a new one grows, and an old one shrinks.
@@ -81,7 +83,7 @@ fn proportional(deployment: &Deployment, limits: Limits, mut active: Vec<&Arc<Re
     }
     let is_annotated = |set: &ReplicaSet| {
         count(set, DESIRED_REPLICAS) == Some(limits.replicas)
-            && count(set, MAX_REPLICAS) == Some(limits.most())
+            && count(set, MAX_REPLICAS) == Some(limits.max_total())
     };
     sizes.retain(|size| size.from != size.to || !is_annotated(&size.set));
     sizes
@@ -97,7 +99,7 @@ fn share(deployment: &Deployment, limits: Limits, set: &ReplicaSet) -> i32 {
     if before == 0 {
         return 0;
     }
-    let (whole, before) = (i64::from(size) * i64::from(limits.most()), i64::from(before));
+    let (whole, before) = (i64::from(size) * i64::from(limits.max_total()), i64::from(before));
     // Rounded, and away from zero in the middle.
     let part = (2 * whole + before) / (2 * before);
     i32::try_from(part).unwrap_or(i32::MAX) - size
@@ -107,7 +109,7 @@ fn share(deployment: &Deployment, limits: Limits, set: &ReplicaSet) -> i32 {
 mod tests {
     use serde_json::json;
 
-    use super::super::sets::tests::{annotated, deployment, texts};
+    use super::super::replica_sets::tests::{annotated, deployment, texts};
     use super::*;
 
     /// ReplicaSets by name and size, which were chosen when the Deployment had `before` pods and the surge `surge`.
@@ -117,7 +119,7 @@ mod tests {
             DESIRED_REPLICAS: before.to_string(), MAX_REPLICAS: (before + surge).to_string(),
         });
         let all = all.iter().map(|(name, size)| annotated(name, *size, 0, annotations.clone())).collect();
-        let sets = Sets::new(&deployment, all);
+        let sets = ReplicaSets::new(&deployment, all);
         assert_eq!(texts(&scale(&deployment, &sets)), expected);
         // Those without pods do not count: a rollout gives the new one its size.
         let has_active = !sets.active().is_empty();
@@ -158,7 +160,7 @@ mod tests {
                 let sets = |sizes: &[(&str, i32, i32)]| {
                     let all =
                         sizes.iter().map(|(name, size, desired)| annotated(name, *size, 0, note(*desired)));
-                    Sets::new(&deployment, all.collect())
+                    ReplicaSets::new(&deployment, all.collect())
                 };
                 for Resize { set, to, .. } in scale(&deployment, &sets(&sizes)) {
                     let size = sizes.iter_mut().find(|(name, ..)| **name == *set.metadata.name).unwrap();

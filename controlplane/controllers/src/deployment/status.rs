@@ -13,7 +13,7 @@ use keelson_client::Timestamp;
 use keelson_client::views::{Deployment, ReplicaSet};
 use serde::{Deserialize, Serialize};
 
-use super::sets::{Limits, Sets};
+use super::replica_sets::{Limits, ReplicaSets};
 
 pub(super) const PROGRESSING: &str = "Progressing";
 const AVAILABLE: &str = "Available";
@@ -82,11 +82,13 @@ impl DeploymentStatus {
 
     /// Puts a condition at the end, unless there is one with the same status and reason.
     pub(super) fn set(&mut self, mut condition: Condition) {
-        if let Some(held) = self.condition(&condition.kind).filter(|held| held.status == condition.status) {
-            if held.reason == condition.reason {
+        if let Some(current) =
+            self.condition(&condition.kind).filter(|current| current.status == condition.status)
+        {
+            if current.reason == condition.reason {
                 return;
             }
-            condition.last_transition_time = held.last_transition_time;
+            condition.last_transition_time = current.last_transition_time;
         }
         self.remove(&condition.kind);
         self.conditions.push(condition);
@@ -97,8 +99,8 @@ impl DeploymentStatus {
     }
 
     /// Records a pause or a resume, so that the time between does not count towards the progress deadline.
-    pub(super) fn note_pause(&mut self, deployment: &Deployment, now: Timestamp) {
-        let reason = self.condition(PROGRESSING).map_or("", |held| &held.reason);
+    pub(super) fn set_paused_condition(&mut self, deployment: &Deployment, now: Timestamp) {
+        let reason = self.condition(PROGRESSING).map_or("", |current| &current.reason);
         let (is_paused, was_paused) = (deployment.spec.paused, reason == PAUSED);
         if deadline(deployment).is_none() || reason == TIMED_OUT || is_paused == was_paused {
             return;
@@ -111,7 +113,7 @@ impl DeploymentStatus {
     }
 
     /// Sets `Progressing`, if the Deployment has a progress deadline.
-    pub(super) fn note_progress(
+    pub(super) fn set_progressing_condition(
         &mut self,
         deployment: &Deployment,
         status: &str,
@@ -125,7 +127,12 @@ impl DeploymentStatus {
     }
 
     /// The status with current counts and the `Available` condition.
-    pub(super) fn counted(&self, deployment: &Deployment, sets: &Sets, now: Timestamp) -> DeploymentStatus {
+    pub(super) fn calculate(
+        &self,
+        deployment: &Deployment,
+        sets: &ReplicaSets,
+        now: Timestamp,
+    ) -> DeploymentStatus {
         let limits = Limits::new(deployment);
         let sum = |count: fn(&ReplicaSet) -> i32| -> i32 { sets.all().map(|set| count(set)).sum() };
         let available = sum(|set| set.status.available_replicas);
@@ -135,12 +142,12 @@ impl DeploymentStatus {
             updated_replicas: sets.new.as_ref().map_or(0, |new| new.status.replicas),
             ready_replicas: sum(|set| set.status.ready_replicas),
             available_replicas: available,
-            unavailable_replicas: (sets.wanted() - available).max(0),
+            unavailable_replicas: (sets.total_replicas() - available).max(0),
             terminating_replicas: terminating(sets),
             conditions: self.conditions.clone(),
             collision_count: self.collision_count,
         };
-        let (is_met, reason, message) = if available >= limits.least() {
+        let (is_met, reason, message) = if available >= limits.min_available() {
             ("True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
         } else {
             ("False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
@@ -150,20 +157,21 @@ impl DeploymentStatus {
     }
 
     /// Like [`Self::calculate`], with the `Progressing` condition too.
-    pub(super) fn rolled_out(
+    pub(super) fn calculate_rollout(
         &self,
         deployment: &Deployment,
-        sets: &Sets,
+        sets: &ReplicaSets,
         now: Timestamp,
     ) -> DeploymentStatus {
-        let mut status = self.counted(deployment, sets, now);
+        let mut status = self.calculate(deployment, sets, now);
         let Some(deadline) = deadline(deployment) else {
             status.remove(PROGRESSING);
             return status;
         };
-        let held = self.condition(PROGRESSING);
+        let current = self.condition(PROGRESSING);
         // Pods that fail after a rollout has completed do not make it fail.
-        if status.replicas == status.updated_replicas && held.is_some_and(|held| held.reason == DONE) {
+        if status.replicas == status.updated_replicas && current.is_some_and(|current| current.reason == DONE)
+        {
             return status;
         }
         let subject = match &sets.new {
@@ -176,13 +184,13 @@ impl DeploymentStatus {
         } else if status.is_ahead_of(self) {
             let message = format!("{subject} is progressing.");
             let mut condition = Condition::new(PROGRESSING, "True", "ReplicaSetUpdated", message, now);
-            if let Some(held) = held.filter(|held| held.status == "True") {
-                condition.last_transition_time = held.last_transition_time;
+            if let Some(current) = current.filter(|current| current.status == "True") {
+                condition.last_transition_time = current.last_transition_time;
             }
             // Even if it says the same: the deadline counts from its last update.
             status.remove(PROGRESSING);
             status.set(condition);
-        } else if held.is_some_and(|held| held.is_over(deadline, now)) {
+        } else if current.is_some_and(|current| current.has_timed_out(deadline, now)) {
             let message = format!("{subject} has timed out progressing.");
             status.set(Condition::new(PROGRESSING, "False", TIMED_OUT, message, now));
         }
@@ -208,15 +216,16 @@ impl DeploymentStatus {
     }
 
     /// The time until the progress deadline must be checked; none if no rollout is under way.
-    pub(super) fn judged_after(&self, deployment: &Deployment, now: Timestamp) -> Option<Duration> {
+    pub(super) fn progress_check_after(&self, deployment: &Deployment, now: Timestamp) -> Option<Duration> {
         let deadline = deadline(deployment)?;
         // What was complete once has no deadline any more.
-        let held = self.condition(PROGRESSING).filter(|held| ![TIMED_OUT, DONE].contains(&&*held.reason))?;
+        let current =
+            self.condition(PROGRESSING).filter(|current| ![TIMED_OUT, DONE].contains(&&*current.reason))?;
         if self.is_complete(deployment) {
             return None;
         }
         // A second more, since timestamps are truncated to seconds.
-        Some((held.last_update_time? + deadline).since(now) + Duration::from_secs(1))
+        Some((current.last_update_time? + deadline).since(now) + Duration::from_secs(1))
     }
 }
 
@@ -230,7 +239,7 @@ impl Condition {
         Condition { last_update_time: self.last_transition_time, ..self }
     }
 
-    fn is_over(&self, deadline: Duration, now: Timestamp) -> bool {
+    fn has_timed_out(&self, deadline: Duration, now: Timestamp) -> bool {
         match &*self.reason {
             DONE => false,
             TIMED_OUT => true,
@@ -246,7 +255,7 @@ fn deadline(deployment: &Deployment) -> Option<Duration> {
 }
 
 /// The number of terminating pods; none if some ReplicaSet does not report it.
-fn terminating(sets: &Sets) -> Option<i32> {
+fn terminating(sets: &ReplicaSets) -> Option<i32> {
     let counted = sets
         .all()
         .filter(|set| set.status.observed_generation != 0 || set.status.terminating_replicas.is_some());
@@ -257,7 +266,7 @@ fn terminating(sets: &Sets) -> Option<i32> {
 mod tests {
     use serde_json::json;
 
-    use super::super::sets::tests::{deployment, set};
+    use super::super::replica_sets::tests::{deployment, set};
     use super::*;
 
     /// A Deployment that wants 3 pods and has 10 seconds for each bit of progress.
@@ -272,40 +281,44 @@ mod tests {
     }
 
     fn reason<'a>(status: &'a DeploymentStatus, kind: &str) -> &'a str {
-        status.condition(kind).map_or("", |held| &held.reason)
+        status.condition(kind).map_or("", |current| &current.reason)
     }
 
     #[test]
     fn progress_is_counted_from_its_last_sign() {
         let deployment = watched();
-        let sets = |new, available| Sets::new(&deployment, vec![set("a", 3, 3), set("n", new, available)]);
+        let sets =
+            |new, available| ReplicaSets::new(&deployment, vec![set("a", 3, 3), set("n", new, available)]);
         let mut status = DeploymentStatus::default();
-        status.note_progress(&deployment, "True", "NewReplicaSetCreated", String::new(), at(0));
-        let one = status.rolled_out(&deployment, &sets(1, 0), at(5));
+        status.set_progressing_condition(&deployment, "True", "NewReplicaSetCreated", String::new(), at(0));
+        let one = status.calculate_rollout(&deployment, &sets(1, 0), at(5));
         assert_eq!(reason(&one, PROGRESSING), "ReplicaSetUpdated");
-        assert_eq!(one.rolled_out(&deployment, &sets(1, 0), at(15)), one, "it has until then");
-        assert_eq!(one.judged_after(&deployment, at(7)), Some(Duration::from_secs(9)));
-        let late = one.rolled_out(&deployment, &sets(1, 0), at(16));
-        assert_eq!((reason(&late, PROGRESSING), late.judged_after(&deployment, at(16))), (TIMED_OUT, None));
-        let again = late.rolled_out(&deployment, &sets(1, 1), at(20));
+        assert_eq!(one.calculate_rollout(&deployment, &sets(1, 0), at(15)), one, "it has until then");
+        assert_eq!(one.progress_check_after(&deployment, at(7)), Some(Duration::from_secs(9)));
+        let late = one.calculate_rollout(&deployment, &sets(1, 0), at(16));
+        assert_eq!(
+            (reason(&late, PROGRESSING), late.progress_check_after(&deployment, at(16))),
+            (TIMED_OUT, None)
+        );
+        let again = late.calculate_rollout(&deployment, &sets(1, 1), at(20));
         assert_eq!(reason(&again, PROGRESSING), "ReplicaSetUpdated");
-        let held = again.condition(PROGRESSING).unwrap();
-        assert_eq!((held.last_update_time, held.last_transition_time), (Some(at(20)), Some(at(20))));
-        let more = again.rolled_out(&deployment, &sets(2, 2), at(25));
-        let held = more.condition(PROGRESSING).unwrap();
-        assert_eq!((held.last_update_time, held.last_transition_time), (Some(at(25)), Some(at(20))));
+        let current = again.condition(PROGRESSING).unwrap();
+        assert_eq!((current.last_update_time, current.last_transition_time), (Some(at(20)), Some(at(20))));
+        let more = again.calculate_rollout(&deployment, &sets(2, 2), at(25));
+        let current = more.condition(PROGRESSING).unwrap();
+        assert_eq!((current.last_update_time, current.last_transition_time), (Some(at(25)), Some(at(20))));
     }
 
     #[test]
     fn success_is_final() {
         let deployment = watched();
-        let sets = |available| Sets::new(&deployment, vec![set("a", 0, 0), set("n", 3, available)]);
-        let done = DeploymentStatus::default().rolled_out(&deployment, &sets(3), at(0));
+        let sets = |available| ReplicaSets::new(&deployment, vec![set("a", 0, 0), set("n", 3, available)]);
+        let done = DeploymentStatus::default().calculate_rollout(&deployment, &sets(3), at(0));
         assert_eq!(
             (reason(&done, PROGRESSING), reason(&done, AVAILABLE)),
             (DONE, "MinimumReplicasAvailable")
         );
-        let hurt = done.rolled_out(&deployment, &sets(1), at(99));
+        let hurt = done.calculate_rollout(&deployment, &sets(1), at(99));
         assert_eq!(
             (reason(&hurt, PROGRESSING), reason(&hurt, AVAILABLE)),
             (DONE, "MinimumReplicasUnavailable")
@@ -317,29 +330,29 @@ mod tests {
     fn time_does_not_count_while_paused() {
         let mut deployment = watched();
         let mut status = DeploymentStatus::default();
-        status.note_pause(&deployment, at(0));
+        status.set_paused_condition(&deployment, at(0));
         assert_eq!(status, DeploymentStatus::default());
         deployment.spec.paused = true;
-        status.note_pause(&deployment, at(1));
+        status.set_paused_condition(&deployment, at(1));
         assert_eq!(reason(&status, PROGRESSING), PAUSED);
         deployment.spec.paused = false;
-        status.note_pause(&deployment, at(99));
-        let sets = Sets::new(&deployment, vec![set("a", 3, 3), set("n", 0, 0)]);
-        let mut seen = status.rolled_out(&deployment, &sets, at(99));
-        seen = seen.rolled_out(&deployment, &sets, at(100));
+        status.set_paused_condition(&deployment, at(99));
+        let sets = ReplicaSets::new(&deployment, vec![set("a", 3, 3), set("n", 0, 0)]);
+        let mut seen = status.calculate_rollout(&deployment, &sets, at(99));
+        seen = seen.calculate_rollout(&deployment, &sets, at(100));
         assert_eq!(reason(&seen, PROGRESSING), "ReplicaSetUpdated", "old pods are first counted here");
         deployment.spec.progress_deadline_seconds = None;
-        assert_eq!(reason(&seen.rolled_out(&deployment, &sets, at(100)), PROGRESSING), "");
+        assert_eq!(reason(&seen.calculate_rollout(&deployment, &sets, at(100)), PROGRESSING), "");
     }
 
     #[test]
-    fn pods_on_their_way_out_are_told_if_all_tell() {
+    fn terminating_replicas_are_reported_if_all_replica_sets_report_them() {
         let counting = |generation, terminating| {
             let mut set = (*set("a", 1, 1)).clone();
             (set.status.observed_generation, set.status.terminating_replicas) = (generation, terminating);
             std::sync::Arc::new(set)
         };
-        let total = |old| terminating(&Sets { new: None, old });
+        let total = |old| terminating(&ReplicaSets { new: None, old });
         assert_eq!(total(vec![counting(1, Some(2)), counting(0, None), counting(4, Some(1))]), Some(3));
         assert_eq!(total(vec![counting(1, Some(2)), counting(1, None)]), None);
         assert_eq!(total(Vec::new()), Some(0));

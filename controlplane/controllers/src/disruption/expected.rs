@@ -19,7 +19,7 @@ use super::Disruption;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Expected {
     pub(super) pods: i64,
-    pub(super) healthy: i64,
+    pub(super) desired_healthy: i64,
     /// Some pods have no controller.
     pub(super) has_unmanaged: bool,
 }
@@ -28,25 +28,33 @@ impl Disruption {
     pub(super) async fn expected(&self, budget: &Value, pods: &[Arc<Pod>]) -> Result<Expected, ApiError> {
         let spec = &budget["spec"];
         if !spec["maxUnavailable"].is_null() {
-            let (expected, has_unmanaged) = self.sizes(pods).await?;
-            let missing = share(&spec["maxUnavailable"], expected)?;
-            return Ok(Expected { pods: expected, healthy: (expected - missing).max(0), has_unmanaged });
+            let (expected, has_unmanaged) = self.expected_scale(pods).await?;
+            let missing = scaled_value(&spec["maxUnavailable"], expected)?;
+            return Ok(Expected {
+                pods: expected,
+                desired_healthy: (expected - missing).max(0),
+                has_unmanaged,
+            });
         }
         match &spec["minAvailable"] {
             Value::Null => Ok(Expected::default()),
             Value::Number(least) => {
                 let (pods, healthy) = (pods.len() as i64, least.as_i64().unwrap_or_default());
-                Ok(Expected { pods, healthy, has_unmanaged: false })
+                Ok(Expected { pods, desired_healthy: healthy, has_unmanaged: false })
             }
             least => {
-                let (expected, has_unmanaged) = self.sizes(pods).await?;
-                Ok(Expected { pods: expected, healthy: share(least, expected)?, has_unmanaged })
+                let (expected, has_unmanaged) = self.expected_scale(pods).await?;
+                Ok(Expected {
+                    pods: expected,
+                    desired_healthy: scaled_value(least, expected)?,
+                    has_unmanaged,
+                })
             }
         }
     }
 
     /// The total scale of the pods' controllers, and whether some pods have none.
-    async fn sizes(&self, pods: &[Arc<Pod>]) -> Result<(i64, bool), ApiError> {
+    async fn expected_scale(&self, pods: &[Arc<Pod>]) -> Result<(i64, bool), ApiError> {
         let (mut sizes, mut has_unmanaged) = (HashMap::new(), false);
         let mut seen = Vec::new();
         for pod in pods {
@@ -58,7 +66,7 @@ impl Disruption {
                 continue;
             }
             seen.push(&owner.uid);
-            let found = self.size(owner, &pod.metadata.namespace).await?;
+            let found = self.controller_scale(owner, &pod.metadata.namespace).await?;
             let (uid, size) = found.ok_or_else(|| {
                 ApiError::new(format!("found no controllers for pod {}", quoted(&pod.metadata.name)))
             })?;
@@ -68,7 +76,11 @@ impl Disruption {
     }
 
     /// The UID and scale of a controller; for a ReplicaSet, those of its Deployment.
-    async fn size(&self, owner: &OwnerReference, namespace: &str) -> Result<Option<(Uid, i64)>, ApiError> {
+    async fn controller_scale(
+        &self,
+        owner: &OwnerReference,
+        namespace: &str,
+    ) -> Result<Option<(Uid, i64)>, ApiError> {
         let resource = self.resource(owner)?;
         let path = resource.path(namespace, &owner.name);
         if *owner.kind == *"ReplicaSet" {
@@ -90,7 +102,7 @@ impl Disruption {
         namespace: &str,
         owner: &OwnerReference,
     ) -> Result<Option<(Uid, i64)>, ApiError> {
-        if !resource.has("scale") {
+        if !resource.has_subresource("scale") {
             let group = if resource.group.is_empty() { "" } else { "." };
             let name = format!("{}{group}{}", resource.name, resource.group);
             return Err(ApiError::new(format!("{name} does not implement the scale subresource")));
@@ -115,7 +127,7 @@ impl Disruption {
 }
 
 /// A number, or a percentage of another, rounded up.
-fn share(value: &Value, of: i64) -> Result<i64, ApiError> {
+fn scaled_value(value: &Value, of: i64) -> Result<i64, ApiError> {
     if let Some(number) = value.as_i64() {
         return Ok(number);
     }
@@ -136,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_percentage_is_rounded_up() {
-        let share = |text: &str| share(&text.into(), 7).map_err(|error| error.message);
+        let share = |text: &str| scaled_value(&text.into(), 7).map_err(|error| error.message);
         assert_eq!((share("0%"), share("30%"), share("100%"), share("1%")), (Ok(0), Ok(3), Ok(7), Ok(1)));
         assert!(share("x").unwrap_err().contains("not a percentage"));
     }

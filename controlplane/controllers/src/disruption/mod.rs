@@ -26,7 +26,7 @@ use crate::Context;
 
 const WORKERS: usize = 5;
 /// How long an evicted pod may stay undeleted and count as disrupted; then its condition is cleared.
-const LATE_AFTER: Duration = Duration::from_secs(120);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Disruption {
     /// Reads pods; the account below has no right to.
@@ -51,7 +51,7 @@ enum Work {
 }
 
 /// Since when a pod that should have been deleted has the `DisruptionTarget` condition.
-fn is_to_go_since(pod: &Pod) -> Option<Timestamp> {
+fn disruption_target_since(pod: &Pod) -> Option<Timestamp> {
     let condition = pod.condition("DisruptionTarget").filter(|condition| condition.is_true())?;
     // The kubelet terminates pods at its own pace.
     let is_by_node = condition.reason() == "TerminationByKubelet";
@@ -74,13 +74,13 @@ impl Disruption {
 
     async fn reconcile(&self, work: Work) -> Result<(), ApiError> {
         match work {
-            Work::Budget(key) => self.budget(key).await,
-            Work::Pod(key) => self.late(key).await,
-            Work::Shared(key, budget) => self.shared(&key, &budget).await,
+            Work::Budget(key) => self.sync_budget(key).await,
+            Work::Pod(key) => self.sync_stale_pod_disruption(key).await,
+            Work::Shared(key, budget) => self.warn_multiple_budgets(&key, &budget).await,
         }
     }
 
-    async fn budget(&self, key: NamespacedName) -> Result<(), ApiError> {
+    async fn sync_budget(&self, key: NamespacedName) -> Result<(), ApiError> {
         let path = PodDisruptionBudget::path(&key.namespace, &key.name);
         let Some(budget) = self.client.find::<Value>(&path).await? else { return Ok(()) };
         let wanted = match self.status(&budget, &key).await {
@@ -123,17 +123,17 @@ impl Disruption {
             self.events.event(budget, EventType::Warning, "UnmanagedPods", &message).await;
         }
         let now = self.clock.now();
-        let going = status::going(budget, &pods, now);
-        for pod in &going.late {
+        let disrupted = status::disrupted_pods(budget, &pods, now);
+        for pod in &disrupted.not_deleted {
             // Upstream says the namespace twice.
             let why = format!("Pod was expected by PDB {0}/{0} to be deleted but it wasn't", key.namespace);
             self.events.event(&***pod, EventType::Warning, "NotDeleted", &why).await;
         }
-        if let Some(until) = going.until {
+        if let Some(until) = disrupted.recheck_at {
             let left = (until + Duration::from_secs(1)).since(now);
             self.queue.add_after(Work::Budget(key.clone()), left);
         }
-        Ok(status::computed(budget, &pods, &expected, going.noted, self.clock.now()))
+        Ok(status::computed(budget, &pods, &expected, disrupted.evicted_at, self.clock.now()))
     }
 
     /// The pods that a budget is for.
@@ -143,13 +143,13 @@ impl Disruption {
     }
 
     /// Clears the `DisruptionTarget` condition of a pod that was not deleted in time.
-    async fn late(&self, key: NamespacedName) -> Result<(), ApiError> {
+    async fn sync_stale_pod_disruption(&self, key: NamespacedName) -> Result<(), ApiError> {
         let (all, path) = (Pod::path(&key.namespace, ""), Pod::path(&key.namespace, &key.name));
         let Some(mut object) = self.reader.find_listed(&all, &key.name).await? else { return Ok(()) };
-        let Some(since) = is_to_go_since(&Pod::deserialize(&object).unwrap_or_default()) else {
+        let Some(since) = disruption_target_since(&Pod::deserialize(&object).unwrap_or_default()) else {
             return Ok(());
         };
-        let left = (since + LATE_AFTER).since(self.clock.now());
+        let left = (since + DELETION_TIMEOUT).since(self.clock.now());
         if !left.is_zero() {
             self.queue.add_after(Work::Pod(key), left);
             return Ok(());
@@ -168,7 +168,7 @@ impl Disruption {
     }
 
     /// Warns that a pod matches several budgets and so cannot be evicted.
-    async fn shared(&self, key: &NamespacedName, budget: &str) -> Result<(), ApiError> {
+    async fn warn_multiple_budgets(&self, key: &NamespacedName, budget: &str) -> Result<(), ApiError> {
         let NamespacedName { namespace, name } = key;
         if let Some(pod) = self.pods.get(namespace, name) {
             let why = format!(
@@ -193,8 +193,8 @@ impl Disruption {
         if let (false, [_, _, ..], Some(first)) = (is_gone, &budgets[..], first) {
             self.queue.add(Work::Shared(pod.metadata.key(), Arc::clone(first)));
         }
-        if !is_gone && let Some(since) = is_to_go_since(pod) {
-            let left = (since + LATE_AFTER).since(self.clock.now());
+        if !is_gone && let Some(since) = disruption_target_since(pod) {
+            let left = (since + DELETION_TIMEOUT).since(self.clock.now());
             self.queue.add_after(Work::Pod(pod.metadata.key()), left);
         }
     }

@@ -14,62 +14,64 @@ use keelson_client::Timestamp;
 use keelson_client::views::Pod;
 use serde_json::{Map, Value, json};
 
-use super::LATE_AFTER;
+use super::DELETION_TIMEOUT;
 use super::expected::Expected;
 
 /// Evicted pods that are not terminating yet.
 #[derive(Debug, Default)]
-pub(super) struct Going<'a> {
+pub(super) struct DisruptedPods<'a> {
     /// By pod name.
-    pub(super) noted: Map<String, Value>,
+    pub(super) evicted_at: Map<String, Value>,
     /// Pods past the deletion timeout.
-    pub(super) late: Vec<&'a Arc<Pod>>,
+    pub(super) not_deleted: Vec<&'a Arc<Pod>>,
     /// The next timeout.
-    pub(super) until: Option<Timestamp>,
+    pub(super) recheck_at: Option<Timestamp>,
 }
 
-pub(super) fn going<'a>(budget: &Value, pods: &'a [Arc<Pod>], now: Timestamp) -> Going<'a> {
-    let mut going = Going::default();
+pub(super) fn disrupted_pods<'a>(budget: &Value, pods: &'a [Arc<Pod>], now: Timestamp) -> DisruptedPods<'a> {
+    let mut disrupted = DisruptedPods::default();
     for pod in pods.iter().filter(|pod| !pod.metadata.is_deleting()) {
         let name = &*pod.metadata.name;
         let since = &budget["status"]["disruptedPods"][name];
-        let Some(late) = since.as_str().and_then(Timestamp::parse).map(|since| since + LATE_AFTER) else {
+        let Some(late) = since.as_str().and_then(Timestamp::parse).map(|since| since + DELETION_TIMEOUT)
+        else {
             continue;
         };
         if late < now {
-            going.late.push(pod);
+            disrupted.not_deleted.push(pod);
         } else {
-            going.until = Some(going.until.map_or(late, |until| until.min(late)));
-            going.noted.insert(name.to_owned(), since.clone());
+            disrupted.recheck_at = Some(disrupted.recheck_at.map_or(late, |until| until.min(late)));
+            disrupted.evicted_at.insert(name.to_owned(), since.clone());
         }
     }
-    going
+    disrupted
 }
 
 pub(super) fn computed(
     budget: &Value,
     pods: &[Arc<Pod>],
     expected: &Expected,
-    noted: Map<String, Value>,
+    evicted_at: Map<String, Value>,
     now: Timestamp,
 ) -> Value {
-    let is_there = |pod: &&Arc<Pod>| !pod.metadata.is_deleting() && !noted.contains_key(&*pod.metadata.name);
+    let is_there =
+        |pod: &&Arc<Pod>| !pod.metadata.is_deleting() && !evicted_at.contains_key(&*pod.metadata.name);
     let healthy = pods.iter().filter(is_there).filter(|pod| pod.is_ready()).count() as i64;
-    let spare = healthy - expected.healthy;
+    let spare = healthy - expected.desired_healthy;
     let allowed = if expected.pods <= 0 { 0 } else { spare.max(0) };
     let generation = &budget["metadata"]["generation"];
     let (state, reason) =
         if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
     let mut status = json!({
         "currentHealthy": healthy,
-        "desiredHealthy": expected.healthy,
+        "desiredHealthy": expected.desired_healthy,
         "expectedPods": expected.pods,
         "disruptionsAllowed": allowed,
         "observedGeneration": generation,
         "conditions": conditions(budget, state, reason, "", generation, now),
     });
-    if !noted.is_empty() {
-        status["disruptedPods"] = Value::Object(noted);
+    if !evicted_at.is_empty() {
+        status["disruptedPods"] = Value::Object(evicted_at);
     }
     status
 }

@@ -62,31 +62,33 @@ impl EndpointsController {
     }
 
     async fn reconcile(&self, key: NamespacedName) -> Result<(), ApiError> {
-        let held = self.endpoints.get(&key.namespace, &key.name);
+        let existing = self.endpoints.get(&key.namespace, &key.name);
         let Some(service) = self.services.get(&key.namespace, &key.name) else {
             self.times.forget(&key);
-            let Some(held) = held else { return Ok(()) };
-            let options = DeleteOptions { uid: Some(held.metadata.uid.clone()), ..DeleteOptions::default() };
+            let Some(existing) = existing else { return Ok(()) };
+            let options =
+                DeleteOptions { uid: Some(existing.metadata.uid.clone()), ..DeleteOptions::default() };
             let path = Endpoints::path(&key.namespace, &key.name);
             return self.client.delete(&path, &options).await.ignore_not_found().map(drop);
         };
         let Some(selector) = selected_by(&service) else { return Ok(()) };
-        if !self.writes.is_seen(&key, self.endpoints.revision()) {
+        if !self.writes.is_observed(&key, self.endpoints.revision()) {
             return Ok(());
         }
         let pods = self.pods.select(&key.namespace, selector);
         let trigger_time = self.times.compute(&service, &pods);
         let mut subsets = subsets::of(&service, &pods);
         let is_truncated = subsets::truncate(&mut subsets);
-        if held.as_ref().is_some_and(|held| is_settled(held, &subsets, is_truncated, &service)) {
+        if existing.as_ref().is_some_and(|existing| is_up_to_date(existing, &subsets, is_truncated, &service))
+        {
             return Ok(());
         }
-        let written = self.write(&service, held.as_deref(), (&subsets, is_truncated), trigger_time).await;
+        let written = self.write(&service, existing.as_deref(), (&subsets, is_truncated), trigger_time).await;
         match written {
-            Ok(written) => self.writes.note(&key, &written),
-            Err(error) if held.is_none() && error.is_namespace_terminating() => {}
+            Ok(written) => self.writes.record(&key, &written),
+            Err(error) if existing.is_none() && error.is_namespace_terminating() => {}
             Err(error) => {
-                let (reason, why) = match &held {
+                let (reason, why) = match &existing {
                     None => ("FailedToCreateEndpoint", "Failed to create endpoint for service"),
                     Some(_) => ("FailedToUpdateEndpoint", "Failed to update endpoint"),
                 };
@@ -104,17 +106,17 @@ impl EndpointsController {
     async fn write(
         &self,
         service: &Service,
-        held: Option<&Endpoints>,
+        existing: Option<&Endpoints>,
         (subsets, is_truncated): (&[EndpointSubset], bool),
         trigger_time: Option<Timestamp>,
     ) -> Result<Value, ApiError> {
         let NamespacedName { namespace, name } = service.metadata.key();
         let path = Endpoints::path(&namespace, &name);
-        let mut object = match held {
-            Some(held) => {
+        let mut object = match existing {
+            Some(existing) => {
                 let mut object: Value = self.client.get(&path).await?;
                 // The decision rests on the cached version, so that is the precondition.
-                object["metadata"]["resourceVersion"] = held.metadata.resource_version.to_string().into();
+                object["metadata"]["resourceVersion"] = existing.metadata.resource_version.to_string().into();
                 object
             }
             None => json!({ "apiVersion": "v1", "kind": "Endpoints", "metadata": { "name": name } }),
@@ -128,7 +130,7 @@ impl EndpointsController {
         object["metadata"]["labels"] = labels;
         set_annotation(&mut object, TRIGGER_TIME, trigger_time.map(|time| time.to_string()));
         set_annotation(&mut object, OVER_CAPACITY, is_truncated.then(|| "truncated".to_owned()));
-        match held {
+        match existing {
             Some(_) => self.client.update(&path, &object).await,
             None => self.client.create(&Endpoints::path(&namespace, ""), &object).await,
         }
@@ -140,13 +142,18 @@ fn own_labels(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
     labels.iter().filter(|(name, _)| ![HEADLESS, MANAGED_BY].contains(name))
 }
 
-fn is_settled(held: &Endpoints, subsets: &[EndpointSubset], is_truncated: bool, service: &Service) -> bool {
-    let Metadata { labels, annotations, .. } = &held.metadata;
+fn is_up_to_date(
+    existing: &Endpoints,
+    subsets: &[EndpointSubset],
+    is_truncated: bool,
+    service: &Service,
+) -> bool {
+    let Metadata { labels, annotations, .. } = &existing.metadata;
     labels.get(MANAGED_BY) == Some(MANAGER)
         && own_labels(labels).eq(own_labels(&service.metadata.labels))
         && annotations.get(OVER_CAPACITY).is_some() == is_truncated
         // Other versions of kube-controller-manager have another order.
-        && (*held.subsets == *subsets || subsets::repack(&held.subsets) == subsets)
+        && (*existing.subsets == *subsets || subsets::repack(&existing.subsets) == subsets)
 }
 
 fn subset(subset: &EndpointSubset) -> Value {
@@ -201,11 +208,13 @@ impl Controller for EndpointsController {
             }
             (Event::Deleted(_), Some(Object::Endpoints(gone))) => self.queue.add(gone.metadata.key()),
             // Those of others are left alone, even where there is no service of that name.
-            (_, Some(Object::Endpoints(held))) if held.metadata.labels.get(MANAGED_BY) == Some(MANAGER) => {
-                self.queue.add(held.metadata.key());
+            (_, Some(Object::Endpoints(existing)))
+                if existing.metadata.labels.get(MANAGED_BY) == Some(MANAGER) =>
+            {
+                self.queue.add(existing.metadata.key());
             }
             (Event::Synced, _) if resource.is("", "endpoints") => {
-                self.writes.take_unseen().into_iter().for_each(|service| self.queue.add(service));
+                self.writes.take_unobserved().into_iter().for_each(|service| self.queue.add(service));
             }
             _ => {}
         }
@@ -219,8 +228,9 @@ impl Controller for EndpointsController {
             self.endpoints.synced().await;
             // Services may have been deleted while no controller ran.
             let left_over = self.endpoints.list();
-            let left_over = left_over.iter().filter(|held| held.metadata.annotations.get(LEADER).is_none());
-            left_over.for_each(|held| self.queue.add(held.metadata.key()));
+            let left_over =
+                left_over.iter().filter(|existing| existing.metadata.annotations.get(LEADER).is_none());
+            left_over.for_each(|existing| self.queue.add(existing.metadata.key()));
             self.queue.run(WORKERS, |service| self.reconcile(service)).await;
         })
     }

@@ -77,7 +77,7 @@ pub(crate) fn repack(subsets: &[EndpointSubset]) -> Vec<EndpointSubset> {
             ports => ports.iter().map(Some).collect(),
         };
         for port in ports {
-            let at = by_port.iter().position(|(held, _)| *held == port).unwrap_or_else(|| {
+            let at = by_port.iter().position(|(existing, _)| *existing == port).unwrap_or_else(|| {
                 by_port.push((port, BTreeMap::new()));
                 by_port.len() - 1
             });
@@ -89,8 +89,8 @@ pub(crate) fn repack(subsets: &[EndpointSubset]) -> Vec<EndpointSubset> {
                 let key =
                     (address.ip.clone(), target.map(|target| target.uid.to_string()).unwrap_or_default());
                 known.entry(key.clone()).or_insert(address);
-                let held = by_port[at].1.entry(key).or_insert(is_ready);
-                *held &= is_ready;
+                let existing = by_port[at].1.entry(key).or_insert(is_ready);
+                *existing &= is_ready;
             }
         }
     }

@@ -76,7 +76,7 @@ impl EndpointSliceController {
             return Ok(());
         };
         let Some(selector) = selected_by(&service) else { return Ok(()) };
-        if !self.writes.is_seen(&key, self.slices.revision()) {
+        if !self.writes.is_observed(&key, self.slices.revision()) {
             return Ok(());
         }
         let pods = self.pods.select(&key.namespace, selector);
@@ -108,7 +108,7 @@ impl EndpointSliceController {
                 continue;
             }
             match self.write_slice(service, &slice, trigger_time).await {
-                Ok(written) => self.writes.note(&key, &written),
+                Ok(written) => self.writes.record(&key, &written),
                 Err(error) if error.is_namespace_terminating() => return Ok(()),
                 Err(error) => return Err(failed(&slice, &key, &error)),
             }
@@ -140,11 +140,11 @@ impl EndpointSliceController {
         let (namespace, labels) = (&service.metadata.namespace, json!(reconciler::labels(service)));
         let endpoints: Vec<Value> = slice.endpoints.iter().map(endpoint).collect();
         let (path, mut object) = match &slice.origin {
-            Origin::Changed(held) => {
-                let path = EndpointSlice::path(namespace, &held.metadata.name);
+            Origin::Changed(current) => {
+                let path = EndpointSlice::path(namespace, &current.metadata.name);
                 let mut object: Value = self.client.get(&path).await?;
                 // The decision rests on the cached version, so that is the precondition.
-                object["metadata"]["resourceVersion"] = held.metadata.resource_version.to_string().into();
+                object["metadata"]["resourceVersion"] = current.metadata.resource_version.to_string().into();
                 object["metadata"]["labels"] = labels;
                 object["endpoints"] = endpoints.into();
                 (Some(path), object)
@@ -157,7 +157,7 @@ impl EndpointSliceController {
                 object["endpoints"] = endpoints.into();
                 object["ports"] = slice.ports.iter().map(port).collect();
                 match &slice.origin {
-                    Origin::Recycled(held) => (Some(rename(&mut object, held)), object),
+                    Origin::Recycled(current) => (Some(rename(&mut object, current)), object),
                     _ => (None, object),
                 }
             }
@@ -211,11 +211,11 @@ pub(crate) fn new_slice((kind, name, uid): (&str, &str, &Value), address_type: &
 }
 
 /// Makes a new slice replace an existing one; returns its path.
-pub(crate) fn rename(object: &mut Value, held: &EndpointSlice) -> String {
+pub(crate) fn rename(object: &mut Value, current: &EndpointSlice) -> String {
     let metadata = object["metadata"].as_object_mut().expect("a slice has metadata");
-    metadata.insert("name".to_owned(), json!(held.metadata.name));
-    metadata.insert("resourceVersion".to_owned(), held.metadata.resource_version.to_string().into());
-    EndpointSlice::path(&held.metadata.namespace, &held.metadata.name)
+    metadata.insert("name".to_owned(), json!(current.metadata.name));
+    metadata.insert("resourceVersion".to_owned(), current.metadata.resource_version.to_string().into());
+    EndpointSlice::path(&current.metadata.namespace, &current.metadata.name)
 }
 
 /// Deletes a slice, unless it is gone.
@@ -240,8 +240,8 @@ pub(crate) fn set_annotation(object: &mut Value, name: &str, value: Option<Strin
 fn failed(slice: &Slice, service: &NamespacedName, error: &ApiError) -> ApiError {
     let what = match &slice.origin {
         Origin::New => "create EndpointSlice".to_owned(),
-        Origin::Changed(held) | Origin::Recycled(held) => {
-            format!("update {} EndpointSlice", held.metadata.name)
+        Origin::Changed(current) | Origin::Recycled(current) => {
+            format!("update {} EndpointSlice", current.metadata.name)
         }
     };
     ApiError { message: format!("failed to {what} for Service {service}: {error}"), ..error.clone() }
@@ -326,7 +326,7 @@ impl Controller for EndpointSliceController {
                 service_of(slice, MANAGER).into_iter().for_each(|service| self.queue.add(service));
             }
             (Event::Synced, _) if resource.is("discovery.k8s.io", "endpointslices") => {
-                self.writes.take_unseen().into_iter().for_each(|service| self.queue.add(service));
+                self.writes.take_unobserved().into_iter().for_each(|service| self.queue.add(service));
             }
             _ => {}
         }

@@ -19,8 +19,8 @@ pub(crate) fn find(pod: &Pod, port: &ServicePort) -> Option<u16> {
     let stays = |container: &&Container| &*container.restart_policy == "Always";
     let containers = pod.spec.containers.iter().chain(pod.spec.init_containers.iter().filter(stays));
     let mut ports = containers.flat_map(|container| &container.ports);
-    let found =
-        ports.find(|held| *held.name == **name && protocol(&held.protocol) == protocol(&port.protocol));
+    let found = ports
+        .find(|current| *current.name == **name && protocol(&current.protocol) == protocol(&port.protocol));
     found.map(|found| found.container_port)
 }
 

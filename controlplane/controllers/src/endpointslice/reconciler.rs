@@ -240,18 +240,18 @@ fn pack(
 
     // Existing endpoints stay in their slices.
     let (mut changed, mut unchanged) = (Vec::new(), Vec::new());
-    for held in &existing {
+    for current in &existing {
         let kept: Vec<usize> =
-            held.endpoints.iter().filter_map(|endpoint| left.remove(&Key::of(endpoint))).collect();
-        let is_same = kept.len() == held.endpoints.len()
-            && kept.iter().zip(&held.endpoints).all(|(at, endpoint)| wanted[*at] == *endpoint);
-        if is_same && has_labels_of(held, service) {
-            unchanged.push(held);
-        } else if kept.is_empty() && !held.endpoints.is_empty() {
-            delete.push(Arc::clone(held));
+            current.endpoints.iter().filter_map(|endpoint| left.remove(&Key::of(endpoint))).collect();
+        let is_same = kept.len() == current.endpoints.len()
+            && kept.iter().zip(&current.endpoints).all(|(at, endpoint)| wanted[*at] == *endpoint);
+        if is_same && has_labels_of(current, service) {
+            unchanged.push(current);
+        } else if kept.is_empty() && !current.endpoints.is_empty() {
+            delete.push(Arc::clone(current));
         } else {
             let kept = kept.into_iter().map(|at| wanted[at].clone()).collect();
-            changed.push(slice(Origin::Changed(Arc::clone(held)), kept));
+            changed.push(slice(Origin::Changed(Arc::clone(current)), kept));
         }
     }
     let mut left: Vec<usize> = left.into_values().collect();
@@ -267,14 +267,14 @@ fn pack(
 
     // The rest goes to one slice that has room for all of it, or to new ones.
     while left.len() > 0 {
-        let room = |held: &EndpointSlice| ENDPOINTS_MAX.checked_sub(held.endpoints.len() + left.len());
+        let room = |current: &EndpointSlice| ENDPOINTS_MAX.checked_sub(current.endpoints.len() + left.len());
         let fitting = unchanged.iter().enumerate();
-        let fitting = fitting.filter_map(|(at, held)| Some((room(held)?, at)));
+        let fitting = fitting.filter_map(|(at, current)| Some((room(current)?, at)));
         let fullest = fitting.min().filter(|_| left.len() < ENDPOINTS_MAX);
         let (origin, mut endpoints) = match fullest {
             Some((_, at)) => {
-                let held = unchanged.remove(at);
-                (Origin::Changed(Arc::clone(held)), held.endpoints.to_vec())
+                let current = unchanged.remove(at);
+                (Origin::Changed(Arc::clone(current)), current.endpoints.to_vec())
             }
             None => (Origin::New, Vec::new()),
         };
@@ -400,11 +400,11 @@ mod tests {
         for (at, slice) in plan.write.into_iter().enumerate() {
             let name = match &slice.origin {
                 Origin::New => format!("new{}-{at}", existing.len()),
-                Origin::Changed(held) | Origin::Recycled(held) => held.metadata.name.to_string(),
+                Origin::Changed(current) | Origin::Recycled(current) => current.metadata.name.to_string(),
             };
             let owner = json!({ "kind": "Service", "uid": service.metadata.uid });
             let metadata = json!({ "name": name, "labels": labels(service), "ownerReferences": [owner] });
-            slices.retain(|held| *held.metadata.name != *name);
+            slices.retain(|current| *current.metadata.name != *name);
             slices.push(Arc::new(EndpointSlice {
                 metadata: read(metadata),
                 address_type: slice.address_type.into(),
@@ -462,7 +462,8 @@ mod tests {
         let conditions = |service: &Service, pod: &Pod| {
             let plan = plan(service, &[Arc::new(pod.clone())], node, &[]);
             let conditions = plan.write[0].endpoints.first().map(|endpoint| endpoint.conditions);
-            conditions.map(|held| [held.ready, held.serving, held.terminating].map(Option::unwrap))
+            conditions
+                .map(|current| [current.ready, current.serving, current.terminating].map(Option::unwrap))
         };
         let (web, public) = (service(json!({})), service(json!({ "publishNotReadyAddresses": true })));
         let mut pod = (*pod(0, 80)).clone();
@@ -480,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_follow_the_services_wish() {
+    fn hints_follow_traffic_distribution() {
         let check = |wish: &str, zones: usize, nodes: usize| {
             let plan = plan(&service(json!({ "trafficDistribution": wish })), &pods(0..1), node, &[]);
             let hints = plan.write[0].endpoints[0].hints.clone().unwrap_or_default();

@@ -63,7 +63,7 @@ impl ServicesOfPods {
             _ => return Vec::new(),
         };
         if let (Some(old), Some(new)) = (old, new)
-            && !is_another_endpoint(old, new)
+            && !endpoint_changed(old, new)
         {
             return Vec::new();
         }
@@ -79,7 +79,7 @@ impl ServicesOfPods {
 
 /// Whether a pod can be behind a service: it has an address and has not ended.
 pub(crate) fn is_endpoint(pod: &Pod) -> bool {
-    !pod.has_ended() && !pod.status.pod_ips.is_empty()
+    !pod.is_terminal() && !pod.status.pod_ips.is_empty()
 }
 
 /// A pod's hostname, if its subdomain is the Service.
@@ -88,8 +88,8 @@ pub(crate) fn hostname<'a>(pod: &'a Pod, service: &Service) -> Option<&'a Arc<st
 }
 
 /// Whether a change of a pod can change an endpoint, or whose endpoint it is.
-fn is_another_endpoint(old: &Pod, new: &Pod) -> bool {
-    let of = |pod: &Pod| (pod.metadata.is_deleting(), pod.is_ready(), pod.has_ended());
+fn endpoint_changed(old: &Pod, new: &Pod) -> bool {
+    let of = |pod: &Pod| (pod.metadata.is_deleting(), pod.is_ready(), pod.is_terminal());
     of(old) != of(new)
         || old.metadata.uid != new.metadata.uid
         || old.metadata.labels != new.metadata.labels

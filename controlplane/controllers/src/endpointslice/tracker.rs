@@ -19,7 +19,7 @@ pub(crate) struct WriteTracker(Mutex<HashMap<NamespacedName, u64>>);
 
 impl WriteTracker {
     /// Records a write; `written` is the response.
-    pub(crate) fn note(&self, key: &NamespacedName, written: &Value) {
+    pub(crate) fn record(&self, key: &NamespacedName, written: &Value) {
         let revision =
             written["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse::<u64>().ok());
         if let Some(revision) = revision {
@@ -30,7 +30,7 @@ impl WriteTracker {
     }
 
     /// Whether a cache at `revision` has all writes for a key. If not, the write's event requeues the key.
-    pub(crate) fn is_seen(&self, key: &NamespacedName, revision: u64) -> bool {
+    pub(crate) fn is_observed(&self, key: &NamespacedName, revision: u64) -> bool {
         let mut writes = self.0.lock();
         let is_seen = writes.get(key).is_none_or(|last| *last <= revision);
         if is_seen {
@@ -40,7 +40,7 @@ impl WriteTracker {
     }
 
     /// Drains the keys with unobserved writes after a relist: an object deleted before it produces no event.
-    pub(crate) fn take_unseen(&self) -> Vec<NamespacedName> {
+    pub(crate) fn take_unobserved(&self) -> Vec<NamespacedName> {
         let mut unseen: Vec<_> = self.0.lock().drain().map(|(key, _)| key).collect();
         unseen.sort_unstable();
         unseen
@@ -73,7 +73,7 @@ impl TriggerTimeTracker {
             return created;
         };
         let is_new = |(name, time): &&(Arc<str>, Timestamp)| {
-            let at = last.pods.binary_search_by(|(held, _)| held.cmp(name));
+            let at = last.pods.binary_search_by(|(current, _)| current.cmp(name));
             at.map_or(true, |at| last.pods[at].1 < *time)
         };
         let pods = seen.pods.iter().filter(is_new).map(|(_, time)| *time);
@@ -117,13 +117,15 @@ mod tests {
     #[test]
     fn nothing_is_decided_before_the_last_write_is_seen() {
         let (tracker, key) = (WriteTracker::default(), NamespacedName::new("n", "s"));
-        assert!(tracker.is_seen(&key, 0));
+        assert!(tracker.is_observed(&key, 0));
         for revision in ["7", "5"] {
-            tracker.note(&key, &json!({ "metadata": { "resourceVersion": revision } }));
+            tracker.record(&key, &json!({ "metadata": { "resourceVersion": revision } }));
         }
-        assert!(!tracker.is_seen(&key, 6) && tracker.is_seen(&key, 7) && tracker.is_seen(&key, 0));
-        tracker.note(&key, &json!({ "metadata": { "resourceVersion": "9" } }));
-        assert_eq!(tracker.take_unseen(), std::slice::from_ref(&key));
-        assert!(tracker.is_seen(&key, 0));
+        assert!(
+            !tracker.is_observed(&key, 6) && tracker.is_observed(&key, 7) && tracker.is_observed(&key, 0)
+        );
+        tracker.record(&key, &json!({ "metadata": { "resourceVersion": "9" } }));
+        assert_eq!(tracker.take_unobserved(), std::slice::from_ref(&key));
+        assert!(tracker.is_observed(&key, 0));
     }
 }

@@ -58,13 +58,13 @@ impl EndpointSliceMirroringController {
     }
 
     async fn reconcile(&self, key: NamespacedName) -> Result<(), ApiError> {
-        if !self.writes.is_seen(&key, self.slices.revision()) {
+        if !self.writes.is_observed(&key, self.slices.revision()) {
             return Ok(());
         }
         let slices = self.mirrored(&key);
-        let held = self.endpoints.get(&key.namespace, &key.name);
+        let current = self.endpoints.get(&key.namespace, &key.name);
         let service = self.services.get(&key.namespace, &key.name);
-        let is_mirrored = held.is_some_and(|held| wants_mirror(&held))
+        let is_mirrored = current.is_some_and(|current| should_mirror(&current))
             && service.is_some_and(|service| service.spec.selector.is_none());
         let whole = match is_mirrored {
             true => self.client.find::<Value>(&Endpoints::path(&key.namespace, &key.name)).await?,
@@ -82,7 +82,7 @@ impl EndpointSliceMirroringController {
             existing.extend(self.client.find::<Value>(&path).await?);
         }
         let plan = reconciler::plan(&endpoints, existing);
-        self.tell(&endpoints, &plan).await;
+        self.record_events(&endpoints, &plan).await;
         self.write(&key, plan, &slices, !endpoints["metadata"]["deletionTimestamp"].is_null()).await
     }
 
@@ -100,7 +100,7 @@ impl EndpointSliceMirroringController {
         slices
     }
 
-    async fn tell(&self, endpoints: &Value, plan: &Plan) {
+    async fn record_events(&self, endpoints: &Value, plan: &Plan) {
         if plan.invalid > 0 {
             let why =
                 format!("Skipped {} invalid IP addresses when mirroring to EndpointSlices", plan.invalid);
@@ -124,7 +124,7 @@ impl EndpointSliceMirroringController {
     ) -> Result<(), ApiError> {
         for slice in plan.create.iter().filter(|_| !is_deleting) {
             match self.client.create(&EndpointSlice::path(&key.namespace, ""), slice).await {
-                Ok(written) => self.writes.note(key, &written),
+                Ok(written) => self.writes.record(key, &written),
                 Err(error) if error.is_namespace_terminating() => return Ok(()),
                 Err(error) => return Err(error),
             }
@@ -132,7 +132,7 @@ impl EndpointSliceMirroringController {
         for slice in &plan.update {
             let name = slice["metadata"]["name"].as_str().unwrap_or_default();
             let written = self.client.update(&EndpointSlice::path(&key.namespace, name), slice).await?;
-            self.writes.note(key, &written);
+            self.writes.record(key, &written);
         }
         for gone in &plan.delete {
             let is_it = |slice: &&Arc<EndpointSlice>| gone["metadata"]["name"] == *slice.metadata.name;
@@ -144,7 +144,7 @@ impl EndpointSliceMirroringController {
     }
 }
 
-fn wants_mirror(endpoints: &Endpoints) -> bool {
+fn should_mirror(endpoints: &Endpoints) -> bool {
     endpoints.metadata.labels.get(SKIP) != Some("true")
         && endpoints.metadata.annotations.get(LEADER).is_none()
 }
@@ -160,19 +160,19 @@ impl Controller for EndpointSliceMirroringController {
             (_, Some(Object::Service(service))) => {
                 let is_mirrored = service.spec.selector.is_none();
                 // Only a change that starts or ends mirroring matters.
-                let is_news = match event {
+                let is_changed = match event {
                     Event::Applied { old: Some(Object::Service(old)), .. } => {
                         old.spec.selector.is_none() != is_mirrored
                     }
                     _ => is_mirrored,
                 };
-                if is_news {
+                if is_changed {
                     self.queue.add(service.metadata.key());
                 }
             }
-            (_, Some(Object::Endpoints(held))) => {
+            (_, Some(Object::Endpoints(current))) => {
                 // Most have a service with a selector, and are no concern of this controller.
-                let key = held.metadata.key();
+                let key = current.metadata.key();
                 let service = self.services.get(&key.namespace, &key.name);
                 if service.is_none_or(|service| service.spec.selector.is_none()) {
                     self.queue.add(key);
@@ -182,7 +182,7 @@ impl Controller for EndpointSliceMirroringController {
                 service_of(slice, MANAGER).into_iter().for_each(|service| self.queue.add(service));
             }
             (Event::Synced, _) if resource.is("discovery.k8s.io", "endpointslices") => {
-                self.writes.take_unseen().into_iter().for_each(|service| self.queue.add(service));
+                self.writes.take_unobserved().into_iter().for_each(|service| self.queue.add(service));
             }
             _ => {}
         }

@@ -48,9 +48,9 @@ pub(super) fn plan(endpoints: &Value, existing: Vec<Value>) -> Plan {
     for group in groups(endpoints, &mut plan) {
         let mut slice = new_slice(endpoints, &group);
         let is_of_group =
-            |held: &&mut Option<Value>| held.as_ref().is_some_and(|held| has_ports(held, &group));
-        let mut held = existing.iter_mut().filter(is_of_group).filter_map(Option::take);
-        match held.next() {
+            |current: &&mut Option<Value>| current.as_ref().is_some_and(|current| has_ports(current, &group));
+        let mut current = existing.iter_mut().filter(is_of_group).filter_map(Option::take);
+        match current.next() {
             Some(first) if is_same(&first, &slice) => {}
             Some(first) => {
                 take_place(&mut slice, &first);
@@ -61,13 +61,13 @@ pub(super) fn plan(endpoints: &Value, existing: Vec<Value>) -> Plan {
             }
             None => plan.create.push(slice),
         }
-        plan.delete.extend(held);
+        plan.delete.extend(current);
     }
     plan.delete.extend(existing.into_iter().flatten());
     // One write instead of two.
     let create = std::mem::take(&mut plan.create);
     for mut slice in create {
-        match plan.delete.iter().position(|held| held["addressType"] == slice["addressType"]) {
+        match plan.delete.iter().position(|current| current["addressType"] == slice["addressType"]) {
             Some(at) => {
                 take_place(&mut slice, &plan.delete.remove(at));
                 plan.update.push(slice);
@@ -126,10 +126,10 @@ fn whole_target(endpoints: &Value, address: &EndpointAddress, uid: &str) -> Valu
     let subsets = endpoints["subsets"].as_array().into_iter().flatten();
     let lists = subsets.flat_map(|subset| [&subset["addresses"], &subset["notReadyAddresses"]]);
     let mut addresses = lists.filter_map(Value::as_array).flatten();
-    let is_it = |held: &&Value| {
-        held["ip"] == *address.ip && held["targetRef"]["uid"].as_str().unwrap_or_default() == uid
+    let is_it = |current: &&Value| {
+        current["ip"] == *address.ip && current["targetRef"]["uid"].as_str().unwrap_or_default() == uid
     };
-    addresses.find(is_it).map(|held| held["targetRef"].clone()).unwrap_or_default()
+    addresses.find(is_it).map(|current| current["targetRef"].clone()).unwrap_or_default()
 }
 
 fn new_slice(endpoints: &Value, group: &Group) -> Value {
@@ -158,7 +158,7 @@ fn has_ports(slice: &Value, group: &Group) -> bool {
 }
 
 /// Whether a slice says already what a new one would.
-fn is_same(held: &Value, new: &Value) -> bool {
+fn is_same(current: &Value, new: &Value) -> bool {
     let endpoints = |slice: &Value| {
         let mut endpoints = slice["endpoints"].as_array().cloned().unwrap_or_default();
         for endpoint in &mut endpoints {
@@ -170,18 +170,18 @@ fn is_same(held: &Value, new: &Value) -> bool {
         endpoints
     };
     let is_equal = |name: &str| {
-        let (held, new) = (&held["metadata"][name], &new["metadata"][name]);
-        held == new || (held.is_null() && *new == json!({}))
+        let (current, new) = (&current["metadata"][name], &new["metadata"][name]);
+        current == new || (current.is_null() && *new == json!({}))
     };
     ["labels", "annotations", "ownerReferences"].into_iter().all(is_equal)
-        && endpoints(held) == endpoints(new)
+        && endpoints(current) == endpoints(new)
 }
 
 /// Gives a new slice the name of one that is there, which it replaces.
-fn take_place(slice: &mut Value, held: &Value) {
+fn take_place(slice: &mut Value, current: &Value) {
     let metadata = slice["metadata"].as_object_mut().expect("a slice has metadata");
     for name in ["name", "resourceVersion"] {
-        metadata.insert(name.to_owned(), held["metadata"][name].clone());
+        metadata.insert(name.to_owned(), current["metadata"][name].clone());
     }
 }
 
@@ -218,16 +218,16 @@ mod tests {
         assert_eq!(slice["metadata"]["annotations"], json!({ "example.com/x": "y" }));
         assert_eq!(slice["metadata"]["labels"], json!({ "a": "b", SERVICE_NAME: "db", MANAGED_BY: MANAGER }));
 
-        let mut held = first.create;
-        held.iter_mut().for_each(|slice| slice["metadata"]["name"] = slice["addressType"].clone());
-        let again = plan(&one, held.clone());
+        let mut current = first.create;
+        current.iter_mut().for_each(|slice| slice["metadata"]["name"] = slice["addressType"].clone());
+        let again = plan(&one, current.clone());
         assert!(again.create.is_empty() && again.update.is_empty() && again.delete.is_empty(), "{again:?}");
 
         // Another port: the slice with the old one takes it.
         let other = endpoints(
             json!([{ "addresses": [{ "ip": "1.1.1.1" }], "ports": [{ "port": 1, "protocol": "TCP" }] }]),
         );
-        let changed = plan(&other, held);
+        let changed = plan(&other, current);
         assert_eq!((changed.create.len(), changed.update.len(), changed.delete.len()), (0, 1, 1));
         assert_eq!(changed.update[0]["metadata"]["name"], "IPv4");
     }

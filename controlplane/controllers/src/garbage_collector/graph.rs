@@ -22,7 +22,7 @@ pub(super) const ORPHAN: &str = "orphan";
 const ORPHANED_MAX: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ObjectRef {
     /// An index into the watched resources.
     pub(super) resource: usize,
     pub(super) key: NamespacedName,
@@ -36,8 +36,8 @@ struct Node {
 }
 
 impl Node {
-    fn place(&self) -> Place {
-        Place { resource: self.resource, key: self.object.metadata().key() }
+    fn object_ref(&self) -> ObjectRef {
+        ObjectRef { resource: self.resource, key: self.object.metadata().key() }
     }
 
     fn owners(&self) -> &[OwnerReference] {
@@ -48,22 +48,22 @@ impl Node {
 /// The deletion state of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Stays,
+    Active,
     /// Terminating, without a finalizer of the garbage collector.
-    Leaves,
-    Foreground,
-    Orphans,
+    Deleting,
+    DeletingDependents,
+    Orphaning,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Duty {
+pub(super) enum Action {
     Nothing,
     /// Some owners may be missing: check with the API server.
-    CheckOwners(Place),
+    CheckOwners(ObjectRef),
     /// Remove its owner reference from these dependents, then its finalizer.
-    Orphan(Place, Vec<(Uid, Place)>),
+    Orphan(ObjectRef, Vec<(Uid, ObjectRef)>),
     /// No dependent blocks its foreground deletion any more.
-    Finish(Place),
+    RemoveFinalizer(ObjectRef),
 }
 
 #[derive(Debug, Default)]
@@ -87,10 +87,10 @@ impl Graph {
         let node = Node { resource, object: object.clone(), state };
         let old = self.nodes.insert(uid.clone(), node);
         let (old_owners, old_state) =
-            old.as_ref().map_or((&[][..], State::Stays), |old| (old.owners(), old.state));
+            old.as_ref().map_or((&[][..], State::Active), |old| (old.owners(), old.state));
         let mut affected = Vec::new();
         for owner in old_owners.iter().filter(|owner| !metadata.owner_references.contains(owner)) {
-            self.part(&uid, owner, &metadata.owner_references);
+            self.remove_edge(&uid, owner, &metadata.owner_references);
             affected.extend(self.awaited_by(&owner.uid));
         }
         let mut is_doubtful = false;
@@ -106,10 +106,10 @@ impl Graph {
             let wrong = self.dependents_of(&uid).filter(|dependent| !self.has_solid_owners(dependent));
             affected.extend(wrong.cloned().collect::<Vec<_>>());
         }
-        if state != old_state && state == State::Foreground {
+        if state != old_state && state == State::DeletingDependents {
             affected.extend(self.dependents_of(&uid).cloned().collect::<Vec<_>>());
             affected.push(uid);
-        } else if state != old_state && state == State::Orphans {
+        } else if state != old_state && state == State::Orphaning {
             self.remember_orphans(&uid);
             affected.push(uid);
         }
@@ -119,7 +119,7 @@ impl Graph {
     pub(super) fn deleted(&mut self, uid: &Uid) -> Vec<Uid> {
         let mut affected: Vec<Uid> = self.dependents_of(uid).cloned().collect();
         for owner in self.nodes.remove(uid).iter().flat_map(Node::owners) {
-            self.part(uid, owner, &[]);
+            self.remove_edge(uid, owner, &[]);
             affected.extend(self.awaited_by(&owner.uid));
         }
         affected
@@ -131,23 +131,24 @@ impl Graph {
         unknown.flat_map(|(_, dependents)| dependents).cloned().collect()
     }
 
-    pub(super) fn duty(&self, uid: &Uid) -> Duty {
-        let Some(node) = self.nodes.get(uid) else { return Duty::Nothing };
-        let place = node.place();
+    pub(super) fn action(&self, uid: &Uid) -> Action {
+        let Some(node) = self.nodes.get(uid) else { return Action::Nothing };
+        let place = node.object_ref();
         let dependents = || self.dependents_of(uid).filter_map(|uid| Some((uid, self.nodes.get(uid)?)));
         match node.state {
-            State::Leaves => Duty::Nothing,
-            State::Stays if self.has_solid_owners(uid) => Duty::Nothing,
-            State::Stays => Duty::CheckOwners(place),
-            State::Orphans => {
-                Duty::Orphan(place, dependents().map(|(uid, node)| (uid.clone(), node.place())).collect())
-            }
-            State::Foreground => {
+            State::Deleting => Action::Nothing,
+            State::Active if self.has_solid_owners(uid) => Action::Nothing,
+            State::Active => Action::CheckOwners(place),
+            State::Orphaning => Action::Orphan(
+                place,
+                dependents().map(|(uid, node)| (uid.clone(), node.object_ref())).collect(),
+            ),
+            State::DeletingDependents => {
                 let blocks =
                     |owner: &OwnerReference| owner.uid == *uid && owner.block_owner_deletion == Some(true);
                 // Blocking dependents were enqueued already, and each deletion requeues this owner.
                 let is_held_up = dependents().any(|(_, node)| node.owners().iter().any(blocks));
-                if is_held_up { Duty::Nothing } else { Duty::Finish(place) }
+                if is_held_up { Action::Nothing } else { Action::RemoveFinalizer(place) }
             }
         }
     }
@@ -162,13 +163,14 @@ impl Graph {
     }
 
     /// Whether a dependent is in foreground deletion itself, perhaps waiting for this very object.
-    pub(super) fn may_be_in_circle(&self, uid: &Uid) -> bool {
-        let waits = |uid: &Uid| self.nodes.get(uid).is_some_and(|node| node.state == State::Foreground);
+    pub(super) fn may_be_in_cycle(&self, uid: &Uid) -> bool {
+        let waits =
+            |uid: &Uid| self.nodes.get(uid).is_some_and(|node| node.state == State::DeletingDependents);
         self.dependents_of(uid).any(waits)
     }
 
     /// Whether the owner is in another namespace, which makes the reference invalid.
-    pub(super) fn is_elsewhere(&self, dependent: &Uid, owner: &Uid) -> bool {
+    pub(super) fn is_cross_namespace(&self, dependent: &Uid, owner: &Uid) -> bool {
         let place = |uid| self.nodes.get(uid).map(|node| &node.object.metadata().namespace);
         matches!((place(dependent), place(owner)), (Some(own), Some(other)) if !other.is_empty() && own != other)
     }
@@ -187,11 +189,11 @@ impl Graph {
 
     /// The owner, if it may have waited for a dependent.
     fn awaited_by(&self, owner: &Uid) -> Option<Uid> {
-        (self.nodes.get(owner)?.state == State::Foreground).then(|| owner.clone())
+        (self.nodes.get(owner)?.state == State::DeletingDependents).then(|| owner.clone())
     }
 
     /// Removes the edge to an owner, unless `others` still reference it.
-    fn part(&mut self, uid: &Uid, owner: &OwnerReference, others: &[OwnerReference]) {
+    fn remove_edge(&mut self, uid: &Uid, owner: &OwnerReference, others: &[OwnerReference]) {
         if others.iter().any(|other| other.uid == owner.uid) {
             return;
         }
@@ -211,23 +213,23 @@ impl Graph {
     fn is_solid(&self, dependent: &Uid, owner: &OwnerReference) -> bool {
         let Some(node) = self.nodes.get(&owner.uid) else { return false };
         let (api_version, kind) = &self.kinds[node.resource];
-        node.state != State::Foreground
+        node.state != State::DeletingDependents
             && node.object.metadata().name == owner.name
             && (&**api_version, &**kind) == (&*owner.api_version, &*owner.kind)
-            && !self.is_elsewhere(dependent, &owner.uid)
+            && !self.is_cross_namespace(dependent, &owner.uid)
     }
 }
 
 impl State {
     fn of(object: &Metadata) -> State {
         if !object.is_deleting() {
-            State::Stays
+            State::Active
         } else if object.has_finalizer(ORPHAN) {
-            State::Orphans
+            State::Orphaning
         } else if object.has_finalizer(FOREGROUND) {
-            State::Foreground
+            State::DeletingDependents
         } else {
-            State::Leaves
+            State::Deleting
         }
     }
 }
@@ -237,7 +239,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use keelson_client::views::Partial;
+    use keelson_client::views::PartialObjectMetadata;
 
     fn object(uid: &str, owners: &[&str], finalizer: Option<&str>) -> Object {
         let owner = |uid: &&str| json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": uid, "uid": uid, "blockOwnerDeletion": true });
@@ -249,7 +251,7 @@ mod tests {
             "finalizers": Vec::from_iter(finalizer),
             "ownerReferences": owners.iter().map(owner).collect::<Vec<_>>(),
         });
-        serde_json::from_value::<Partial>(json!({ "metadata": metadata })).unwrap().into()
+        serde_json::from_value::<PartialObjectMetadata>(json!({ "metadata": metadata })).unwrap().into()
     }
 
     fn graph() -> Graph {
@@ -264,18 +266,18 @@ mod tests {
     }
 
     #[test]
-    fn who_names_somebody_unknown_is_looked_at_and_who_does_not_is_left_alone() {
+    fn only_dependents_of_unknown_owners_are_checked() {
         let mut graph = graph();
         assert_eq!(texts(graph.applied(0, &object("child", &["owner"], None))), ["child"]);
-        assert!(matches!(graph.duty(&"child".into()), Duty::CheckOwners(_)));
+        assert!(matches!(graph.action(&"child".into()), Action::CheckOwners(_)));
         assert_eq!(graph.applied(0, &object("owner", &[], None)), []);
-        assert_eq!(graph.duty(&"child".into()), Duty::Nothing);
+        assert_eq!(graph.action(&"child".into()), Action::Nothing);
         assert_eq!(graph.applied(0, &object("other", &["owner"], None)), []);
         assert_eq!(texts(graph.deleted(&"owner".into())), ["child", "other"]);
     }
 
     #[test]
-    fn what_vanished_while_nobody_listened_is_found() {
+    fn dependents_of_missed_owners_are_found() {
         let mut graph = graph();
         for object in
             [object("a", &[], None), object("b", &["a"], None), object("c", &["never told of"], None)]
@@ -284,24 +286,24 @@ mod tests {
         }
         assert_eq!(texts(graph.deleted(&"a".into())), ["b"]);
         assert_eq!(texts(graph.synced()), ["b", "c"]);
-        assert_eq!(graph.duty(&"a".into()), Duty::Nothing);
+        assert_eq!(graph.action(&"a".into()), Action::Nothing);
     }
 
     #[test]
-    fn one_in_the_foreground_waits_for_those_who_hold_it_up() {
+    fn foreground_deletion_waits_for_blocking_dependents() {
         let mut graph = graph();
         graph.applied(0, &object("a", &[], None));
         graph.applied(0, &object("b", &["a"], None));
         assert_eq!(texts(graph.applied(0, &object("a", &[], Some(FOREGROUND)))), ["a", "b"]);
-        assert_eq!(graph.duty(&"a".into()), Duty::Nothing);
-        assert!(matches!(graph.duty(&"b".into()), Duty::CheckOwners(_)), "its owner waits for it");
+        assert_eq!(graph.action(&"a".into()), Action::Nothing);
+        assert!(matches!(graph.action(&"b".into()), Action::CheckOwners(_)), "its owner waits for it");
         assert_eq!(texts(graph.deleted(&"b".into())), ["a"]);
-        assert!(matches!(graph.duty(&"a".into()), Duty::Finish(_)));
+        assert!(matches!(graph.action(&"a".into()), Action::RemoveFinalizer(_)));
     }
 
     /// Upstream deletes them: its graph forgets the owner with its policy.
     #[test]
-    fn orphans_that_are_told_of_late_are_known_as_such() {
+    fn orphans_observed_late_are_recognized() {
         let mut graph = graph();
         graph.applied(0, &object("a", &[], None));
         graph.applied(0, &object("a", &[], Some(ORPHAN)));

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::Context;
-use graph::{Duty, FOREGROUND, Graph, ORPHAN, Place};
+use graph::{Action, FOREGROUND, Graph, ORPHAN, ObjectRef};
 
 /// As upstream.
 const WORKERS: usize = 20;
@@ -38,11 +38,11 @@ pub(crate) struct GarbageCollector {
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Api(#[from] ApiError),
     #[error("no resource of kind {0} is served")]
     UnknownKind(String),
     #[error("cannot orphan dependents: the APIService of {0} is unavailable")]
-    Away(String),
+    Unavailable(String),
 }
 
 /// An object's owner references, classified by live reads.
@@ -51,7 +51,7 @@ struct Owners {
     /// Owners that exist and are not waiting.
     solid: usize,
     /// Owners that are missing or in foreground deletion.
-    passed: Vec<Uid>,
+    dangling_or_waiting: Vec<Uid>,
     /// Some owner is in foreground deletion.
     is_awaited: bool,
     /// Some owner orphaned the object.
@@ -70,26 +70,27 @@ impl GarbageCollector {
         }
     }
 
-    fn path(&self, Place { resource, key }: &Place) -> String {
+    fn path(&self, ObjectRef { resource, key }: &ObjectRef) -> String {
         self.resources[*resource].path(&key.namespace, &key.name)
     }
 
     async fn reconcile(&self, uid: Uid) -> Result<(), Error> {
-        let duty = self.graph.lock().duty(&uid);
-        match duty {
-            Duty::Nothing => Ok(()),
-            Duty::Finish(place) => self.finish(&uid, &place, FOREGROUND).await,
-            Duty::Orphan(place, dependents) => {
+        let action = self.graph.lock().action(&uid);
+        match action {
+            Action::Nothing => Ok(()),
+            Action::RemoveFinalizer(item) => self.remove_finalizer(&uid, &item, FOREGROUND).await,
+            Action::Orphan(item, dependents) => {
                 // Dependents on an unavailable extension server would later be found without their owner, and deleted.
-                let is_away = |resource: &&Resource| resource.is_away && resource.takes("delete");
-                if let Some(away) = self.resources.iter().find(is_away) {
-                    return Err(Error::Away(format!("{}, Kind={}", away.api_version(), away.kind)));
+                let is_stale = |resource: &&Resource| resource.is_stale && resource.has_verb("delete");
+                if let Some(stale) = self.resources.iter().find(is_stale) {
+                    return Err(Error::Unavailable(format!("{}, Kind={}", stale.api_version(), stale.kind)));
                 }
-                let forget = |(dependent, place): (Uid, Place)| self.forget(dependent, place, &uid);
+                let forget =
+                    |(dependent, item): (Uid, ObjectRef)| self.orphan_dependent(dependent, item, &uid);
                 try_join_all(dependents.into_iter().map(forget)).await?;
-                self.finish(&uid, &place, ORPHAN).await
+                self.remove_finalizer(&uid, &item, ORPHAN).await
             }
-            Duty::CheckOwners(place) => self.check_owners(&uid, &place).await,
+            Action::CheckOwners(item) => self.check_owners(&uid, &item).await,
         }
     }
 
@@ -99,8 +100,8 @@ impl GarbageCollector {
         Ok(found.filter(|found| found.uid == *uid))
     }
 
-    async fn finish(&self, uid: &Uid, place: &Place, finalizer: &str) -> Result<(), Error> {
-        let path = self.path(place);
+    async fn remove_finalizer(&self, uid: &Uid, item: &ObjectRef, finalizer: &str) -> Result<(), Error> {
+        let path = self.path(item);
         let Some(object) = self.latest(&path, uid).await? else { return Ok(()) };
         if !waits_for(&object, finalizer) {
             return Ok(());
@@ -110,15 +111,20 @@ impl GarbageCollector {
         Ok(self.client.patch_metadata(&path, change(&object, "finalizers", json!(others))).await?)
     }
 
-    async fn forget(&self, uid: Uid, place: Place, owner: &Uid) -> Result<(), Error> {
-        let path = self.path(&place);
+    async fn orphan_dependent(&self, uid: Uid, item: ObjectRef, owner: &Uid) -> Result<(), Error> {
+        let path = self.path(&item);
         match self.latest(&path, &uid).await? {
-            Some(object) => self.without_owners(&path, &object, std::slice::from_ref(owner)).await,
+            Some(object) => self.remove_owner_references(&path, &object, std::slice::from_ref(owner)).await,
             None => Ok(()),
         }
     }
 
-    async fn without_owners(&self, path: &str, object: &Metadata, owners: &[Uid]) -> Result<(), Error> {
+    async fn remove_owner_references(
+        &self,
+        path: &str,
+        object: &Metadata,
+        owners: &[Uid],
+    ) -> Result<(), Error> {
         let others: Vec<&OwnerReference> =
             object.owner_references.iter().filter(|owner| !owners.contains(&owner.uid)).collect();
         if others.len() == object.owner_references.len() {
@@ -130,22 +136,22 @@ impl GarbageCollector {
     }
 
     /// Deletes an object that has no owner any more, or whose owner waits for that.
-    async fn check_owners(&self, uid: &Uid, place: &Place) -> Result<(), Error> {
-        let path = self.path(place);
+    async fn check_owners(&self, uid: &Uid, item: &ObjectRef) -> Result<(), Error> {
+        let path = self.path(item);
         let Some(object) = self.latest(&path, uid).await? else { return Ok(()) };
         if object.owner_references.is_empty() {
             return Ok(());
         }
-        let Some(owners) = self.owners(uid, place, &object).await? else { return Ok(()) };
+        let Some(owners) = self.classify_references(uid, item, &object).await? else { return Ok(()) };
         if owners.solid > 0 || owners.is_orphan {
-            return self.without_owners(&path, &object, &owners.passed).await;
+            return self.remove_owner_references(&path, &object, &owners.dangling_or_waiting).await;
         }
-        let (has_dependents, is_in_circle) = {
+        let (has_dependents, is_in_cycle) = {
             let graph = self.graph.lock();
-            (graph.has_dependents(uid), graph.may_be_in_circle(uid))
+            (graph.has_dependents(uid), graph.may_be_in_cycle(uid))
         };
         let policy = if owners.is_awaited && has_dependents {
-            if is_in_circle {
+            if is_in_cycle {
                 // Each would wait for the other for ever.
                 self.unblock(&path, &object).await?;
                 return self.delete(&path, &object, "Foreground", false).await;
@@ -162,7 +168,12 @@ impl GarbageCollector {
     }
 
     /// Looks up an object's owners; none for a cluster-scoped object with a namespaced owner.
-    async fn owners(&self, uid: &Uid, place: &Place, object: &Metadata) -> Result<Option<Owners>, Error> {
+    async fn classify_references(
+        &self,
+        uid: &Uid,
+        item: &ObjectRef,
+        object: &Metadata,
+    ) -> Result<Option<Owners>, Error> {
         let mut found = Owners::default();
         for reference in object.owner_references.iter() {
             let named = |resource: &&Resource| {
@@ -174,9 +185,9 @@ impl GarbageCollector {
                     reference.api_version, reference.kind
                 )));
             };
-            let is_elsewhere = self.graph.lock().is_elsewhere(uid, &reference.uid);
+            let is_elsewhere = self.graph.lock().is_cross_namespace(uid, &reference.uid);
             if is_elsewhere {
-                let resource = &self.resources[place.resource];
+                let resource = &self.resources[item.resource];
                 warning::send(&self.events, resource, object, reference).await;
             }
             if resource.namespaced && object.namespace.is_empty() {
@@ -191,7 +202,7 @@ impl GarbageCollector {
                 Some(_) => found.is_awaited = true,
                 None => found.is_orphan |= self.graph.lock().has_left_orphans(&reference.uid),
             }
-            found.passed.push(reference.uid.clone());
+            found.dangling_or_waiting.push(reference.uid.clone());
         }
         Ok(Some(found))
     }
@@ -213,7 +224,11 @@ impl GarbageCollector {
         policy: &'static str,
         exactly: bool,
     ) -> Result<(), Error> {
-        let mut options = DeleteOptions { policy, uid: Some(object.uid.clone()), ..DeleteOptions::default() };
+        let mut options = DeleteOptions {
+            propagation_policy: policy,
+            uid: Some(object.uid.clone()),
+            ..DeleteOptions::default()
+        };
         if exactly {
             options.resource_version = Some(object.resource_version).filter(|version| *version != 0);
         }
@@ -259,7 +274,7 @@ impl Controller for GarbageCollector {
         affected.into_iter().for_each(|uid| self.queue.add(uid));
     }
 
-    fn is_for_all_kinds(&self) -> bool {
+    fn watches_all_resources(&self) -> bool {
         true
     }
 

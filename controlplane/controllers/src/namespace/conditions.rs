@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use keelson_client::Timestamp;
 use serde_json::{Value, json};
 
-use super::contents::Found;
+use super::deleter::Remaining;
 
 /// Type, reason and message of each condition where all is well.
-const WELL: [[&str; 3]; 5] = [
+const OK_CONDITIONS: [[&str; 3]; 5] = [
     ["NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"],
     [
         "NamespaceDeletionGroupVersionParsingFailure",
@@ -32,16 +32,16 @@ const WELL: [[&str; 3]; 5] = [
 ];
 
 /// Updates the conditions; returns whether they changed.
-pub(super) fn update(status: &mut Value, found: &Found, now: Timestamp) -> bool {
+pub(super) fn update(status: &mut Value, found: &Remaining, now: Timestamp) -> bool {
     if !status["conditions"].is_array() {
         status["conditions"] = json!([]);
     }
     let conditions = status["conditions"].as_array_mut().expect("it was made one");
-    let mut is_news = false;
-    for [kind, reason, message] in WELL {
-        let trouble = trouble(kind, found);
-        let state = if trouble.is_some() { "True" } else { "False" };
-        let (reason, message) = trouble.unwrap_or((reason, message.to_owned()));
+    let mut is_changed = false;
+    for [kind, reason, message] in OK_CONDITIONS {
+        let failed = failure(kind, found);
+        let state = if failed.is_some() { "True" } else { "False" };
+        let (reason, message) = failed.unwrap_or((reason, message.to_owned()));
         let position = conditions.iter().position(|condition| condition["type"] == kind);
         let Some(position) = position else {
             conditions.push(json!({
@@ -51,7 +51,7 @@ pub(super) fn update(status: &mut Value, found: &Found, now: Timestamp) -> bool 
                 "reason": reason,
                 "message": message,
             }));
-            is_news = true;
+            is_changed = true;
             continue;
         };
         let condition = &mut conditions[position];
@@ -59,15 +59,15 @@ pub(super) fn update(status: &mut Value, found: &Found, now: Timestamp) -> bool 
             condition["lastTransitionTime"] = now.to_string().into();
         }
         for (name, value) in [("status", state), ("reason", reason), ("message", &message)] {
-            is_news |= condition[name] != value;
+            is_changed |= condition[name] != value;
             condition[name] = value.into();
         }
     }
-    is_news
+    is_changed
 }
 
 /// Reason and message of a condition that reports a failure.
-fn trouble(kind: &str, found: &Found) -> Option<(&'static str, String)> {
+fn failure(kind: &str, found: &Remaining) -> Option<(&'static str, String)> {
     let listed = |counts: &BTreeMap<String, usize>, verb: &str| {
         let mut each: Vec<String> =
             counts.iter().map(|(name, count)| format!("{name} {verb} {count} resource instances")).collect();
@@ -75,8 +75,9 @@ fn trouble(kind: &str, found: &Found) -> Option<(&'static str, String)> {
         each.join(", ")
     };
     match kind {
-        "NamespaceDeletionDiscoveryFailure" if !found.unknown.is_empty() => {
-            let (count, unknown) = (found.unknown.len(), found.unknown.join(", "));
+        "NamespaceDeletionDiscoveryFailure" if !found.failed_group_versions.is_empty() => {
+            let (count, unknown) =
+                (found.failed_group_versions.len(), found.failed_group_versions.join(", "));
             let message = format!("Discovery failed for some groups, {count} failing: {unknown}");
             Some(("DiscoveryFailed", message))
         }
@@ -87,8 +88,8 @@ fn trouble(kind: &str, found: &Found) -> Option<(&'static str, String)> {
             let message = format!("Failed to delete all resource types, {count} remaining: {errors}");
             Some(("ContentDeletionFailed", message))
         }
-        "NamespaceContentRemaining" if !found.left.is_empty() => {
-            let message = format!("Some resources are remaining: {}", listed(&found.left, "has"));
+        "NamespaceContentRemaining" if !found.resources.is_empty() => {
+            let message = format!("Some resources are remaining: {}", listed(&found.resources, "has"));
             Some(("SomeResourcesRemain", message))
         }
         "NamespaceFinalizersRemaining" if !found.finalizers.is_empty() => {

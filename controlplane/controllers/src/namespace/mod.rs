@@ -9,7 +9,7 @@
 //! Source: k8s.io/kubernetes `pkg/controller/namespace`.
 
 mod conditions;
-mod contents;
+mod deleter;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::Context;
-use contents::Contents;
+use deleter::ResourcesDeleter;
 
 /// Namespaces that are emptied at the same time, as upstream.
 const WORKERS: usize = 10;
@@ -32,15 +32,15 @@ pub(crate) struct NamespaceController {
     client: Client,
     clock: Arc<dyn Clock>,
     queue: WorkQueue<Arc<str>>,
-    leaving: Mutex<HashSet<Arc<str>>>,
+    terminating: Mutex<HashSet<Arc<str>>>,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Stays {
+enum SyncError {
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Api(#[from] ApiError),
     #[error("some content remains in the namespace")]
-    Full,
+    ResourcesRemaining,
 }
 
 impl NamespaceController {
@@ -49,11 +49,11 @@ impl NamespaceController {
             client: context.client.clone(),
             clock: Arc::clone(&context.clock),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
-            leaving: Mutex::default(),
+            terminating: Mutex::default(),
         }
     }
 
-    async fn reconcile(&self, name: Arc<str>) -> Result<(), Stays> {
+    async fn reconcile(&self, name: Arc<str>) -> Result<(), SyncError> {
         let path = format!("/api/v1/namespaces/{name}");
         let Some(mut namespace) = self.client.find::<Value>(&path).await? else { return Ok(()) };
         if namespace["metadata"]["deletionTimestamp"].is_null() {
@@ -69,13 +69,13 @@ impl NamespaceController {
         }
         // A CRD may have been created a moment ago.
         let discovered = discovery::discover(&self.client).await?;
-        let mut contents = Contents::new(&self.client, discovered, &namespace, self.clock.now());
-        contents.delete().await;
-        if conditions::update(&mut namespace["status"], &contents.found, self.clock.now()) {
+        let mut content = ResourcesDeleter::new(&self.client, discovered, &namespace, self.clock.now());
+        content.delete().await;
+        if conditions::update(&mut namespace["status"], &content.remaining, self.clock.now()) {
             namespace = self.client.update(&status, &namespace).await?;
         }
-        if contents.found.is_something() {
-            return Err(Stays::Full);
+        if content.remaining.blocks_deletion() {
+            return Err(SyncError::ResourcesRemaining);
         }
         let others = finalizers(&namespace).into_iter().filter(|held| held != FINALIZER).collect();
         namespace["spec"]["finalizers"] = Value::Array(others);
@@ -97,21 +97,21 @@ impl Controller for NamespaceController {
         let Some(object) = event.object().map(|object| object.metadata()) else { return };
         match event {
             Event::Applied { .. } if resource.is("", "namespaces") && object.is_deleting() => {
-                self.leaving.lock().insert(Arc::clone(&object.name));
+                self.terminating.lock().insert(Arc::clone(&object.name));
                 self.queue.add(Arc::clone(&object.name));
             }
             Event::Deleted(_) if resource.is("", "namespaces") => {
-                self.leaving.lock().remove(&object.name);
+                self.terminating.lock().remove(&object.name);
             }
             // It may have been the last thing in it.
-            Event::Deleted(_) if self.leaving.lock().contains(&object.namespace) => {
+            Event::Deleted(_) if self.terminating.lock().contains(&object.namespace) => {
                 self.queue.add(Arc::clone(&object.namespace));
             }
             _ => {}
         }
     }
 
-    fn is_for_all_kinds(&self) -> bool {
+    fn watches_all_resources(&self) -> bool {
         true
     }
 

@@ -15,8 +15,8 @@ const BITS_MAX: u8 = 16;
 
 #[derive(Debug)]
 pub(super) struct CidrSet {
-    range: Cidr,
-    part: u8,
+    cluster_cidr: Cidr,
+    node_mask_size: u8,
     /// A use count per subnet; users can assign the same one to two nodes.
     used: BTreeMap<usize, usize>,
     reserved: Vec<RangeInclusive<usize>>,
@@ -71,24 +71,31 @@ impl CidrSet {
         if range.is_v6 && part - range.prefix > BITS_MAX {
             return Err("New CIDR set failed; the node CIDR size is too big");
         }
-        Ok(CidrSet { range, part, used: BTreeMap::new(), reserved: Vec::new(), next: 0 })
+        Ok(CidrSet {
+            cluster_cidr: range,
+            node_mask_size: part,
+            used: BTreeMap::new(),
+            reserved: Vec::new(),
+            next: 0,
+        })
     }
 
     fn len(&self) -> usize {
-        1 << (self.part - self.range.prefix)
+        1 << (self.node_mask_size - self.cluster_cidr.prefix)
     }
 
     /// The indexes of the subnets that overlap a range.
-    pub(super) fn parts(&self, range: Cidr) -> Option<RangeInclusive<usize>> {
-        let common = mask(range.prefix.min(self.range.prefix));
-        if range.is_v6 != self.range.is_v6 || (range.first ^ self.range.first) & common != 0 {
+    pub(super) fn overlapping(&self, range: Cidr) -> Option<RangeInclusive<usize>> {
+        let common = mask(range.prefix.min(self.cluster_cidr.prefix));
+        if range.is_v6 != self.cluster_cidr.is_v6 || (range.first ^ self.cluster_cidr.first) & common != 0 {
             return None;
         }
-        if range.prefix <= self.range.prefix {
+        if range.prefix <= self.cluster_cidr.prefix {
             return Some(0..=self.len() - 1);
         }
         let index = |address: u128| {
-            let offset = (address & !mask(self.range.prefix)).checked_shr(128 - u32::from(self.part));
+            let offset =
+                (address & !mask(self.cluster_cidr.prefix)).checked_shr(128 - u32::from(self.node_mask_size));
             usize::try_from(offset.unwrap_or_default()).expect("there are no more parts")
         };
         Some(index(range.first)..=index(range.first | !mask(range.prefix)))
@@ -96,7 +103,7 @@ impl CidrSet {
 
     /// Excludes the subnets that overlap these ranges.
     pub(super) fn reserve(&mut self, ranges: &[Cidr]) {
-        self.reserved = ranges.iter().filter_map(|range| self.parts(*range)).collect();
+        self.reserved = ranges.iter().filter_map(|range| self.overlapping(*range)).collect();
     }
 
     pub(super) fn occupy(&mut self, parts: RangeInclusive<usize>) {
@@ -123,8 +130,13 @@ impl CidrSet {
         let part = (0..all).map(|offset| (self.next + offset) % all).find(is_free)?;
         self.next = (part + 1) % all;
         self.occupy(part..=part);
-        let offset = u128::try_from(part).expect("a usize fits").checked_shl(128 - u32::from(self.part));
-        Some(Cidr { first: self.range.first | offset.unwrap_or_default(), prefix: self.part, ..self.range })
+        let offset =
+            u128::try_from(part).expect("a usize fits").checked_shl(128 - u32::from(self.node_mask_size));
+        Some(Cidr {
+            first: self.cluster_cidr.first | offset.unwrap_or_default(),
+            prefix: self.node_mask_size,
+            ..self.cluster_cidr
+        })
     }
 }
 
@@ -141,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_given_in_order_and_each_once() {
+    fn subnets_are_allocated_in_order_and_once() {
         let mut parts = set("10.244.0.0/22", 24);
         let mut next = || parts.allocate().map(|cidr| cidr.to_string());
         assert_eq!(next().as_deref(), Some("10.244.0.0/24"));
         assert_eq!(next().as_deref(), Some("10.244.1.0/24"));
-        let first = parts.parts(cidr("10.244.0.0/24")).unwrap();
+        let first = parts.overlapping(cidr("10.244.0.0/24")).unwrap();
         parts.release(first.clone());
-        parts.occupy(parts.parts(cidr("10.244.3.0/24")).unwrap());
+        parts.occupy(parts.overlapping(cidr("10.244.3.0/24")).unwrap());
         let given: Vec<_> = std::iter::from_fn(|| parts.allocate()).map(|cidr| cidr.to_string()).collect();
         assert_eq!(given, ["10.244.2.0/24", "10.244.0.0/24"]);
         parts.occupy(first.clone());
@@ -181,7 +193,7 @@ mod tests {
         }
         assert_eq!(parts.allocate().unwrap().to_string(), "fd00:1:2:1::/68");
         assert_eq!(parts.allocate().unwrap().to_string(), "fd00:1:2:1:1000::/68");
-        assert_eq!(parts.parts(cidr("fd00:1:2:1:1000::/68")), Some(17..=17));
+        assert_eq!(parts.overlapping(cidr("fd00:1:2:1:1000::/68")), Some(17..=17));
         assert!(
             CidrSet::new(cidr("fd00::/48"), 80).is_err() && CidrSet::new(cidr("10.0.0.0/24"), 16).is_err()
         );

@@ -28,9 +28,9 @@ use cidr_set::{Cidr, CidrSet};
 
 const WORKERS: usize = 30;
 /// Prefix length of a node's IPv4 addresses; the default of `--node-cidr-mask-size-ipv4`.
-const PART_V4: u8 = 24;
+const NODE_MASK_SIZE_V4: u8 = 24;
 /// The same for IPv6.
-const PART_V6: u8 = 64;
+const NODE_MASK_SIZE_V6: u8 = 64;
 const SERVICES: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 
 pub(crate) struct NodeIpam {
@@ -56,15 +56,15 @@ enum Work {
 struct Allocator {
     /// One for each family.
     sets: Vec<CidrSet>,
-    nodes: HashMap<Uid, Held>,
+    nodes: HashMap<Uid, Allocation>,
 }
 
 /// A node's CIDRs, perhaps not written yet.
 #[derive(Debug, Default)]
-struct Held {
+struct Allocation {
     cidrs: Vec<String>,
     /// The index of a set, and subnets in it.
-    parts: Vec<(usize, RangeInclusive<usize>)>,
+    subnets: Vec<(usize, RangeInclusive<usize>)>,
 }
 
 impl Allocator {
@@ -75,7 +75,7 @@ impl Allocator {
     fn new(ranges: &[String]) -> Result<Allocator, String> {
         let set = |text: &String| {
             let range = Cidr::parse(text).ok_or_else(|| format!("{text} is not a valid CIDR"))?;
-            let part = if text.contains(':') { PART_V6 } else { PART_V4 };
+            let part = if text.contains(':') { NODE_MASK_SIZE_V6 } else { NODE_MASK_SIZE_V4 };
             CidrSet::new(range, part).map_err(|error| format!("{text}: {error}"))
         };
         Ok(Allocator { sets: ranges.iter().map(set).collect::<Result<_, _>>()?, nodes: HashMap::new() })
@@ -91,13 +91,13 @@ impl Allocator {
         let mut parts = Vec::new();
         for cidr in cidrs.iter().filter_map(|text| Cidr::parse(text)) {
             for (at, set) in self.sets.iter_mut().enumerate() {
-                if let Some(shared) = set.parts(cidr) {
+                if let Some(shared) = set.overlapping(cidr) {
                     set.occupy(shared.clone());
                     parts.push((at, shared));
                 }
             }
         }
-        self.nodes.insert(node.clone(), Held { cidrs, parts });
+        self.nodes.insert(node.clone(), Allocation { cidrs, subnets: parts });
     }
 
     /// Ranges for a node; the same ones until it is gone. None if there are none left.
@@ -105,14 +105,14 @@ impl Allocator {
         if let Some(held) = self.nodes.get(node) {
             return Some(held.cidrs.clone());
         }
-        let mut held = Held::default();
+        let mut held = Allocation::default();
         for (at, set) in self.sets.iter_mut().enumerate() {
             let Some(cidr) = set.allocate() else {
-                held.parts.into_iter().for_each(|(at, parts)| self.sets[at].release(parts));
+                held.subnets.into_iter().for_each(|(at, parts)| self.sets[at].release(parts));
                 return None;
             };
             held.cidrs.push(cidr.to_string());
-            held.parts.extend(set.parts(cidr).map(|parts| (at, parts)));
+            held.subnets.extend(set.overlapping(cidr).map(|parts| (at, parts)));
         }
         let cidrs = held.cidrs.clone();
         self.nodes.insert(node.clone(), held);
@@ -121,7 +121,7 @@ impl Allocator {
 
     fn release(&mut self, node: &Uid) {
         let held = self.nodes.remove(node).unwrap_or_default();
-        held.parts.into_iter().for_each(|(at, parts)| self.sets[at].release(parts));
+        held.subnets.into_iter().for_each(|(at, parts)| self.sets[at].release(parts));
     }
 }
 
@@ -144,13 +144,13 @@ impl NodeIpam {
 
     async fn reconcile(&self, work: Work) -> Result<(), ApiError> {
         match work {
-            Work::Node(name) => self.give(&name).await,
+            Work::Node(name) => self.allocate_cidrs(&name).await,
             Work::Services => self.reserve().await,
         }
     }
 
     /// Allocates and writes a node's pod CIDRs, unless it has some.
-    async fn give(&self, name: &str) -> Result<(), ApiError> {
+    async fn allocate_cidrs(&self, name: &str) -> Result<(), ApiError> {
         let Some(node) = self.nodes.get("", name).filter(|node| !node.metadata.is_deleting()) else {
             return Ok(());
         };
@@ -160,7 +160,7 @@ impl NodeIpam {
         let uid = &node.metadata.uid;
         let cidrs = self.allocator.lock().allocate(uid);
         let Some(cidrs) = cidrs else {
-            self.tell(&node, "CIDRNotAvailable").await;
+            self.record_status_change(&node, "CIDRNotAvailable").await;
             return Err(ApiError::new("there are no remaining CIDRs left to allocate in the accepted range"));
         };
         let spec = json!({ "podCIDR": cidrs[0], "podCIDRs": cidrs });
@@ -168,12 +168,12 @@ impl NodeIpam {
         // If the response is lost, the retry writes the same CIDRs.
         let written = self.client.patch(&Node::path("", name), &change).await.ignore_not_found();
         if written.is_err() {
-            self.tell(&node, "CIDRAssignmentFailed").await;
+            self.record_status_change(&node, "CIDRAssignmentFailed").await;
         }
         written.map(drop)
     }
 
-    async fn tell(&self, node: &Node, status: &str) {
+    async fn record_status_change(&self, node: &Node, status: &str) {
         let message = format!("Node {} status is now: {status}", node.metadata.name);
         self.events.event(node, EventType::Normal, status, &message).await;
     }
@@ -235,7 +235,9 @@ impl Controller for NodeIpam {
                 backoff.wait().await;
                 match self.occupy().await {
                     Ok(()) => break,
-                    Err(error) => tracing::warn!(%error, "cannot list nodes and ServiceCIDRs to allocate pod CIDRs; retrying"),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot list nodes and ServiceCIDRs to allocate pod CIDRs; retrying")
+                    }
                 }
             }
             self.queue.run(WORKERS, |work| self.reconcile(work)).await;

@@ -25,19 +25,19 @@ pub(super) struct Health {
     seen: Duration,
     /// How long it had been silent then.
     before: Duration,
-    signs: Signs,
+    heartbeats: Heartbeats,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Signs {
+struct Heartbeats {
     renewed: Option<Timestamp>,
     heartbeat: Option<Timestamp>,
     has_condition: bool,
 }
 
-impl Signs {
-    fn of(node: &Node, lease: Option<&Lease>) -> Signs {
-        Signs {
+impl Heartbeats {
+    fn of(node: &Node, lease: Option<&Lease>) -> Heartbeats {
+        Heartbeats {
             renewed: lease.and_then(|lease| lease.spec.renew_time),
             heartbeat: node.status.last_heartbeat_time,
             has_condition: node.condition("Ready").is_some(),
@@ -48,23 +48,23 @@ impl Signs {
 impl Health {
     /// A node that is seen for the first time.
     pub(super) fn new(node: &Node, lease: Option<&Lease>, now: Duration, today: Timestamp) -> Health {
-        let signs = Signs::of(node, lease);
-        let is_alive = signs.has_condition || signs.renewed.is_some();
+        let heartbeats = Heartbeats::of(node, lease);
+        let is_alive = heartbeats.has_condition || heartbeats.renewed.is_some();
         let created = node.metadata.creation_timestamp.filter(|_| !is_alive);
         let before = created.map(|created| today.since(created)).unwrap_or_default();
-        Health { uid: node.metadata.uid.clone(), seen: now, before, signs }
+        Health { uid: node.metadata.uid.clone(), seen: now, before, heartbeats }
     }
 
     pub(super) fn observe(&mut self, node: &Node, lease: Option<&Lease>, now: Duration) {
-        let signs = Signs::of(node, lease);
+        let heartbeats = Heartbeats::of(node, lease);
         // A deleted Lease is no heartbeat.
-        let is_renewed = signs.renewed.is_some() && signs.renewed != self.signs.renewed;
-        let is_told =
-            (signs.heartbeat, signs.has_condition) != (self.signs.heartbeat, self.signs.has_condition);
-        if is_renewed || is_told {
+        let is_renewed = heartbeats.renewed.is_some() && heartbeats.renewed != self.heartbeats.renewed;
+        let is_posted = (heartbeats.heartbeat, heartbeats.has_condition)
+            != (self.heartbeats.heartbeat, self.heartbeats.has_condition);
+        if is_renewed || is_posted {
             self.reset(now);
         }
-        self.signs = signs;
+        self.heartbeats = heartbeats;
     }
 
     /// Gives the node its whole grace period.
@@ -73,14 +73,14 @@ impl Health {
     }
 
     /// Whether the grace period is over.
-    pub(super) fn is_silent(&self, now: Duration) -> bool {
-        let grace = if self.signs.has_condition { MONITOR_GRACE } else { STARTUP_GRACE };
+    pub(super) fn is_unresponsive(&self, now: Duration) -> bool {
+        let grace = if self.heartbeats.has_condition { MONITOR_GRACE } else { STARTUP_GRACE };
         self.before + now.saturating_sub(self.seen) > grace
     }
 
     /// Whether a Lease is the one that was seen.
     pub(super) fn knows(&self, lease: Option<&Lease>) -> bool {
-        lease.is_none_or(|lease| lease.spec.renew_time == self.signs.renewed)
+        lease.is_none_or(|lease| lease.spec.renew_time == self.heartbeats.renewed)
     }
 }
 
@@ -114,16 +114,16 @@ mod tests {
         let today = Timestamp::parse("2027-01-01T00:00:00Z").unwrap();
         let mut health = Health::new(&ready(1), Some(&lease(30)), seconds(100), today);
         assert!(
-            !health.is_silent(seconds(150)) && health.is_silent(seconds(151)),
+            !health.is_unresponsive(seconds(150)) && health.is_unresponsive(seconds(151)),
             "however old it says it is"
         );
         // Its clock went back.
         health.observe(&ready(1), Some(&lease(5)), seconds(140));
-        assert!(!health.is_silent(seconds(190)) && health.is_silent(seconds(191)));
+        assert!(!health.is_unresponsive(seconds(190)) && health.is_unresponsive(seconds(191)));
         health.observe(&ready(1), Some(&lease(5)), seconds(180));
-        assert!(health.is_silent(seconds(191)), "nothing has changed");
+        assert!(health.is_unresponsive(seconds(191)), "nothing has changed");
         health.observe(&ready(2), None, seconds(185));
-        assert!(!health.is_silent(seconds(235)) && health.is_silent(seconds(236)));
+        assert!(!health.is_unresponsive(seconds(235)) && health.is_unresponsive(seconds(236)));
         assert!(health.knows(None) && !health.knows(Some(&lease(6))));
     }
 
@@ -131,8 +131,8 @@ mod tests {
     fn a_node_that_never_says_anything_has_a_minute_from_its_creation() {
         let today = Timestamp::parse("2026-01-02T03:04:20Z").unwrap();
         let mut health = Health::new(&node(json!([])), None, seconds(5), today);
-        assert!(!health.is_silent(seconds(45)) && health.is_silent(seconds(46)));
+        assert!(!health.is_unresponsive(seconds(45)) && health.is_unresponsive(seconds(46)));
         health.observe(&node(json!([{ "type": "Ready", "status": "False" }])), None, seconds(40));
-        assert!(!health.is_silent(seconds(90)) && health.is_silent(seconds(91)));
+        assert!(!health.is_unresponsive(seconds(90)) && health.is_unresponsive(seconds(91)));
     }
 }

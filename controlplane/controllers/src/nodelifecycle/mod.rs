@@ -29,20 +29,20 @@ use tokio::sync::Notify;
 use crate::Context;
 use crate::pod_status::with_condition;
 use health::{Health, STARTUP_GRACE};
-use taints::Swap;
-use zones::{Observed, Turn, Zones};
+use taints::TaintSwap;
+use zones::{NextEviction, Observed, Zones};
 
 /// The default of `--node-monitor-period`.
-const EVERY: Duration = Duration::from_secs(5);
+const MONITOR_PERIOD: Duration = Duration::from_secs(5);
 const WORKERS: usize = 8;
 /// Where nodes have their Leases.
 const LEASES: &str = "kube-node-lease";
 /// The conditions set to `Unknown`. `NetworkUnavailable` is not the kubelet's.
 const CONDITIONS: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 /// The reason of a condition that was known before.
-const SILENT: &str = "NodeStatusUnknown";
+const STATUS_UNKNOWN: &str = "NodeStatusUnknown";
 /// Nodes with this label do not count towards their zone's state.
-const UNCOUNTED: &str = "node.kubernetes.io/exclude-disruption";
+const EXCLUDE_DISRUPTION: &str = "node.kubernetes.io/exclude-disruption";
 /// Stable labels and the beta labels that mirror them.
 const LABELS: [(&str, &str); 2] =
     [("kubernetes.io/os", "beta.kubernetes.io/os"), ("kubernetes.io/arch", "beta.kubernetes.io/arch")];
@@ -69,16 +69,16 @@ struct State {
     zones: Zones,
 }
 
-struct Seen {
+struct ClassifiedNodes {
     new: Vec<Arc<Node>>,
     gone: Vec<Node>,
-    silent: Vec<Arc<Node>>,
+    unresponsive: Vec<Arc<Node>>,
 }
 
 /// The result of rechecking a node that seemed unresponsive.
-enum Found {
+enum Liveness {
     /// Its conditions are `Unknown` now.
-    Silent,
+    Unresponsive,
     /// It has just changed, or is gone.
     Alive,
     /// Its Lease is newer than the cached one.
@@ -103,17 +103,19 @@ impl NodeLifecycle {
 
     async fn monitor(&self) {
         loop {
-            self.look().await;
-            self.clock.sleep(EVERY).await;
+            self.monitor_node_health().await;
+            self.clock.sleep(MONITOR_PERIOD).await;
         }
     }
 
-    async fn look(&self) {
+    async fn monitor_node_health(&self) {
         let nodes = self.nodes.list();
-        let Seen { new, gone, silent } = self.observe(&nodes);
-        at_once(gone.iter().map(|node| self.tell(node, "RemovingNode", "Removing", "from"))).await;
-        at_once(new.iter().map(|node| self.tell(node, "RegisteredNode", "Registered", "in"))).await;
-        let Some(lost) = self.lose(&silent).await else {
+        let ClassifiedNodes { new, gone, unresponsive } = self.observe(&nodes);
+        concurrently(gone.iter().map(|node| self.record_event(node, "RemovingNode", "Removing", "from")))
+            .await;
+        concurrently(new.iter().map(|node| self.record_event(node, "RegisteredNode", "Registered", "in")))
+            .await;
+        let Some(lost) = self.mark_nodes_unknown(&unresponsive).await else {
             tracing::warn!("the cache of node leases is stale; skipping the rest of this node health check");
             return;
         };
@@ -121,16 +123,19 @@ impl NodeLifecycle {
         // ready pods.
         let fell_silent = nodes.iter().filter(|node| match lost.contains(&node.metadata.name) {
             true => node.condition("Ready").is_some(),
-            false => is_lost(node) && node.condition("Ready").is_some_and(|ready| ready.reason() == SILENT),
+            false => {
+                is_unknown(node)
+                    && node.condition("Ready").is_some_and(|ready| ready.reason() == STATUS_UNKNOWN)
+            }
         });
-        at_once(fell_silent.map(|node| self.mark_pods(node))).await;
+        concurrently(fell_silent.map(|node| self.mark_pods_not_ready(node))).await;
         self.taint_all(&nodes, &lost).await;
     }
 
     /// Records heartbeats.
-    fn observe(&self, nodes: &[Arc<Node>]) -> Seen {
+    fn observe(&self, nodes: &[Arc<Node>]) -> ClassifiedNodes {
         let (now, today) = (self.clock.uptime(), self.clock.now());
-        let (mut new, mut silent) = (Vec::new(), Vec::new());
+        let (mut new, mut unresponsive) = (Vec::new(), Vec::new());
         let mut state = self.state.lock();
         for node in nodes {
             let metadata = &node.metadata;
@@ -152,8 +157,8 @@ impl NodeLifecycle {
                         &state.health[&metadata.name]
                     }
                 };
-            if health.is_silent(now) && !is_lost(node) {
-                silent.push(Arc::clone(node));
+            if health.is_unresponsive(now) && !is_unknown(node) {
+                unresponsive.push(Arc::clone(node));
             }
         }
         let mut gone = Vec::new();
@@ -168,26 +173,29 @@ impl NodeLifecycle {
             gone = lost.map(node).collect();
             gone.sort_unstable_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
         }
-        Seen { new, gone, silent }
+        ClassifiedNodes { new, gone, unresponsive }
     }
 
-    async fn tell(&self, node: &Node, reason: &str, what: &str, place: &str) {
+    async fn record_event(&self, node: &Node, reason: &str, what: &str, place: &str) {
         let name = &node.metadata.name;
         let message = format!("Node {name} event: {what} Node {name} {place} Controller");
-        self.events.event(&about(node), EventType::Normal, reason, &message).await;
+        self.events.event(&involved_object(node), EventType::Normal, reason, &message).await;
     }
 
     /// Sets the conditions of unresponsive nodes to `Unknown`, and returns their names; none if the Lease cache is stale, since
     /// then no node's health is known.
-    async fn lose(&self, silent: &[Arc<Node>]) -> Option<HashSet<Arc<str>>> {
+    async fn mark_nodes_unknown(&self, unresponsive: &[Arc<Node>]) -> Option<HashSet<Arc<str>>> {
         let mut lost = HashSet::new();
-        for (node, found) in silent.iter().zip(at_once(silent.iter().map(|node| self.lose_one(node))).await) {
+        for (node, found) in unresponsive
+            .iter()
+            .zip(concurrently(unresponsive.iter().map(|node| self.mark_node_unknown(node))).await)
+        {
             match found {
-                Ok(Found::Silent) => {
+                Ok(Liveness::Unresponsive) => {
                     lost.insert(Arc::clone(&node.metadata.name));
                 }
-                Ok(Found::Alive) => {}
-                Ok(Found::Renewed) => return None,
+                Ok(Liveness::Alive) => {}
+                Ok(Liveness::Renewed) => return None,
                 Err(error) => {
                     tracing::warn!(node = &*node.metadata.name, %error, "cannot set the node's conditions to Unknown");
                 }
@@ -196,33 +204,33 @@ impl NodeLifecycle {
         Some(lost)
     }
 
-    async fn lose_one(&self, node: &Node) -> Result<Found, ApiError> {
+    async fn mark_node_unknown(&self, node: &Node) -> Result<Liveness, ApiError> {
         let name = &node.metadata.name;
         let lease = self.client.find::<Lease>(&Lease::path(LEASES, name)).await?;
         if !self.state.lock().health.get(name).is_some_and(|health| health.knows(lease.as_ref())) {
-            return Ok(Found::Renewed);
+            return Ok(Liveness::Renewed);
         }
         let path = Node::path("", name);
-        let Some(mut whole) = self.client.find::<Value>(&path).await? else { return Ok(Found::Alive) };
+        let Some(mut whole) = self.client.find::<Value>(&path).await? else { return Ok(Liveness::Alive) };
         let read = Node::deserialize(&whole).unwrap_or_default();
         let of = |node: &Node| (node.metadata.uid.clone(), node.status.last_heartbeat_time);
         if of(&read) != of(node) {
-            return Ok(Found::Alive);
+            return Ok(Liveness::Alive);
         }
-        self.say_unknown(&mut whole);
+        self.set_conditions_unknown(&mut whole);
         match self.client.update(&format!("{path}/status"), &whole).await {
             // The concurrent update may have been a heartbeat.
-            Err(error) if error.is_conflict() || error.is_not_found() => return Ok(Found::Alive),
+            Err(error) if error.is_conflict() || error.is_not_found() => return Ok(Liveness::Alive),
             written => drop(written?),
         }
         if node.is_ready() {
             let message = format!("Node {name} status is now: NodeNotReady");
-            self.events.event(&about(node), EventType::Normal, "NodeNotReady", &message).await;
+            self.events.event(&involved_object(node), EventType::Normal, "NodeNotReady", &message).await;
         }
-        Ok(Found::Silent)
+        Ok(Liveness::Unresponsive)
     }
 
-    fn say_unknown(&self, node: &mut Value) {
+    fn set_conditions_unknown(&self, node: &mut Value) {
         let (now, created) = (self.clock.now(), node["metadata"]["creationTimestamp"].clone());
         if !node["status"]["conditions"].is_array() {
             node["status"]["conditions"] = json!([]);
@@ -233,7 +241,7 @@ impl NodeLifecycle {
                 Some(condition) if condition["status"] == "Unknown" => {}
                 Some(condition) => {
                     condition["status"] = "Unknown".into();
-                    condition["reason"] = SILENT.into();
+                    condition["reason"] = STATUS_UNKNOWN.into();
                     condition["message"] = "Kubelet stopped posting node status.".into();
                     condition["lastTransitionTime"] = json!(now);
                 }
@@ -249,7 +257,7 @@ impl NodeLifecycle {
         }
     }
 
-    async fn mark_pods(&self, node: &Node) {
+    async fn mark_pods_not_ready(&self, node: &Node) {
         for pod in self.pods.on_node(&node.metadata.name).iter().filter(|pod| pod.is_ready()) {
             let ready = json!({ "type": "Ready", "status": "False", "lastTransitionTime": self.clock.now() });
             let patch =
@@ -281,7 +289,7 @@ impl NodeLifecycle {
         let needed = |is_stopped: bool| {
             let swap = move |node: &Arc<Node>| {
                 let status = if is_stopped { "True" } else { status(node)? };
-                Some((Arc::clone(node), Swap::of_ready(node, status)?))
+                Some((Arc::clone(node), TaintSwap::of_ready(node, status)?))
             };
             nodes.iter().filter_map(swap).partition::<Vec<_>, _>(|(_, swap)| swap.is_replacement())
         };
@@ -301,7 +309,7 @@ impl NodeLifecycle {
             for (since, node) in order {
                 let zone = zones.entry(zone(node)).or_default();
                 zone.waiting.extend(since.map(|_| Arc::clone(&node.metadata.name)));
-                if node.metadata.labels.get(UNCOUNTED).is_none() {
+                if node.metadata.labels.get(EXCLUDE_DISRUPTION).is_none() {
                     let is_ready = status(node) == Some("True");
                     *(if is_ready { &mut zone.ready } else { &mut zone.not_ready }) += 1;
                 }
@@ -315,8 +323,8 @@ impl NodeLifecycle {
             }
         }
         self.is_observed.notify_one();
-        at_once(swaps.iter().map(|(node, swap)| async move {
-            if let Err(error) = self.swap(node, swap).await {
+        concurrently(swaps.iter().map(|(node, swap)| async move {
+            if let Err(error) = self.swap_taints(node, swap).await {
                 tracing::warn!(node = &*node.metadata.name, %error, "cannot change the taints of the node");
             }
         }))
@@ -329,24 +337,24 @@ impl NodeLifecycle {
             let now = self.clock.uptime();
             let turn = self.state.lock().zones.next(now);
             match turn {
-                Turn::Node(name) => {
+                NextEviction::Node(name) => {
                     let Some(node) = self.nodes.get("", &name) else { continue };
                     let status = node.condition("Ready").map_or("Unknown", |ready| ready.status());
-                    let Some(swap) = Swap::of_ready(&node, status) else { continue };
-                    if let Err(error) = self.swap(&node, &swap).await {
+                    let Some(swap) = TaintSwap::of_ready(&node, status) else { continue };
+                    if let Err(error) = self.swap_taints(&node, &swap).await {
                         tracing::warn!(node = &*name, %error, "cannot taint the node; will retry");
                     }
                 }
-                Turn::At(at) => {
+                NextEviction::At(at) => {
                     let sleep = self.clock.sleep(at.saturating_sub(now));
                     future::select(sleep, Box::pin(self.is_observed.notified())).await;
                 }
-                Turn::Never => self.is_observed.notified().await,
+                NextEviction::Never => self.is_observed.notified().await,
             }
         }
     }
 
-    async fn swap(&self, node: &Node, swap: &Swap) -> Result<(), ApiError> {
+    async fn swap_taints(&self, node: &Node, swap: &TaintSwap) -> Result<(), ApiError> {
         let path = Node::path("", &node.metadata.name);
         let Some(whole) = self.client.find::<Value>(&path).await? else { return Ok(()) };
         let (old, metadata) = (&whole["spec"]["taints"], &whole["metadata"]);
@@ -363,8 +371,8 @@ impl NodeLifecycle {
     /// Reconciles a node's `NoSchedule` taints and beta labels.
     async fn reconcile(&self, name: Arc<str>) -> Result<(), ApiError> {
         let Some(node) = self.nodes.get("", &name) else { return Ok(()) };
-        if let Some(swap) = Swap::of_conditions(&node) {
-            self.swap(&node, &swap).await?;
+        if let Some(swap) = TaintSwap::of_conditions(&node) {
+            self.swap_taints(&node, &swap).await?;
         }
         let labels = labels(&node);
         if labels != json!({}) {
@@ -375,17 +383,17 @@ impl NodeLifecycle {
 }
 
 /// Runs futures with bounded concurrency; returns the results in order.
-async fn at_once<F: Future>(all: impl Iterator<Item = F>) -> Vec<F::Output> {
+async fn concurrently<F: Future>(all: impl Iterator<Item = F>) -> Vec<F::Output> {
     let all: Vec<F> = all.collect();
     stream::iter(all).buffered(WORKERS).collect().await
 }
 
-fn about(node: &Node) -> Value {
+fn involved_object(node: &Node) -> Value {
     let Metadata { name, uid, .. } = &node.metadata;
     json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "uid": uid } })
 }
 
-fn is_lost(node: &Node) -> bool {
+fn is_unknown(node: &Node) -> bool {
     node.condition("Ready").is_some_and(|ready| ready.status() == "Unknown")
 }
 
@@ -419,7 +427,7 @@ impl Controller for NodeLifecycle {
 
     fn on_event(&self, _: &Resource, event: &Event) {
         if let Event::Applied { new: Object::Node(node), .. } = event
-            && (Swap::of_conditions(node).is_some() || labels(node) != json!({}))
+            && (TaintSwap::of_conditions(node).is_some() || labels(node) != json!({}))
         {
             self.queue.add(Arc::clone(&node.metadata.name));
         }

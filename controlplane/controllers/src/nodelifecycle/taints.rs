@@ -28,15 +28,15 @@ const OF_CONDITIONS: [(&str, &str, &str); 6] = [
 
 /// Taints of one effect to be added and removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Swap {
+pub(super) struct TaintSwap {
     effect: &'static str,
     add: Vec<&'static str>,
     remove: Vec<&'static str>,
 }
 
-impl Swap {
+impl TaintSwap {
     /// The change of `NoSchedule` taints that the conditions need, if any.
-    pub(super) fn of_conditions(node: &Node) -> Option<Swap> {
+    pub(super) fn of_conditions(node: &Node) -> Option<TaintSwap> {
         let conditions = node.status.conditions.iter();
         let taint = |kind: &str, status: &str| {
             let known = OF_CONDITIONS.iter().find(|known| (known.0, known.1) == (kind, status));
@@ -48,11 +48,11 @@ impl Swap {
         let known = OF_CONDITIONS.iter().map(|(_, _, taint)| *taint).chain([UNSCHEDULABLE]);
         let remove = known.filter(|taint| !wanted.contains(taint) && has(node, taint, NO_SCHEDULE)).collect();
         wanted.retain(|taint| !has(node, taint, NO_SCHEDULE));
-        Swap { effect: NO_SCHEDULE, add: wanted, remove }.some()
+        TaintSwap { effect: NO_SCHEDULE, add: wanted, remove }.some()
     }
 
     /// The change of `NoExecute` taints that a status of `Ready` needs, if any.
-    pub(super) fn of_ready(node: &Node, status: &str) -> Option<Swap> {
+    pub(super) fn of_ready(node: &Node, status: &str) -> Option<TaintSwap> {
         let (add, remove) = match status {
             "True" => (vec![], vec![UNREACHABLE, NOT_READY]),
             "False" => (vec![NOT_READY], vec![UNREACHABLE]),
@@ -60,10 +60,10 @@ impl Swap {
         };
         let add = add.into_iter().filter(|taint| !has(node, taint, NO_EXECUTE)).collect();
         let remove = remove.into_iter().filter(|taint| has(node, taint, NO_EXECUTE)).collect();
-        Swap { effect: NO_EXECUTE, add, remove }.some()
+        TaintSwap { effect: NO_EXECUTE, add, remove }.some()
     }
 
-    fn some(self) -> Option<Swap> {
+    fn some(self) -> Option<TaintSwap> {
         Some(self).filter(|swap| !swap.add.is_empty() || !swap.remove.is_empty())
     }
 
@@ -105,26 +105,26 @@ mod tests {
 
     #[test]
     fn conditions_keep_pods_away() {
-        let swap = Swap::of_conditions(&node(
+        let swap = TaintSwap::of_conditions(&node(
             &[("Ready", "Unknown"), ("DiskPressure", "True"), ("PIDPressure", "False")],
             &[(NOT_READY, NO_SCHEDULE), (NOT_READY, NO_EXECUTE), ("example.com/mine", NO_SCHEDULE)],
         ));
-        let expected = Swap {
+        let expected = TaintSwap {
             effect: NO_SCHEDULE,
             add: vec![UNREACHABLE, "node.kubernetes.io/disk-pressure"],
             remove: vec![NOT_READY],
         };
         assert_eq!(swap, Some(expected));
-        assert_eq!(Swap::of_conditions(&node(&[("Ready", "True")], &[])), None);
+        assert_eq!(TaintSwap::of_conditions(&node(&[("Ready", "True")], &[])), None);
         let mut cordoned = node(&[], &[]);
         cordoned.spec.unschedulable = true;
-        assert_eq!(Swap::of_conditions(&cordoned).unwrap().add, [UNSCHEDULABLE]);
+        assert_eq!(TaintSwap::of_conditions(&cordoned).unwrap().add, [UNSCHEDULABLE]);
     }
 
     #[test]
     fn a_taint_takes_the_place_of_its_opposite_and_others_stay() {
         let silent = node(&[], &[(NOT_READY, NO_EXECUTE)]);
-        let swap = Swap::of_ready(&silent, "Unknown").unwrap();
+        let swap = TaintSwap::of_ready(&silent, "Unknown").unwrap();
         assert!(swap.is_replacement());
         let now = Timestamp::parse("2026-01-02T03:04:05Z").unwrap();
         let mine = json!({ "key": "mine", "effect": NO_EXECUTE });
@@ -137,8 +137,8 @@ mod tests {
             expected,
             "its time stays"
         );
-        assert!(!Swap::of_ready(&node(&[], &[]), "False").unwrap().is_replacement());
-        assert_eq!(Swap::of_ready(&node(&[], &[]), "True"), None);
-        assert_eq!(Swap::of_ready(&silent, "False"), None);
+        assert!(!TaintSwap::of_ready(&node(&[], &[]), "False").unwrap().is_replacement());
+        assert_eq!(TaintSwap::of_ready(&node(&[], &[]), "True"), None);
+        assert_eq!(TaintSwap::of_ready(&silent, "False"), None);
     }
 }

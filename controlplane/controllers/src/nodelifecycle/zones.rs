@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Between two nodes of a zone; `--node-eviction-rate` is 0.1 a second.
-const EVERY: Duration = Duration::from_secs(10);
+const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// The same in a large zone that is partly down; `--secondary-node-eviction-rate` is 0.01 a second.
-const EVERY_SECONDARY: Duration = Duration::from_secs(100);
+const SECONDARY_EVICTION_INTERVAL: Duration = Duration::from_secs(100);
 /// Zones with more nodes are large; `--large-cluster-size-threshold`.
 const LARGE_FROM: usize = 50;
 /// From this share of nodes on that are not ready, in percent, a zone is partly down; `--unhealthy-zone-threshold`.
@@ -52,7 +52,7 @@ pub(super) struct Observed {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum NextEviction {
     /// This node, now.
     Node(Arc<str>),
     /// Some node, at this time.
@@ -73,11 +73,13 @@ impl Observed {
         }
     }
 
-    fn pace(&self, state: State) -> Option<Duration> {
+    fn eviction_interval(&self, state: State) -> Option<Duration> {
         match state {
-            State::PartialDisruption if self.ready + self.not_ready > LARGE_FROM => Some(EVERY_SECONDARY),
+            State::PartialDisruption if self.ready + self.not_ready > LARGE_FROM => {
+                Some(SECONDARY_EVICTION_INTERVAL)
+            }
             State::PartialDisruption => None,
-            _ => Some(EVERY),
+            _ => Some(EVICTION_INTERVAL),
         }
     }
 }
@@ -96,7 +98,7 @@ impl Zones {
         for (name, seen) in observed {
             let first = || Zone {
                 state: State::Initial,
-                limiter: Limiter::new(EVERY, now),
+                limiter: Limiter::new(EVICTION_INTERVAL, now),
                 waiting: VecDeque::new(),
             };
             let zone = self.zones.entry(name).or_insert_with(first);
@@ -104,7 +106,7 @@ impl Zones {
             if self.is_stopped {
                 zone.limiter.change(None, now);
             } else if is_resumed || zone.state != state {
-                zone.limiter.change(seen.pace(state), now);
+                zone.limiter.change(seen.eviction_interval(state), now);
             }
             (zone.state, zone.waiting) = (state, seen.waiting);
         }
@@ -117,18 +119,18 @@ impl Zones {
     }
 
     /// Pops the next node to taint.
-    pub(super) fn next(&mut self, now: Duration) -> Turn {
-        let mut next = Turn::Never;
+    pub(super) fn next(&mut self, now: Duration) -> NextEviction {
+        let mut next = NextEviction::Never;
         for zone in self.zones.values_mut().filter(|zone| !zone.waiting.is_empty()) {
             match zone.limiter.due() {
                 Some(at) if at <= now => {
                     zone.limiter.take(now);
-                    return Turn::Node(zone.waiting.pop_front().expect("somebody waits"));
+                    return NextEviction::Node(zone.waiting.pop_front().expect("somebody waits"));
                 }
                 Some(at) => {
                     next = match next {
-                        Turn::At(earlier) if earlier <= at => next,
-                        _ => Turn::At(at),
+                        NextEviction::At(earlier) if earlier <= at => next,
+                        _ => NextEviction::At(at),
                     }
                 }
                 None => {}
@@ -196,8 +198,8 @@ mod tests {
         let (mut now, mut turns) = (seconds(from), Vec::new());
         loop {
             match zones.next(now) {
-                Turn::Node(node) => turns.push((now.as_secs(), node.to_string())),
-                Turn::At(at) if at <= seconds(until) => now = at,
+                NextEviction::Node(node) => turns.push((now.as_secs(), node.to_string())),
+                NextEviction::At(at) if at <= seconds(until) => now = at,
                 _ => return turns,
             }
         }
@@ -232,7 +234,7 @@ mod tests {
         observe(&mut zones, &[[3, 0], [0, 3], [3, 0]], 0);
         assert_eq!(times(&turns(&mut zones, 0, 0)), [0]);
         assert!(!observe(&mut zones, &[[0, 3], [0, 2], [0, 3]], 5) && zones.is_stopped());
-        assert_eq!(zones.next(seconds(1000)), Turn::Never);
+        assert_eq!(zones.next(seconds(1000)), NextEviction::Never);
         assert!(!observe(&mut zones, &[[0, 3], [0, 2], [0, 3]], 1000) && zones.is_stopped());
         assert!(observe(&mut zones, &[[1, 2], [0, 2], [0, 3]], 1005) && !zones.is_stopped());
         assert_eq!(

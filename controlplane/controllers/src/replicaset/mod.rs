@@ -36,7 +36,7 @@ const WORKERS: usize = 5;
 /// The most pods created or deleted in one sync; the next starts when the cache has them.
 const BURST_REPLICAS: usize = 500;
 /// A sync scans all pods of a set, so pod events are batched the longer, the more pods there are.
-const MERGED_PER_POD: Duration = Duration::from_micros(50);
+const DEBOUNCE_PER_POD: Duration = Duration::from_micros(50);
 /// The longest name that an object can have.
 const NAME_MAX: usize = 253;
 
@@ -95,7 +95,7 @@ pub(crate) struct ReplicaSetController<T> {
     sets: Cache<T>,
     pods: Cache<Pod>,
     orphans: Orphans,
-    written: ConsistencyStore<Pod>,
+    consistency: ConsistencyStore<Pod>,
     queue: WorkQueue<NamespacedName>,
 }
 
@@ -127,7 +127,7 @@ impl<T: Replicated> ReplicaSetController<T> {
             clock: Arc::clone(&context.clock),
             sets: context.informers.cache(),
             orphans: Orphans::default(),
-            written: ConsistencyStore::new(&context.client, &context.clock, &pods),
+            consistency: ConsistencyStore::new(&context.client, &context.clock, &pods),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
             pods,
         }
@@ -145,15 +145,15 @@ impl<T: Replicated> ReplicaSetController<T> {
             metadata.controller().is_some() && selector.matches(|name| metadata.labels.get(name))
         });
         let active = claim(&self.client, &*set, selector, active).await?;
-        let terminating = others.iter().filter(|pod| !pod.has_ended()).count();
+        let terminating = others.iter().filter(|pod| !pod.is_terminal()).count();
         let managed = match set.metadata().is_deleting() {
             true => Some(Ok(())),
-            false => self.manage(&set, selector, &active, &others).await?,
+            false => self.manage_replicas(&set, selector, &active, &others).await?,
         };
         let now = self.clock.now();
         let status = Status::new(&*set, &active, terminating, managed.as_ref(), now);
-        if !status.is_told(&*set) {
-            self.write(&set, &status).await?;
+        if !status.is_up_to_date(&*set) {
+            self.update_status(&set, &status).await?;
         }
         if managed.is_none() {
             self.queue.add_after(key, RECHECKED_AFTER);
@@ -167,7 +167,7 @@ impl<T: Replicated> ReplicaSetController<T> {
     }
 
     /// Creates or deletes pods; none if the cache has to catch up first.
-    async fn manage(
+    async fn manage_replicas(
         &self,
         set: &Arc<T>,
         selector: &Selector,
@@ -179,11 +179,12 @@ impl<T: Replicated> ReplicaSetController<T> {
             return Ok(Some(Ok(())));
         }
         if let (Step::Create(_), Some(next)) = (step, rejected::next_attempt(pods, ended, now)) {
-            self.tell(set, EventType::Warning, "BackOff", "Back-off creating pods that nodes reject").await;
+            self.record_event(set, EventType::Warning, "BackOff", "Back-off creating pods that nodes reject")
+                .await;
             self.queue.add_after(set.metadata().key(), next.since(now));
             return Ok(Some(Ok(())));
         }
-        if !self.written.ensure_ready(set.metadata(), selector).await? {
+        if !self.consistency.ensure_ready(set.metadata(), selector).await? {
             return Ok(None);
         }
         match step {
@@ -217,19 +218,32 @@ impl<T: Replicated> ReplicaSetController<T> {
             return Err(ApiError::new("unable to create pods, no labels"));
         }
         match self.client.create(&Pod::path(namespace, ""), pod).await {
-            Ok(made) => {
-                let name = made["metadata"]["name"].as_str().unwrap_or_default();
-                let version = made["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
-                self.written.wrote(uid, Write::Applied(name.into(), version.unwrap_or_default()));
-                self.tell(set, EventType::Normal, "SuccessfulCreate", &format!("Created pod: {name}")).await;
+            Ok(created) => {
+                let name = created["metadata"]["name"].as_str().unwrap_or_default();
+                let version =
+                    created["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
+                self.consistency.wrote(uid, Write::Applied(name.into(), version.unwrap_or_default()));
+                self.record_event(
+                    set,
+                    EventType::Normal,
+                    "SuccessfulCreate",
+                    &format!("Created pod: {name}"),
+                )
+                .await;
                 Ok(())
             }
             Err(error) if error.is_namespace_terminating() => Ok(()),
             Err(error) => {
-                if may_be_done(&error) {
-                    self.written.lost(uid);
+                if may_have_succeeded(&error) {
+                    self.consistency.invalidate(uid);
                 }
-                self.tell(set, EventType::Warning, "FailedCreate", &format!("Error creating: {error}")).await;
+                self.record_event(
+                    set,
+                    EventType::Warning,
+                    "FailedCreate",
+                    &format!("Error creating: {error}"),
+                )
+                .await;
                 Err(error)
             }
         }
@@ -239,11 +253,18 @@ impl<T: Replicated> ReplicaSetController<T> {
         let Metadata { namespace, name, uid, .. } = &pod.metadata;
         let options = DeleteOptions { uid: Some(uid.clone()), ..Default::default() };
         let done = self.client.delete(&Pod::path(namespace, name), &options).await;
-        let gone = || self.written.wrote(&set.metadata().uid, Write::Deleted(Arc::clone(name), uid.clone()));
+        let gone =
+            || self.consistency.wrote(&set.metadata().uid, Write::Deleted(Arc::clone(name), uid.clone()));
         match done {
             Ok(()) => {
                 gone();
-                self.tell(set, EventType::Normal, "SuccessfulDelete", &format!("Deleted pod: {name}")).await;
+                self.record_event(
+                    set,
+                    EventType::Normal,
+                    "SuccessfulDelete",
+                    &format!("Deleted pod: {name}"),
+                )
+                .await;
                 Ok(())
             }
             // Deleted already, and perhaps recreated.
@@ -252,20 +273,26 @@ impl<T: Replicated> ReplicaSetController<T> {
                 Ok(())
             }
             Err(error) => {
-                if may_be_done(&error) {
-                    self.written.lost(&set.metadata().uid);
+                if may_have_succeeded(&error) {
+                    self.consistency.invalidate(&set.metadata().uid);
                 }
-                self.tell(set, EventType::Warning, "FailedDelete", &format!("Error deleting: {error}")).await;
+                self.record_event(
+                    set,
+                    EventType::Warning,
+                    "FailedDelete",
+                    &format!("Error deleting: {error}"),
+                )
+                .await;
                 Err(ApiError { message: format!("unable to delete pods: {error}"), ..error })
             }
         }
     }
 
-    async fn tell(&self, set: &Arc<T>, kind: EventType, reason: &str, message: &str) {
+    async fn record_event(&self, set: &Arc<T>, kind: EventType, reason: &str, message: &str) {
         self.events.event(&**set, kind, reason, message).await;
     }
 
-    async fn write(&self, set: &Arc<T>, status: &Status) -> Result<(), ApiError> {
+    async fn update_status(&self, set: &Arc<T>, status: &Status) -> Result<(), ApiError> {
         let Metadata { namespace, name, uid, .. } = set.metadata();
         let path = T::path(namespace, name);
         let Some(mut whole) = self.client.find::<Value>(&path).await? else { return Ok(()) };
@@ -293,13 +320,13 @@ impl<T: Replicated> ReplicaSetController<T> {
         pods.into_values().collect()
     }
 
-    fn wake(&self, namespace: &str, owner: &OwnerReference) {
+    fn enqueue_owner(&self, namespace: &str, owner: &OwnerReference) {
         if *owner.kind == *T::RESOURCE[3]
             && let Some(set) = self.sets.get(namespace, &owner.name)
             && set.metadata().uid == owner.uid
         {
             let pods = u32::try_from(set.replicas()).unwrap_or_default();
-            self.queue.add_after(set.metadata().key(), MERGED_PER_POD * pods);
+            self.queue.add_after(set.metadata().key(), DEBOUNCE_PER_POD * pods);
         }
     }
 
@@ -308,11 +335,11 @@ impl<T: Replicated> ReplicaSetController<T> {
         let was = old.and_then(|old| old.metadata.controller());
         let owner = metadata.controller();
         if let Some(was) = was.filter(|was| owner.is_none_or(|owner| owner.uid != was.uid)) {
-            self.wake(&metadata.namespace, was);
+            self.enqueue_owner(&metadata.namespace, was);
         }
         self.orphans.applied(metadata);
         if let Some(owner) = owner {
-            self.wake(&metadata.namespace, owner);
+            self.enqueue_owner(&metadata.namespace, owner);
             return;
         }
         if old.is_some_and(|old| was.is_none() && old.metadata.labels == metadata.labels) {
@@ -327,7 +354,7 @@ impl<T: Replicated> ReplicaSetController<T> {
 }
 
 /// Whether a request may have been done although it failed.
-fn may_be_done(error: &ApiError) -> bool {
+fn may_have_succeeded(error: &ApiError) -> bool {
     error.code == 0 || error.code >= 500
 }
 
@@ -339,8 +366,8 @@ where
     let (mut left, mut batch) = (count, 1);
     while left > 0 {
         let size = batch.min(left);
-        let made: Vec<_> = future::join_all((0..size).map(|_| create())).await;
-        made.into_iter().collect::<Result<(), ApiError>>()?;
+        let created: Vec<_> = future::join_all((0..size).map(|_| create())).await;
+        created.into_iter().collect::<Result<(), ApiError>>()?;
         left -= size;
         batch *= 2;
     }
@@ -373,11 +400,11 @@ impl<T: Replicated> Controller for ReplicaSetController<T> {
             Event::Deleted(Object::Pod(pod)) => {
                 self.orphans.deleted(&pod.metadata);
                 if let Some(owner) = pod.metadata.controller() {
-                    self.wake(&pod.metadata.namespace, owner);
+                    self.enqueue_owner(&pod.metadata.namespace, owner);
                 }
             }
             Event::Applied { new, .. } => self.queue.add(new.metadata().key()),
-            Event::Deleted(set) => self.written.clear(&set.metadata().uid),
+            Event::Deleted(set) => self.consistency.clear(&set.metadata().uid),
             Event::Synced => {}
         }
     }
@@ -420,10 +447,13 @@ mod tests {
     #[test]
     fn a_pod_has_what_its_template_says() {
         let template = json!({ "metadata": { "name": "no", "labels": { "a": "b" } }, "spec": { "x": 1 } });
-        let made = pod(&template, "web", &OwnerReference::default());
-        assert_eq!((&made["metadata"]["generateName"], &made["spec"]["x"]), (&json!("web-"), &json!(1)));
+        let created = pod(&template, "web", &OwnerReference::default());
         assert_eq!(
-            (&made["metadata"]["labels"]["a"], &made["metadata"]["name"]),
+            (&created["metadata"]["generateName"], &created["spec"]["x"]),
+            (&json!("web-"), &json!(1))
+        );
+        assert_eq!(
+            (&created["metadata"]["labels"]["a"], &created["metadata"]["name"]),
             (&json!("b"), &Value::Null)
         );
         let long = "x".repeat(NAME_MAX);

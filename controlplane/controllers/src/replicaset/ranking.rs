@@ -46,7 +46,7 @@ struct Rank {
     phase: u8,
     is_ready: bool,
     cost: i32,
-    beside: Reverse<usize>,
+    colocated: Reverse<usize>,
     ready_for: Age,
     /// The least id among the pods that became ready at the same moment: it decides between moments.
     moment: Uid,
@@ -74,7 +74,7 @@ fn ranks(
         },
         is_ready: pod.is_ready(),
         cost: deletion_cost(pod),
-        beside: Reverse(on_node.get(&pod.node_name).copied().unwrap_or_default()),
+        colocated: Reverse(on_node.get(&pod.node_name).copied().unwrap_or_default()),
         ready_for: age(ready_since(pod), now),
         moment: moments[&ready_since(pod)].clone(),
         restarts: Reverse(pod.status.restarts),

@@ -22,15 +22,15 @@ const LONGEST: Duration = Duration::from_secs(300);
 
 /// When to create pods next, by a set's active and inactive pods; none for at once.
 pub(super) fn next_attempt(active: &[Arc<Pod>], ended: &[Arc<Pod>], now: Timestamp) -> Option<Timestamp> {
-    let made = |pod: &Arc<Pod>| pod.metadata.creation_timestamp;
+    let created = |pod: &Arc<Pod>| pod.metadata.creation_timestamp;
     // A pod admitted since resets the backoff.
-    let taken = active.iter().filter(|pod| pod.condition("Initialized").is_some()).filter_map(made).max();
+    let taken = active.iter().filter(|pod| pod.condition("Initialized").is_some()).filter_map(created).max();
     // Pods of one round are created in one second, however many they are.
     let rounds: BTreeSet<Timestamp> = ended
         .iter()
         .filter(|pod| is_rejected(pod))
-        .filter_map(made)
-        .filter(|made| now.since(*made) < FORGOTTEN_AFTER && Some(*made) > taken)
+        .filter_map(created)
+        .filter(|created| now.since(*created) < FORGOTTEN_AFTER && Some(*created) > taken)
         .collect();
     let more = u32::try_from(rounds.len()).unwrap_or(u32::MAX).checked_sub(ROUNDS_FREE)?;
     let wait = Duration::from_secs(1 << more.min(16)).min(LONGEST);
@@ -50,12 +50,12 @@ mod tests {
 
     use super::*;
 
-    fn pod(made: i64, reason: &str, conditions: &[&str]) -> Arc<Pod> {
+    fn pod(created: i64, reason: &str, conditions: &[&str]) -> Arc<Pod> {
         let conditions: Vec<_> =
             conditions.iter().map(|kind| json!({ "type": kind, "status": "True" })).collect();
-        let made = Timestamp::from_seconds(made);
+        let created = Timestamp::from_seconds(created);
         let text = json!({
-            "metadata": { "name": "p", "creationTimestamp": made },
+            "metadata": { "name": "p", "creationTimestamp": created },
             "status": { "phase": "Failed", "reason": reason, "conditions": conditions },
         });
         Arc::new(serde_json::from_str(&text.to_string()).unwrap())
@@ -67,8 +67,8 @@ mod tests {
 
     #[test]
     fn only_what_is_rejected_again_and_again_waits() {
-        let rounds = |made: &[i64]| -> Vec<_> {
-            made.iter().map(|made| pod(*made, "OutOfcpu", &["PodScheduled"])).collect()
+        let rounds = |created: &[i64]| -> Vec<_> {
+            created.iter().map(|created| pod(*created, "OutOfcpu", &["PodScheduled"])).collect()
         };
         assert_eq!(wait(&rounds(&[10, 10, 10, 10, 10, 11]), 11), None);
         assert_eq!(wait(&rounds(&[10, 11, 12]), 12), Some(1));

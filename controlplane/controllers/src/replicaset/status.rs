@@ -33,8 +33,8 @@ pub(super) struct Status {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Failure {
     /// Nothing was tried, or the condition is right already.
-    Kept,
-    Gone,
+    Unchanged,
+    Cleared,
     New {
         reason: &'static str,
         message: String,
@@ -61,12 +61,12 @@ impl Status {
         let has_failed = condition(&set.status().conditions, FAILURE).is_some();
         let replicas = count(&|_| true);
         let failure = match managed {
-            Some(Ok(())) if has_failed => Failure::Gone,
+            Some(Ok(())) if has_failed => Failure::Cleared,
             Some(Err(error)) if !has_failed => Failure::New {
                 reason: if replicas < set.replicas() { "FailedCreate" } else { "FailedDelete" },
                 message: error.to_string(),
             },
-            _ => Failure::Kept,
+            _ => Failure::Unchanged,
         };
         Status {
             replicas,
@@ -79,7 +79,7 @@ impl Status {
         }
     }
 
-    pub(super) fn is_told(&self, set: &impl Replicated) -> bool {
+    pub(super) fn is_up_to_date(&self, set: &impl Replicated) -> bool {
         let status = set.status();
         status.replicas == self.replicas
             && status.fully_labeled_replicas == self.fully_labeled
@@ -87,7 +87,7 @@ impl Status {
             && status.available_replicas == self.available
             && status.terminating_replicas == self.terminating
             && status.observed_generation == self.generation
-            && self.failure == Failure::Kept
+            && self.failure == Failure::Unchanged
     }
 
     /// Whether some pods are ready and not available yet.
@@ -115,7 +115,7 @@ impl Status {
         if let Some(terminating) = self.terminating {
             fields.insert("terminatingReplicas".to_owned(), terminating.into());
         }
-        if self.failure == Failure::Kept {
+        if self.failure == Failure::Unchanged {
             return;
         }
         let mut conditions = fields.remove("conditions").and_then(|held| match held {

@@ -18,7 +18,7 @@ use super::TYPE;
 use crate::Context;
 
 const DAY: i64 = 24 * 3600;
-const EVERY: Duration = Duration::from_secs(DAY as u64);
+const SYNC_INTERVAL: Duration = Duration::from_secs(DAY as u64);
 const UNUSED_FOR: i64 = 365 * DAY;
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
@@ -57,7 +57,7 @@ impl LegacyTokenCleaner {
             let metadata = &secret["metadata"];
             let [namespace, name] =
                 ["namespace", "name"].map(|name| metadata[name].as_str().unwrap_or_default());
-            if !self.is_of_account(secret, namespace, name).await? {
+            if !self.is_auto_generated(secret, namespace, name).await? {
                 continue;
             }
             if !mounted.contains_key(namespace) {
@@ -67,19 +67,24 @@ impl LegacyTokenCleaner {
                 mounted.insert(namespace, names);
             }
             if !mounted[namespace].contains(name) {
-                self.end(metadata, &format!("/api/v1/namespaces/{namespace}/secrets/{name}"), now).await;
+                self.invalidate_or_delete(
+                    metadata,
+                    &format!("/api/v1/namespaces/{namespace}/secrets/{name}"),
+                    now,
+                )
+                .await;
             }
         }
         Ok(())
     }
 
     /// Whether the Secret's service account references it.
-    async fn is_of_account(&self, secret: &Value, namespace: &str, name: &str) -> Result<bool, ApiError> {
-        let said = |what: &str| {
+    async fn is_auto_generated(&self, secret: &Value, namespace: &str, name: &str) -> Result<bool, ApiError> {
+        let value_of = |what: &str| {
             let annotation = format!("kubernetes.io/service-account.{what}");
             secret["metadata"]["annotations"][annotation].as_str().unwrap_or_default().to_owned()
         };
-        let (account, uid) = (said("name"), said("uid"));
+        let (account, uid) = (value_of("name"), value_of("uid"));
         if account.is_empty() {
             return Ok(false);
         }
@@ -95,7 +100,7 @@ impl LegacyTokenCleaner {
     }
 
     /// Marks a token, or deletes one that was marked long ago.
-    async fn end(&self, metadata: &Value, path: &str, now: i64) {
+    async fn invalidate_or_delete(&self, metadata: &Value, path: &str, now: i64) {
         let done = match day(&metadata["labels"][INVALID_SINCE]) {
             None => {
                 let today = self.clock.now().to_string()[..10].to_owned();
@@ -138,10 +143,10 @@ const fn today(time: i64) -> i64 {
 /// Whether a token is old enough and was not used for long.
 fn is_unused(secret: &Value, now: i64) -> bool {
     let metadata = &secret["metadata"];
-    let made = metadata["creationTimestamp"].as_str().and_then(seconds);
+    let created = metadata["creationTimestamp"].as_str().and_then(seconds);
     let used = &metadata["labels"][LAST_USED];
     metadata["deletionTimestamp"].is_null()
-        && made.is_some_and(|made| made < now - UNUSED_FOR)
+        && created.is_some_and(|created| created < now - UNUSED_FOR)
         && (used.is_null() || day(used).is_some_and(|used| used < today(now - UNUSED_FOR)))
 }
 
@@ -178,7 +183,7 @@ impl Controller for LegacyTokenCleaner {
                 if let Err(error) = self.clean().await {
                     tracing::warn!(%error, "cannot clean up legacy service account tokens");
                 }
-                self.clock.sleep(EVERY).await;
+                self.clock.sleep(SYNC_INTERVAL).await;
             }
         })
     }
@@ -214,9 +219,9 @@ mod tests {
     #[test]
     fn a_token_is_unused_after_a_year_without_use() {
         let now = seconds("2026-06-01T12:00:00Z").unwrap();
-        let check = |made: &str, used: Value| {
+        let check = |created: &str, used: Value| {
             let labels = if used.is_null() { json!({}) } else { json!({ LAST_USED: used }) };
-            is_unused(&json!({ "metadata": { "creationTimestamp": made, "labels": labels } }), now)
+            is_unused(&json!({ "metadata": { "creationTimestamp": created, "labels": labels } }), now)
         };
         assert!(check("2025-01-01T00:00:00Z", Value::Null) && !check("2025-07-01T00:00:00Z", Value::Null));
         assert!(check("2025-01-01T00:00:00Z", "2025-05-31".into()));

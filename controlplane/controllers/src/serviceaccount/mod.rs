@@ -6,7 +6,7 @@ mod legacy_token_cleaner;
 mod tokens;
 
 pub(crate) use legacy_token_cleaner::LegacyTokenCleaner;
-pub(crate) use tokens::Tokens;
+pub(crate) use tokens::TokensController;
 
 /// The type of such Secrets.
 const TYPE: &str = "kubernetes.io/service-account-token";

@@ -17,16 +17,16 @@ use keelson_client::{
 use serde_json::{Value, json};
 
 use super::TYPE;
-use crate::authority::Authority;
+use crate::signing::ClusterSigner;
 use crate::{Context, data};
 
 const WORKERS: usize = 5;
 const NAME: &str = "kubernetes.io/service-account.name";
 const UID: &str = "kubernetes.io/service-account.uid";
 
-pub(crate) struct Tokens {
+pub(crate) struct TokensController {
     client: Client,
-    authority: Arc<dyn Authority>,
+    signer: Arc<dyn ClusterSigner>,
     secrets: Cache<Secret>,
     queue: WorkQueue<Token>,
 }
@@ -49,16 +49,16 @@ struct Account {
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Api(#[from] ApiError),
     #[error("{0}")]
-    Unsigned(String),
+    Signing(String),
 }
 
-impl Tokens {
-    pub(crate) fn new(context: &Context) -> Tokens {
-        Tokens {
+impl TokensController {
+    pub(crate) fn new(context: &Context) -> TokensController {
+        TokensController {
             client: context.client.clone(),
-            authority: Arc::clone(&context.authority),
+            signer: Arc::clone(&context.signer),
             secrets: context.informers.cache(),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
         }
@@ -75,7 +75,7 @@ impl Tokens {
         let owner_now = self.client.find::<Value>(&owner).await?.filter(is_it);
         match (secret, owner_now) {
             (None, None) => Ok(()),
-            (None, Some(found)) => Ok(self.forget(&owner, found, name).await?),
+            (None, Some(found)) => Ok(self.remove_secret_reference(&owner, found, name).await?),
             (Some(_), None) => {
                 let options = DeleteOptions { uid: Some(uid.clone()), ..DeleteOptions::default() };
                 match self.client.delete(&path, &options).await {
@@ -83,24 +83,24 @@ impl Tokens {
                     _ => Ok(()),
                 }
             }
-            (Some(secret), Some(found)) => self.complete(&path, secret, &found["metadata"]).await,
+            (Some(secret), Some(found)) => self.populate(&path, secret, &found["metadata"]).await,
         }
     }
 
     /// Fills in the missing token, namespace and CA bundle.
-    async fn complete(&self, path: &str, mut secret: Value, account: &Value) -> Result<(), Error> {
+    async fn populate(&self, path: &str, mut secret: Value, account: &Value) -> Result<(), Error> {
         let metadata = &secret["metadata"];
         let (namespace, name) = (metadata["namespace"].clone(), metadata["name"].clone());
-        let known_by = self.authority.known_by();
+        let ca_bundle = self.signer.ca_bundle();
         let lacks = |field: &str| secret["data"][field].as_str().is_none_or(str::is_empty);
-        let lacks_authority = !known_by.is_empty() && data::text(&secret["data"]["ca.crt"]) != known_by;
+        let lacks_ca = !ca_bundle.is_empty() && data::text(&secret["data"]["ca.crt"]) != ca_bundle;
         let (lacks_namespace, lacks_token) = (lacks("namespace"), lacks("token"));
-        if !lacks_authority && !lacks_namespace && !lacks_token {
+        if !lacks_ca && !lacks_namespace && !lacks_token {
             return Ok(());
         }
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        if lacks_authority {
-            secret["data"]["ca.crt"] = data::value(known_by.as_bytes());
+        if lacks_ca {
+            secret["data"]["ca.crt"] = data::value(ca_bundle.as_bytes());
         }
         if lacks_namespace {
             secret["data"]["namespace"] = data::value(text(&namespace).as_bytes());
@@ -114,7 +114,7 @@ impl Tokens {
                 "kubernetes.io/serviceaccount/service-account.uid": account["uid"],
                 "sub": format!("system:serviceaccount:{}:{}", text(&namespace), text(&account["name"])),
             });
-            let token = self.authority.token(&claims).await.map_err(Error::Unsigned)?;
+            let token = self.signer.sign_token(&claims).await.map_err(Error::Signing)?;
             secret["data"]["token"] = data::value(token.as_bytes());
         }
         for (annotation, value) in [(NAME, &account["name"]), (UID, &account["uid"])] {
@@ -127,7 +127,12 @@ impl Tokens {
         }
     }
 
-    async fn forget(&self, path: &str, mut account: Value, name: &str) -> Result<(), ApiError> {
+    async fn remove_secret_reference(
+        &self,
+        path: &str,
+        mut account: Value,
+        name: &str,
+    ) -> Result<(), ApiError> {
         let named = account["secrets"].as_array().cloned().unwrap_or_default();
         let others: Vec<Value> = named.iter().filter(|secret| secret["name"] != name).cloned().collect();
         if others.len() == named.len() {
@@ -140,13 +145,13 @@ impl Tokens {
 
 /// The token in a Secret, if it is for one.
 fn token(secret: &Secret) -> Option<Token> {
-    let said = |annotation: &str| secret.metadata.annotations.get(annotation).unwrap_or_default();
-    let account = Account { name: said(NAME).into(), uid: said(UID).into() };
+    let value_of = |annotation: &str| secret.metadata.annotations.get(annotation).unwrap_or_default();
+    let account = Account { name: value_of(NAME).into(), uid: value_of(UID).into() };
     let token = Token { secret: secret.metadata.key(), uid: secret.metadata.uid.clone(), account };
     (*secret.kind == *TYPE && !token.account.name.is_empty()).then_some(token)
 }
 
-impl Controller for Tokens {
+impl Controller for TokensController {
     fn watches(&self, resource: &Resource) -> bool {
         resource.is("", "secrets") || resource.is("", "serviceaccounts")
     }

@@ -32,19 +32,19 @@ pub(crate) struct TaintEviction {
     events: EventRecorder,
     pods: Cache<Pod>,
     /// By node.
-    taints: Mutex<HashMap<Arc<str>, Arc<[Since]>>>,
+    taints: Mutex<HashMap<Arc<str>, Arc<[TimedTaint]>>>,
     /// Pods with a pending eviction.
     scheduled: Mutex<HashSet<NamespacedName>>,
     queue: WorkQueue<NamespacedName>,
 }
 
 /// A taint with the effect `NoExecute`, and since when it is there.
-type Since = (Taint, Timestamp);
+type TimedTaint = (Taint, Timestamp);
 
 /// The taints of a node that does not work.
 const DOWN: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 /// The time after startup in which a recovered node loses its taint: nothing removed it while no controller ran.
-const SHOWN_WITHIN: Duration = Duration::from_secs(60);
+const STARTUP_GRACE: Duration = Duration::from_secs(60);
 
 /// When a pod is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,11 +56,11 @@ enum Eviction {
 
 impl Eviction {
     /// The eviction of a pod on a node with these taints; `began` is the controller's start time.
-    fn of(pod: &Pod, taints: &[Since], began: Timestamp) -> Eviction {
+    fn of(pod: &Pod, taints: &[TimedTaint], began: Timestamp) -> Eviction {
         // A pod that came after the taint has its whole time.
         let since = pod.condition("PodScheduled").and_then(|scheduled| scheduled.last_transition_time);
         let since = since.or(pod.metadata.creation_timestamp);
-        let of = |(taint, came): &Since| {
+        let of = |(taint, came): &TimedTaint| {
             let mut tolerations = pod.spec.tolerations.iter();
             let Some(toleration) = tolerations.find(|toleration| toleration.tolerates(taint)) else {
                 return Eviction::Now;
@@ -70,7 +70,7 @@ impl Eviction {
                 Some(Ok(seconds @ 1..)) => {
                     let until = since.map_or(*came, |since| since.max(*came)) + Duration::from_secs(seconds);
                     let is_old = *came < began && DOWN.contains(&&*taint.key);
-                    Eviction::At(if is_old { until.max(began + SHOWN_WITHIN) } else { until })
+                    Eviction::At(if is_old { until.max(began + STARTUP_GRACE) } else { until })
                 }
                 Some(_) => Eviction::Now,
             }
@@ -113,7 +113,7 @@ impl TaintEviction {
             }
             _ => {
                 if self.scheduled.lock().remove(&key) {
-                    self.tell(&key, "Cancelling deletion of").await;
+                    self.record_event(&key, "Cancelling deletion of").await;
                 }
                 Ok(())
             }
@@ -128,7 +128,7 @@ impl TaintEviction {
     async fn evict(&self, pod: &Pod) -> Result<(), ApiError> {
         let metadata = &pod.metadata;
         tracing::info!(pod = %metadata.key(), "deleting pod: it does not tolerate a NoExecute taint of its node");
-        self.tell(&metadata.key(), "Marking for deletion").await;
+        self.record_event(&metadata.key(), "Marking for deletion").await;
         let held = pod.condition("DisruptionTarget").filter(|held| held.is_true());
         let condition = json!({
             "type": "DisruptionTarget",
@@ -147,7 +147,7 @@ impl TaintEviction {
         self.client.delete(&path, &options).await.ignore_not_found().map(drop)
     }
 
-    async fn tell(&self, pod: &NamespacedName, what: &str) {
+    async fn record_event(&self, pod: &NamespacedName, what: &str) {
         let about = json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": { "namespace": pod.namespace, "name": pod.name },
         });
@@ -156,7 +156,7 @@ impl TaintEviction {
     }
 
     /// Records a node's taints; returns whether they changed.
-    fn note(&self, node: &Node) -> bool {
+    fn update_taints(&self, node: &Node) -> bool {
         let mut all = self.taints.lock();
         let known = all.get(&node.metadata.name).cloned().unwrap_or_default();
         // A node that was not ready and becomes unreachable is down since the earlier of the two.
@@ -170,7 +170,7 @@ impl TaintEviction {
             down.filter(|_| is_down(taint)).map_or(since, |down| down.min(since))
         };
         let taints = node.spec.taints.iter().filter(|taint| &*taint.effect == "NoExecute");
-        let taints: Arc<[Since]> = taints.map(|taint| (taint.clone(), since(taint))).collect();
+        let taints: Arc<[TimedTaint]> = taints.map(|taint| (taint.clone(), since(taint))).collect();
         let is_changed = taints != known;
         if taints.is_empty() {
             all.remove(&node.metadata.name);
@@ -189,7 +189,11 @@ impl Controller for TaintEviction {
     fn on_event(&self, _: &Resource, event: &Event) {
         match event {
             Event::Applied { new: Object::Node(node), .. } => {
-                let pods = if self.note(node) { self.pods.on_node(&node.metadata.name) } else { Vec::new() };
+                let pods = if self.update_taints(node) {
+                    self.pods.on_node(&node.metadata.name)
+                } else {
+                    Vec::new()
+                };
                 pods.iter().for_each(|pod| self.queue.add(pod.metadata.key()));
             }
             Event::Deleted(Object::Node(node)) => drop(self.taints.lock().remove(&node.metadata.name)),
@@ -242,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_goes_when_its_shortest_toleration_is_over() {
+    fn a_pod_is_evicted_when_its_shortest_toleration_expires() {
         let at = |seconds| Eviction::At(Timestamp::from_seconds(seconds));
         check(&[], &[], Eviction::Never);
         check(&[], &[("a", 20)], Eviction::Now);

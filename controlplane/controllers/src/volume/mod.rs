@@ -16,24 +16,24 @@ pub(crate) use pv_protection::PvProtection;
 pub(crate) use pvc_protection::PvcProtection;
 pub(crate) use vac_protection::VacProtection;
 
-struct Guard {
+struct ProtectionFinalizer {
     client: Client,
     finalizer: &'static str,
 }
 
-impl Guard {
+impl ProtectionFinalizer {
     /// Whether an object is terminating and has the finalizer.
-    fn is_asked(&self, object: &Value) -> bool {
-        !object["metadata"]["deletionTimestamp"].is_null() && self.holds(object)
+    fn is_deletion_candidate(&self, object: &Value) -> bool {
+        !object["metadata"]["deletionTimestamp"].is_null() && self.is_on(object)
     }
 
-    fn holds(&self, object: &Value) -> bool {
+    fn is_on(&self, object: &Value) -> bool {
         finalizers(object).contains(&self.finalizer.into())
     }
 
     /// Adds the finalizer, if it is needed.
     async fn protect(&self, path: &str, object: Value) -> Result<(), ApiError> {
-        if !object["metadata"]["deletionTimestamp"].is_null() || self.holds(&object) {
+        if !object["metadata"]["deletionTimestamp"].is_null() || self.is_on(&object) {
             return Ok(());
         }
         let mut wanted = finalizers(&object);

@@ -8,24 +8,25 @@ use futures::future::BoxFuture;
 use keelson_client::{ApiError, Controller, Event, Resource, WorkQueue};
 use serde_json::Value;
 
-use super::Guard;
+use super::ProtectionFinalizer;
 use crate::Context;
 
 pub(crate) struct PvProtection {
-    guard: Guard,
+    guard: ProtectionFinalizer,
     queue: WorkQueue<Arc<str>>,
 }
 
 impl PvProtection {
     pub(crate) fn new(context: &Context) -> PvProtection {
-        let guard = Guard { client: context.client.clone(), finalizer: "kubernetes.io/pv-protection" };
+        let guard =
+            ProtectionFinalizer { client: context.client.clone(), finalizer: "kubernetes.io/pv-protection" };
         PvProtection { guard, queue: WorkQueue::new(context.clock.clone()) }
     }
 
     async fn reconcile(&self, name: Arc<str>) -> Result<(), ApiError> {
         let path = format!("/api/v1/persistentvolumes/{name}");
         let Some(volume) = self.guard.client.find::<Value>(&path).await? else { return Ok(()) };
-        if self.guard.is_asked(&volume) && volume["status"]["phase"] != "Bound" {
+        if self.guard.is_deletion_candidate(&volume) && volume["status"]["phase"] != "Bound" {
             return self.guard.release(&path, volume).await;
         }
         self.guard.protect(&path, volume).await

@@ -14,37 +14,40 @@ use keelson_client::{ApiError, Cache, Client, Clock, Controller, Event, Resource
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::Guard;
+use super::ProtectionFinalizer;
 use crate::Context;
 
 pub(crate) struct PvcProtection {
-    guard: Guard,
+    guard: ProtectionFinalizer,
     clock: Arc<dyn Clock>,
     pods: Cache<Pod>,
     queue: WorkQueue<NamespacedName>,
 }
 
 /// Whether a pod references a claim. An ephemeral volume's claim counts only if this pod owns it, and only `with_own`.
-fn names(pod: &Pod, claim: &Metadata, with_own: bool) -> bool {
+fn references(pod: &Pod, claim: &Metadata, with_own: bool) -> bool {
     let is_its = claim.controller().is_some_and(|owner| owner.uid == pod.metadata.uid);
     pod.claims.iter().any(|held| held.name == claim.name && (!held.is_ephemeral || (is_its && with_own)))
 }
 
-fn holds(pod: &Pod, claim: &Metadata) -> bool {
+fn blocks_deletion(pod: &Pod, claim: &Metadata) -> bool {
     // Its containers have stopped, and its deletion only waits for its dependents.
     let is_shut_down = pod.metadata.is_deleting() && pod.metadata.deletion_grace_period_seconds == Some(0);
-    pod.node_name.is_some() && names(pod, claim, !is_shut_down)
+    pod.node_name.is_some() && references(pod, claim, !is_shut_down)
 }
 
 /// Whether a pod uses a claim, or will.
 fn uses(pod: &Pod, claim: &Metadata) -> bool {
-    !pod.has_ended() && names(pod, claim, true)
+    !pod.is_terminal() && references(pod, claim, true)
 }
 
 impl PvcProtection {
     pub(crate) fn new(context: &Context) -> PvcProtection {
         PvcProtection {
-            guard: Guard { client: context.client.clone(), finalizer: "kubernetes.io/pvc-protection" },
+            guard: ProtectionFinalizer {
+                client: context.client.clone(),
+                finalizer: "kubernetes.io/pvc-protection",
+            },
             clock: Arc::clone(&context.clock),
             pods: context.informers.cache(),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
@@ -58,14 +61,14 @@ impl PvcProtection {
         let mut pods = Pods::new(self, &key);
         if !metadata.is_deleting() && claim["status"]["phase"] == "Bound" {
             let is_used = pods.any(|pod| uses(pod, &metadata)).await?;
-            if note(&mut claim["status"], is_used, self.clock.now()) {
+            if set_unused_condition(&mut claim["status"], is_used, self.clock.now()) {
                 claim = self.guard.client.update(&format!("{path}/status"), &claim).await?;
             }
         }
-        if !self.guard.is_asked(&claim) {
+        if !self.guard.is_deletion_candidate(&claim) {
             return self.guard.protect(&path, claim).await;
         }
-        if pods.any(|pod| holds(pod, &metadata)).await? {
+        if pods.any(|pod| blocks_deletion(pod, &metadata)).await? {
             Ok(())
         } else {
             self.guard.release(&path, claim).await
@@ -101,7 +104,7 @@ impl<'a> Pods<'a> {
 }
 
 /// Returns whether the condition changed.
-fn note(status: &mut Value, is_used: bool, now: Timestamp) -> bool {
+fn set_unused_condition(status: &mut Value, is_used: bool, now: Timestamp) -> bool {
     let (state, reason, message) = if is_used {
         ("False", "PodUsingPVC", "A pod is currently referencing this PVC")
     } else {
@@ -148,9 +151,14 @@ mod tests {
     fn the_time_changes_only_with_the_use() {
         let mut status = json!({});
         let at = Timestamp::from_seconds;
-        assert!(note(&mut status, false, at(1)) && !note(&mut status, false, at(2)));
+        assert!(
+            set_unused_condition(&mut status, false, at(1))
+                && !set_unused_condition(&mut status, false, at(2))
+        );
         assert_eq!(status["conditions"][0]["lastTransitionTime"], at(1).to_string());
-        assert!(note(&mut status, true, at(3)) && !note(&mut status, true, at(4)));
+        assert!(
+            set_unused_condition(&mut status, true, at(3)) && !set_unused_condition(&mut status, true, at(4))
+        );
         assert_eq!(status["conditions"].as_array().unwrap().len(), 1);
         assert_eq!(status["conditions"][0]["reason"], "PodUsingPVC");
     }

@@ -12,7 +12,7 @@ use keelson_client::{Api, ApiError, Body};
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
-use crate::world::{controllers, controllers_at, tell};
+use crate::world::{controllers, controllers_at, run_scenario};
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/keelson-controllers";
 
@@ -21,22 +21,22 @@ async fn holder(cluster: &Cluster) -> Value {
 }
 
 /// Runs `work` beside a scenario, which ends it.
-async fn beside(work: impl Future<Output = ()>, story: impl Future<Output = ()>) {
-    if let Either::Left(_) = select(pin!(work), pin!(story)).await {
+async fn beside(work: impl Future<Output = ()>, scenario: impl Future<Output = ()>) {
+    if let Either::Left(_) = select(pin!(work), pin!(scenario)).await {
         panic!("controllers never end");
     }
 }
 
 #[test]
 fn one_leads_until_it_is_gone_or_gives_way() {
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         let (one, two) = (controllers(&cluster, "one"), controllers(&cluster, "two"));
         let second = two.run();
         beside(second, async {
-            cluster.pass(1).await;
+            cluster.advance(1).await;
             assert_eq!(holder(&cluster).await, "two");
             beside(one.run(), async {
-                cluster.pass(60).await;
+                cluster.advance(60).await;
                 assert_eq!(holder(&cluster).await, "two", "it renews its Lease");
                 assert_eq!(cluster.get(LEASE).await["spec"]["leaseTransitions"], 0);
             })
@@ -46,16 +46,16 @@ fn one_leads_until_it_is_gone_or_gives_way() {
 
         // Nobody renews it any more, as if its machine had lost power.
         beside(one.run(), async {
-            cluster.pass(10).await;
+            cluster.advance(10).await;
             assert_eq!(holder(&cluster).await, "two", "it may still be there");
-            cluster.pass(15).await;
+            cluster.advance(15).await;
             assert_eq!(holder(&cluster).await, "one");
             assert_eq!(cluster.get(LEASE).await["spec"]["leaseTransitions"], 1);
         })
         .await;
-        one.resign().await;
+        one.release_lease().await;
         beside(two.run(), async {
-            cluster.pass(1).await;
+            cluster.advance(1).await;
             assert_eq!(holder(&cluster).await, "two", "nobody has to wait for one that gave way");
         })
         .await;
@@ -63,18 +63,18 @@ fn one_leads_until_it_is_gone_or_gives_way() {
 }
 
 #[test]
-fn another_who_takes_the_lease_ends_the_work_here() {
-    tell(|cluster| async move {
+fn losing_the_lease_stops_the_controllers() {
+    run_scenario(|cluster| async move {
         let spec = json!({ "holderIdentity": "real", "leaseDurationSeconds": 15 });
-        cluster.change(LEASE, json!({ "spec": spec })).await;
+        cluster.patch(LEASE, json!({ "spec": spec })).await;
         // It has not noticed yet, and what it writes is rejected.
-        cluster.make("/api/v1/namespaces", object("v1", "Namespace", "late")).await;
-        cluster.pass(6).await;
-        assert!(!cluster.has("/api/v1/namespaces/late/serviceaccounts/default").await);
-        cluster.pass(30).await;
+        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "late")).await;
+        cluster.advance(6).await;
+        assert!(!cluster.exists("/api/v1/namespaces/late/serviceaccounts/default").await);
+        cluster.advance(30).await;
         assert_eq!(holder(&cluster).await, "one", "the other did not renew it");
-        cluster.pass(1).await;
-        assert!(cluster.has("/api/v1/namespaces/late/serviceaccounts/default").await);
+        cluster.advance(1).await;
+        assert!(cluster.exists("/api/v1/namespaces/late/serviceaccounts/default").await);
     });
 }
 
@@ -87,11 +87,11 @@ struct Lossy {
 
 #[async_trait]
 impl Api for Lossy {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let is_renewal = request.method() == Method::PUT && request.uri().path() == LEASE;
         // Whoever begins asks what is served.
         self.begun.fetch_add(usize::from(request.uri().path() == "/apis"), Ordering::Relaxed);
-        let answer = self.api.answer(request).await;
+        let answer = self.api.round_trip(request).await;
         if is_renewal && self.loses_answer.swap(false, Ordering::Relaxed) {
             return Err(ApiError::new("connection reset by peer"));
         }
@@ -100,20 +100,20 @@ impl Api for Lossy {
 }
 
 #[test]
-fn who_leads_goes_on_when_an_answer_is_lost_or_somebody_writes_into_the_lease() {
-    Cluster::tell(|cluster| async move {
+fn the_leader_survives_a_lost_response_and_an_edited_lease() {
+    Cluster::run(|cluster| async move {
         let api = Lossy { api: cluster.api(), loses_answer: false.into(), begun: 0.into() };
         let api = Arc::new(api);
         let controllers = controllers_at(&cluster, api.clone(), "one", &["*"]);
         beside(controllers.run(), async {
-            cluster.pass(6).await;
+            cluster.advance(6).await;
             let begun = api.begun.load(Ordering::Relaxed);
             api.loses_answer.store(true, Ordering::Relaxed);
-            cluster.pass(6).await;
+            cluster.advance(6).await;
             assert!(!api.loses_answer.load(Ordering::Relaxed));
             let note = json!({ "metadata": { "annotations": { "example.com/note": "mine" } } });
-            cluster.change(LEASE, note).await;
-            cluster.pass(6).await;
+            cluster.patch(LEASE, note).await;
+            cluster.advance(6).await;
             assert_eq!((holder(&cluster).await, api.begun.load(Ordering::Relaxed)), (json!("one"), begun));
         })
         .await;
@@ -124,9 +124,9 @@ fn who_leads_goes_on_when_an_answer_is_lost_or_somebody_writes_into_the_lease() 
 fn workloads_are_left_to_a_kube_controller_manager_that_works() {
     const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
     const SETS: &str = "/apis/apps/v1/namespaces/default/replicasets";
-    tell(|cluster| async move {
+    run_scenario(|cluster| async move {
         let observed = async |name: &str| {
-            cluster.pass(1).await;
+            cluster.advance(1).await;
             cluster.get(&format!("{SETS}/{name}")).await["status"]["observedGeneration"].is_u64()
         };
         let set = |name: &str| {
@@ -139,46 +139,46 @@ fn workloads_are_left_to_a_kube_controller_manager_that_works() {
             });
             set
         };
-        cluster.make(SETS, set("before")).await;
+        cluster.create(SETS, set("before")).await;
         assert!(observed("before").await);
 
         let mut lease = object("coordination.k8s.io/v1", "Lease", "kube-controller-manager");
         lease["spec"] = json!({ "holderIdentity": "real", "leaseDurationSeconds": 15 });
-        cluster.make(LEASES, lease).await;
-        cluster.pass(1).await;
-        cluster.make(SETS, set("during")).await;
-        cluster.make("/api/v1/namespaces", object("v1", "Namespace", "during")).await;
+        cluster.create(LEASES, lease).await;
+        cluster.advance(1).await;
+        cluster.create(SETS, set("during")).await;
+        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "during")).await;
         for second in 0..30 {
             assert!(!observed("during").await);
             let renewed = json!({ "spec": { "leaseTransitions": second } });
-            cluster.change(&format!("{LEASES}/kube-controller-manager"), renewed).await;
+            cluster.patch(&format!("{LEASES}/kube-controller-manager"), renewed).await;
         }
-        assert!(cluster.has("/api/v1/namespaces/during/serviceaccounts/default").await, "that goes on");
+        assert!(cluster.exists("/api/v1/namespaces/during/serviceaccounts/default").await, "that goes on");
 
-        cluster.pass(13).await;
+        cluster.advance(13).await;
         assert!(!observed("during").await, "it may still be there");
-        cluster.pass(3).await;
+        cluster.advance(3).await;
         assert!(observed("during").await, "it did not renew its Lease");
         let renewed = json!({ "spec": { "holderIdentity": "real", "leaseTransitions": 99 } });
-        cluster.change(&format!("{LEASES}/kube-controller-manager"), renewed).await;
-        cluster.pass(1).await;
-        cluster.make(SETS, set("after")).await;
+        cluster.patch(&format!("{LEASES}/kube-controller-manager"), renewed).await;
+        cluster.advance(1).await;
+        cluster.create(SETS, set("after")).await;
         assert!(!observed("after").await);
         let released = json!({ "spec": { "holderIdentity": "" } });
-        cluster.change(&format!("{LEASES}/kube-controller-manager"), released).await;
+        cluster.patch(&format!("{LEASES}/kube-controller-manager"), released).await;
         assert!(observed("after").await, "it gave its Lease back");
     });
 }
 
 #[test]
-fn roles_that_collect_others_have_their_rules() {
-    tell(|cluster| async move {
+fn aggregated_cluster_roles_get_their_rules() {
+    run_scenario(|cluster| async move {
         let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
         let mut role = object("rbac.authorization.k8s.io/v1", "ClusterRole", "extra");
         role["metadata"]["labels"] = json!({ "rbac.authorization.k8s.io/aggregate-to-view": "true" });
         role["rules"] = json!([{ "verbs": ["get"], "apiGroups": ["example.com"], "resources": ["things"] }]);
-        cluster.make(roles, role).await;
-        cluster.pass(1).await;
+        cluster.create(roles, role).await;
+        cluster.advance(1).await;
         // `view` collects it, `edit` what `view` has, and `admin` what `edit` has.
         for name in ["view", "edit", "admin"] {
             let found = cluster.get(&format!("{roles}/{name}")).await;
@@ -190,7 +190,7 @@ fn roles_that_collect_others_have_their_rules() {
             assert!(has, "{name}: {found}");
         }
         cluster.delete(&format!("{roles}/extra"), "Background").await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         assert!(!cluster.get(&format!("{roles}/admin")).await["rules"].to_string().contains("example.com"));
     });
 }

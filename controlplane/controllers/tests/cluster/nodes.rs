@@ -9,13 +9,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use http::{Method, Request, Response};
-use keelson_apiserver::definitions::settle;
+use keelson_apiserver::crd::controller;
 use keelson_client::{Api, ApiError, Body, Clock};
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
-use crate::ranges::with_range;
-use crate::world::{controllers, controllers_at, tell};
+use crate::service_cidrs::with_range;
+use crate::world::{controllers, controllers_at, run_scenario};
 
 const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -39,9 +39,9 @@ impl Kubelets<'_> {
                     self.post_status(&name).await;
                 }
                 let renewed = json!({ "spec": { "renewTime": self.cluster.world.now().micro() } });
-                self.cluster.change(&format!("{LEASES}/{name}"), renewed).await;
+                self.cluster.patch(&format!("{LEASES}/{name}"), renewed).await;
             }
-            self.cluster.pass(10).await;
+            self.cluster.advance(10).await;
         }
     }
 
@@ -51,15 +51,15 @@ impl Kubelets<'_> {
             "type": "Ready", "status": "True", "reason": "KubeletReady", "lastHeartbeatTime": now, "lastTransitionTime": now,
         });
         let status = json!({ "status": { "conditions": [ready] } });
-        self.cluster.change(&format!("{NODES}/{name}/status"), status).await;
+        self.cluster.patch(&format!("{NODES}/{name}/status"), status).await;
     }
 
     async fn register(&self, name: &str, zone: &str) {
         let mut node = object("v1", "Node", name);
         node["metadata"]["labels"] =
             json!({ "topology.kubernetes.io/zone": zone, "kubernetes.io/os": "linux" });
-        self.cluster.make(NODES, node).await;
-        self.cluster.make(LEASES, object("coordination.k8s.io/v1", "Lease", name)).await;
+        self.cluster.create(NODES, node).await;
+        self.cluster.create(LEASES, object("coordination.k8s.io/v1", "Lease", name)).await;
         self.post_status(name).await;
         self.alive.borrow_mut().insert(name.to_owned());
     }
@@ -79,14 +79,14 @@ impl Kubelets<'_> {
 }
 
 /// Runs a scenario in which nodes have kubelets.
-fn with_kubelets(story: impl AsyncFnOnce(&Kubelets<'_>)) {
-    tell(async |cluster| {
-        cluster.make("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
+fn with_kubelets(scenario: impl AsyncFnOnce(&Kubelets<'_>)) {
+    run_scenario(async |cluster| {
+        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
         let kubelets = Kubelets { cluster: &cluster, alive: RefCell::default() };
-        if let Either::Left(_) = select(pin!(kubelets.run()), pin!(story(&kubelets))).await {
+        if let Either::Left(_) = select(pin!(kubelets.run()), pin!(scenario(&kubelets))).await {
             panic!("kubelets never end");
         }
-        assert!(cluster.refused.lock().is_empty(), "{:?}", cluster.refused.lock());
+        assert!(cluster.forbidden.lock().is_empty(), "{:?}", cluster.forbidden.lock());
     });
 }
 
@@ -120,10 +120,10 @@ async fn with_pod(cluster: &Cluster, name: &str, node: &str, seconds: u32) {
         "key": UNREACHABLE, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds,
     });
     pod["spec"] = json!({ "nodeName": node, "containers": [{ "name": "c", "image": "i" }], "tolerations": [toleration] });
-    cluster.make(PODS, pod).await;
+    cluster.create(PODS, pod).await;
     let ready = json!({ "type": "Ready", "status": "True", "reason": "Mine" });
     let status = json!({ "status": { "phase": "Running", "conditions": [ready] } });
-    cluster.change(&format!("{PODS}/{name}/status"), status).await;
+    cluster.patch(&format!("{PODS}/{name}/status"), status).await;
 }
 
 /// The words are those of `pkg/controller/nodelifecycle` and `pkg/controller/tainteviction`.
@@ -135,15 +135,15 @@ fn a_silent_node_becomes_unknown_and_its_pods_go_when_their_time_is_over() {
         kubelets.register("b", "").await;
         with_pod(cluster, "short", "a", 30).await;
         with_pod(cluster, "long", "a", 300).await;
-        cluster.pass(100).await;
+        cluster.advance(100).await;
         let node = cluster.get(&format!("{NODES}/a")).await;
         assert_eq!((taints(&node).len(), &node["status"]["conditions"][0]["status"]), (0, &json!("True")));
         assert_eq!(node["metadata"]["labels"]["beta.kubernetes.io/os"], "linux");
 
         kubelets.alive.borrow_mut().remove("a");
-        cluster.pass(38).await;
+        cluster.advance(38).await;
         assert!(taints(&cluster.get(&format!("{NODES}/a")).await).is_empty(), "it may come back");
-        cluster.pass(24).await;
+        cluster.advance(24).await;
         let node = cluster.get(&format!("{NODES}/a")).await;
         let said =
             |condition: &Value| ["type", "status", "reason", "message"].map(|field| condition[field].clone());
@@ -165,7 +165,7 @@ fn a_silent_node_becomes_unknown_and_its_pods_go_when_their_time_is_over() {
         let ready = &short["status"]["conditions"][0];
         assert_eq!((&ready["status"], &ready["reason"]), (&json!("False"), &json!("Mine")));
 
-        cluster.pass(35).await;
+        cluster.advance(35).await;
         let short = cluster.get(&format!("{PODS}/short")).await;
         assert!(short["metadata"]["deletionTimestamp"].is_string());
         let conditions = short["status"]["conditions"].as_array().unwrap();
@@ -175,7 +175,7 @@ fn a_silent_node_becomes_unknown_and_its_pods_go_when_their_time_is_over() {
         assert!(cluster.get(&format!("{PODS}/long")).await["metadata"]["deletionTimestamp"].is_null());
 
         kubelets.alive.borrow_mut().insert("a".to_owned());
-        cluster.pass(400).await;
+        cluster.advance(400).await;
         assert!(taints(&cluster.get(&format!("{NODES}/a")).await).is_empty());
         assert!(
             cluster.get(&format!("{PODS}/long")).await["metadata"]["deletionTimestamp"].is_null(),
@@ -201,7 +201,7 @@ async fn with_patient_pod(cluster: &Cluster, name: &str, seconds: u32) {
     let mut pod = object("v1", "Pod", name);
     let toleration = json!({ "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds });
     pod["spec"] = json!({ "nodeName": "a", "containers": [{ "name": "c", "image": "i" }], "tolerations": [toleration] });
-    cluster.make(PODS, pod).await;
+    cluster.create(PODS, pod).await;
 }
 
 #[test]
@@ -217,28 +217,28 @@ fn a_node_that_fails_and_then_falls_silent_is_down_since_it_failed() {
             let now = cluster.world.now();
             let failed = json!({ "type": "Ready", "status": "False", "lastHeartbeatTime": now });
             cluster
-                .change(&format!("{NODES}/a/status"), json!({ "status": { "conditions": [failed] } }))
+                .patch(&format!("{NODES}/a/status"), json!({ "status": { "conditions": [failed] } }))
                 .await;
-            cluster.change(&format!("{LEASES}/a"), json!({ "spec": { "renewTime": now.micro() } })).await;
-            cluster.pass(10).await;
+            cluster.patch(&format!("{LEASES}/a"), json!({ "spec": { "renewTime": now.micro() } })).await;
+            cluster.advance(10).await;
         }
-        cluster.pass(80).await;
+        cluster.advance(80).await;
         let taints = taints(&cluster.get(&format!("{NODES}/a")).await);
         assert!(taints.contains(&format!("{UNREACHABLE}:NoExecute")), "{taints:?}");
         let path = format!("{PODS}/p");
         assert!(cluster.get(&path).await["metadata"]["deletionTimestamp"].is_null());
-        cluster.pass(30).await;
+        cluster.advance(30).await;
         assert!(cluster.get(&path).await["metadata"]["deletionTimestamp"].is_string());
     });
 }
 
 #[test]
-fn kinds_that_users_define_give_a_silent_node_no_more_time() {
+fn new_crds_do_not_reset_the_grace_period() {
     with_kubelets(async |kubelets| {
         let cluster = kubelets.cluster;
         kubelets.register("a", "").await;
         kubelets.register("b", "").await;
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         kubelets.alive.borrow_mut().remove("a");
         for kind in ["Toy", "Game", "Book"] {
             let plural = format!("{}s", kind.to_lowercase());
@@ -249,9 +249,9 @@ fn kinds_that_users_define_give_a_silent_node_no_more_time() {
                 "group": "example.org", "scope": "Namespaced", "names": { "plural": plural, "kind": kind },
                 "versions": [{ "name": "v1", "served": true, "storage": true, "schema": schema }],
             });
-            cluster.make("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition).await;
-            settle::settle(&cluster.server).await.unwrap();
-            cluster.pass(20).await;
+            cluster.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition).await;
+            controller::reconcile(&cluster.server).await.unwrap();
+            cluster.advance(20).await;
         }
         assert_eq!(evicted(cluster).await, 1);
     });
@@ -262,34 +262,34 @@ struct Protected(Arc<dyn Api>);
 
 #[async_trait]
 impl Api for Protected {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         if request.method() == Method::DELETE && request.uri().path().ends_with("/a-protected") {
             return Err(ApiError::new("admission webhook denied the request"));
         }
-        self.0.answer(request).await
+        self.0.round_trip(request).await
     }
 }
 
 #[test]
 fn a_pod_that_cannot_be_deleted_keeps_no_others_of_a_lost_node() {
-    Cluster::tell(async |cluster| {
+    Cluster::run(async |cluster| {
         let controllers =
             controllers_at(&cluster, Arc::new(Protected(cluster.api())), "one", &["podgc", "serviceaccount"]);
-        let story = pin!(async {
-            cluster.make(NODES, object("v1", "Node", "a")).await;
-            cluster.pass(1).await;
+        let scenario = pin!(async {
+            cluster.create(NODES, object("v1", "Node", "a")).await;
+            cluster.advance(1).await;
             for name in ["a-protected", "b", "c"] {
                 with_patient_pod(&cluster, name, 300).await;
             }
-            cluster.pass(5).await;
+            cluster.advance(5).await;
             cluster.delete(&format!("{NODES}/a"), "Background").await;
-            cluster.pass(60).await;
+            cluster.advance(60).await;
             let pods = cluster.get(PODS).await;
             let names: Vec<_> =
                 pods["items"].as_array().unwrap().iter().map(|pod| &pod["metadata"]["name"]).collect();
             assert_eq!(names, ["a-protected"]);
         });
-        select(pin!(controllers.run()), story).await;
+        select(pin!(controllers.run()), scenario).await;
     });
 }
 
@@ -301,11 +301,11 @@ fn pods_are_evicted_at_the_pace_of_their_zone_and_not_while_all_are_silent() {
         for zone in ["a", "b", "c"] {
             kubelets.register_zone(zone, 3).await;
         }
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         kubelets.set_alive("a", 3, false);
         let mut counts = Vec::new();
         for _ in 0..30 {
-            cluster.pass(5).await;
+            cluster.advance(5).await;
             counts.push(evicted(cluster).await);
         }
         counts.dedup();
@@ -313,19 +313,19 @@ fn pods_are_evicted_at_the_pace_of_their_zone_and_not_while_all_are_silent() {
 
         kubelets.set_alive("b", 3, false);
         kubelets.set_alive("c", 3, false);
-        cluster.pass(80).await;
+        cluster.advance(80).await;
         assert_eq!(evicted(cluster).await, 0, "nobody knows whether it is the nodes");
-        cluster.pass(600).await;
+        cluster.advance(600).await;
         assert_eq!(evicted(cluster).await, 0);
 
         kubelets.set_alive("b", 3, true);
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         assert!(evicted(cluster).await <= 2, "one of each zone at most");
-        cluster.pass(60).await;
+        cluster.advance(60).await;
         assert_eq!(evicted(cluster).await, 6, "those that are still silent");
         kubelets.set_alive("a", 3, true);
         kubelets.set_alive("c", 3, true);
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         assert_eq!(evicted(cluster).await, 0);
     });
 }
@@ -336,7 +336,7 @@ fn pods_are_evicted_at_the_pace_of_their_zone_and_not_while_all_are_silent() {
 fn a_zone_of_which_most_is_silent_is_emptied_slowly_if_large_and_not_at_all_if_small() {
     /// How many nodes pods are sent away from after so many further seconds.
     async fn after(cluster: &Cluster, seconds: u64) -> usize {
-        cluster.pass(seconds).await;
+        cluster.advance(seconds).await;
         evicted(cluster).await
     }
     with_kubelets(async |kubelets| {
@@ -344,7 +344,7 @@ fn a_zone_of_which_most_is_silent_is_emptied_slowly_if_large_and_not_at_all_if_s
         for zone in ["a", "b", "c"] {
             kubelets.register_zone(zone, 20).await;
         }
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         kubelets.set_alive("a", 12, false);
         assert_eq!(after(cluster, 400).await, 0, "60 % of a small zone");
         kubelets.set_alive("b", 10, false);
@@ -356,7 +356,7 @@ fn a_zone_of_which_most_is_silent_is_emptied_slowly_if_large_and_not_at_all_if_s
         for (zone, size) in [("a", 52), ("b", 4), ("c", 4)] {
             kubelets.register_zone(zone, size).await;
         }
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         kubelets.set_alive("a", 30, false);
         // The first is due as soon as they are noticed.
         let first = after(cluster, 70).await;
@@ -369,79 +369,79 @@ fn a_zone_of_which_most_is_silent_is_emptied_slowly_if_large_and_not_at_all_if_s
 /// kubernetes/kubernetes#133650, #50067: a third of the nodes falls silent, then all, then they are back, and the leader changes
 /// in between.
 #[test]
-fn evictions_go_on_and_end_as_they_must_whoever_leads() {
+fn evictions_continue_across_leader_changes() {
     /// How many pods are on their way out.
     async fn leaving(cluster: &Cluster) -> usize {
         let pods = cluster.get(PODS).await;
         let pods = pods["items"].as_array().unwrap().iter();
         pods.filter(|pod| pod["metadata"]["deletionTimestamp"].is_string()).count()
     }
-    Cluster::tell(async |cluster| {
-        cluster.make("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
+    Cluster::run(async |cluster| {
+        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
         let kubelets = Kubelets { cluster: &cluster, alive: RefCell::default() };
         let (one, two) = (controllers(&cluster, "one"), controllers(&cluster, "two"));
-        let story = async {
+        let scenario = async {
             let first = async {
-                cluster.pass(1).await;
+                cluster.advance(1).await;
                 kubelets.register_zone("a", 9).await;
                 for number in 0..9 {
                     with_pod(&cluster, &format!("p{number}"), &format!("a{number}"), 30).await;
                 }
-                cluster.pass(20).await;
+                cluster.advance(20).await;
                 kubelets.set_alive("a", 3, false);
-                cluster.pass(70).await;
+                cluster.advance(70).await;
                 assert!((1..=3).contains(&evicted(&cluster).await));
             };
             select(pin!(one.run()), pin!(first)).await;
-            one.resign().await;
+            one.release_lease().await;
             let second = async {
-                cluster.pass(130).await;
+                cluster.advance(130).await;
                 assert_eq!((evicted(&cluster).await, leaving(&cluster).await), (3, 3), "each is emptied");
                 for number in 3..9 {
                     kubelets.alive.borrow_mut().remove(&format!("a{number}"));
                 }
-                cluster.pass(70).await;
+                cluster.advance(70).await;
                 assert_eq!(evicted(&cluster).await, 0, "nobody knows whether it is the nodes");
             };
             select(pin!(two.run()), pin!(second)).await;
-            two.resign().await;
+            two.release_lease().await;
             let third = async {
-                cluster.pass(300).await;
+                cluster.advance(300).await;
                 assert_eq!((evicted(&cluster).await, leaving(&cluster).await), (0, 3));
                 kubelets.set_alive("a", 9, true);
-                cluster.pass(100).await;
+                cluster.advance(100).await;
                 assert_eq!((evicted(&cluster).await, leaving(&cluster).await), (0, 3));
                 let nodes = cluster.get(NODES).await;
                 assert!(nodes["items"].as_array().unwrap().iter().all(|node| taints(node).is_empty()));
             };
             select(pin!(one.run()), pin!(third)).await;
         };
-        select(pin!(kubelets.run()), pin!(story)).await;
+        select(pin!(kubelets.run()), pin!(scenario)).await;
     });
 }
 
 #[test]
-fn no_two_nodes_have_the_same_addresses_whoever_leads() {
-    Cluster::tell(async |cluster| {
+fn pod_cidrs_stay_unique_across_leader_changes() {
+    Cluster::run(async |cluster| {
         // It covers a part of the range for pods.
         with_range(&cluster, "kubernetes", "10.244.4.0/23").await;
         let (one, two) = (controllers(&cluster, "one"), controllers(&cluster, "two"));
         for (turn, leader) in [&one, &two, &one, &two].into_iter().enumerate() {
-            let story = pin!(async {
+            let scenario = pin!(async {
                 // The Lease of the last one has to end first.
-                cluster.pass(30).await;
+                cluster.advance(30).await;
                 for number in 0..5 {
-                    cluster.make(NODES, object("v1", "Node", &format!("n{turn}-{number}"))).await;
+                    cluster.create(NODES, object("v1", "Node", &format!("n{turn}-{number}"))).await;
                 }
                 cluster.delete(&format!("{NODES}/n{turn}-0"), "Background").await;
                 // The leader is cut off somewhere in the middle of its work.
                 for _ in 0..turn * 7 {
-                    cluster.pass(0).await;
+                    cluster.advance(0).await;
                 }
             });
-            select(pin!(leader.run()), story).await;
+            select(pin!(leader.run()), scenario).await;
         }
-        select(pin!(one.run()), pin!(cluster.pass(60))).await;
+        select(pin!(one.run()), pin!(cluster.advance(60))).await;
         let nodes = cluster.get(NODES).await;
         let mut last = Vec::new();
         for node in nodes["items"].as_array().unwrap() {

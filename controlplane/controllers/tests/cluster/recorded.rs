@@ -12,8 +12,8 @@ use keelson_client::Clock;
 use keelson_simulation::{Cluster, object};
 use serde_json::Value;
 
-use crate::ranges::with_range;
-use crate::world::{tell_only, tell_without};
+use crate::service_cidrs::with_range;
+use crate::world::{run_scenario_with_only, run_scenario_without};
 use settled::settled;
 
 /// The time from one request of a scenario to the next, in which others hear of what it did; no recording is faster.
@@ -55,7 +55,7 @@ pub(crate) const STORIES: &str = stories!("controllers.json");
 #[test]
 fn objects_settle_as_with_upstreams_controllers() {
     // One cluster for all of them, as when they were recorded.
-    tell_without(&WORKLOADS, async |cluster| {
+    run_scenario_without(&WORKLOADS, async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
         compare(&cluster, STORIES).await;
     });
@@ -63,18 +63,18 @@ fn objects_settle_as_with_upstreams_controllers() {
 
 #[test]
 fn services_and_nodes_settle_as_with_upstreams_controllers() {
-    tell_without(&WORKLOADS, async |cluster| {
+    run_scenario_without(&WORKLOADS, async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
-        cluster.make("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
+        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
         compare(&cluster, stories!("services.json")).await;
     });
 }
 
 /// Tells stories to a cluster with some controllers, and with that of service accounts: here pods need one.
 fn check(enabled: &[&str], stories: &str) {
-    tell_only(&[enabled, &["serviceaccount"]].concat(), async |cluster| {
+    run_scenario_with_only(&[enabled, &["serviceaccount"]].concat(), async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
-        cluster.make("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
+        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
         compare(&cluster, stories).await;
     });
 }
@@ -105,7 +105,7 @@ fn nodes_get_the_addresses_that_upstreams_controller_gives() {
 }
 
 #[test]
-fn nodes_are_told_the_times_that_upstreams_controller_tells() {
+fn nodes_get_upstreams_ttl_annotations() {
     check(&["ttl"], stories!("ttl.json"));
 }
 
@@ -113,14 +113,14 @@ fn nodes_are_told_the_times_that_upstreams_controller_tells() {
 async fn compare(cluster: &Cluster, stories: &str) {
     let stories: Vec<Value> = serde_json::from_str(stories).unwrap();
     let (mut compared, mut wrong, mut others) = (0, Vec::new(), BTreeSet::<&Other>::new());
-    for story in &stories {
-        let name = story["name"].as_str().unwrap();
-        for step in story["steps"].as_array().unwrap() {
+    for scenario in &stories {
+        let name = scenario["name"].as_str().unwrap();
+        for step in scenario["steps"].as_array().unwrap() {
             if step["method"].is_string() {
                 act(cluster, step).await;
                 continue;
             }
-            cluster.pass(step["after"].as_u64().unwrap_or_default()).await;
+            cluster.advance(step["after"].as_u64().unwrap_or_default()).await;
             settle(cluster).await;
             for (path, there) in step["seen"].as_object().into_iter().flatten() {
                 let (mut there, mut here) = (settled(path, there.clone()), look(cluster, path).await);
@@ -135,7 +135,7 @@ async fn compare(cluster: &Cluster, stories: &str) {
             }
         }
     }
-    let is_told = |other: &&Other| stories.iter().any(|story| story["name"] == other.0);
+    let is_told = |other: &&Other| stories.iter().any(|scenario| scenario["name"] == other.0);
     for other in OTHERS.iter().filter(is_told).filter(|other| !others.contains(other)) {
         wrong.push(format!("{}: {} is as upstream's, and needs no exception", other.0, other.2));
     }
@@ -151,7 +151,7 @@ async fn settle(cluster: &Cluster) {
             return;
         }
         last = now;
-        cluster.pass(QUIET).await;
+        cluster.advance(QUIET).await;
     }
 }
 
@@ -171,7 +171,7 @@ fn is_about(item: &Value, name: &str) -> bool {
 async fn act(cluster: &Cluster, step: &Value) {
     let (stands, texts): (&str, Vec<String>) = match step["each"].as_str() {
         Some(list) => {
-            cluster.pass(QUIET).await;
+            cluster.advance(QUIET).await;
             let list = cluster.get(list).await;
             let names = list["items"].as_array().into_iter().flatten();
             let names = names.map(|item| item["metadata"]["name"].as_str().unwrap().to_owned());

@@ -8,7 +8,7 @@ use keelson_controllers::registry;
 use keelson_simulation::Cluster;
 use serde_json::{Value, json};
 
-use crate::world::tell;
+use crate::world::run_scenario;
 use needs::{Need, with};
 
 const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1";
@@ -36,7 +36,7 @@ async fn take(cluster: &Cluster, role: &str, (resource, verb): (&str, &str)) -> 
     assert!(rules.len() > before.as_array().unwrap().len(), "{role} could never {verb} {resource}");
     // None allows nothing at all.
     rules.retain(|rule| rule["verbs"] != json!([]) && rule["resources"] != json!([]));
-    cluster.change(role, json!({ "rules": rules })).await;
+    cluster.patch(role, json!({ "rules": rules })).await;
     before
 }
 
@@ -53,7 +53,7 @@ fn is_about(refusal: &str, role: &str, (resource, verb): (&str, &str)) -> bool {
 
 fn check(need: &Need) {
     let Need { controller, role, right, work, seen: (path, is_done), after } = need;
-    tell(async |cluster| {
+    run_scenario(async |cluster| {
         let done = async || {
             let (status, found) = cluster.send("GET", path, Value::Null).await;
             is_done(if status == 404 { &Value::Null } else { &found })
@@ -65,14 +65,14 @@ fn check(need: &Need) {
             assert!(status < 300, "{controller}: {method} {path}: {answer}");
         }
         cluster.world.jump(after[0]);
-        cluster.pass(60).await;
+        cluster.advance(60).await;
         assert!(!done().await, "{controller} needs no right to {right:?}");
-        let refused = cluster.refused.lock().clone();
+        let refused = cluster.forbidden.lock().clone();
         let told = refused.iter().any(|refusal| is_about(refusal, &role, *right));
         assert!(told, "{controller} was not refused for want of {right:?}: {refused:#?}");
-        cluster.change(&role, json!({ "rules": before })).await;
+        cluster.patch(&role, json!({ "rules": before })).await;
         cluster.world.jump(after[1]);
-        cluster.pass(70).await;
+        cluster.advance(70).await;
         assert!(done().await, "{controller} does not go on once it may {right:?}");
     });
 }

@@ -3,8 +3,8 @@
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
-use crate::ranges::with_range;
-use crate::world::tell;
+use crate::service_cidrs::with_range;
+use crate::world::run_scenario;
 
 const CORE: &str = "/api/v1/namespaces/default";
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
@@ -14,13 +14,13 @@ async fn with_node(cluster: &Cluster) {
     let mut node = object("v1", "Node", "n");
     node["metadata"]["labels"] = json!({ "topology.kubernetes.io/zone": "z" });
     node["status"]["conditions"] = json!([{ "type": "Ready", "status": "True" }]);
-    cluster.make("/api/v1/nodes", node).await;
+    cluster.create("/api/v1/nodes", node).await;
 }
 
 async fn with_service(cluster: &Cluster, name: &str, spec: Value) -> Value {
     let mut service = object("v1", "Service", name);
     service["spec"] = spec;
-    cluster.make(&format!("{CORE}/services"), service).await
+    cluster.create(&format!("{CORE}/services"), service).await
 }
 
 /// A pod with the label `app`, which listens at `port` under the name `web`.
@@ -29,7 +29,7 @@ async fn with_pod(cluster: &Cluster, number: usize, port: u16) {
     pod["metadata"]["labels"] = json!({ "app": "web" });
     let ports = json!([{ "name": "web", "containerPort": port }]);
     pod["spec"] = json!({ "nodeName": "n", "containers": [{ "name": "c", "image": "i", "ports": ports }] });
-    cluster.make(&format!("{CORE}/pods"), pod).await;
+    cluster.create(&format!("{CORE}/pods"), pod).await;
     set_ready(cluster, number, true).await;
 }
 
@@ -38,7 +38,7 @@ async fn set_ready(cluster: &Cluster, number: usize, is_ready: bool) {
     let status = if is_ready { "True" } else { "False" };
     let ready = json!({ "type": "Ready", "status": status, "lastTransitionTime": "2026-01-02T03:04:06Z" });
     let status = json!({ "phase": "Running", "podIP": ip, "podIPs": [{ "ip": ip }], "conditions": [ready] });
-    cluster.change(&format!("{CORE}/pods/p{number}/status"), json!({ "status": status })).await;
+    cluster.patch(&format!("{CORE}/pods/p{number}/status"), json!({ "status": status })).await;
 }
 
 /// The slices of a service, the longest first.
@@ -75,7 +75,7 @@ async fn addresses(cluster: &Cluster, service: &str) -> [Vec<String>; 2] {
 
 #[test]
 fn slices_that_a_backup_brought_back_without_their_owner_go() {
-    tell(async |cluster| {
+    run_scenario(async |cluster| {
         with_node(&cluster).await;
         with_pod(&cluster, 0, 8080).await;
         let mut old = object("discovery.k8s.io/v1", "EndpointSlice", "web-old");
@@ -84,21 +84,21 @@ fn slices_that_a_backup_brought_back_without_their_owner_go() {
         });
         old["addressType"] = "IPv4".into();
         old["endpoints"] = json!([{ "addresses": ["10.9.9.9"], "conditions": { "ready": true } }]);
-        cluster.make(SLICES, old).await;
+        cluster.create(SLICES, old).await;
         let ports = json!([{ "port": 80, "targetPort": "web" }]);
         with_service(&cluster, "web", json!({ "selector": { "app": "web" }, "ports": ports })).await;
-        cluster.pass(2).await;
+        cluster.advance(2).await;
         assert_eq!(conditions(&cluster, "web").await, [("p0".to_owned(), [true, true, false])]);
     });
 }
 
 #[test]
 fn a_service_leads_to_the_pods_that_it_selects() {
-    tell(async |cluster| {
+    run_scenario(async |cluster| {
         with_node(&cluster).await;
         let ports = json!([{ "name": "http", "port": 80, "targetPort": "web" }]);
         with_service(&cluster, "web", json!({ "selector": { "app": "web" }, "ports": ports })).await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         let empty = slices(&cluster, "web").await;
         assert_eq!(
             (empty.len(), &empty[0]["ports"], &empty[0]["endpoints"]),
@@ -109,7 +109,7 @@ fn a_service_leads_to_the_pods_that_it_selects() {
         with_pod(&cluster, 1, 8080).await;
         with_pod(&cluster, 2, 9090).await;
         set_ready(&cluster, 1, false).await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         let both = slices(&cluster, "web").await;
         let port = |slice: &Value| slice["ports"][0]["port"].as_u64();
         assert_eq!(both.iter().map(port).collect::<Vec<_>>(), [Some(8080), Some(9090)], "each has its port");
@@ -141,25 +141,25 @@ fn a_service_leads_to_the_pods_that_it_selects() {
 
         // One that goes still serves; in Endpoints it is gone.
         cluster.delete(&format!("{CORE}/pods/p0"), "Background").await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         assert_eq!(conditions(&cluster, "web").await[0], pod("p0", [false, true, true]));
         assert_eq!(addresses(&cluster, "web").await, [vec![ip(3)], vec![ip(2)]]);
         let now = json!({ "kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0 });
         cluster.send("DELETE", &format!("{CORE}/pods/p0"), now).await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         assert_eq!(conditions(&cluster, "web").await.len(), 2);
 
         cluster.delete(&format!("{CORE}/services/web"), "Background").await;
-        cluster.pass(5).await;
+        cluster.advance(5).await;
         assert!(slices(&cluster, "web").await.is_empty());
-        assert!(!cluster.has(&format!("{CORE}/endpoints/web")).await);
-        assert!(cluster.refused.lock().is_empty(), "{:?}", cluster.refused.lock());
+        assert!(!cluster.exists(&format!("{CORE}/endpoints/web")).await);
+        assert!(cluster.forbidden.lock().is_empty(), "{:?}", cluster.forbidden.lock());
     });
 }
 
 #[test]
 fn a_headless_service_may_name_pods_that_are_not_ready() {
-    tell(async |cluster| {
+    run_scenario(async |cluster| {
         with_node(&cluster).await;
         let spec =
             json!({ "clusterIP": "None", "selector": { "app": "web" }, "publishNotReadyAddresses": true });
@@ -167,7 +167,7 @@ fn a_headless_service_may_name_pods_that_are_not_ready() {
         with_pod(&cluster, 0, 80).await;
         set_ready(&cluster, 0, false).await;
         cluster.delete(&format!("{CORE}/pods/p0"), "Background").await;
-        cluster.pass(1).await;
+        cluster.advance(1).await;
         assert_eq!(conditions(&cluster, "peers").await, [("p0".to_owned(), [true, false, true])]);
         assert_eq!(addresses(&cluster, "peers").await, [vec!["10.1.0.1".to_owned()], vec![]]);
         let slice = &slices(&cluster, "peers").await[0];
@@ -181,14 +181,14 @@ fn a_headless_service_may_name_pods_that_are_not_ready() {
 
 #[test]
 fn a_slice_has_at_most_a_hundred_endpoints() {
-    tell(async |cluster| {
+    run_scenario(async |cluster| {
         with_node(&cluster).await;
         let spec = json!({ "selector": { "app": "web" }, "ports": [{ "port": 80 }] });
         with_service(&cluster, "web", spec).await;
         for number in 0..250 {
             with_pod(&cluster, number, 80).await;
         }
-        cluster.pass(2).await;
+        cluster.advance(2).await;
         let slices = slices(&cluster, "web").await;
         let sizes: Vec<_> = slices.iter().map(|slice| slice["endpoints"].as_array().unwrap().len()).collect();
         assert!(sizes.iter().all(|size| *size <= 100) && sizes.iter().sum::<usize>() == 250, "{sizes:?}");
@@ -203,7 +203,7 @@ fn a_slice_has_at_most_a_hundred_endpoints() {
 /// (kubernetes/kubernetes 125638, 127370).
 #[test]
 fn a_pod_that_flips_a_thousand_times_ends_as_it_is() {
-    tell(async |cluster| {
+    run_scenario(async |cluster| {
         with_node(&cluster).await;
         let spec = json!({ "selector": { "app": "web" }, "ports": [{ "port": 80 }] });
         with_service(&cluster, "web", spec).await;
@@ -213,10 +213,10 @@ fn a_pod_that_flips_a_thousand_times_ends_as_it_is() {
                 set_ready(&cluster, 0, (flip % 2 == 1) == last).await;
                 // Sometimes the controllers come in between, and at another place each time.
                 for _ in 0..flip % 7 {
-                    cluster.pass(0).await;
+                    cluster.advance(0).await;
                 }
             }
-            cluster.pass(1).await;
+            cluster.advance(1).await;
             assert_eq!(conditions(&cluster, "web").await, [("p0".to_owned(), [last, last, false])]);
             assert_eq!(addresses(&cluster, "web").await[usize::from(!last)], ["10.1.0.1"]);
         }
@@ -225,14 +225,14 @@ fn a_pod_that_flips_a_thousand_times_ends_as_it_is() {
 
 #[test]
 fn endpoints_that_a_user_writes_are_mirrored() {
-    tell(async |cluster| {
+    run_scenario(async |cluster| {
         with_node(&cluster).await;
         with_service(&cluster, "db", json!({ "ports": [{ "port": 5432 }] })).await;
         let mut endpoints = object("v1", "Endpoints", "db");
         endpoints["metadata"]["annotations"] = json!({ "example.com/by": "hand" });
         endpoints["subsets"] = json!([{ "addresses": [{ "ip": "192.0.2.7" }], "ports": [{ "port": 5432 }] }]);
-        cluster.make(&format!("{CORE}/endpoints"), endpoints).await;
-        cluster.pass(1).await;
+        cluster.create(&format!("{CORE}/endpoints"), endpoints).await;
+        cluster.advance(1).await;
         let mirrored = slices(&cluster, "db").await;
         assert_eq!(mirrored.len(), 1, "{mirrored:?}");
         let slice = &mirrored[0];
@@ -246,16 +246,16 @@ fn endpoints_that_a_user_writes_are_mirrored() {
 
         let path = format!("{CORE}/endpoints/db");
         let subsets = json!([{ "notReadyAddresses": [{ "ip": "192.0.2.8" }], "ports": [{ "port": 5432 }] }]);
-        cluster.change(&path, json!({ "subsets": subsets })).await;
-        cluster.pass(1).await;
+        cluster.patch(&path, json!({ "subsets": subsets })).await;
+        cluster.advance(1).await;
         let changed = slices(&cluster, "db").await;
         assert_eq!(changed[0]["endpoints"][0]["conditions"]["ready"], false);
         assert_eq!(changed[0]["metadata"]["name"], slice["metadata"]["name"], "it is the same slice");
 
         let skip = json!({ "metadata": { "labels": { "endpointslice.kubernetes.io/skip-mirror": "true" } } });
-        cluster.change(&path, skip).await;
-        cluster.pass(1).await;
+        cluster.patch(&path, skip).await;
+        cluster.advance(1).await;
         assert!(slices(&cluster, "db").await.is_empty());
-        assert!(cluster.refused.lock().is_empty(), "{:?}", cluster.refused.lock());
+        assert!(cluster.forbidden.lock().is_empty(), "{:?}", cluster.forbidden.lock());
     });
 }

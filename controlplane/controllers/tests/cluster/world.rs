@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use keelson_client::{Api, Clock, Informers};
-use keelson_controllers::authority::{Authority, Wanted};
+use keelson_controllers::signing::{ClusterSigner, SigningRequest};
 use keelson_controllers::{Controllers, Options, client};
 use keelson_simulation::Cluster;
 use serde_json::Value;
@@ -24,19 +24,19 @@ nn+HSF6s6AIhAJjeetKkbNe3jJdB5sykY1ehiAiuC+GUO+2mI9dr8xMJ\n\
 -----END CERTIFICATE-----\n";
 
 /// Signs without a key.
-struct Stamp;
+struct FakeSigner;
 
 #[async_trait]
-impl Authority for Stamp {
-    fn known_by(&self) -> &str {
+impl ClusterSigner for FakeSigner {
+    fn ca_bundle(&self) -> &str {
         "CERTIFICATE"
     }
 
-    fn certificate(&self, _: &Wanted<'_>) -> Result<String, String> {
+    fn sign_certificate(&self, _: &SigningRequest<'_>) -> Result<String, String> {
         Ok(CERTIFICATE.to_owned())
     }
 
-    async fn token(&self, claims: &Value) -> Result<String, String> {
+    async fn sign_token(&self, claims: &Value) -> Result<String, String> {
         Ok(claims["sub"].to_string())
     }
 }
@@ -45,27 +45,33 @@ impl Authority for Stamp {
 const ALL: [&str; 3] = ["*", "bootstrapsigner", "tokencleaner"];
 
 /// Runs a scenario in a new cluster, in which one server has controllers.
-pub(crate) fn tell<F: Future<Output = ()>>(story: impl FnOnce(Cluster) -> F) {
-    tell_without(&[], story);
+pub(crate) fn run_scenario<F: Future<Output = ()>>(scenario: impl FnOnce(Cluster) -> F) {
+    run_scenario_without(&[], scenario);
 }
 
 /// The same without some of them.
-pub(crate) fn tell_without<F: Future<Output = ()>>(left_out: &[&str], story: impl FnOnce(Cluster) -> F) {
+pub(crate) fn run_scenario_without<F: Future<Output = ()>>(
+    left_out: &[&str],
+    scenario: impl FnOnce(Cluster) -> F,
+) {
     let left_out: Vec<String> = left_out.iter().map(|name| format!("-{name}")).collect();
-    Cluster::tell(|cluster| async move {
+    Cluster::run(|cluster| async move {
         let enabled: Vec<&str> = left_out.iter().map(String::as_str).chain(ALL).collect();
         let controllers = controllers_at(&cluster, cluster.api(), "one", &enabled);
-        beside(&controllers, &cluster, story).await;
+        beside(&controllers, &cluster, scenario).await;
     });
 }
 
 /// The same with some of them alone, and with ranges that are soon used up.
-pub(crate) fn tell_only<F: Future<Output = ()>>(enabled: &[&str], story: impl FnOnce(Cluster) -> F) {
-    Cluster::tell(|cluster| async move {
+pub(crate) fn run_scenario_with_only<F: Future<Output = ()>>(
+    enabled: &[&str],
+    scenario: impl FnOnce(Cluster) -> F,
+) {
+    Cluster::run(|cluster| async move {
         let cidrs = ["10.244.0.0/22", "fd00:10:244::/62"].map(str::to_owned).into();
         let options = Options { cluster_cidrs: cidrs, ..options("one", enabled) };
         let controllers = controllers_with(&cluster, cluster.api(), options);
-        beside(&controllers, &cluster, story).await;
+        beside(&controllers, &cluster, scenario).await;
     });
 }
 
@@ -73,14 +79,14 @@ pub(crate) fn tell_only<F: Future<Output = ()>>(enabled: &[&str], story: impl Fn
 async fn beside<F: Future<Output = ()>>(
     controllers: &Controllers,
     cluster: &Cluster,
-    story: impl FnOnce(Cluster) -> F,
+    scenario: impl FnOnce(Cluster) -> F,
 ) {
     let running = pin!(controllers.run());
-    let story = pin!(async {
-        cluster.pass(1).await;
-        story(cluster.clone()).await;
+    let scenario = pin!(async {
+        cluster.advance(1).await;
+        scenario(cluster.clone()).await;
     });
-    futures::future::select(running, story).await;
+    futures::future::select(running, scenario).await;
 }
 
 pub(crate) fn controllers(cluster: &Cluster, identity: &str) -> Controllers {
@@ -100,7 +106,7 @@ pub(crate) fn controllers_at(
 fn options(identity: &str, enabled: &[&str]) -> Options {
     Options {
         identity: identity.to_owned(),
-        authority: Arc::new(Stamp),
+        signer: Arc::new(FakeSigner),
         enabled: enabled.iter().map(|name| (*name).to_owned()).collect(),
         cluster_cidrs: vec!["10.244.0.0/16".to_owned()],
     }

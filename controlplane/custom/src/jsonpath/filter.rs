@@ -10,18 +10,18 @@ use std::cmp::Ordering;
 
 use keelson_schema::Value;
 
-use super::{Found, Step, Unfit, parts, walk};
+use super::{EvalError, Match, Step, parts, walk};
 
 /// The items of lists for which `left` is there, or compares with `right` as the operator says.
-pub(super) fn passing<'v>(
-    lists: Vec<Found<'v>>,
+pub(super) fn eval_filter<'v>(
+    lists: Vec<Match<'v>>,
     left: &[Step],
     right: Option<&(String, Vec<Step>)>,
-) -> Result<Vec<Found<'v>>, Unfit> {
+) -> Result<Vec<Match<'v>>, EvalError> {
     let mut found = Vec::new();
     for list in lists {
         if !matches!(&*list, Value::List(_)) {
-            return Err(Unfit);
+            return Err(EvalError);
         }
         for item in parts(list) {
             if passes(&item, left, right)? {
@@ -32,7 +32,7 @@ pub(super) fn passing<'v>(
     Ok(found)
 }
 
-fn passes(item: &Value, left: &[Step], right: Option<&(String, Vec<Step>)>) -> Result<bool, Unfit> {
+fn passes(item: &Value, left: &[Step], right: Option<&(String, Vec<Step>)>) -> Result<bool, EvalError> {
     let find = |steps: &[Step]| walk(vec![Cow::Borrowed(item)], steps);
     let Some((operator, right)) = right else {
         return Ok(find(left).is_ok_and(|found| !found.is_empty()));
@@ -44,26 +44,26 @@ fn passes(item: &Value, left: &[Step], right: Option<&(String, Vec<Step>)>) -> R
         ("==", order) => order.is_eq(),
         ("!=", order) => order.is_ne(),
         // Booleans have no order.
-        ("<" | "<=" | ">" | ">=", _) if matches!(&**one, Value::Bool(_)) => return Err(Unfit),
+        ("<" | "<=" | ">" | ">=", _) if matches!(&**one, Value::Bool(_)) => return Err(EvalError),
         ("<", order) => order.is_lt(),
         ("<=", order) => order.is_le(),
         (">", order) => order.is_gt(),
         (">=", order) => order.is_ge(),
-        _ => return Err(Unfit),
+        _ => return Err(EvalError),
     })
 }
 
 /// Where there is nothing to compare the item does not pass; several values cannot be compared.
-fn alone(found: &[Found]) -> Result<bool, Unfit> {
-    if found.is_empty() { Ok(false) } else { Err(Unfit) }
+fn alone(found: &[Match]) -> Result<bool, EvalError> {
+    if found.is_empty() { Ok(false) } else { Err(EvalError) }
 }
 
-fn compared(one: &Value, other: &Value) -> Result<Ordering, Unfit> {
+fn compared(one: &Value, other: &Value) -> Result<Ordering, EvalError> {
     match (one, other) {
         (Value::Bool(one), Value::Bool(other)) => Ok(one.cmp(other)),
         (Value::Int(one), Value::Int(other)) => Ok(one.cmp(other)),
-        (Value::Float(one), Value::Float(other)) => one.partial_cmp(other).ok_or(Unfit),
+        (Value::Float(one), Value::Float(other)) => one.partial_cmp(other).ok_or(EvalError),
         (Value::String(one), Value::String(other)) => Ok(one.cmp(other)),
-        _ => Err(Unfit),
+        _ => Err(EvalError),
     }
 }

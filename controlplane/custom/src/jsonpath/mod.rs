@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use keelson_schema::Value;
 
 /// Cap on results, intermediate ones included.
-const PARTS_MOST: usize = 100_000;
+const RESULTS_MAX: usize = 100_000;
 
 /// A path, or a text with paths in braces.
 #[derive(Debug)]
@@ -45,13 +45,13 @@ enum Step {
         right: Option<(String, Vec<Step>)>,
     },
     /// All entries or items.
-    Each,
+    Wildcard,
     /// The value and all its descendants.
-    Deep,
+    Recursive,
     /// The results of all these paths.
     Union(Vec<Vec<Step>>),
     /// `range` and `end`, which make no sense outside of templates.
-    Word,
+    Identifier,
 }
 
 /// `[from:to:by]`
@@ -65,11 +65,11 @@ struct Slice {
 }
 
 /// A part of the object, or a literal of the path.
-type Found<'v> = Cow<'v, Value>;
+type Match<'v> = Cow<'v, Value>;
 
 /// The path cannot be evaluated on the value.
 #[derive(Debug)]
-struct Unfit;
+struct EvalError;
 
 impl JsonPath {
     /// Reads a path.
@@ -81,7 +81,7 @@ impl JsonPath {
     }
 
     /// The first result of the template's first part; none if there is none or evaluation fails.
-    pub(crate) fn first<'v>(&self, object: &'v Value) -> Option<Found<'v>> {
+    pub(crate) fn first<'v>(&self, object: &'v Value) -> Option<Match<'v>> {
         let mut first = None;
         for (at, part) in self.parts.iter().enumerate() {
             let found = match part {
@@ -96,14 +96,14 @@ impl JsonPath {
     }
 }
 
-fn walk<'v>(from: Vec<Found<'v>>, steps: &[Step]) -> Result<Vec<Found<'v>>, Unfit> {
+fn walk<'v>(from: Vec<Match<'v>>, steps: &[Step]) -> Result<Vec<Match<'v>>, EvalError> {
     steps.iter().try_fold(from, |from, step| {
         let found = take(from, step)?;
-        if found.len() > PARTS_MOST { Err(Unfit) } else { Ok(found) }
+        if found.len() > RESULTS_MAX { Err(EvalError) } else { Ok(found) }
     })
 }
 
-fn take<'v>(from: Vec<Found<'v>>, step: &Step) -> Result<Vec<Found<'v>>, Unfit> {
+fn take<'v>(from: Vec<Match<'v>>, step: &Step) -> Result<Vec<Match<'v>>, EvalError> {
     let own = |value: Value| Cow::Owned(value);
     Ok(match step {
         Step::Text(text) => vec![own(Value::from(text.as_str()))],
@@ -111,8 +111,8 @@ fn take<'v>(from: Vec<Found<'v>>, step: &Step) -> Result<Vec<Found<'v>>, Unfit> 
         Step::Float(number) => from.iter().map(|_| own(Value::Float(*number))).collect(),
         Step::Bool(value) => from.iter().map(|_| own(Value::Bool(*value))).collect(),
         Step::Field(name) => from.into_iter().filter_map(|value| field(value, name)).collect(),
-        Step::Each => from.into_iter().flat_map(parts).collect(),
-        Step::Deep => {
+        Step::Wildcard => from.into_iter().flat_map(parts).collect(),
+        Step::Recursive => {
             let mut found = Vec::new();
             from.into_iter().try_for_each(|value| deep(value, &mut found))?;
             found
@@ -128,12 +128,12 @@ fn take<'v>(from: Vec<Found<'v>>, step: &Step) -> Result<Vec<Found<'v>>, Unfit> 
             }
             found
         }
-        Step::Filter { left, right } => filter::passing(from, left, right.as_ref())?,
-        Step::Word => return Err(Unfit),
+        Step::Filter { left, right } => filter::eval_filter(from, left, right.as_ref())?,
+        Step::Identifier => return Err(EvalError),
     })
 }
 
-fn field<'v>(value: Found<'v>, name: &str) -> Option<Found<'v>> {
+fn field<'v>(value: Match<'v>, name: &str) -> Option<Match<'v>> {
     match value {
         Cow::Borrowed(value) => value.as_object()?.get(name).map(Cow::Borrowed),
         Cow::Owned(value) => value.as_object()?.get(name).cloned().map(Cow::Owned),
@@ -141,7 +141,7 @@ fn field<'v>(value: Found<'v>, name: &str) -> Option<Found<'v>> {
 }
 
 /// The direct children of a value; for a string, its bytes.
-fn parts(value: Found<'_>) -> Vec<Found<'_>> {
+fn parts(value: Match<'_>) -> Vec<Match<'_>> {
     match value {
         Cow::Borrowed(Value::Object(object)) => {
             object.iter().map(|(_, value)| Cow::Borrowed(value)).collect()
@@ -157,21 +157,21 @@ fn parts(value: Found<'_>) -> Vec<Found<'_>> {
 }
 
 /// Collects the value and its descendants, except leaves.
-fn deep<'v>(value: Found<'v>, found: &mut Vec<Found<'v>>) -> Result<(), Unfit> {
+fn deep<'v>(value: Match<'v>, found: &mut Vec<Match<'v>>) -> Result<(), EvalError> {
     let parts = parts(value.clone());
     if parts.is_empty() {
         return Ok(());
     }
     found.push(value);
-    if found.len() > PARTS_MOST {
-        return Err(Unfit);
+    if found.len() > RESULTS_MAX {
+        return Err(EvalError);
     }
     parts.into_iter().try_for_each(|part| deep(part, found))
 }
 
 impl Slice {
-    fn of(self, list: Found<'_>) -> Result<Vec<Found<'_>>, Unfit> {
-        let Value::List(items) = &*list else { return Err(Unfit) };
+    fn of(self, list: Match<'_>) -> Result<Vec<Match<'_>>, EvalError> {
+        let Value::List(items) = &*list else { return Err(EvalError) };
         let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
         let mut from = self.from.unwrap_or(0);
         // The end of an index is counted before its start is, if that counts from the end.
@@ -185,11 +185,12 @@ impl Slice {
         if from == to {
             return Ok(Vec::new());
         }
-        let by = usize::try_from(self.by.unwrap_or(1)).ok().filter(|by| *by > 0).ok_or(Unfit)?;
+        let by = usize::try_from(self.by.unwrap_or(1)).ok().filter(|by| *by > 0).ok_or(EvalError)?;
         if from < 0 || from >= length || to < 0 || to > length || from > to {
-            return Err(Unfit);
+            return Err(EvalError);
         }
-        let (from, to) = (usize::try_from(from).map_err(|_| Unfit)?, usize::try_from(to).map_err(|_| Unfit)?);
+        let (from, to) =
+            (usize::try_from(from).map_err(|_| EvalError)?, usize::try_from(to).map_err(|_| EvalError)?);
         Ok(match list {
             Cow::Borrowed(Value::List(items)) => {
                 items[from..to].iter().step_by(by).map(Cow::Borrowed).collect()

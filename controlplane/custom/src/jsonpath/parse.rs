@@ -66,11 +66,11 @@ impl<'t> Reader<'t> {
                 Some('[') if self.rest.starts_with("[?(") => steps.push(self.filter()?),
                 Some('[') => self.array(&mut steps)?,
                 Some('.') if self.rest.starts_with("..") => {
-                    if matches!(steps.last(), Some(Step::Deep)) {
+                    if matches!(steps.last(), Some(Step::Recursive)) {
                         return Err("invalid multiple recursive descent".to_owned());
                     }
                     self.take(2);
-                    steps.push(Step::Deep);
+                    steps.push(Step::Recursive);
                     if self.rest.starts_with(|next: char| next == '_' || next.is_alphanumeric()) {
                         steps.push(self.field());
                     }
@@ -89,7 +89,7 @@ impl<'t> Reader<'t> {
                     steps.push(match self.take(end) {
                         "true" => Step::Bool(true),
                         "false" => Step::Bool(false),
-                        _ => Step::Word,
+                        _ => Step::Identifier,
                     });
                 }
                 Some(other) => return Err(format!("unrecognized character in action: {other}")),
@@ -109,7 +109,7 @@ impl<'t> Reader<'t> {
             letter => is_end(letter),
         });
         match self.take(end.unwrap_or(self.rest.len())) {
-            "*" => Step::Each,
+            "*" => Step::Wildcard,
             name => Step::Field(name.replace('\\', "")),
         }
     }

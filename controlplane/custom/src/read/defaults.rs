@@ -8,8 +8,8 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use crate::node::{Node, Others};
-use crate::{embedded, prune};
+use crate::node::{AdditionalProperties, Node};
+use crate::{object_meta, prune};
 
 /// A step from an object to a part of it.
 #[derive(Clone, Debug)]
@@ -19,17 +19,17 @@ pub(crate) enum Step {
 }
 
 /// Drops unknown fields from all defaults.
-pub(crate) fn settle(root: &mut Node) {
+pub(crate) fn prune_defaults(root: &mut Node) {
     let mut settled = Vec::new();
-    each(root, &mut Vec::new(), &mut |path, default| settled.push(alone(root, path, default)));
+    each(root, &mut Vec::new(), &mut |path, default| settled.push(pruned_default(root, path, default)));
     replace(root, &mut settled.into_iter());
 }
 
 /// Whether [`prune_defaults`] would change nothing.
-pub(crate) fn are_settled(root: &Node) -> bool {
+pub(crate) fn are_pruned(root: &Node) -> bool {
     let mut settled = true;
     each(root, &mut Vec::new(), &mut |path, default| {
-        settled = settled && alone(root, path, default).as_ref() == Some(default);
+        settled = settled && pruned_default(root, path, default).as_ref() == Some(default);
     });
     settled
 }
@@ -47,7 +47,7 @@ fn each(node: &Node, path: &mut Vec<Step>, visit: &mut dyn FnMut(&[Step], &Value
     for (name, node) in &node.properties {
         at(Step::Field(name.clone()), node);
     }
-    if let Some(other) = node.other() {
+    if let Some(other) = node.additional_schema() {
         at(Step::Field(Text::fixed("*")), other);
     }
     if let Some(item) = &node.items {
@@ -61,7 +61,7 @@ fn replace(node: &mut Node, defaults: &mut dyn Iterator<Item = Option<Value>>) {
         node.default = defaults.next().flatten();
     }
     node.properties.iter_mut().for_each(|(_, node)| replace(node, defaults));
-    if let Some(Others::Schema(other)) = &mut node.others {
+    if let Some(AdditionalProperties::Schema(other)) = &mut node.additional_properties {
         replace(other, defaults);
     }
     if let Some(item) = &mut node.items {
@@ -70,7 +70,7 @@ fn replace(node: &mut Node, defaults: &mut dyn Iterator<Item = Option<Value>>) {
 }
 
 /// An object that has nothing but a value, at the end of `path`.
-pub(crate) fn around(path: &[Step], value: Value) -> Value {
+pub(crate) fn surrounding_object(path: &[Step], value: Value) -> Value {
     path.iter().rev().fold(value, |inner, step| match step {
         Step::Field(name) => Value::Object(Object::from_entries(vec![(name.clone(), inner)])),
         Step::Item => Value::List(vec![inner]),
@@ -78,11 +78,11 @@ pub(crate) fn around(path: &[Step], value: Value) -> Value {
 }
 
 /// Prunes a default inside an otherwise empty object.
-fn alone(root: &Node, path: &[Step], default: &Value) -> Option<Value> {
-    let Value::Object(mut object) = around(path, default.clone()) else { return None };
+fn pruned_default(root: &Node, path: &[Step], default: &Value) -> Option<Value> {
+    let Value::Object(mut object) = surrounding_object(path, default.clone()) else { return None };
     // Lenient coercion cannot fail.
-    let _ = embedded::coerce(root, &mut object, true);
-    prune::unknown(root, &mut object);
+    let _ = object_meta::coerce(root, &mut object, true);
+    prune::unknown_fields(root, &mut object);
     let inside = |value: Value, step: &Step| match (value, step) {
         (Value::Object(mut object), Step::Field(name)) => object.remove(name),
         (Value::List(items), Step::Item) => items.into_iter().next(),

@@ -2,17 +2,17 @@
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/convert.go`.
 
-mod conditions;
 pub(crate) mod defaults;
+mod value_validation;
 
 use keelson_schema::json::decode_any;
 use keelson_schema::{Object, Text, Value};
 
-use crate::node::{Kind, ListType, Node, Others};
-use crate::rules::Rule;
+use crate::cel::Rule;
+use crate::node::{AdditionalProperties, ListType, Node, SchemaType};
 
 /// Unsupported keywords and their names in errors, in the order of upstream's checks.
-const REFUSED: [(&str, &str); 7] = [
+const UNSUPPORTED: [(&str, &str); 7] = [
     ("id", "id"),
     ("$schema", "schema"),
     ("$ref", "$ref"),
@@ -27,8 +27,8 @@ const REFUSED: [(&str, &str); 7] = [
 /// # Errors
 /// Upstream's message for an unsupported schema.
 pub(crate) fn node(schema: &Object) -> Result<Node, String> {
-    if let Some((_, told)) = REFUSED.iter().find(|(name, _)| says(schema.get(name))) {
-        return Err(format!("OpenAPIV3Schema '{told}' is not supported"));
+    if let Some((_, keyword)) = UNSUPPORTED.iter().find(|(name, _)| is_set(schema.get(name))) {
+        return Err(format!("OpenAPIV3Schema '{keyword}' is not supported"));
     }
     let flag = |name: &str| schema.get(name).and_then(Value::as_bool).unwrap_or_default();
     if schema.get("x-kubernetes-preserve-unknown-fields") == Some(&Value::Bool(false)) {
@@ -39,15 +39,15 @@ pub(crate) fn node(schema: &Object) -> Result<Node, String> {
     let mut node = Node {
         kind: kind(schema.str("type").unwrap_or_default()),
         nullable: flag("nullable"),
-        is_plain_text: matches!(schema.str("format"), None | Some("" | "byte")),
+        is_plain_string: matches!(schema.str("format"), None | Some("" | "byte")),
         int_or_string: flag("x-kubernetes-int-or-string"),
-        keeps_unknown: flag("x-kubernetes-preserve-unknown-fields"),
+        preserve_unknown_fields: flag("x-kubernetes-preserve-unknown-fields"),
         embedded: flag("x-kubernetes-embedded-resource"),
         default: schema.get("default").map(plain).transpose()?.filter(|value| *value != Value::Null),
         properties: properties(schema)?,
-        others: match schema.get("additionalProperties") {
-            Some(Value::Object(inner)) => Some(Others::Schema(Box::new(node(inner)?))),
-            Some(Value::Bool(allowed)) => Some(Others::Allowed(*allowed)),
+        additional_properties: match schema.get("additionalProperties") {
+            Some(Value::Object(inner)) => Some(AdditionalProperties::Schema(Box::new(node(inner)?))),
+            Some(Value::Bool(allowed)) => Some(AdditionalProperties::Allowed(*allowed)),
             _ => None,
         },
         items: match schema.get("items") {
@@ -59,7 +59,7 @@ pub(crate) fn node(schema: &Object) -> Result<Node, String> {
         },
         list_type: list_type(schema),
         atomic_map: schema.str("x-kubernetes-map-type") == Some("atomic"),
-        conditions: conditions::read(schema)?,
+        value_validation: value_validation::read(schema)?,
         rules: schema
             .list("x-kubernetes-validations")
             .iter()
@@ -68,12 +68,12 @@ pub(crate) fn node(schema: &Object) -> Result<Node, String> {
             .collect(),
         has_rules: false,
     };
-    let alternatives = node.conditions.iter().flat_map(|conditions| &conditions.all_of);
-    node.has_rules = !node.rules.is_empty() || node.parts().chain(alternatives).any(|node| node.has_rules);
+    let alternatives = node.value_validation.iter().flat_map(|conditions| &conditions.all_of);
+    node.has_rules = !node.rules.is_empty() || node.children().chain(alternatives).any(|node| node.has_rules);
     Ok(node)
 }
 
-fn says(field: Option<&Value>) -> bool {
+fn is_set(field: Option<&Value>) -> bool {
     match field {
         None | Some(Value::Null) => false,
         Some(Value::String(text)) => !text.is_empty(),
@@ -82,15 +82,15 @@ fn says(field: Option<&Value>) -> bool {
     }
 }
 
-fn kind(name: &str) -> Kind {
+fn kind(name: &str) -> SchemaType {
     match name {
-        "array" => Kind::Array,
-        "boolean" => Kind::Boolean,
-        "integer" => Kind::Integer,
-        "number" => Kind::Number,
-        "object" => Kind::Object,
-        "string" => Kind::String,
-        _ => Kind::Any,
+        "array" => SchemaType::Array,
+        "boolean" => SchemaType::Boolean,
+        "integer" => SchemaType::Integer,
+        "number" => SchemaType::Number,
+        "object" => SchemaType::Object,
+        "string" => SchemaType::String,
+        _ => SchemaType::Any,
     }
 }
 

@@ -4,72 +4,72 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
-use super::{AGE, Column, NAME, Now, Printed, Row, age as time};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row, age as time};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("rbac.authorization.k8s.io", "v1", "RoleBinding"),
         &[
             NAME,
             // The documentation of a version that is gone.
             Column::text(
                 "Role",
-                Words(
+                Literal(
                     "roleRef can reference a Role in the current namespace or a ClusterRole in the global namespace. \
                      If the RoleRef cannot be resolved, the Authorizer must return an error.",
                 ),
             ),
             AGE,
-            Column::text("Users", Words("Users in the roleBinding")).wide(),
-            Column::text("Groups", Words("Groups in the roleBinding")).wide(),
-            Column::text("ServiceAccounts", Words("ServiceAccounts in the roleBinding")).wide(),
+            Column::text("Users", Literal("Users in the roleBinding")).wide(),
+            Column::text("Groups", Literal("Groups in the roleBinding")).wide(),
+            Column::text("ServiceAccounts", Literal("ServiceAccounts in the roleBinding")).wide(),
         ],
         binding,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("rbac.authorization.k8s.io", "v1", "ClusterRoleBinding"),
         &[
             NAME,
             Column::text(
                 "Role",
-                Words(
+                Literal(
                     "roleRef can only reference a ClusterRole in the global namespace. If the RoleRef cannot be \
                      resolved, the Authorizer must return an error.",
                 ),
             ),
             AGE,
-            Column::text("Users", Words("Users in the clusterRoleBinding")).wide(),
-            Column::text("Groups", Words("Groups in the clusterRoleBinding")).wide(),
-            Column::text("ServiceAccounts", Words("ServiceAccounts in the clusterRoleBinding")).wide(),
+            Column::text("Users", Literal("Users in the clusterRoleBinding")).wide(),
+            Column::text("Groups", Literal("Groups in the clusterRoleBinding")).wide(),
+            Column::text("ServiceAccounts", Literal("ServiceAccounts in the clusterRoleBinding")).wide(),
         ],
         binding,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         (GROUP, "v1", "CertificateSigningRequest"),
         &[
             NAME,
             AGE,
-            Column::text("SignerName", Words(SIGNER)),
-            Column::text("Requestor", Words("Base64-encoded PKCS#10 CSR data")),
+            Column::text("SignerName", Literal(SIGNER)),
+            Column::text("Requestor", Literal("Base64-encoded PKCS#10 CSR data")),
             Column::text(
                 "RequestedDuration",
                 Field("certificates.v1.CertificateSigningRequestSpec", "expirationSeconds"),
             ),
             Column::text(
                 "Condition",
-                Words("Conditions applied to the request, such as approval or denial."),
+                Literal("Conditions applied to the request, such as approval or denial."),
             ),
         ],
         signing_request,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         (GROUP, "v1", "ClusterTrustBundle"),
         &[NAME, Column::text("SignerName", Field("certificates.v1.ClusterTrustBundleSpec", "signerName"))],
         |bundle, _| [name(bundle), text_or(bundle, "spec.signerName", NONE)].into(),
     ),
-    &Printed::new(
+    &KindPrinter::new(
         (GROUP, "v1", "PodCertificateRequest"),
         &[
             NAME,
@@ -77,7 +77,7 @@ pub(super) const KINDS: &[&Printed] = &[
             Column::text("ServiceAccountName", Field(POD_REQUEST, "serviceAccountName")),
             Column::text("NodeName", Field(POD_REQUEST, "nodeName")),
             Column::text("SignerName", Field(POD_REQUEST, "signerName")),
-            Column::text("State", Words("Is the request Pending, Issued, Denied, or Failed?")),
+            Column::text("State", Literal("Is the request Pending, Issued, Denied, or Failed?")),
             Column::text("UnverifiedUserAnnotations", Field(POD_REQUEST, "unverifiedUserAnnotations")),
         ],
         pod_request,
@@ -102,15 +102,15 @@ const SIGNER: &str = concat!(
 fn binding(binding: &Object, now: Now) -> Row {
     let subjects = |kind: &str| {
         let named = |subject| match kind {
-            "ServiceAccount" => format!("{}/{}", word(subject, "namespace"), word(subject, "name")),
-            _ => word(subject, "name").to_owned(),
+            "ServiceAccount" => format!("{}/{}", str_at(subject, "namespace"), str_at(subject, "name")),
+            _ => str_at(subject, "name").to_owned(),
         };
-        let of_kind = items(binding, "subjects").filter(|subject| word(subject, "kind") == kind);
-        said(of_kind.map(named).collect::<Vec<_>>().join(", "))
+        let of_kind = items(binding, "subjects").filter(|subject| str_at(subject, "kind") == kind);
+        string_cell(of_kind.map(named).collect::<Vec<_>>().join(", "))
     };
     [
         name(binding),
-        said(format!("{}/{}", word(binding, "roleRef.kind"), word(binding, "roleRef.name"))),
+        string_cell(format!("{}/{}", str_at(binding, "roleRef.kind"), str_at(binding, "roleRef.name"))),
         age(binding, now),
         subjects("User"),
         subjects("Group"),
@@ -138,15 +138,15 @@ fn signing_request(request: &Object, now: Now) -> Row {
         age(request, now),
         text_or(request, "spec.signerName", NONE),
         text(request, "spec.username"),
-        said(duration.as_deref().unwrap_or(NONE)),
-        said(status),
+        string_cell(duration.as_deref().unwrap_or(NONE)),
+        string_cell(status),
     ]
     .into()
 }
 
 fn pod_request(request: &Object, _: Now) -> Row {
     let state = items(request, "status.conditions")
-        .map(|condition| word(condition, "type"))
+        .map(|condition| str_at(condition, "type"))
         .rfind(|kind| matches!(*kind, "Issued" | "Denied" | "Failed"));
     [
         name(request),
@@ -154,8 +154,8 @@ fn pod_request(request: &Object, _: Now) -> Row {
         text(request, "spec.serviceAccountName"),
         text(request, "spec.nodeName"),
         text(request, "spec.signerName"),
-        said(state.unwrap_or("Pending")),
-        labels(part(request, "spec.unverifiedUserAnnotations")),
+        string_cell(state.unwrap_or("Pending")),
+        labels(object_at(request, "spec.unverifiedUserAnnotations")),
     ]
     .into()
 }

@@ -4,41 +4,41 @@
 
 use keelson_schema::Object;
 
-use super::About::Words;
+use super::Description::Literal;
 use super::cells::*;
-use super::{AGE, Column, NAME, Now, Printed, Row};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new((GROUP, "v1", "MutatingWebhookConfiguration"), HOOKS, hooks),
-    &Printed::new((GROUP, "v1", "ValidatingWebhookConfiguration"), HOOKS, hooks),
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new((GROUP, "v1", "MutatingWebhookConfiguration"), HOOKS, hooks),
+    &KindPrinter::new((GROUP, "v1", "ValidatingWebhookConfiguration"), HOOKS, hooks),
+    &KindPrinter::new(
         (GROUP, "v1", "ValidatingAdmissionPolicy"),
         &[
             NAME,
             Column::number(
                 "Validations",
-                Words("Validations indicates the number of validation rules defined in this configuration"),
+                Literal("Validations indicates the number of validation rules defined in this configuration"),
             ),
             PARAM_KIND,
             AGE,
         ],
         |policy, now| policy_row(policy, "spec.validations", now),
     ),
-    &Printed::new(
+    &KindPrinter::new(
         (GROUP, "v1", "MutatingAdmissionPolicy"),
         &[
             NAME,
             Column::number(
                 "Mutations",
-                Words("Mutation indicates the number of mutations rules defined in this configuration"),
+                Literal("Mutation indicates the number of mutations rules defined in this configuration"),
             ),
             PARAM_KIND,
             AGE,
         ],
         |policy, now| policy_row(policy, "spec.mutations", now),
     ),
-    &Printed::new((GROUP, "v1", "ValidatingAdmissionPolicyBinding"), BINDINGS, binding),
-    &Printed::new((GROUP, "v1", "MutatingAdmissionPolicyBinding"), BINDINGS, binding),
+    &KindPrinter::new((GROUP, "v1", "ValidatingAdmissionPolicyBinding"), BINDINGS, binding),
+    &KindPrinter::new((GROUP, "v1", "MutatingAdmissionPolicyBinding"), BINDINGS, binding),
 ];
 
 const GROUP: &str = "admissionregistration.k8s.io";
@@ -47,25 +47,25 @@ const HOOKS: &[Column] = &[
     NAME,
     Column::number(
         "Webhooks",
-        Words("Webhooks indicates the number of webhooks registered in this configuration"),
+        Literal("Webhooks indicates the number of webhooks registered in this configuration"),
     ),
     AGE,
 ];
 
 const PARAM_KIND: Column = Column::text(
     "ParamKind",
-    Words("ParamKind specifies the kind of resources used to parameterize this policy"),
+    Literal("ParamKind specifies the kind of resources used to parameterize this policy"),
 );
 
 const BINDINGS: &[Column] = &[
     NAME,
     Column::text(
         "PolicyName",
-        Words("PolicyName indicates the policy definition which the policy binding binded to"),
+        Literal("PolicyName indicates the policy definition which the policy binding binded to"),
     ),
     Column::text(
         "ParamRef",
-        Words("ParamRef indicates the param resource which sets the configuration param"),
+        Literal("ParamRef indicates the param resource which sets the configuration param"),
     ),
     AGE,
 ];
@@ -75,19 +75,21 @@ fn hooks(configuration: &Object, now: Now) -> Row {
 }
 
 fn policy_row(policy: &Object, rules: &str, now: Now) -> Row {
-    let kind = part(policy, "spec.paramKind");
-    let kind = kind.map(|kind| format!("{}/{}", word(kind, "apiVersion"), word(kind, "kind")));
-    [name(policy), count(policy, rules), said(kind.as_deref().unwrap_or(UNSET)), age(policy, now)].into()
+    let kind = object_at(policy, "spec.paramKind");
+    let kind = kind.map(|kind| format!("{}/{}", str_at(kind, "apiVersion"), str_at(kind, "kind")));
+    [name(policy), count(policy, rules), string_cell(kind.as_deref().unwrap_or(UNSET)), age(policy, now)]
+        .into()
 }
 
 fn binding(binding: &Object, now: Now) -> Row {
-    [name(binding), text(binding, "spec.policyName"), said(parameters(binding)), age(binding, now)].into()
+    [name(binding), text(binding, "spec.policyName"), string_cell(parameters(binding)), age(binding, now)]
+        .into()
 }
 
 /// The binding's `paramRef`: a name, or a selector as Go prints the struct.
 fn parameters(binding: &Object) -> String {
-    let Some(reference) = part(binding, "spec.paramRef") else { return UNSET.to_owned() };
-    match (word(reference, "namespace"), word(reference, "name"), part(reference, "selector")) {
+    let Some(reference) = object_at(binding, "spec.paramRef") else { return UNSET.to_owned() };
+    match (str_at(reference, "namespace"), str_at(reference, "name"), object_at(reference, "selector")) {
         (_, "", None) => UNSET.to_owned(),
         (_, "", Some(selector)) => printed(selector),
         // Whether the kind has namespaces is not known here.
@@ -102,8 +104,8 @@ fn printed(selector: &Object) -> String {
     let labels: String =
         labels.iter().map(|(key, value)| format!("{key}: {},", value.as_str().unwrap_or_default())).collect();
     let expression = |expression: &Object| {
-        let [key, operator] = ["key", "operator"].map(|field| word(expression, field));
-        let values = words(expression, "values").join(" ");
+        let [key, operator] = ["key", "operator"].map(|field| str_at(expression, field));
+        let values = strings_at(expression, "values").join(" ");
         format!("LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{values}],}},")
     };
     let expressions: String = items(selector, "matchExpressions").map(expression).collect();

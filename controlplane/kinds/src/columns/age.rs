@@ -20,7 +20,7 @@ impl Now {
     }
 
     /// Whether a string parses as a timestamp.
-    pub fn knows(self, then: &str) -> bool {
+    pub fn is_timestamp(self, then: &str) -> bool {
         time::parse(then, Precision::Second).is_ok()
     }
 
@@ -37,7 +37,7 @@ impl Now {
 }
 
 /// The time between two points in time, if there are both.
-pub(super) fn passed(from: Option<&str>, to: Option<&str>) -> Option<String> {
+pub(super) fn elapsed(from: Option<&str>, to: Option<&str>) -> Option<String> {
     Some(human(between(instant(from)?, instant(to)?)))
 }
 

@@ -4,12 +4,12 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
-use super::{AGE, Column, META, NAME, Now, Printed, Row};
+use super::{AGE, Column, KindPrinter, META, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("autoscaling", "v2", "HorizontalPodAutoscaler"),
         &[
             NAME,
@@ -25,7 +25,7 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         autoscaler,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("autoscaling", "v1", "Scale"),
         &[
             Column::text("Name", Field(META, "name")),
@@ -38,23 +38,23 @@ pub(super) const KINDS: &[&Printed] = &[
                 .into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("policy", "v1", "PodDisruptionBudget"),
         &[
             NAME,
-            Column::text("Min Available", Words("The minimum number of pods that must be available.")),
-            Column::text("Max Unavailable", Words("The maximum number of pods that may be unavailable.")),
+            Column::text("Min Available", Literal("The minimum number of pods that must be available.")),
+            Column::text("Max Unavailable", Literal("The maximum number of pods that may be unavailable.")),
             Column::number(
                 "Allowed Disruptions",
-                Words("Calculated number of pods that may be disrupted at this time."),
+                Literal("Calculated number of pods that may be disrupted at this time."),
             ),
             AGE,
         ],
         |budget, now| {
             [
                 name(budget),
-                pointed(budget, "spec.minAvailable", "N/A"),
-                pointed(budget, "spec.maxUnavailable", "N/A"),
+                optional_or(budget, "spec.minAvailable", "N/A"),
+                optional_or(budget, "spec.maxUnavailable", "N/A"),
                 number(budget, "status.disruptionsAllowed"),
                 age(budget, now),
             ]
@@ -67,12 +67,12 @@ const SPEC: &str = "autoscaling.v2.HorizontalPodAutoscalerSpec";
 
 fn autoscaler(scaler: &Object, now: Now) -> Row {
     let target = "spec.scaleTargetRef";
-    let [kind, of] = ["kind", "name"].map(|field| word(scaler, &format!("{target}.{field}")));
+    let [kind, of] = ["kind", "name"].map(|field| str_at(scaler, &format!("{target}.{field}")));
     [
         name(scaler),
-        said(format!("{kind}/{of}")),
-        said(metrics(scaler)),
-        pointed(scaler, "spec.minReplicas", UNSET),
+        string_cell(format!("{kind}/{of}")),
+        string_cell(metrics(scaler)),
+        optional_or(scaler, "spec.minReplicas", UNSET),
         number(scaler, "spec.maxReplicas"),
         number(scaler, "status.currentReplicas"),
         age(scaler, now),
@@ -90,7 +90,7 @@ fn metrics(scaler: &Object) -> String {
 }
 
 fn of_metric(metric: &Object, measured: Option<&Object>) -> String {
-    let (source, has_name) = match word(metric, "type") {
+    let (source, has_name) = match str_at(metric, "type") {
         "External" => ("external", false),
         "Pods" => ("pods", false),
         "Object" => ("object", false),
@@ -98,8 +98,8 @@ fn of_metric(metric: &Object, measured: Option<&Object>) -> String {
         "ContainerResource" => ("containerResource", true),
         _ => return "<unknown type>".to_owned(),
     };
-    let measured = measured.and_then(|measured| part(measured, source));
-    let current = |field| at(part(measured?, "current")?, field);
+    let measured = measured.and_then(|measured| object_at(measured, source));
+    let current = |field| at(object_at(measured?, "current")?, field);
     let wanted = |field| at(metric, &format!("{source}.target.{field}"));
     let quantity = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or("<nil>").to_owned();
     let share = |value: Option<&Value>, otherwise: &str| {
@@ -113,7 +113,7 @@ fn of_metric(metric: &Object, measured: Option<&Object>) -> String {
         } else {
             (share(current("averageUtilization"), UNKNOWN), share(wanted("averageUtilization"), "<auto>"))
         };
-        return format!("{}: {current}/{wanted}", word(metric, &format!("{source}.name")));
+        return format!("{}: {current}/{wanted}", str_at(metric, &format!("{source}.name")));
     }
     match source {
         "pods" => format!("{}/{}", of_all("averageValue"), quantity(wanted("averageValue"))),

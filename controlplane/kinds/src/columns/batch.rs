@@ -4,20 +4,20 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
 use super::selector::selector;
 use super::workloads::{CONTAINERS, IMAGES};
-use super::{AGE, Column, NAME, Now, Printed, Row, age as time};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row, age as time};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("batch", "v1", "Job"),
         &[
             NAME,
-            Column::text("Status", Words("Status of the job.")),
+            Column::text("Status", Literal("Status of the job.")),
             Column::text("Completions", Field("batch.v1.JobStatus", "succeeded")),
-            Column::text("Duration", Words("Time required to complete the job.")),
+            Column::text("Duration", Literal("Time required to complete the job.")),
             AGE,
             CONTAINERS,
             IMAGES,
@@ -25,7 +25,7 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         job,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("batch", "v1", "CronJob"),
         &[
             NAME,
@@ -49,20 +49,21 @@ fn job(job: &Object, now: Now) -> Row {
     let [names, images] = containers(job, "spec.template.spec.containers");
     [
         name(job),
-        said(status(job)),
-        said(completions(job)),
-        said(duration(job, now)),
+        string_cell(status(job)),
+        string_cell(completions(job)),
+        string_cell(duration(job, now)),
         age(job, now),
         names,
         images,
-        selector(part(job, "spec.selector")),
+        selector(object_at(job, "spec.selector")),
     ]
     .into()
 }
 
 fn status(job: &Object) -> &'static str {
     let is = |kind| {
-        condition(job, "status.conditions", kind).is_some_and(|condition| word(condition, "status") == "True")
+        condition(job, "status.conditions", kind)
+            .is_some_and(|condition| str_at(condition, "status") == "True")
     };
     match () {
         () if is("Complete") => "Complete",
@@ -89,7 +90,7 @@ fn duration(job: &Object, now: Now) -> String {
     match (time("status.startTime"), time("status.completionTime")) {
         (None, _) => String::new(),
         (start, None) => now.since(start),
-        (start, end) => time::passed(start, end).unwrap_or_default(),
+        (start, end) => time::elapsed(start, end).unwrap_or_default(),
     }
 }
 
@@ -104,14 +105,14 @@ fn cron_job(job: &Object, now: Now) -> Row {
     [
         name(job),
         text(job, "spec.schedule"),
-        pointed(job, "spec.timeZone", NONE),
-        said(suspend),
+        optional_or(job, "spec.timeZone", NONE),
+        string_cell(suspend),
         count(job, "status.active"),
-        last.unwrap_or_else(|| said(NONE)),
+        last.unwrap_or_else(|| string_cell(NONE)),
         age(job, now),
         names,
         images,
-        selector(part(job, "spec.jobTemplate.spec.selector")),
+        selector(object_at(job, "spec.jobTemplate.spec.selector")),
     ]
     .into()
 }

@@ -21,7 +21,7 @@ pub(super) fn at<'a>(object: &'a Object, path: &str) -> Option<&'a Value> {
 }
 
 /// A string; empty if there is none.
-pub(super) fn word<'a>(object: &'a Object, path: &str) -> &'a str {
+pub(super) fn str_at<'a>(object: &'a Object, path: &str) -> &'a str {
     at(object, path).and_then(Value::as_str).unwrap_or_default()
 }
 
@@ -47,21 +47,21 @@ pub(super) fn list<'a>(object: &'a Object, path: &str) -> &'a [Value] {
 }
 
 /// The strings of a list.
-pub(super) fn words<'a>(object: &'a Object, path: &str) -> Vec<&'a str> {
+pub(super) fn strings_at<'a>(object: &'a Object, path: &str) -> Vec<&'a str> {
     list(object, path).iter().filter_map(Value::as_str).collect()
 }
 
 /// A struct or map.
-pub(super) fn part<'a>(object: &'a Object, path: &str) -> Option<&'a Object> {
+pub(super) fn object_at<'a>(object: &'a Object, path: &str) -> Option<&'a Object> {
     at(object, path).and_then(Value::as_object)
 }
 
 /// The entry of a map whose keys contain dots.
 pub(super) fn entry<'a>(object: &'a Object, path: &str, key: &str) -> Option<&'a str> {
-    part(object, path)?.str(key)
+    object_at(object, path)?.str(key)
 }
 
-pub(super) fn said(text: impl AsRef<str>) -> Value {
+pub(super) fn string_cell(text: impl AsRef<str>) -> Value {
     Value::from(text.as_ref())
 }
 
@@ -77,33 +77,33 @@ pub(super) fn age(object: &Object, now: Now) -> Value {
 
 /// The time since a point in time; `<unknown>` if there is none.
 pub(super) fn since(object: &Object, path: &str, now: Now) -> Value {
-    said(now.since(at(object, path).and_then(Value::as_str)))
+    string_cell(now.since(at(object, path).and_then(Value::as_str)))
 }
 
 /// The creation timestamp.
 pub(super) fn created(object: &Object) -> Value {
-    match word(object, "metadata.creationTimestamp") {
-        "" => said("0001-01-01T00:00:00Z"),
-        time => said(time),
+    match str_at(object, "metadata.creationTimestamp") {
+        "" => string_cell("0001-01-01T00:00:00Z"),
+        time => string_cell(time),
     }
 }
 
 /// A string.
 pub(super) fn text(object: &Object, path: &str) -> Value {
-    said(word(object, path))
+    string_cell(str_at(object, path))
 }
 
 /// A string, or `otherwise` if it is missing or empty.
 pub(super) fn text_or(object: &Object, path: &str, otherwise: &str) -> Value {
-    said(Some(word(object, path)).filter(|text| !text.is_empty()).unwrap_or(otherwise))
+    string_cell(Some(str_at(object, path)).filter(|text| !text.is_empty()).unwrap_or(otherwise))
 }
 
 /// An optional field, or `otherwise` if it is unset.
-pub(super) fn pointed(object: &Object, path: &str, otherwise: &str) -> Value {
+pub(super) fn optional_or(object: &Object, path: &str, otherwise: &str) -> Value {
     match at(object, path) {
-        Some(Value::Int(number)) => said(number.to_string()),
+        Some(Value::Int(number)) => string_cell(number.to_string()),
         Some(Value::String(text)) => Value::String(text.clone()),
-        _ => said(otherwise),
+        _ => string_cell(otherwise),
     }
 }
 
@@ -113,13 +113,13 @@ pub(super) fn number(object: &Object, path: &str) -> Value {
 }
 
 /// A boolean; false if there is none.
-pub(super) fn holds(object: &Object, path: &str) -> bool {
+pub(super) fn bool_at(object: &Object, path: &str) -> bool {
     at(object, path).and_then(Value::as_bool).unwrap_or_default()
 }
 
 /// The same as a cell.
 pub(super) fn flag(object: &Object, path: &str) -> Value {
-    Value::Bool(holds(object, path))
+    Value::Bool(bool_at(object, path))
 }
 
 /// How many elements or entries there are.
@@ -144,7 +144,7 @@ pub(super) fn quantity<'a>(object: &'a Object, path: &str, resource: &str) -> &'
 
 /// The first condition of a type.
 pub(super) fn condition<'a>(object: &'a Object, path: &str, kind: &str) -> Option<&'a Object> {
-    items(object, path).find(|condition| word(condition, "type") == kind)
+    items(object, path).find(|condition| str_at(condition, "type") == kind)
 }
 
 /// The labels of a map, `<none>` without any.
@@ -156,7 +156,7 @@ pub(super) fn labels(map: Option<&Object>) -> Value {
         .collect();
     pairs.sort();
     let pairs: Vec<_> = pairs.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    said(if pairs.is_empty() { NONE.to_owned() } else { pairs.join(",") })
+    string_cell(if pairs.is_empty() { NONE.to_owned() } else { pairs.join(",") })
 }
 
 /// The first of several texts, and how many more there are. `total` counts those that `shown` leaves out too.
@@ -168,13 +168,13 @@ pub(super) fn shortened(shown: &[String], total: usize, most: usize, separator: 
 /// The names and images of containers.
 pub(super) fn containers(object: &Object, path: &str) -> [Value; 2] {
     ["name", "image"].map(|field| {
-        let found: Vec<_> = items(object, path).map(|container| word(container, field)).collect();
-        said(found.join(","))
+        let found: Vec<_> = items(object, path).map(|container| str_at(container, field)).collect();
+        string_cell(found.join(","))
     })
 }
 
 /// The first strings and a count of the rest; `<unset>` if empty.
-pub(super) fn few(texts: &[String], most: usize) -> String {
+pub(super) fn list_with_more(texts: &[String], most: usize) -> String {
     Some(shortened(texts, texts.len(), most, ","))
         .filter(|text| !text.is_empty())
         .unwrap_or_else(|| UNSET.to_owned())

@@ -4,17 +4,17 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
-use super::{AGE, Column, NAME, Now, Printed, Row};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("", "v1", "Namespace"),
-        &[NAME, Column::text("Status", Words("The status of the namespace")), AGE],
+        &[NAME, Column::text("Status", Literal("The status of the namespace")), AGE],
         |namespace, now| [name(namespace), text(namespace, "status.phase"), age(namespace, now)].into(),
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("", "v1", "ConfigMap"),
         &[NAME, Column::text("Data", Field("core.v1.ConfigMap", "data")), AGE],
         |map, now| {
@@ -22,7 +22,7 @@ pub(super) const KINDS: &[&Printed] = &[
             [name(map), Value::Int(entries), age(map, now)].into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("", "v1", "Secret"),
         &[
             NAME,
@@ -32,20 +32,20 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         |secret, now| [name(secret), text(secret, "type"), count(secret, "data"), age(secret, now)].into(),
     ),
-    &Printed::new(("", "v1", "ServiceAccount"), &[NAME, AGE], |account, now| {
+    &KindPrinter::new(("", "v1", "ServiceAccount"), &[NAME, AGE], |account, now| {
         [name(account), age(account, now)].into()
     }),
-    &Printed::new(
+    &KindPrinter::new(
         ("", "v1", "ResourceQuota"),
         &[
             NAME,
             Column::text(
                 "Request",
-                Words("Request represents a minimum amount of cpu/memory that a container may consume."),
+                Literal("Request represents a minimum amount of cpu/memory that a container may consume."),
             ),
             Column::text(
                 "Limit",
-                Words(
+                Literal(
                     "Limits control the maximum amount of cpu/memory that a container may use independent of \
                      contention on the node.",
                 ),
@@ -54,31 +54,31 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         quota,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("", "v1", "ComponentStatus"),
         &[
             NAME,
-            Column::text("Status", Words("Status of the component conditions")),
-            Column::text("Message", Words("Message of the component conditions")),
-            Column::text("Error", Words("Error of the component conditions")),
+            Column::text("Status", Literal("Status of the component conditions")),
+            Column::text("Message", Literal("Message of the component conditions")),
+            Column::text("Error", Literal("Error of the component conditions")),
         ],
         |component, _| {
             let none = Object::new();
             let found = condition(component, "conditions", "Healthy");
-            let status = match found.map(|condition| word(condition, "status")) {
+            let status = match found.map(|condition| str_at(condition, "status")) {
                 Some("True") => "Healthy",
                 Some(_) => "Unhealthy",
                 None => "Unknown",
             };
             let found = found.unwrap_or(&none);
-            [name(component), said(status), text(found, "message"), text(found, "error")].into()
+            [name(component), string_cell(status), text(found, "message"), text(found, "error")].into()
         },
     ),
 ];
 
 /// Used and hard quantities by resource; limits have their own column.
 fn quota(quota: &Object, now: Now) -> Row {
-    let mut resources: Vec<&str> = part(quota, "status.hard")
+    let mut resources: Vec<&str> = object_at(quota, "status.hard")
         .into_iter()
         .flat_map(Object::iter)
         .map(|(resource, _)| &**resource)
@@ -91,7 +91,7 @@ fn quota(quota: &Object, now: Now) -> Row {
             let [used, hard] = ["status.used", "status.hard"].map(|list| quantity(quota, list, resource));
             format!("{resource}: {used}/{hard}")
         };
-        said(resources.into_iter().map(used).collect::<Vec<_>>().join(", "))
+        string_cell(resources.into_iter().map(used).collect::<Vec<_>>().join(", "))
     };
     [name(quota), shown(requests), shown(limits), age(quota, now)].into()
 }

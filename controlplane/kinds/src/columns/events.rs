@@ -4,11 +4,11 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::Field;
+use super::Description::Field;
 use super::cells::*;
-use super::{Column, META, Now, Printed, Row};
+use super::{Column, KindPrinter, META, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[&Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[&KindPrinter::new(
     ("", "v1", "Event"),
     &[
         Column::text("Last Seen", Field(EVENT, "lastTimestamp")),
@@ -30,27 +30,27 @@ const EVENT: &str = "core.v1.Event";
 fn row(event: &Object, now: Now) -> Row {
     let time = |path| at(event, path).and_then(Value::as_str);
     let first = time("firstTimestamp").or(time("eventTime"));
-    let (last, count) = match part(event, "series") {
+    let (last, count) = match object_at(event, "series") {
         Some(series) => (at(series, "lastObservedTime").and_then(Value::as_str), int(series, "count")),
         // A single occurrence has no count.
         None => {
             (time("lastTimestamp").or(first), if int(event, "count") == 0 { 1 } else { int(event, "count") })
         }
     };
-    let kind = word(event, "involvedObject.kind").to_lowercase();
-    let object = match word(event, "involvedObject.name") {
+    let kind = str_at(event, "involvedObject.kind").to_lowercase();
+    let object = match str_at(event, "involvedObject.name") {
         "" => kind,
         name => format!("{kind}/{name}"),
     };
     [
-        said(now.since(last)),
+        string_cell(now.since(last)),
         text(event, "type"),
         text(event, "reason"),
-        said(object),
+        string_cell(object),
         text(event, "involvedObject.fieldPath"),
-        said(source(event)),
-        said(word(event, "message").trim()),
-        said(now.since(first)),
+        string_cell(source(event)),
+        string_cell(str_at(event, "message").trim()),
+        string_cell(now.since(first)),
         Value::Int(count),
         name(event),
     ]
@@ -59,8 +59,8 @@ fn row(event: &Object, now: Now) -> Row {
 
 /// The reporting component and its host or instance.
 fn source(event: &Object) -> String {
-    let either = |old, new| match word(event, old) {
-        "" => word(event, new),
+    let either = |old, new| match str_at(event, old) {
+        "" => str_at(event, new),
         old => old,
     };
     let component = either("source.component", "reportingComponent");

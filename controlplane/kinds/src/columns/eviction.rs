@@ -4,12 +4,12 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::Field;
+use super::Description::Field;
 use super::cells::*;
-use super::{AGE, Column, NAME, Now, Printed, Row};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("lifecycle.k8s.io", "v1alpha1", "EvictionRequest"),
         &[
             NAME,
@@ -26,7 +26,7 @@ pub(super) const KINDS: &[&Printed] = &[
                 name(request),
                 target,
                 kind,
-                said(status(request)),
+                string_cell(status(request)),
                 text(request, "spec.requester"),
                 text(request, "spec.intent"),
                 age(request, now),
@@ -34,7 +34,7 @@ pub(super) const KINDS: &[&Printed] = &[
             .into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("lifecycle.k8s.io", "v1alpha1", "Eviction"),
         &[
             NAME,
@@ -63,30 +63,30 @@ fn eviction(eviction: &Object, now: Now) -> Row {
         name(eviction),
         target,
         kind,
-        said(status(eviction)),
-        said(responder.place),
-        said(responder.status),
-        said(responder.ends),
-        said(requesters(eviction)),
+        string_cell(status(eviction)),
+        string_cell(responder.place),
+        string_cell(responder.status),
+        string_cell(responder.expected_finish),
+        string_cell(requesters(eviction)),
         age(eviction, now),
-        said(responder.heartbeat),
-        said(responder.message),
+        string_cell(responder.heartbeat),
+        string_cell(responder.message),
     ]
     .into()
 }
 
 fn target(object: &Object) -> [Value; 2] {
-    match part(object, "spec.target.pod") {
-        Some(pod) => [text(pod, "name"), said("Pod")],
-        None => [said(UNSET), said(UNSET)],
+    match object_at(object, "spec.target.pod") {
+        Some(pod) => [text(pod, "name"), string_cell("Pod")],
+        None => [string_cell(UNSET), string_cell(UNSET)],
     }
 }
 
 fn status(object: &Object) -> String {
     let true_one =
-        |kind| condition(object, "status.conditions", kind).filter(|found| word(found, "status") == "True");
+        |kind| condition(object, "status.conditions", kind).filter(|found| str_at(found, "status") == "True");
     match true_one("TargetEvicted").or_else(|| true_one("Failed")) {
-        Some(found) => format!("{} ({})", word(found, "type"), word(found, "reason")),
+        Some(found) => format!("{} ({})", str_at(found, "type"), str_at(found, "reason")),
         None if int(object, "status.observedGeneration") > 0 => "Progressing".to_owned(),
         None => "Pending".to_owned(),
     }
@@ -97,7 +97,7 @@ struct Responder {
     /// Its name, and how many had their turn.
     place: String,
     status: String,
-    ends: String,
+    expected_finish: String,
     heartbeat: String,
     message: String,
 }
@@ -105,28 +105,30 @@ struct Responder {
 impl Responder {
     fn of(eviction: &Object, now: Now) -> Responder {
         let all = || items(eviction, "status.targetResponders");
-        let is_over = |one: &&Object| matches!(word(one, "state"), "Canceled" | "Interrupted" | "Completed");
-        let is_active = |one: &&Object| word(one, "state") == "Active";
+        let is_over =
+            |one: &&Object| matches!(str_at(one, "state"), "Canceled" | "Interrupted" | "Completed");
+        let is_active = |one: &&Object| str_at(one, "state") == "Active";
         let found = all().rfind(is_active).or_else(|| all().rfind(is_over));
         let begun = all().filter(|one| is_active(one) || is_over(one)).count();
-        let place = found.map_or(UNSET, |one| word(one, "name"));
+        let place = found.map_or(UNSET, |one| str_at(one, "name"));
         let mut responder = Responder {
             place: format!("{place} ({begun}/{})", all().count()),
             status: UNSET.to_owned(),
-            ends: UNKNOWN.to_owned(),
+            expected_finish: UNKNOWN.to_owned(),
             heartbeat: UNSET.to_owned(),
             message: UNSET.to_owned(),
         };
-        let is_found = |one: &&Object| found.is_some_and(|found| word(found, "name") == word(one, "name"));
-        if let (Some(found), Some(told)) = (found, items(eviction, "status.responders").find(is_found)) {
-            responder.hear(word(found, "state"), told, now);
+        let is_found =
+            |one: &&Object| found.is_some_and(|found| str_at(found, "name") == str_at(one, "name"));
+        if let (Some(found), Some(reported)) = (found, items(eviction, "status.responders").find(is_found)) {
+            responder.read_status(str_at(found, "state"), reported, now);
         }
         responder
     }
 
     /// Fills in the responder's entry of `status.responders`.
-    fn hear(&mut self, state: &str, told: &Object, now: Now) {
-        let time = |field| at(told, field).and_then(Value::as_str);
+    fn read_status(&mut self, state: &str, reported: &Object, now: Now) {
+        let time = |field| at(reported, field).and_then(Value::as_str);
         let ago = |field| time(field).map(|time| format!("{} ago", now.since(Some(time))));
         self.status = state.to_owned();
         match (state, ago("startTime"), ago("completionTime")) {
@@ -135,19 +137,19 @@ impl Responder {
                 if let Some(end) = time("expectedCompletionTime") {
                     let left = now.until(end).map(|left| format!("in {left}"));
                     // Estimates can be wrong.
-                    self.ends = left.or(ago("expectedCompletionTime")).unwrap_or_default();
+                    self.expected_finish = left.or(ago("expectedCompletionTime")).unwrap_or_default();
                 }
             }
             ("Active", None, _) => {}
             ("Completed", _, Some(end)) => {
-                (self.status, self.ends) = (format!("{state} ({end})"), "-".to_owned())
+                (self.status, self.expected_finish) = (format!("{state} ({end})"), "-".to_owned())
             }
-            _ => self.ends = "-".to_owned(),
+            _ => self.expected_finish = "-".to_owned(),
         }
         if let Some(heartbeat) = ago("heartbeatTime") {
             self.heartbeat = heartbeat;
         }
-        let message = word(told, "message").trim();
+        let message = str_at(reported, "message").trim();
         if !message.is_empty() {
             self.message = message.to_owned();
         }
@@ -156,15 +158,15 @@ impl Responder {
 
 /// The requesters that have not withdrawn.
 fn requesters(eviction: &Object) -> String {
-    let wants = |requester: &&Object| word(requester, "intent") != "Withdrawn";
+    let wants = |requester: &&Object| str_at(requester, "intent") != "Withdrawn";
     let mut found: Vec<_> = items(eviction, "status.requesters")
         .filter(wants)
-        .map(|requester| word(requester, "name").to_owned())
+        .map(|requester| str_at(requester, "name").to_owned())
         .collect();
     found.sort_unstable();
     match size(eviction, "status.requesters") {
         0 => NONE.to_owned(),
         _ if found.is_empty() => "<withdrawn>".to_owned(),
-        _ => few(&found, 1),
+        _ => list_with_more(&found, 1),
     }
 }

@@ -5,38 +5,38 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
-use super::{AGE, CREATED, Column, Maker, NAME, Now, Printed, Row};
+use super::{AGE, CREATED, Column, KindPrinter, NAME, Now, Row, TableConvertor};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("apiextensions.k8s.io", "v1", "CustomResourceDefinition"),
         &[
             NAME,
-            Column::text("Scope", Words("Cluster/Namespaced")),
-            Column::text("Versions", Words("Served versions")),
+            Column::text("Scope", Literal("Cluster/Namespaced")),
+            Column::text("Versions", Literal("Served versions")),
             CREATED,
-            Column::text("Group", Words("API group")).wide(),
-            Column::text("Kind", Words("CustomResource kind")).wide(),
-            Column::text("ShortNames", Words("Short names")).wide(),
-            Column::flag("Established", Words("Established status")).wide(),
+            Column::text("Group", Literal("API group")).wide(),
+            Column::text("Kind", Literal("CustomResource kind")).wide(),
+            Column::text("ShortNames", Literal("Short names")).wide(),
+            Column::flag("Established", Literal("Established status")).wide(),
         ],
         custom,
     )
-    .made_by(Maker::Fallback),
-    &Printed::new(
+    .with_convertor(TableConvertor::Fallback),
+    &KindPrinter::new(
         ("apiregistration.k8s.io", "v1", "APIService"),
         &[
             NAME,
-            Column::text("Service", Words("The reference to the service that hosts this API endpoint.")),
-            Column::text("Available", Words("Whether this service is available.")),
+            Column::text("Service", Literal("The reference to the service that hosts this API endpoint.")),
+            Column::text("Available", Literal("Whether this service is available.")),
             AGE,
         ],
         service,
     )
-    .made_by(Maker::Aggregator),
-    &Printed::new(
+    .with_convertor(TableConvertor::Aggregator),
+    &KindPrinter::new(
         ("internal.apiserver.k8s.io", "v1alpha1", "StorageVersion"),
         &[
             NAME,
@@ -46,23 +46,23 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         |version, now| {
             let server =
-                |server| format!("{}={}", word(server, "apiServerID"), word(server, "encodingVersion"));
+                |server| format!("{}={}", str_at(server, "apiServerID"), str_at(server, "encodingVersion"));
             let servers: Vec<_> = items(version, "status.storageVersions").map(server).collect();
             [
                 name(version),
-                pointed(version, "status.commonEncodingVersion", UNSET),
-                said(few(&servers, 3)),
+                optional_or(version, "status.commonEncodingVersion", UNSET),
+                string_cell(list_with_more(&servers, 3)),
                 age(version, now),
             ]
             .into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("storagemigration.k8s.io", "v1", "StorageVersionMigration"),
         &[
             Column { format: "", ..NAME },
-            Column::text("Resource", Words("GroupResource to migrate")),
-            Column::text("Status", Words("Status of the migration")),
+            Column::text("Resource", Literal("GroupResource to migrate")),
+            Column::text("Status", Literal("Status of the migration")),
         ],
         migration,
     ),
@@ -72,51 +72,51 @@ const STORED: &str = "apiserverinternal.v1alpha1.StorageVersionStatus";
 
 fn custom(definition: &Object, _: Now) -> Row {
     let version = |version: &Object| {
-        let mark = if holds(version, "storage") { "(storage)" } else { "" };
-        format!("{}{mark}", word(version, "name"))
+        let mark = if bool_at(version, "storage") { "(storage)" } else { "" };
+        format!("{}{mark}", str_at(version, "name"))
     };
-    let served = items(definition, "spec.versions").filter(|version| holds(version, "served"));
+    let served = items(definition, "spec.versions").filter(|version| bool_at(version, "served"));
     let mut versions: Vec<_> = served.map(version).collect();
     versions.sort_unstable();
     let established = items(definition, "status.conditions")
-        .any(|condition| (word(condition, "type"), word(condition, "status")) == ("Established", "True"));
+        .any(|condition| (str_at(condition, "type"), str_at(condition, "status")) == ("Established", "True"));
     [
         name(definition),
         text(definition, "spec.scope"),
-        said(versions.join(",")),
+        string_cell(versions.join(",")),
         created(definition),
         text(definition, "spec.group"),
         text(definition, "spec.names.kind"),
-        said(words(definition, "spec.names.shortNames").join(",")),
+        string_cell(strings_at(definition, "spec.names.shortNames").join(",")),
         Value::Bool(established),
     ]
     .into()
 }
 
 fn service(service: &Object, now: Now) -> Row {
-    let host = match part(service, "spec.service") {
-        Some(host) => format!("{}/{}", word(host, "namespace"), word(host, "name")),
+    let host = match object_at(service, "spec.service") {
+        Some(host) => format!("{}/{}", str_at(host, "namespace"), str_at(host, "name")),
         None => "Local".to_owned(),
     };
     let available = match condition(service, "status.conditions", "Available") {
         None => "Unknown".to_owned(),
-        Some(found) => match (word(found, "status"), word(found, "reason")) {
+        Some(found) => match (str_at(found, "status"), str_at(found, "reason")) {
             (status @ "True", _) | (status, "") => status.to_owned(),
             (status, reason) => format!("{status} ({reason})"),
         },
     };
-    [name(service), said(host), said(available), age(service, now)].into()
+    [name(service), string_cell(host), string_cell(available), age(service, now)].into()
 }
 
 fn migration(migration: &Object, _: Now) -> Row {
-    let resource = word(migration, "spec.resource.resource");
-    let resource = match word(migration, "spec.resource.group") {
+    let resource = str_at(migration, "spec.resource.resource");
+    let resource = match str_at(migration, "spec.resource.group") {
         "" => resource.to_owned(),
         group => format!("{resource}.{group}"),
     };
     let status = items(migration, "status.conditions")
-        .filter(|condition| word(condition, "status") == "True")
-        .map(|condition| word(condition, "type"))
+        .filter(|condition| str_at(condition, "status") == "True")
+        .map(|condition| str_at(condition, "type"))
         .rfind(|kind| matches!(*kind, "Running" | "Succeeded" | "Failed"));
-    [name(migration), said(resource), said(status.unwrap_or("Unknown"))].into()
+    [name(migration), string_cell(resource), string_cell(status.unwrap_or("Unknown"))].into()
 }

@@ -4,12 +4,12 @@
 
 use keelson_schema::Object;
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
-use super::{AGE, Column, NAME, Now, Printed, Row};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         (GROUP, "v1", "FlowSchema"),
         &[
             NAME,
@@ -25,7 +25,7 @@ pub(super) const KINDS: &[&Printed] = &[
             AGE,
             Column::text(
                 "MissingPL",
-                Words("references a broken or non-existent PriorityLevelConfiguration"),
+                Literal("references a broken or non-existent PriorityLevelConfiguration"),
             ),
         ],
         flow,
@@ -34,10 +34,10 @@ pub(super) const KINDS: &[&Printed] = &[
         // In the order in which requests are matched.
         rows.sort_by_key(|row| {
             let flow = &flows[row.object];
-            (int(flow, "spec.matchingPrecedence"), word(flow, "metadata.name").to_owned())
+            (int(flow, "spec.matchingPrecedence"), str_at(flow, "metadata.name").to_owned())
         });
     }),
-    &Printed::new(
+    &KindPrinter::new(
         (GROUP, "v1", "PriorityLevelConfiguration"),
         &[
             NAME,
@@ -60,23 +60,23 @@ const QUEUING: &str = "flowcontrol.v1.QueuingConfiguration";
 
 fn flow(flow: &Object, now: Now) -> Row {
     let dangling = condition(flow, "status.conditions", "Dangling");
-    let method = part(flow, "spec.distinguisherMethod").map(|method| word(method, "type"));
+    let method = object_at(flow, "spec.distinguisherMethod").map(|method| str_at(method, "type"));
     [
         name(flow),
         text(flow, "spec.priorityLevelConfiguration.name"),
         number(flow, "spec.matchingPrecedence"),
-        said(method.unwrap_or(NONE)),
+        string_cell(method.unwrap_or(NONE)),
         age(flow, now),
-        said(dangling.map_or("?", |condition| word(condition, "status"))),
+        string_cell(dangling.map_or("?", |condition| str_at(condition, "status"))),
     ]
     .into()
 }
 
 fn level(level: &Object, now: Now) -> Row {
     // Numbers, although the columns are declared as strings.
-    let of = |parent: &str, field: &str| match part(level, parent) {
+    let of = |parent: &str, field: &str| match object_at(level, parent) {
         Some(parent) => number(parent, field),
-        None => said(NONE),
+        None => string_cell(NONE),
     };
     let queuing = "spec.limited.limitResponse.queuing";
     [

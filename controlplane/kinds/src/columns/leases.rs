@@ -2,24 +2,24 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/printers/internalversion/printers.go`.
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
-use super::{AGE, Column, NAME, Printed};
+use super::{AGE, Column, KindPrinter, NAME};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("coordination.k8s.io", "v1", "Lease"),
         &[NAME, Column::text("Holder", Field("coordination.v1.LeaseSpec", "holderIdentity")), AGE],
         |lease, now| [name(lease), text(lease, "spec.holderIdentity"), age(lease, now)].into(),
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("coordination.k8s.io", "v1beta1", "LeaseCandidate"),
         &[
             NAME,
             Column::text("LeaseName", Field("coordination.v1alpha2.LeaseCandidateSpec", "leaseName")),
             // Upstream's lookup of these two descriptions finds nothing.
-            Column::text("BinaryVersion", Words("")),
-            Column::text("EmulationVersion", Words("")),
+            Column::text("BinaryVersion", Literal("")),
+            Column::text("EmulationVersion", Literal("")),
             AGE,
         ],
         |candidate, now| {

@@ -13,20 +13,20 @@ mod autoscaling;
 mod batch;
 mod cells;
 mod config;
-mod devices;
 mod events;
 mod eviction;
 mod extension;
+mod fallback;
 mod flowcontrol;
-mod ingress;
 mod leases;
+mod networking;
 mod nodes;
-mod plain;
 mod pods;
+mod resource;
 mod scheduling;
 mod selector;
 mod services;
-mod volumes;
+mod storage;
 mod workloads;
 
 pub use age::Now;
@@ -36,7 +36,7 @@ use keelson_schema::{Object, Text, Value};
 /// Converts objects to a table, for a built-in kind or a custom resource.
 pub trait Columns: Send + Sync {
     /// The column definitions. `document` looks up the documentation of API fields.
-    fn definitions(&self, document: &Document) -> Vec<Object>;
+    fn definitions(&self, document: &FieldDocs) -> Vec<Object>;
 
     /// A row for each object. Some kinds are sorted or marked in a list, so a list of one is not the one alone.
     fn rows(&self, objects: &[Object], is_list: bool, now: Now) -> Vec<Row>;
@@ -58,7 +58,7 @@ pub trait Columns: Send + Sync {
 }
 
 /// Gives the documentation of a field of a type, say `core.v1.PodStatus` and `podIP`; of the type itself for no field.
-pub type Document = dyn Fn(&'static str, &'static str) -> Text;
+pub type FieldDocs = dyn Fn(&'static str, &'static str) -> Text;
 
 /// A row of a table.
 #[derive(Clone, Debug, PartialEq)]
@@ -79,7 +79,7 @@ impl<const N: usize> From<[Value; N]> for Row {
 
 /// The columns of a built-in kind.
 #[derive(Debug)]
-pub struct Printed {
+pub struct KindPrinter {
     /// API group.
     pub group: &'static str,
     /// The version whose fields the cells are read from.
@@ -90,12 +90,12 @@ pub struct Printed {
     row: fn(&Object, Now) -> Row,
     /// Post-processes the rows of a list.
     list: fn(&[Object], &mut [Row]),
-    maker: Maker,
+    convertor: TableConvertor,
 }
 
 /// The upstream implementation that prints a kind; they differ in details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Maker {
+enum TableConvertor {
     /// The printers of k8s.io/kubernetes.
     Printers,
     /// The convertors for kinds without printers and for CRDs.
@@ -105,59 +105,67 @@ enum Maker {
 }
 
 /// The columns of a kind; upstream's default ones if it has no printer.
-pub fn of(group: &str, kind: &str) -> &'static Printed {
-    let named = |known: &&&Printed| known.kind == kind;
+pub fn of(group: &str, kind: &str) -> &'static KindPrinter {
+    let named = |known: &&&KindPrinter| known.kind == kind;
     let mut all = FAMILIES.iter().copied().flatten();
     let found = match group {
         // Kinds that moved: their fields are those of the group they are in now.
         "extensions" | "events.k8s.io" => all.find(named),
         _ => all.find(|known| known.group == group && named(known)),
     };
-    found.copied().unwrap_or(&plain::OTHERS)
+    found.copied().unwrap_or(&fallback::DEFAULT)
 }
 
 /// Every kind with columns of its own.
-const FAMILIES: &[&[&Printed]] = &[
+const FAMILIES: &[&[&KindPrinter]] = &[
     access::KINDS,
     admission::KINDS,
     autoscaling::KINDS,
     batch::KINDS,
     config::KINDS,
-    devices::KINDS,
+    resource::KINDS,
     events::KINDS,
     eviction::KINDS,
     extension::KINDS,
     flowcontrol::KINDS,
-    ingress::KINDS,
+    networking::KINDS,
     leases::KINDS,
     nodes::KINDS,
     pods::KINDS,
     scheduling::KINDS,
     services::KINDS,
-    volumes::KINDS,
+    storage::KINDS,
     workloads::KINDS,
 ];
 
-impl Printed {
+impl KindPrinter {
     const fn new(
         (group, version, kind): (&'static str, &'static str, &'static str),
         columns: &'static [Column],
         row: fn(&Object, Now) -> Row,
-    ) -> Printed {
-        Printed { group, version, kind, columns, row, list: |_, _| {}, maker: Maker::Printers }
+    ) -> KindPrinter {
+        KindPrinter {
+            group,
+            version,
+            kind,
+            columns,
+            row,
+            list: |_, _| {},
+            convertor: TableConvertor::Printers,
+        }
     }
 
-    const fn made_by(self, maker: Maker) -> Printed {
-        Printed { maker, ..self }
+    const fn with_convertor(self, maker: TableConvertor) -> KindPrinter {
+        KindPrinter { convertor: maker, ..self }
     }
 
-    const fn in_lists(self, list: fn(&[Object], &mut [Row])) -> Printed {
-        Printed { list, ..self }
+    const fn in_lists(self, list: fn(&[Object], &mut [Row])) -> KindPrinter {
+        KindPrinter { list, ..self }
     }
 }
 
-impl Columns for Printed {
-    fn definitions(&self, document: &Document) -> Vec<Object> {
+impl Columns for KindPrinter {
+    fn definitions(&self, document: &FieldDocs) -> Vec<Object> {
         self.columns.iter().map(|column| column.definition(document)).collect()
     }
 
@@ -175,11 +183,11 @@ impl Columns for Printed {
     }
 
     fn is_null_without_rows(&self) -> bool {
-        self.maker == Maker::Fallback
+        self.convertor == TableConvertor::Fallback
     }
 
     fn repeats_definitions(&self) -> bool {
-        self.maker == Maker::Aggregator
+        self.convertor == TableConvertor::Aggregator
     }
 }
 
@@ -189,36 +197,36 @@ struct Column {
     name: &'static str,
     kind: &'static str,
     format: &'static str,
-    about: About,
+    description: Description,
     /// 0 is always shown, 1 only in wide output.
     priority: i64,
 }
 
 /// The source of a column's description.
 #[derive(Clone, Copy, Debug)]
-enum About {
-    Words(&'static str),
+enum Description {
+    Literal(&'static str),
     /// The documentation of a field: its type, its name.
     Field(&'static str, &'static str),
 }
 
 impl Column {
-    const fn new(name: &'static str, kind: &'static str, about: About) -> Column {
-        Column { name, kind, format: "", about, priority: 0 }
+    const fn new(name: &'static str, kind: &'static str, about: Description) -> Column {
+        Column { name, kind, format: "", description: about, priority: 0 }
     }
 
     /// A column of type `string`.
-    const fn text(name: &'static str, about: About) -> Column {
+    const fn text(name: &'static str, about: Description) -> Column {
         Column::new(name, "string", about)
     }
 
     /// A column of type `integer`.
-    const fn number(name: &'static str, about: About) -> Column {
+    const fn number(name: &'static str, about: Description) -> Column {
         Column::new(name, "integer", about)
     }
 
     /// A column of type `boolean`.
-    const fn flag(name: &'static str, about: About) -> Column {
+    const fn flag(name: &'static str, about: Description) -> Column {
         Column::new(name, "boolean", about)
     }
 
@@ -230,10 +238,10 @@ impl Column {
         Column { format, ..self }
     }
 
-    fn definition(&self, document: &Document) -> Object {
-        let about = match self.about {
-            About::Words(words) => Text::fixed(words),
-            About::Field(of, field) => document(of, field),
+    fn definition(&self, document: &FieldDocs) -> Object {
+        let about = match self.description {
+            Description::Literal(words) => Text::fixed(words),
+            Description::Field(of, field) => document(of, field),
         };
         definition(Text::fixed(self.name), self.kind, self.format, about, self.priority)
     }
@@ -252,8 +260,8 @@ pub fn definition(name: Text, kind: &str, format: &str, description: Text, prior
 
 const META: &str = "meta.v1.ObjectMeta";
 /// The column nearly every kind begins with.
-const NAME: Column = Column::text("Name", About::Field(META, "name")).formatted("name");
+const NAME: Column = Column::text("Name", Description::Field(META, "name")).formatted("name");
 /// The column nearly every kind ends with.
-const AGE: Column = Column::text("Age", About::Field(META, "creationTimestamp"));
+const AGE: Column = Column::text("Age", Description::Field(META, "creationTimestamp"));
 /// The creation timestamp.
-const CREATED: Column = Column::new("Created At", "date", About::Field(META, "creationTimestamp"));
+const CREATED: Column = Column::new("Created At", "date", Description::Field(META, "creationTimestamp"));

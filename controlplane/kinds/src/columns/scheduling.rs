@@ -4,12 +4,12 @@
 
 use keelson_schema::Object;
 
-use super::About::{Field, Words};
+use super::Description::{Field, Literal};
 use super::cells::*;
-use super::{AGE, Column, NAME, Now, Printed, Row};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         (GROUP, "v1", "PriorityClass"),
         &[
             NAME,
@@ -29,30 +29,37 @@ pub(super) const KINDS: &[&Printed] = &[
             .into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("node.k8s.io", "v1", "RuntimeClass"),
         // Upstream's lookup of this description finds nothing.
-        &[NAME, Column::text("Handler", Words("")), AGE],
+        &[NAME, Column::text("Handler", Literal("")), AGE],
         |class, now| [name(class), text(class, "handler"), age(class, now)].into(),
     ),
-    &Printed::new((GROUP, "v1beta1", "Workload"), &[NAME, AGE], |workload, now| {
+    &KindPrinter::new((GROUP, "v1beta1", "Workload"), &[NAME, AGE], |workload, now| {
         [name(workload), age(workload, now)].into()
     }),
-    &Printed::new(
+    &KindPrinter::new(
         (GROUP, "v1beta1", "PodGroup"),
         &[
             NAME,
             Column::text("Policy", Field("scheduling.v1beta1.PodGroupSpec", "schedulingPolicy")),
             WORKLOAD,
-            Column::text("Status", Words("Status of the PodGroup")),
+            Column::text("Status", Literal("Status of the PodGroup")),
             AGE,
         ],
         |group, now| {
             let [policy, workload] = of_group(group);
-            [name(group), said(policy), said(workload), said(status(group)), age(group, now)].into()
+            [
+                name(group),
+                string_cell(policy),
+                string_cell(workload),
+                string_cell(status(group)),
+                age(group, now),
+            ]
+            .into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         (GROUP, "v1alpha3", "CompositePodGroup"),
         &[
             NAME,
@@ -66,24 +73,24 @@ pub(super) const KINDS: &[&Printed] = &[
 
 const GROUP: &str = "scheduling.k8s.io";
 const CLASS: &str = "scheduling.v1.PriorityClass";
-const WORKLOAD: Column = Column::text("Workload", Words("Name of the referenced Workload object"));
+const WORKLOAD: Column = Column::text("Workload", Literal("Name of the referenced Workload object"));
 
 fn composite(group: &Object, now: Now) -> Row {
     let [policy, workload] = of_group(group);
-    [name(group), said(policy), said(workload), age(group, now)].into()
+    [name(group), string_cell(policy), string_cell(workload), age(group, now)].into()
 }
 
 /// The scheduling policy and the workload of a pod group.
 fn of_group(group: &Object) -> [&str; 2] {
-    let policy = if part(group, "spec.schedulingPolicy.gang").is_some() { "Gang" } else { "Basic" };
-    [policy, part(group, "spec.workloadRef").map_or(NONE, |workload| word(workload, "workloadName"))]
+    let policy = if object_at(group, "spec.schedulingPolicy.gang").is_some() { "Gang" } else { "Basic" };
+    [policy, object_at(group, "spec.workloadRef").map_or(NONE, |workload| str_at(workload, "workloadName"))]
 }
 
 fn status(group: &Object) -> &str {
-    let last = |kind| items(group, "status.conditions").rfind(|condition| word(condition, "type") == kind);
+    let last = |kind| items(group, "status.conditions").rfind(|condition| str_at(condition, "type") == kind);
     match (last("DisruptionTarget"), last("PodGroupInitiallyScheduled")) {
-        (Some(disrupted), _) => word(disrupted, "reason"),
-        (None, Some(placed)) if word(placed, "status") == "True" => "Scheduled",
+        (Some(disrupted), _) => str_at(disrupted, "reason"),
+        (None, Some(placed)) if str_at(placed, "status") == "True" => "Scheduled",
         (None, Some(_)) => "Unschedulable",
         (None, None) => "Pending",
     }

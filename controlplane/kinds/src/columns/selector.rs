@@ -4,11 +4,11 @@
 
 use keelson_schema::{Object, Value};
 
-use super::cells::{NONE, items, said, word, words};
+use super::cells::{NONE, items, str_at, string_cell, strings_at};
 
 /// A selector as a cell: `<none>` if it selects nothing or everything.
 pub(super) fn selector(selector: Option<&Object>) -> Value {
-    said(match written(selector) {
+    string_cell(match format_selector(selector) {
         None => "<error>".to_owned(),
         Some(text) if text.is_empty() => NONE.to_owned(),
         Some(text) => text,
@@ -16,21 +16,21 @@ pub(super) fn selector(selector: Option<&Object>) -> Value {
 }
 
 /// The requirements by key; none if one of them is malformed.
-pub(super) fn written(selector: Option<&Object>) -> Option<String> {
+pub(super) fn format_selector(selector: Option<&Object>) -> Option<String> {
     let Some(selector) = selector else { return Some(String::new()) };
     let labels = selector.object("matchLabels").into_iter().flat_map(Object::iter);
     let mut found: Vec<(&str, String)> = labels
         .map(|(key, value)| (&**key, format!("{key}={}", value.as_str().unwrap_or_default())))
         .collect();
     for expression in items(selector, "matchExpressions") {
-        let key = word(expression, "key");
-        let mut values = words(expression, "values");
+        let key = str_at(expression, "key");
+        let mut values = strings_at(expression, "values");
         let is_bare = values.is_empty();
         values.sort_unstable();
         let values = values.join(",");
         found.push((
             key,
-            match (word(expression, "operator"), is_bare) {
+            match (str_at(expression, "operator"), is_bare) {
                 ("In", false) => format!("{key} in ({values})"),
                 ("NotIn", false) => format!("{key} notin ({values})"),
                 ("Exists", true) => key.to_owned(),

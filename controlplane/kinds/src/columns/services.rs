@@ -4,12 +4,12 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::Field;
+use super::Description::Field;
 use super::cells::*;
-use super::{AGE, Column, NAME, Now, Printed, Row};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("", "v1", "Service"),
         &[
             NAME,
@@ -22,12 +22,12 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         service,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("", "v1", "Endpoints"),
         &[NAME, Column::text("Endpoints", Field("core.v1.Endpoints", "subsets")), AGE],
-        |endpoints, now| [name(endpoints), said(addresses(endpoints)), age(endpoints, now)].into(),
+        |endpoints, now| [name(endpoints), string_cell(addresses(endpoints)), age(endpoints, now)].into(),
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("discovery.k8s.io", "v1", "EndpointSlice"),
         &[
             NAME,
@@ -41,26 +41,26 @@ pub(super) const KINDS: &[&Printed] = &[
 ];
 
 /// How many addresses and ports are named before they are counted.
-const MOST: usize = 3;
+const LISTED_MAX: usize = 3;
 
 fn service(service: &Object, now: Now) -> Row {
-    let address = words(service, "spec.clusterIPs").first().copied().unwrap_or(NONE);
+    let address = strings_at(service, "spec.clusterIPs").first().copied().unwrap_or(NONE);
     [
         name(service),
         text(service, "spec.type"),
-        said(address),
-        said(outside(service)),
-        said(ports(service)),
+        string_cell(address),
+        string_cell(external_ips(service)),
+        string_cell(ports(service)),
         age(service, now),
-        labels(part(service, "spec.selector")),
+        labels(object_at(service, "spec.selector")),
     ]
     .into()
 }
 
-fn outside(service: &Object) -> String {
-    let mut addresses = words(service, "spec.externalIPs");
+fn external_ips(service: &Object) -> String {
+    let mut addresses = strings_at(service, "spec.externalIPs");
     let balancers = balancers(service);
-    let otherwise = match word(service, "spec.type") {
+    let otherwise = match str_at(service, "spec.type") {
         "ClusterIP" | "NodePort" => NONE,
         "LoadBalancer" => {
             if !balancers.is_empty() {
@@ -68,7 +68,7 @@ fn outside(service: &Object) -> String {
             }
             "<pending>"
         }
-        "ExternalName" => return word(service, "spec.externalName").to_owned(),
+        "ExternalName" => return str_at(service, "spec.externalName").to_owned(),
         _ => return UNKNOWN.to_owned(),
     };
     if addresses.is_empty() { otherwise.to_owned() } else { addresses.join(",") }
@@ -76,8 +76,8 @@ fn outside(service: &Object) -> String {
 
 /// The addresses of load balancers, each once, in order.
 pub(super) fn balancers(object: &Object) -> String {
-    let address = |ingress| match word(ingress, "ip") {
-        "" => word(ingress, "hostname"),
+    let address = |ingress| match str_at(ingress, "ip") {
+        "" => str_at(ingress, "hostname"),
         address => address,
     };
     let mut found: Vec<_> = items(object, "status.loadBalancer.ingress").map(address).collect();
@@ -89,7 +89,7 @@ pub(super) fn balancers(object: &Object) -> String {
 
 fn ports(service: &Object) -> String {
     let port = |port: &Object| {
-        let (number, protocol) = (int(port, "port"), word(port, "protocol"));
+        let (number, protocol) = (int(port, "port"), str_at(port, "protocol"));
         match int(port, "nodePort") {
             node @ 1.. => format!("{number}:{node}/{protocol}"),
             _ => format!("{number}/{protocol}"),
@@ -107,18 +107,18 @@ fn addresses(endpoints: &Object) -> String {
     let mut found = Vec::new();
     let mut total = 0;
     for subset in items(endpoints, "subsets") {
-        let addresses = || items(subset, "addresses").map(|address| word(address, "ip"));
+        let addresses = || items(subset, "addresses").map(|address| str_at(address, "ip"));
         let ports: Vec<_> = items(subset, "ports").map(|port| int(port, "port")).collect();
         total += addresses().count() * ports.len().max(1);
         // A service can do without ports.
         if ports.is_empty() {
-            found.extend(addresses().take(MOST).map(str::to_owned));
+            found.extend(addresses().take(LISTED_MAX).map(str::to_owned));
         }
-        for port in ports.into_iter().take(MOST) {
-            found.extend(addresses().take(MOST).map(|address| joined(address, port)));
+        for port in ports.into_iter().take(LISTED_MAX) {
+            found.extend(addresses().take(LISTED_MAX).map(|address| joined(address, port)));
         }
     }
-    shortened(&found, total, MOST, ",")
+    shortened(&found, total, LISTED_MAX, ",")
 }
 
 /// An address with colons is put in brackets.
@@ -129,18 +129,18 @@ fn joined(address: &str, port: i64) -> String {
 fn slice(slice: &Object, now: Now) -> Row {
     let port = |port: &Object| match (at(port, "port").and_then(Value::as_i64), at(port, "name")) {
         (Some(number), _) => number.to_string(),
-        (None, Some(_)) => word(port, "name").to_owned(),
+        (None, Some(_)) => str_at(port, "name").to_owned(),
         (None, None) => "*".to_owned(),
     };
     let ports: Vec<_> = items(slice, "ports").map(port).collect();
     let addresses: Vec<_> = items(slice, "endpoints")
-        .flat_map(|endpoint| words(endpoint, "addresses").into_iter().map(str::to_owned))
+        .flat_map(|endpoint| strings_at(endpoint, "addresses").into_iter().map(str::to_owned))
         .collect();
     [
         name(slice),
         text(slice, "addressType"),
-        said(few(&ports, MOST)),
-        said(few(&addresses, MOST)),
+        string_cell(list_with_more(&ports, LISTED_MAX)),
+        string_cell(list_with_more(&addresses, LISTED_MAX)),
         age(slice, now),
     ]
     .into()

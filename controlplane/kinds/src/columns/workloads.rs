@@ -4,13 +4,13 @@
 
 use keelson_schema::{Object, Value};
 
-use super::About::{self, Field, Words};
+use super::Description::{self, Field, Literal};
 use super::cells::*;
-use super::selector::{selector, written};
-use super::{AGE, Column, NAME, Now, Printed, Row};
+use super::selector::{format_selector, selector};
+use super::{AGE, Column, KindPrinter, NAME, Now, Row};
 
-pub(super) const KINDS: &[&Printed] = &[
-    &Printed::new(
+pub(super) const KINDS: &[&KindPrinter] = &[
+    &KindPrinter::new(
         ("apps", "v1", "Deployment"),
         &[
             NAME,
@@ -24,7 +24,7 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         deployment,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("apps", "v1", "ReplicaSet"),
         &[
             NAME,
@@ -36,9 +36,9 @@ pub(super) const KINDS: &[&Printed] = &[
             IMAGES,
             Column::text("Selector", Field("apps.v1.ReplicaSetSpec", "selector")).wide(),
         ],
-        |set, now| replicas(set, now, selector(part(set, "spec.selector"))),
+        |set, now| replicas(set, now, selector(object_at(set, "spec.selector"))),
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("", "v1", "ReplicationController"),
         &[
             NAME,
@@ -50,9 +50,9 @@ pub(super) const KINDS: &[&Printed] = &[
             IMAGES,
             Column::text("Selector", Field("core.v1.ReplicationControllerSpec", "selector")).wide(),
         ],
-        |controller, now| replicas(controller, now, labels(part(controller, "spec.selector"))),
+        |controller, now| replicas(controller, now, labels(object_at(controller, "spec.selector"))),
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("apps", "v1", "StatefulSet"),
         &[NAME, Column::text("Ready", READY), AGE, CONTAINERS, IMAGES],
         |set, now| {
@@ -60,7 +60,7 @@ pub(super) const KINDS: &[&Printed] = &[
             [name(set), ready(set), age(set, now), names, images].into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("apps", "v1", "DaemonSet"),
         &[
             NAME,
@@ -77,11 +77,11 @@ pub(super) const KINDS: &[&Printed] = &[
         ],
         daemon_set,
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("apps", "v1", "ControllerRevision"),
         &[
             NAME,
-            Column::text("Controller", Words("Controller of the object")),
+            Column::text("Controller", Literal("Controller of the object")),
             Column::text("Revision", Field("apps.v1.ControllerRevision", "revision")),
             AGE,
         ],
@@ -89,28 +89,28 @@ pub(super) const KINDS: &[&Printed] = &[
             [name(revision), controller(revision), number(revision, "revision"), age(revision, now)].into()
         },
     ),
-    &Printed::new(
+    &KindPrinter::new(
         ("", "v1", "PodTemplate"),
         &[
             NAME,
             Column { priority: 0, ..CONTAINERS },
             Column { priority: 0, ..IMAGES },
-            Column::text("Pod Labels", Words("The labels for the pod template.")),
+            Column::text("Pod Labels", Literal("The labels for the pod template.")),
         ],
         |template, _| {
             let [names, images] = containers(template, "template.spec.containers");
-            [name(template), names, images, labels(part(template, "template.metadata.labels"))].into()
+            [name(template), names, images, labels(object_at(template, "template.metadata.labels"))].into()
         },
     ),
 ];
 
 /// The path to the containers of the pod template.
 const POD_CONTAINERS: &str = "spec.template.spec.containers";
-const READY: About = Words("Number of the pod with ready state");
+const READY: Description = Literal("Number of the pod with ready state");
 pub(super) const CONTAINERS: Column =
-    Column::text("Containers", Words("Names of each container in the template.")).wide();
+    Column::text("Containers", Literal("Names of each container in the template.")).wide();
 pub(super) const IMAGES: Column =
-    Column::text("Images", Words("Images referenced by each container in the template.")).wide();
+    Column::text("Images", Literal("Images referenced by each container in the template.")).wide();
 
 fn deployment(deployment: &Object, now: Now) -> Row {
     let [names, images] = containers(deployment, POD_CONTAINERS);
@@ -123,7 +123,9 @@ fn deployment(deployment: &Object, now: Now) -> Row {
         names,
         images,
         // Only Deployment prints `<invalid>` for a malformed selector and nothing for an empty one.
-        said(written(part(deployment, "spec.selector")).unwrap_or_else(|| "<invalid>".to_owned())),
+        string_cell(
+            format_selector(object_at(deployment, "spec.selector")).unwrap_or_else(|| "<invalid>".to_owned()),
+        ),
     ]
     .into()
 }
@@ -152,28 +154,28 @@ fn daemon_set(set: &Object, now: Now) -> Row {
         number(set, "status.numberReady"),
         number(set, "status.updatedNumberScheduled"),
         number(set, "status.numberAvailable"),
-        labels(part(set, "spec.template.spec.nodeSelector")),
+        labels(object_at(set, "spec.template.spec.nodeSelector")),
         age(set, now),
         names,
         images,
-        selector(part(set, "spec.selector")),
+        selector(object_at(set, "spec.selector")),
     ]
     .into()
 }
 
 fn ready(set: &Object) -> Value {
-    said(format!("{}/{}", int(set, "status.readyReplicas"), int(set, "spec.replicas")))
+    string_cell(format!("{}/{}", int(set, "status.readyReplicas"), int(set, "spec.replicas")))
 }
 
 /// The owner that controls an object, with its kind and group.
 fn controller(object: &Object) -> Value {
-    let Some(owner) = items(object, "metadata.ownerReferences").find(|owner| holds(owner, "controller"))
+    let Some(owner) = items(object, "metadata.ownerReferences").find(|owner| bool_at(owner, "controller"))
     else {
-        return said(NONE);
+        return string_cell(NONE);
     };
-    let kind = match word(owner, "apiVersion").split_once('/') {
-        Some((group, _)) => format!("{}.{group}", word(owner, "kind")),
-        None => word(owner, "kind").to_owned(),
+    let kind = match str_at(owner, "apiVersion").split_once('/') {
+        Some((group, _)) => format!("{}.{group}", str_at(owner, "kind")),
+        None => str_at(owner, "kind").to_owned(),
     };
-    said(format!("{}/{}", kind.to_lowercase(), word(owner, "name")))
+    string_cell(format!("{}/{}", kind.to_lowercase(), str_at(owner, "name")))
 }

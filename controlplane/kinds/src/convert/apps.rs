@@ -6,7 +6,7 @@ use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value};
 
 use super::TEMPLATE_GENERATION;
-use crate::tree::{below, items};
+use crate::tree::{items, object_at_mut};
 
 pub(super) const ROLLBACK: &str = "deprecated.deployment.rollback.to";
 
@@ -21,7 +21,7 @@ fn annotate(object: &mut Object, name: &'static str, number: Option<i64>) {
             annotations.set(Text::fixed(name), Value::from(number.to_string().as_str()));
         }
         None => {
-            if let Some(annotations) = below(object, &["metadata", "annotations"]) {
+            if let Some(annotations) = object_at_mut(object, &["metadata", "annotations"]) {
                 annotations.remove(name);
             }
         }
@@ -61,7 +61,7 @@ pub(super) fn rollback_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn rollback_down(object: &mut Object) -> Result<(), String> {
-    let rollback = below(object, &["spec"]).and_then(|spec| spec.remove("rollbackTo"));
+    let rollback = object_at_mut(object, &["spec"]).and_then(|spec| spec.remove("rollbackTo"));
     let revision = |rollback: Value| rollback.as_object()?.get("revision")?.as_i64();
     annotate(object, ROLLBACK, rollback.map(|rollback| revision(rollback).unwrap_or_default()));
     Ok(())
@@ -79,7 +79,7 @@ pub(super) fn generation_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn generation_down(object: &mut Object) -> Result<(), String> {
-    let generation = below(object, &["spec"]).and_then(|spec| spec.remove("templateGeneration"));
+    let generation = object_at_mut(object, &["spec"]).and_then(|spec| spec.remove("templateGeneration"));
     let generation = generation.and_then(|generation| generation.as_i64());
     annotate(object, TEMPLATE_GENERATION, Some(generation.unwrap_or_default()));
     Ok(())
@@ -98,7 +98,7 @@ pub(super) fn blank(kind: &str, object: &mut Object) {
 
 /// Sets the missing fields of a rolling update to zero: upstream's internal type has no pointers there.
 fn zeros(object: &mut Object, strategy: &str, fields: &[&'static str]) {
-    let Some(update) = below(object, &["spec", strategy, "rollingUpdate"]) else { return };
+    let Some(update) = object_at_mut(object, &["spec", strategy, "rollingUpdate"]) else { return };
     for field in fields {
         if update.get(field).is_none() {
             update.set(Text::fixed(field), Value::Int(0));
@@ -115,7 +115,7 @@ pub(super) fn rolling(object: &mut Object) {
 /// Volume claim templates get an explicit `kind` and `apiVersion`.
 pub(super) fn stateful(object: &mut Object) {
     zeros(object, "updateStrategy", &["partition"]);
-    let Some(spec) = below(object, &["spec"]) else { return };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return };
     for claim in items(spec, "volumeClaimTemplates") {
         claim.set(Text::fixed("kind"), Value::from("PersistentVolumeClaim"));
         claim.set(Text::fixed("apiVersion"), Value::from("v1"));

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use keelson_schema::special::quantity;
 use keelson_schema::{Object, Schema, Text, Value, json};
 
-use crate::tree::{below, items, put};
+use crate::tree::{items, object_at_mut, put};
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const CURRENT: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
@@ -29,7 +29,7 @@ const TOLERANCES: [(&str, &str); 2] = [
 /// A field of a metric: its source, its old name, its new path.
 type Field = (&'static str, &'static str, &'static [&'static str]);
 
-static WANTED: [Field; 15] = [
+static SPEC_FIELDS: [Field; 15] = [
     ("resource", "targetAverageUtilization", &["target", "averageUtilization"]),
     ("resource", "targetAverageValue", &["target", "averageValue"]),
     ("containerResource", "targetAverageUtilization", &["target", "averageUtilization"]),
@@ -47,7 +47,7 @@ static WANTED: [Field; 15] = [
     ("external", "targetAverageValue", &["target", "averageValue"]),
 ];
 
-const SEEN: [Field; 15] = [
+const STATUS_FIELDS: [Field; 15] = [
     ("resource", "currentAverageUtilization", &["current", "averageUtilization"]),
     ("resource", "currentAverageValue", &["current", "averageValue"]),
     ("containerResource", "currentAverageUtilization", &["current", "averageUtilization"]),
@@ -82,7 +82,7 @@ const SOURCES: [&str; 5] = ["resource", "containerResource", "pods", "object", "
 /// A metric in its new form.
 fn metric_up(metric: &mut Object, fields: &[Field]) {
     for of in SOURCES {
-        let Some(source) = below(metric, &[of]) else { continue };
+        let Some(source) = object_at_mut(metric, &[of]) else { continue };
         if let Some(described) = source.remove("target") {
             source.set(Text::fixed("describedObject"), described);
         }
@@ -97,7 +97,7 @@ fn metric_up(metric: &mut Object, fields: &[Field]) {
                 source.child(part).set(Text::fixed(name), value);
             }
         }
-        if std::ptr::eq(fields, &WANTED[..]) {
+        if std::ptr::eq(fields, &SPEC_FIELDS[..]) {
             let is = |name| source.at(&["target", name]).is_some();
             let kind = match of {
                 "resource" | "containerResource" if is("averageUtilization") => "Utilization",
@@ -113,7 +113,7 @@ fn metric_up(metric: &mut Object, fields: &[Field]) {
 /// A metric in its old form.
 fn metric_down(metric: &mut Object, fields: &[Field]) {
     for of in SOURCES {
-        let Some(source) = below(metric, &[of]) else { continue };
+        let Some(source) = object_at_mut(metric, &[of]) else { continue };
         let held = source.clone();
         for part in ["target", "current", "metric", "describedObject"] {
             source.remove(part);
@@ -128,7 +128,7 @@ fn metric_down(metric: &mut Object, fields: &[Field]) {
 }
 
 /// The CPU utilization metric, the only one that v1 has a field for.
-fn processor(part: &'static str, utilization: Value) -> Value {
+fn cpu_metric(part: &'static str, utilization: Value) -> Value {
     let mut metric = Object::new();
     metric.set(Text::fixed("type"), Value::from("Resource"));
     let resource = metric.child("resource");
@@ -159,7 +159,7 @@ fn annotate(object: &mut Object, name: &'static str, text: &str) {
 /// A list that an annotation holds, read as the field of a type.
 fn listed(object: &Object, name: &str, version: &str, of: &str, field: &str) -> Option<Vec<Value>> {
     let schema = Schema::current();
-    let id = schema.table().named(version, of)?;
+    let id = schema.table().type_by_name(version, of)?;
     let text = format!("{{\"{field}\":{}}}", annotation(object, name)?);
     let mut read = json::decode(schema, id, &Bytes::from(text), false).ok()?.object;
     match read.remove(field) {
@@ -172,7 +172,7 @@ fn listed(object: &Object, name: &str, version: &str, of: &str, field: &str) -> 
 /// The JSON of a list of structs.
 fn written(version: &str, of: &str, items: &[Value]) -> String {
     let schema = Schema::current();
-    let id = schema.table().named(version, of).expect("the schema has every version of metrics");
+    let id = schema.table().type_by_name(version, of).expect("the schema has every version of metrics");
     let mut out = vec![b'['];
     for (at, item) in items.iter().filter_map(Value::as_object).enumerate() {
         if at > 0 {
@@ -189,7 +189,7 @@ fn each(list: &mut [Value], fields: &[Field], change: fn(&mut Object, &[Field]))
 }
 
 pub(super) fn drop_annotations(object: &mut Object) {
-    if let Some(annotations) = below(object, &["metadata", "annotations"]) {
+    if let Some(annotations) = object_at_mut(object, &["metadata", "annotations"]) {
         for name in ANNOTATIONS {
             annotations.remove(name);
         }
@@ -198,25 +198,27 @@ pub(super) fn drop_annotations(object: &mut Object) {
 
 pub(super) fn v1_up(object: &mut Object) -> Result<(), String> {
     let of = "autoscaling.v2beta1";
-    let target = below(object, &["spec"]).and_then(|spec| spec.remove("targetCPUUtilizationPercentage"));
+    let target =
+        object_at_mut(object, &["spec"]).and_then(|spec| spec.remove("targetCPUUtilizationPercentage"));
     let mut metrics =
         listed(object, METRICS, of, "HorizontalPodAutoscalerSpec", "metrics").unwrap_or_default();
-    each(&mut metrics, &WANTED, metric_up);
-    metrics.extend(target.map(|target| processor("target", target)));
+    each(&mut metrics, &SPEC_FIELDS, metric_up);
+    metrics.extend(target.map(|target| cpu_metric("target", target)));
     if metrics.is_empty() {
-        metrics.push(processor("target", Value::Int(80)));
+        metrics.push(cpu_metric("target", Value::Int(80)));
     }
     object.child("spec").set(Text::fixed("metrics"), Value::List(metrics));
     behavior_up(object);
 
-    let seen = below(object, &["status"]).and_then(|status| status.remove("currentCPUUtilizationPercentage"));
+    let seen = object_at_mut(object, &["status"])
+        .and_then(|status| status.remove("currentCPUUtilizationPercentage"));
     let current = listed(object, CURRENT, of, "HorizontalPodAutoscalerStatus", "currentMetrics");
     let current = match current {
         Some(mut current) => {
-            each(&mut current, &SEEN, metric_up);
+            each(&mut current, &STATUS_FIELDS, metric_up);
             Some(current)
         }
-        None => seen.map(|seen| vec![processor("current", seen)]),
+        None => seen.map(|seen| vec![cpu_metric("current", seen)]),
     };
     let conditions =
         listed(object, CONDITIONS, "autoscaling.v2", "HorizontalPodAutoscalerStatus", "conditions");
@@ -230,11 +232,12 @@ pub(super) fn v1_up(object: &mut Object) -> Result<(), String> {
 
 pub(super) fn v1_down(object: &mut Object) -> Result<(), String> {
     behavior_down(object);
-    let take =
-        |object: &mut Object, part, name| match below(object, &[part]).and_then(|part| part.remove(name)) {
-            Some(Value::List(items)) => items,
-            _ => Vec::new(),
-        };
+    let take = |object: &mut Object, part, name| match object_at_mut(object, &[part])
+        .and_then(|part| part.remove(name))
+    {
+        Some(Value::List(items)) => items,
+        _ => Vec::new(),
+    };
     let mut metrics = take(object, "spec", "metrics");
     let target = metrics.iter().find_map(|metric| utilization(metric, "target"));
     metrics.retain(|metric| utilization(metric, "target").is_none());
@@ -242,7 +245,7 @@ pub(super) fn v1_down(object: &mut Object) -> Result<(), String> {
         object.child("spec").set(Text::fixed("targetCPUUtilizationPercentage"), target);
     }
     if !metrics.is_empty() {
-        each(&mut metrics, &WANTED, metric_down);
+        each(&mut metrics, &SPEC_FIELDS, metric_down);
         annotate(object, METRICS, &written("autoscaling.v1", "MetricSpec", &metrics));
     }
     let mut current = take(object, "status", "currentMetrics");
@@ -250,7 +253,7 @@ pub(super) fn v1_down(object: &mut Object) -> Result<(), String> {
         object.child("status").set(Text::fixed("currentCPUUtilizationPercentage"), seen);
     }
     if !current.is_empty() {
-        each(&mut current, &SEEN, metric_down);
+        each(&mut current, &STATUS_FIELDS, metric_down);
         annotate(object, CURRENT, &written("autoscaling.v1", "MetricStatus", &current));
     }
     let conditions = take(object, "status", "conditions");
@@ -266,8 +269,10 @@ pub(super) fn v1_down(object: &mut Object) -> Result<(), String> {
 
 /// Changes the metrics that stand in the object itself.
 fn own_metrics(object: &mut Object, change: fn(&mut Object, &[Field])) {
-    for (part, list, fields) in [("spec", "metrics", &WANTED), ("status", "currentMetrics", &SEEN)] {
-        if let Some(part) = below(object, &[part]) {
+    for (part, list, fields) in
+        [("spec", "metrics", &SPEC_FIELDS), ("status", "currentMetrics", &STATUS_FIELDS)]
+    {
+        if let Some(part) = object_at_mut(object, &[part]) {
             items(part, list).for_each(|metric| change(metric, fields));
         }
     }
@@ -289,7 +294,9 @@ pub(super) fn v2beta2_up(object: &mut Object) -> Result<(), String> {
     for (direction, name) in TOLERANCES {
         let tolerance =
             annotation(object, name).and_then(|text| Some(quantity::canonical(&text).ok()?.into_owned()));
-        if let (Some(tolerance), Some(rules)) = (tolerance, below(object, &["spec", "behavior", direction])) {
+        if let (Some(tolerance), Some(rules)) =
+            (tolerance, object_at_mut(object, &["spec", "behavior", direction]))
+        {
             rules.set(Text::fixed("tolerance"), Value::from(tolerance.as_str()));
         }
     }
@@ -298,8 +305,8 @@ pub(super) fn v2beta2_up(object: &mut Object) -> Result<(), String> {
 
 pub(super) fn v2beta2_down(object: &mut Object) -> Result<(), String> {
     for (direction, name) in TOLERANCES {
-        let tolerance =
-            below(object, &["spec", "behavior", direction]).and_then(|rules| rules.remove("tolerance"));
+        let tolerance = object_at_mut(object, &["spec", "behavior", direction])
+            .and_then(|rules| rules.remove("tolerance"));
         if let Some(tolerance) = tolerance.as_ref().and_then(Value::as_str) {
             annotate(object, name, tolerance);
         }
@@ -340,7 +347,8 @@ fn lower(read: &Object) -> Object {
 }
 
 fn behavior_down(object: &mut Object) {
-    let Some(Value::Object(behavior)) = below(object, &["spec"]).and_then(|spec| spec.remove("behavior"))
+    let Some(Value::Object(behavior)) =
+        object_at_mut(object, &["spec"]).and_then(|spec| spec.remove("behavior"))
     else {
         return;
     };

@@ -10,8 +10,8 @@
 
 mod apps;
 mod autoscaling;
-mod definitions;
-mod fit;
+mod by_name;
+mod crd;
 mod networking;
 mod others;
 mod resource;
@@ -50,8 +50,8 @@ type Step = fn(&mut Object) -> Result<(), String>;
 /// The manual conversions of a version, besides fields of equal names.
 #[derive(Clone, Copy)]
 struct Steps {
-    up: Step,
-    down: Step,
+    to_hub: Step,
+    from_hub: Step,
 }
 
 /// Groups whose objects are those of another group.
@@ -75,21 +75,21 @@ pub fn convert(
     to: Version<'_>,
     object: &mut Object,
 ) -> Result<(), String> {
-    let Some(held) = held(kind, from.group) else { return Ok(()) };
+    let Some(hub) = hub_version(kind, from.group) else { return Ok(()) };
     if let Some(steps) = steps(kind, from) {
-        (steps.up)(object)?;
+        (steps.to_hub)(object)?;
     }
     // Within one version, every field already fits.
     let changes = from != to;
-    if changes && from != held {
-        fit::fit(schema, kind, from, held, object);
+    if changes && from != hub {
+        by_name::convert_fields(schema, kind, from, hub, object);
     }
-    settle(kind, held, object);
+    normalize(kind, hub, object);
     if let Some(steps) = steps(kind, to) {
-        (steps.down)(object)?;
+        (steps.from_hub)(object)?;
     }
-    if changes && to != held {
-        fit::fit(schema, kind, held, to, object);
+    if changes && to != hub {
+        by_name::convert_fields(schema, kind, hub, to, object);
     }
     if changes {
         object.set("apiVersion", Value::from(to.api_version().as_str()));
@@ -98,7 +98,7 @@ pub fn convert(
 }
 
 /// The annotations that stand for fields of upstream's internal type. PartialObjectMetadata omits them.
-pub fn annotated(kind: &str) -> &'static [&'static str] {
+pub fn round_trip_annotations(kind: &str) -> &'static [&'static str] {
     match kind {
         "DaemonSet" => &[TEMPLATE_GENERATION],
         "Deployment" => &[apps::ROLLBACK],
@@ -113,11 +113,11 @@ pub fn blank(kind: &str, object: &mut Object) {
 }
 
 /// Kinds whose newest version expresses less than an older one.
-const SAYS_MORE: [(&str, &str); 2] =
+const HUB_OVERRIDES: [(&str, &str); 2] =
     [("CustomResourceDefinition", "v1beta1"), ("PodCertificateRequest", "v1beta1")];
 
 /// The hub version of a kind: the newest, in its current group.
-fn held(kind: &str, group: &str) -> Option<Version<'static>> {
+fn hub_version(kind: &str, group: &str) -> Option<Version<'static>> {
     type Known = HashMap<&'static str, Vec<Version<'static>>>;
     static KNOWN: OnceLock<Known> = OnceLock::new();
     let known = KNOWN.get_or_init(|| {
@@ -131,11 +131,13 @@ fn held(kind: &str, group: &str) -> Option<Version<'static>> {
     let moved = MOVED.iter().find(|(from, moved, _)| *from == group && *moved == kind);
     let group = moved.map_or(group, |(_, _, to)| to);
     let versions = known.get(kind)?.iter().filter(|known| known.group == group);
-    versions.copied().max_by_key(|known| (SAYS_MORE.contains(&(kind, known.version)), age(known.version)))
+    versions
+        .copied()
+        .max_by_key(|known| (HUB_OVERRIDES.contains(&(kind, known.version)), version_priority(known.version)))
 }
 
 /// Orders versions: stable ones are newer than beta ones, these than alpha ones.
-fn age(version: &str) -> (u8, u32, u32) {
+fn version_priority(version: &str) -> (u8, u32, u32) {
     let number = |text: &str| text.parse().unwrap_or_default();
     let rest = version.trim_start_matches('v');
     if let Some((major, minor)) = rest.split_once("alpha") {
@@ -149,7 +151,7 @@ fn age(version: &str) -> (u8, u32, u32) {
 
 /// The steps of versions that need more than conversion by field name.
 fn steps(kind: &str, version: Version<'_>) -> Option<Steps> {
-    let both = |up, down| Some(Steps { up, down });
+    let both = |up, down| Some(Steps { to_hub: up, from_hub: down });
     match (version.group, version.version, kind) {
         ("apps", "v1" | "v1beta2", "Deployment") => both(apps::rollback_up, apps::rollback_down),
         ("apps", _, "DaemonSet") => both(apps::generation_up, apps::generation_down),
@@ -182,16 +184,14 @@ fn steps(kind: &str, version: Version<'_>) -> Option<Steps> {
             both(resource::requests_up, resource::requests_down)
         }
         ("resource.k8s.io", "v1beta1", "ResourceSlice") => both(resource::slice_up, resource::slice_down),
-        ("apiextensions.k8s.io", "v1", "CustomResourceDefinition") => {
-            both(definitions::up, definitions::down)
-        }
+        ("apiextensions.k8s.io", "v1", "CustomResourceDefinition") => both(crd::up, crd::down),
         _ => None,
     }
 }
 
 /// The changes that upstream's conversion makes to every object, whatever its version.
-fn settle(kind: &str, held: Version<'_>, object: &mut Object) {
-    match (held.group, kind) {
+fn normalize(kind: &str, hub: Version<'_>, object: &mut Object) {
+    match (hub.group, kind) {
         ("", "Node") => others::node(object),
         ("", "Secret") => others::secret(object),
         ("apps", "DaemonSet" | "Deployment") => apps::rolling(object),

@@ -4,19 +4,19 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use crate::tree::{below, is_empty, items, put, rename};
+use crate::tree::{is_empty, items, object_at_mut, put, rename};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const HOST: &str = "kubernetes.io/hostname";
 
 /// Applies `change` to every backend; `default` is the field of the default backend.
 fn backends(object: &mut Object, default: &str, change: fn(&mut Object)) {
-    let Some(spec) = below(object, &["spec"]) else { return };
-    if let Some(backend) = below(spec, &[default]) {
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return };
+    if let Some(backend) = object_at_mut(spec, &[default]) {
         change(backend);
     }
     for rule in items(spec, "rules") {
-        let Some(http) = below(rule, &["http"]) else { continue };
+        let Some(http) = object_at_mut(rule, &["http"]) else { continue };
         for path in items(http, "paths") {
             // A backend is no pointer: one without fields is missing.
             change(path.child("backend"));
@@ -38,7 +38,7 @@ pub(super) fn ingress_up(object: &mut Object) -> Result<(), String> {
             service.child("port").set(Text::fixed(field), port);
         }
     });
-    if let Some(spec) = below(object, &["spec"]) {
+    if let Some(spec) = object_at_mut(object, &["spec"]) {
         rename(spec, "backend", "defaultBackend");
     }
     Ok(())
@@ -52,7 +52,7 @@ pub(super) fn ingress_down(object: &mut Object) -> Result<(), String> {
         let port = port.and_then(|port| port.get("name").or_else(|| port.get("number")));
         put(backend, "servicePort", port.cloned());
     });
-    if let Some(spec) = below(object, &["spec"]) {
+    if let Some(spec) = object_at_mut(object, &["spec"]) {
         rename(spec, "defaultBackend", "backend");
     }
     Ok(())

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use keelson_schema::{Object, Text, Value};
 
 use crate::defaults::ZERO_SHARES;
-use crate::strategy::same;
-use crate::tree::{below, is_empty, items, rename};
+use crate::strategy::semantic_equal;
+use crate::tree::{is_empty, items, object_at_mut, rename};
 
 /// Fields of an Event in the core group, and what `events.k8s.io` calls them.
 const EVENT: [(&str, &str); 7] = [
@@ -34,7 +34,7 @@ pub(super) fn event_down(object: &mut Object) -> Result<(), String> {
 const SHARES: (&str, &str) = ("assuredConcurrencyShares", "nominalConcurrencyShares");
 
 pub(super) fn shares_up(object: &mut Object) -> Result<(), String> {
-    if let Some(limited) = below(object, &["spec", "limited"]) {
+    if let Some(limited) = object_at_mut(object, &["spec", "limited"]) {
         rename(limited, SHARES.0, SHARES.1);
         if limited.get(SHARES.1).is_none() {
             limited.set(Text::fixed(SHARES.1), Value::Int(0));
@@ -44,7 +44,7 @@ pub(super) fn shares_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn shares_down(object: &mut Object) -> Result<(), String> {
-    if let Some(limited) = below(object, &["spec", "limited"]) {
+    if let Some(limited) = object_at_mut(object, &["spec", "limited"]) {
         rename(limited, SHARES.1, SHARES.0);
         if limited.get(SHARES.0) == Some(&Value::Int(0)) {
             limited.remove(SHARES.0);
@@ -54,7 +54,7 @@ pub(super) fn shares_down(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn zero_shares_up(object: &mut Object) -> Result<(), String> {
-    if let Some(annotations) = below(object, &["metadata", "annotations"]) {
+    if let Some(annotations) = object_at_mut(object, &["metadata", "annotations"]) {
         annotations.remove(ZERO_SHARES);
     }
     Ok(())
@@ -109,13 +109,13 @@ fn by_no_label(operator: &str) -> Value {
 
 /// An empty selector matches no pod in v1beta1, and all pods in v1.
 pub(super) fn budget_up(object: &mut Object) -> Result<(), String> {
-    let Some(selector) = below(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
+    let Some(selector) = object_at_mut(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
         return Ok(());
     };
     let nothing = Value::Object(Object::new());
-    if same(Some(selector), Some(&nothing)) {
+    if semantic_equal(Some(selector), Some(&nothing)) {
         *selector = by_no_label("Exists");
-    } else if same(Some(selector), Some(&by_no_label("DoesNotExist"))) {
+    } else if semantic_equal(Some(selector), Some(&by_no_label("DoesNotExist"))) {
         *selector = nothing;
     } else if let Some(Value::List(expressions)) =
         selector.as_object_mut().and_then(|selector| selector.get_mut("matchExpressions"))
@@ -126,13 +126,13 @@ pub(super) fn budget_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn budget_down(object: &mut Object) -> Result<(), String> {
-    let Some(selector) = below(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
+    let Some(selector) = object_at_mut(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
         return Ok(());
     };
     let nothing = Value::Object(Object::new());
-    if same(Some(selector), Some(&by_no_label("Exists"))) {
+    if semantic_equal(Some(selector), Some(&by_no_label("Exists"))) {
         *selector = nothing;
-    } else if same(Some(selector), Some(&nothing)) {
+    } else if semantic_equal(Some(selector), Some(&nothing)) {
         *selector = by_no_label("DoesNotExist");
     }
     Ok(())
@@ -184,7 +184,7 @@ pub(super) fn subjects_down(object: &mut Object) -> Result<(), String> {
 
 /// Keeps `podCIDR` and `podCIDRs[0]` in sync; `podCIDR` wins.
 pub(super) fn node(object: &mut Object) {
-    let Some(spec) = below(object, &["spec"]) else { return };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return };
     let first = spec.list("podCIDRs").first().cloned();
     match (spec.get("podCIDR").cloned(), first) {
         (Some(own), first) if first.as_ref() != Some(&own) => {
@@ -210,7 +210,7 @@ pub(super) fn secret(object: &mut Object) {
 
 /// Old versions of Scale have the selector as a string, and also as a map if a map can express it.
 pub(super) fn scale(object: &mut Object) {
-    let Some(status) = below(object, &["status"]) else { return };
+    let Some(status) = object_at_mut(object, &["status"]) else { return };
     let labels = status.remove("selector");
     if is_empty(status.get("targetSelector")) {
         let labels = labels.as_ref().and_then(Value::as_object);

@@ -4,7 +4,7 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use crate::tree::{below, items};
+use crate::tree::{items, object_at_mut};
 
 /// Fields of a request in v1beta1 that later versions have under `exactly`.
 const EXACTLY: [&str; 8] = [
@@ -31,7 +31,7 @@ fn shift(from: &mut Object, to: &mut Object, fields: &[&'static str]) {
 fn requests(object: &mut Object, change: fn(&mut Object)) {
     let nested = object.kind() == "ResourceClaimTemplate";
     let path: &[&str] = if nested { &["spec", "spec", "devices"] } else { &["spec", "devices"] };
-    if let Some(devices) = below(object, path) {
+    if let Some(devices) = object_at_mut(object, path) {
         items(devices, "requests").for_each(change);
     }
 }
@@ -57,7 +57,7 @@ pub(super) fn requests_down(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn slice_up(object: &mut Object) -> Result<(), String> {
-    let Some(spec) = below(object, &["spec"]) else { return Ok(()) };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return Ok(()) };
     for device in items(spec, "devices") {
         if let Some(Value::Object(basic)) = device.remove("basic") {
             for (name, value) in basic.iter() {
@@ -69,7 +69,7 @@ pub(super) fn slice_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn slice_down(object: &mut Object) -> Result<(), String> {
-    let Some(spec) = below(object, &["spec"]) else { return Ok(()) };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return Ok(()) };
     for device in items(spec, "devices") {
         let name = device.remove("name");
         let basic = std::mem::take(device);

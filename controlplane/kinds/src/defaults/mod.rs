@@ -18,13 +18,13 @@ use std::sync::OnceLock;
 use keelson_schema::table::{Minor, TypeId};
 use keelson_schema::{Object, Schema, Text, Value};
 
-use crate::reach::{Reach, Ways};
+use crate::type_walker::{Edge, TypeWalker};
 use rules::Rule;
 
 /// The defaulting rules of one Kubernetes minor version.
 #[derive(Debug)]
 pub struct Defaults {
-    ways: Ways<Rule>,
+    walker: TypeWalker<Rule>,
 }
 
 /// The annotation that keeps a zero of `nominalConcurrencyShares` in flowcontrol.apiserver.k8s.io/v1beta3.
@@ -48,41 +48,45 @@ impl Defaults {
             let written = rules::read(schema);
             let roots =
                 schema.table().kinds().filter(|&(group, version, _)| !WITHOUT.contains(&(group, version)));
-            let ways = Ways::new(schema, roots.map(|(_, _, id)| id), true, |id| {
+            let ways = TypeWalker::new(schema, roots.map(|(_, _, id)| id), true, |id| {
                 let mut rules = written.get(&id).cloned().unwrap_or_default();
                 rules.extend(
-                    schema.table().fields(id).iter().filter_map(|field| rules::marked(schema, id, field)),
+                    schema
+                        .table()
+                        .fields(id)
+                        .iter()
+                        .filter_map(|field| rules::from_marker(schema, id, field)),
                 );
                 rules
             });
-            Defaults { ways }
+            Defaults { walker: ways }
         })
     }
 
     /// Defaults an object of type `id`. `now` is an API timestamp, for the few fields that default to the current time.
     pub fn apply(&self, id: TypeId, object: &mut Object, now: &str) {
-        let Some(plan) = self.ways.plan(id) else { return };
+        let Some(plan) = self.walker.plan(id) else { return };
         for rule in &plan.rules {
             rule.apply(object, now);
         }
-        for &(name, reach) in &plan.below {
+        for &(name, reach) in &plan.children {
             match (reach, object.get_mut(name)) {
-                (Reach::Quantities, Some(Value::Object(map))) => pods::round(map),
-                (Reach::Value(id) | Reach::Pointer(id), Some(Value::Object(found))) => {
+                (Edge::Quantities, Some(Value::Object(map))) => pods::round(map),
+                (Edge::Value(id) | Edge::Pointer(id), Some(Value::Object(found))) => {
                     self.apply(id, found, now);
                 }
-                (Reach::List(id), Some(Value::List(items))) => {
+                (Edge::List(id), Some(Value::List(items))) => {
                     items
                         .iter_mut()
                         .filter_map(Value::as_object_mut)
                         .for_each(|item| self.apply(id, item, now));
                 }
-                (Reach::Map(id), Some(Value::Object(map))) => {
+                (Edge::Map(id), Some(Value::Object(map))) => {
                     map.values_mut()
                         .filter_map(Value::as_object_mut)
                         .for_each(|item| self.apply(id, item, now));
                 }
-                (Reach::Value(id), None) => {
+                (Edge::Value(id), None) => {
                     let mut made = Object::new();
                     self.apply(id, &mut made, now);
                     if !made.is_empty() {

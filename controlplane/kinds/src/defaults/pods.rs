@@ -6,7 +6,7 @@ use keelson_schema::special::quantity;
 use keelson_schema::{Object, Text, Value};
 
 use super::image;
-use crate::tree::{below, is_empty, items};
+use crate::tree::{is_empty, items, object_at_mut};
 
 /// A `latest` image can change under its name, so it is always pulled.
 fn policy_of(image: &str) -> Value {
@@ -25,7 +25,7 @@ pub(super) fn volume(volume: &mut Object) {
     if !volume.iter().any(|(name, _)| *name != "name") {
         volume.child("emptyDir");
     }
-    if let Some(image) = below(volume, &["image"])
+    if let Some(image) = object_at_mut(volume, &["image"])
         && image.get("pullPolicy").is_none()
     {
         let policy = policy_of(image.str("reference").unwrap_or_default());
@@ -45,7 +45,7 @@ pub(super) fn service_account(spec: &mut Object) {
 
 /// Defaults that apply to pods but not to pod templates.
 pub(super) fn pod(pod: &mut Object) {
-    let Some(spec) = below(pod, &["spec"]) else { return };
+    let Some(spec) = object_at_mut(pod, &["spec"]) else { return };
     if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|period| period < 0) {
         spec.set(Text::fixed("terminationGracePeriodSeconds"), Value::Int(1));
     }
@@ -65,7 +65,7 @@ pub(super) fn pod(pod: &mut Object) {
 
 /// A missing request defaults to the limit.
 fn request_limits(container: &mut Object) {
-    let Some(resources) = below(container, &["resources"]) else { return };
+    let Some(resources) = object_at_mut(container, &["resources"]) else { return };
     let Some(limits) = resources.object("limits").cloned() else { return };
     let requests = resources.child("requests");
     for (name, limit) in limits.iter() {

@@ -37,7 +37,7 @@ struct Condition {
 
 #[derive(Clone, Debug)]
 enum Test {
-    There,
+    Present,
     Empty,
     Absent,
     OneOf(Vec<&'static str>),
@@ -60,7 +60,7 @@ impl Condition {
         let found = object.at(&self.path);
         match &self.test {
             // A struct without fields is there, and so is an empty string behind a pointer.
-            Test::There => {
+            Test::Present => {
                 found.is_some_and(|value| !matches!(value, Value::List(items) if items.is_empty()))
             }
             Test::Empty => is_empty(found),
@@ -103,7 +103,7 @@ pub(super) fn read(schema: Schema) -> HashMap<TypeId, Vec<Rule>> {
         let when: Vec<_> = conditions.into_iter().map(condition).collect();
         for name in types.split(',') {
             let (package, kind) = name.rsplit_once('.').expect("a package and a type");
-            let id = schema.table().named(package, kind).unwrap_or_else(|| panic!("no type {name}"));
+            let id = schema.table().type_by_name(package, kind).unwrap_or_else(|| panic!("no type {name}"));
             let action = match action.strip_prefix("do=") {
                 Some(step) => Action::Do(steps::named(step).unwrap_or_else(|| panic!("no step {step}"))),
                 None => Action::Fill(values(schema, id, action)),
@@ -115,7 +115,7 @@ pub(super) fn read(schema: Schema) -> HashMap<TypeId, Vec<Rule>> {
 }
 
 /// The rule for a `+default` marker in the schema.
-pub(super) fn marked(schema: Schema, id: TypeId, field: &Field) -> Option<Rule> {
+pub(super) fn from_marker(schema: Schema, id: TypeId, field: &Field) -> Option<Rule> {
     let value = field.rule("default")?;
     let values = values(schema, id, &format!("{{\"{}\":{value}}}", field.name));
     // A zero default of a non-pointer field needs no rule.
@@ -140,7 +140,7 @@ fn condition(word: &'static str) -> Condition {
     } else if let Some((path, values)) = word.split_once('=') {
         Condition { path: split(path), test: Test::OneOf(values.split('|').collect()) }
     } else {
-        Condition { path: split(word), test: Test::There }
+        Condition { path: split(word), test: Test::Present }
     }
 }
 

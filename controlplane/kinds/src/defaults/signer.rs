@@ -7,7 +7,7 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use crate::requests::Request;
+use crate::csr::CertificateRequest;
 
 /// Sets the signer's name.
 pub(super) fn name(spec: &mut Object) {
@@ -17,14 +17,14 @@ pub(super) fn name(spec: &mut Object) {
     let usages = spec.list("usages").iter().filter_map(Value::as_str);
     let usages: Vec<String> = usages.map(str::to_owned).collect();
     let request = match spec.get("request") {
-        Some(Value::Bytes(request)) => Request::read(request).ok(),
+        Some(Value::Bytes(request)) => CertificateRequest::read(request).ok(),
         _ => None,
     };
     let signer = match request {
-        Some(request) if request.fault_of_client(&usages).is_none() => {
+        Some(request) if request.kubelet_client_error(&usages).is_none() => {
             "kubernetes.io/kube-apiserver-client-kubelet"
         }
-        Some(request) if request.fault_of_server(&usages).is_none() => "kubernetes.io/kubelet-serving",
+        Some(request) if request.kubelet_serving_error(&usages).is_none() => "kubernetes.io/kubelet-serving",
         _ => "kubernetes.io/legacy-unknown",
     };
     spec.set(Text::fixed("signerName"), Value::from(signer));

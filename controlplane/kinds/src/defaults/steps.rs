@@ -5,7 +5,7 @@
 use keelson_schema::{Object, Text, Value};
 
 use super::{pods, signer};
-use crate::tree::{below, is_empty, items, text};
+use crate::tree::{is_empty, items, object_at_mut, text};
 
 /// Defaults an object; `now` is the time of decoding.
 pub(super) type Step = fn(&mut Object, now: &str);
@@ -63,7 +63,7 @@ fn labels_of_controller(object: &mut Object) {
 
 fn service(object: &mut Object) {
     let balanced = text(object, &["spec", "type"]) == "LoadBalancer";
-    let Some(spec) = below(object, &["spec"]) else { return };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return };
     if spec.str("sessionAffinity") == Some("None") {
         spec.remove("sessionAffinityConfig");
     }
@@ -77,7 +77,7 @@ fn service(object: &mut Object) {
             port.set(Text::fixed("targetPort"), own);
         }
     }
-    if balanced && let Some(balancer) = below(object, &["status", "loadBalancer"]) {
+    if balanced && let Some(balancer) = object_at_mut(object, &["status", "loadBalancer"]) {
         for ingress in items(balancer, "ingress") {
             if ingress.get("ip").is_some() && ingress.get("ipMode").is_none() {
                 ingress.set(Text::fixed("ipMode"), Value::from("VIP"));
@@ -119,7 +119,7 @@ fn limits(item: &mut Object) {
 fn shares(object: &mut Object) {
     let zero = object.object("metadata").and_then(|metadata| metadata.object("annotations"));
     let zero = zero.is_some_and(|annotations| annotations.get(super::ZERO_SHARES).is_some());
-    if let Some(limited) = below(object, &["spec", "limited"])
+    if let Some(limited) = object_at_mut(object, &["spec", "limited"])
         && !zero
         && limited.get("nominalConcurrencyShares").is_none_or(|shares| *shares == Value::Int(0))
     {
@@ -164,9 +164,9 @@ fn definition(object: &mut Object) {
     }
     if is_empty(object.at(&["status", "storedVersions"])) {
         let versions = object.object("spec").map(|spec| spec.list("versions")).unwrap_or_default();
-        let kept = |version: &&Object| version.get("storage").and_then(Value::as_bool) == Some(true);
-        let kept = versions.iter().filter_map(Value::as_object).find(kept);
-        if let Some(name) = kept.map(|version| version.get("name").cloned().unwrap_or(Value::from(""))) {
+        let storage = |version: &&Object| version.get("storage").and_then(Value::as_bool) == Some(true);
+        let storage = versions.iter().filter_map(Value::as_object).find(storage);
+        if let Some(name) = storage.map(|version| version.get("name").cloned().unwrap_or(Value::from(""))) {
             object.child("status").set(Text::fixed("storedVersions"), Value::List(vec![name]));
         }
     }

@@ -6,19 +6,19 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/quota/v1`, k8s.io/apiserver `pkg/quota/v1`.
 
-mod amounts;
-mod claims;
-mod devices;
-pub mod footprint;
+mod persistent_volume_claims;
+pub mod pod_resources;
 mod pods;
+mod resource_claims;
+mod resource_list;
 mod scope;
 mod services;
 
 use keelson_schema::{Object, Value};
 
-pub use crate::validate::amount::Amount;
-pub use amounts::Amounts;
-pub use devices::{Around, pod_of};
+pub use crate::validate::quantity::Quantity;
+pub use resource_claims::{UsageContext, pod_of};
+pub use resource_list::ResourceList;
 pub use scope::Scope;
 
 use crate::tree::text;
@@ -37,7 +37,7 @@ const IGNORED: [(&str, &str); 10] = [
     ("events.k8s.io", "events"),
 ];
 /// Objects of the core group that a quota also counts by their bare name.
-const BARE: [&str; 4] = ["configmaps", "resourcequotas", "replicationcontrollers", "secrets"];
+const LEGACY_ALIASES: [&str; 4] = ["configmaps", "resourcequotas", "replicationcontrollers", "secrets"];
 
 /// The quota evaluator of one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,11 +47,11 @@ pub enum Evaluator {
     /// Load balancers and node ports.
     Services,
     /// Storage, by class.
-    Claims,
+    PersistentVolumeClaims,
     /// Devices, by class.
-    Devices,
+    ResourceClaims,
     /// Any other resource: the object count, under these names.
-    Objects(Vec<String>),
+    ObjectCount(Vec<String>),
 }
 
 /// The operation under admission.
@@ -70,79 +70,84 @@ impl Evaluator {
             known if IGNORED.contains(&known) => return None,
             ("", "pods") => Evaluator::Pods,
             ("", "services") => Evaluator::Services,
-            ("", "persistentvolumeclaims") => Evaluator::Claims,
-            ("resource.k8s.io", "resourceclaims") => Evaluator::Devices,
-            ("", bare) if BARE.contains(&bare) => {
-                Evaluator::Objects(vec![format!("count/{bare}"), bare.to_owned()])
+            ("", "persistentvolumeclaims") => Evaluator::PersistentVolumeClaims,
+            ("resource.k8s.io", "resourceclaims") => Evaluator::ResourceClaims,
+            ("", bare) if LEGACY_ALIASES.contains(&bare) => {
+                Evaluator::ObjectCount(vec![format!("count/{bare}"), bare.to_owned()])
             }
-            ("", resource) => Evaluator::Objects(vec![format!("count/{resource}")]),
-            _ => Evaluator::Objects(vec![format!("count/{resource}.{group}")]),
+            ("", resource) => Evaluator::ObjectCount(vec![format!("count/{resource}")]),
+            _ => Evaluator::ObjectCount(vec![format!("count/{resource}.{group}")]),
         })
     }
 
     /// Whether this evaluator measures the quota resource `name`.
-    pub fn tracks(&self, name: &str, around: Around<'_>) -> bool {
+    pub fn tracks(&self, name: &str, context: UsageContext<'_>) -> bool {
         match self {
             Evaluator::Pods => pods::tracks(name),
             Evaluator::Services => services::tracks(name),
-            Evaluator::Claims => claims::tracks(name),
-            Evaluator::Devices => devices::tracks(name, around),
-            Evaluator::Objects(names) => names.iter().any(|known| known == name),
+            Evaluator::PersistentVolumeClaims => persistent_volume_claims::tracks(name),
+            Evaluator::ResourceClaims => resource_claims::tracks(name, context),
+            Evaluator::ObjectCount(names) => names.iter().any(|known| known == name),
         }
     }
 
     /// The quota usage of an object.
-    pub fn usage(&self, object: &Object, around: Around<'_>) -> Amounts {
+    pub fn usage(&self, object: &Object, context: UsageContext<'_>) -> ResourceList {
         match self {
-            Evaluator::Pods => pods::usage(object, around.now),
+            Evaluator::Pods => pods::usage(object, context.now),
             Evaluator::Services => services::usage(object),
-            Evaluator::Claims => claims::usage(object),
-            Evaluator::Devices => devices::usage(object, around),
-            Evaluator::Objects(names) => names.iter().map(|name| (name.clone(), Amount::count(1))).collect(),
+            Evaluator::PersistentVolumeClaims => persistent_volume_claims::usage(object),
+            Evaluator::ResourceClaims => resource_claims::usage(object, context),
+            Evaluator::ObjectCount(names) => {
+                names.iter().map(|name| (name.clone(), Quantity::count(1))).collect()
+            }
         }
     }
 
     /// Whether an object is in a scope.
-    pub fn is_in(&self, scope: &Scope, object: &Object) -> bool {
+    pub fn matches_scope(&self, scope: &Scope, object: &Object) -> bool {
         match self {
-            Evaluator::Pods => scope.has_pod(object),
-            Evaluator::Claims => scope.has_claim(object),
-            Evaluator::Services | Evaluator::Devices | Evaluator::Objects(_) => false,
+            Evaluator::Pods => scope.matches_pod(object),
+            Evaluator::PersistentVolumeClaims => scope.matches_claim(object),
+            Evaluator::Services | Evaluator::ResourceClaims | Evaluator::ObjectCount(_) => false,
         }
     }
 
     /// Whether a quota applies to an object: it limits a tracked resource, and all its scopes match.
-    pub fn concerns(&self, quota: &Object, object: &Object, around: Around<'_>) -> bool {
-        let hard = Amounts::read(quota.at(&["status", "hard"]));
-        hard.names().any(|name| self.tracks(name, around))
-            && Scope::of_quota(quota).iter().all(|scope| self.is_in(scope, object))
+    pub fn matches(&self, quota: &Object, object: &Object, context: UsageContext<'_>) -> bool {
+        let hard = ResourceList::read(quota.at(&["status", "hard"]));
+        hard.names().any(|name| self.tracks(name, context))
+            && Scope::of_quota(quota).iter().all(|scope| self.matches_scope(scope, object))
     }
 
     /// Whether an operation can change usage. `subresource` is empty for the object itself.
     pub fn handles(&self, change: Change<'_>, subresource: &str, object: &Object) -> bool {
         match (self, subresource, change) {
-            (Evaluator::Pods, "", Change::Update(old)) => scope::is_limited(old) != scope::is_limited(object),
-            (Evaluator::Pods, "resize", Change::Update(_)) | (Evaluator::Claims, "status", _) => true,
-            (Evaluator::Objects(_), "", Change::Update(_)) => false,
+            (Evaluator::Pods, "", Change::Update(old)) => {
+                scope::has_active_deadline(old) != scope::has_active_deadline(object)
+            }
+            (Evaluator::Pods, "resize", Change::Update(_))
+            | (Evaluator::PersistentVolumeClaims, "status", _) => true,
+            (Evaluator::ObjectCount(_), "", Change::Update(_)) => false,
             (_, subresource, _) => subresource.is_empty(),
         }
     }
 
     /// Upstream's error if the object omits requests or limits that the `limited` resources require.
-    pub fn lacks(&self, limited: &[&str], object: &Object) -> Option<String> {
+    pub fn constraints(&self, limited: &[&str], object: &Object) -> Option<String> {
         match self {
-            Evaluator::Pods => pods::lacks(object, limited),
+            Evaluator::Pods => pods::constraints(object, limited),
             _ => None,
         }
     }
 
     /// Whether an update may release quota, so that usage must be recalculated.
-    pub fn gives_back(&self, old: &Object, new: &Object, now: &str) -> bool {
+    pub fn needs_replenishment(&self, old: &Object, new: &Object, now: &str) -> bool {
         match self {
             Evaluator::Pods => {
                 resized(old, new)
-                    || scope::is_limited(old) != scope::is_limited(new)
-                    || pods::takes_something(old, now) && !pods::takes_something(new, now)
+                    || scope::has_active_deadline(old) != scope::has_active_deadline(new)
+                    || pods::consumes_quota(old, now) && !pods::consumes_quota(new, now)
             }
             Evaluator::Services => {
                 let exposed = |service| match text(service, &["spec", "type"]) {
@@ -151,8 +156,8 @@ impl Evaluator {
                 };
                 exposed(old) != exposed(new)
             }
-            Evaluator::Claims => true,
-            Evaluator::Devices | Evaluator::Objects(_) => false,
+            Evaluator::PersistentVolumeClaims => true,
+            Evaluator::ResourceClaims | Evaluator::ObjectCount(_) => false,
         }
     }
 }

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use keelson_schema::special::time::{self, Precision};
 use keelson_schema::{Object, Value};
 
-use super::{Amount, Amounts, footprint};
+use super::{Quantity, ResourceList, pod_resources};
 use crate::tree::text;
-use crate::validate::resource_names::{is_extended, is_native, is_pages};
+use crate::validate::resource_names::{is_extended, is_huge_pages, is_native};
 
 const REQUESTS: &str = "requests.";
 /// The prefix of a device class's implicit extended resource.
 pub(super) const DEVICES: &str = "deviceclass.resource.kubernetes.io/";
-const COMPUTED: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
+const COMPUTE_RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 /// Resources that every container must specify if a quota limits them. Others were never added, on purpose.
 const REQUIRED: [&str; 6] =
     ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
@@ -25,27 +25,27 @@ const REQUIRED: [&str; 6] =
 pub(super) fn tracks(name: &str) -> bool {
     let bare = name.strip_prefix(REQUESTS);
     matches!(name, "count/pods" | "pods")
-        || COMPUTED.contains(&bare.or_else(|| name.strip_prefix("limits.")).unwrap_or(name))
-        || is_pages(bare.unwrap_or(name))
-        || is_of_devices(name)
+        || COMPUTE_RESOURCES.contains(&bare.or_else(|| name.strip_prefix("limits.")).unwrap_or(name))
+        || is_huge_pages(bare.unwrap_or(name))
+        || is_extended_request(name)
 }
 
 /// Whether a quota resource limits requests for an extended resource.
-pub(super) fn is_of_devices(name: &str) -> bool {
+pub(super) fn is_extended_request(name: &str) -> bool {
     name.strip_prefix(REQUESTS).is_some_and(|bare| !is_native(name) || bare.starts_with(DEVICES))
 }
 
-pub(super) fn usage(pod: &Object, now: &str) -> Amounts {
-    let mut sum = Amounts::default();
-    if takes_something(pod, now) {
-        sum = counted(&footprint::requests(pod), &footprint::limits(pod));
+pub(super) fn usage(pod: &Object, now: &str) -> ResourceList {
+    let mut sum = ResourceList::default();
+    if consumes_quota(pod, now) {
+        sum = counted(&pod_resources::requests(pod), &pod_resources::limits(pod));
     }
-    sum.set("count/pods", Amount::count(1));
+    sum.set("count/pods", Quantity::count(1));
     sum
 }
 
 /// Whether the pod is neither terminal nor past its deletion grace period.
-pub(super) fn takes_something(pod: &Object, now: &str) -> bool {
+pub(super) fn consumes_quota(pod: &Object, now: &str) -> bool {
     if matches!(text(pod, &["status", "phase"]), "Failed" | "Succeeded") {
         return false;
     }
@@ -56,11 +56,11 @@ pub(super) fn takes_something(pod: &Object, now: &str) -> bool {
 }
 
 /// Requests and limits under the names that quotas have for them.
-fn counted(requests: &Amounts, limits: &Amounts) -> Amounts {
-    let mut sum = Amounts::default();
-    sum.set("pods", Amount::count(1));
+fn counted(requests: &ResourceList, limits: &ResourceList) -> ResourceList {
+    let mut sum = ResourceList::default();
+    sum.set("pods", Quantity::count(1));
     for (name, amount) in requests.iter() {
-        let is_plain = COMPUTED.contains(&name) || is_pages(name);
+        let is_plain = COMPUTE_RESOURCES.contains(&name) || is_huge_pages(name);
         if is_plain {
             sum.set(name, amount);
         }
@@ -68,24 +68,26 @@ fn counted(requests: &Amounts, limits: &Amounts) -> Amounts {
             sum.set(format!("{REQUESTS}{name}"), amount);
         }
     }
-    for (name, amount) in limits.iter().filter(|(name, _)| COMPUTED.contains(name)) {
+    for (name, amount) in limits.iter().filter(|(name, _)| COMPUTE_RESOURCES.contains(name)) {
         sum.set(format!("limits.{name}"), amount);
     }
     sum
 }
 
 /// The error for containers that omit a required request or limit.
-pub(super) fn lacks(pod: &Object, limited: &[&str]) -> Option<String> {
-    if footprint::has_own(pod) {
+pub(super) fn constraints(pod: &Object, limited: &[&str]) -> Option<String> {
+    if pod_resources::has_pod_level_resources(pod) {
         return None;
     }
     let spec = pod.object("spec")?;
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let containers = spec.list("containers").iter().chain(spec.list("initContainers"));
     for container in containers.filter_map(Value::as_object) {
-        let said = |list| Amounts::read(container.at(&["resources", list]));
-        let said = counted(&said("requests"), &said("limits"));
-        for name in REQUIRED.into_iter().filter(|name| limited.contains(name) && said.get(name).is_none()) {
+        let specified = |list| ResourceList::read(container.at(&["resources", list]));
+        let specified = counted(&specified("requests"), &specified("limits"));
+        for name in
+            REQUIRED.into_iter().filter(|name| limited.contains(name) && specified.get(name).is_none())
+        {
             missing.entry(name).or_default().insert(text(container, &["name"]));
         }
     }

@@ -8,7 +8,7 @@
 
 use keelson_schema::{Object, Value};
 
-use crate::strategy::quality;
+use crate::strategy::qos_class;
 use crate::tree::{is_empty, text};
 
 /// A scope requirement, from a quota or the admission configuration.
@@ -46,26 +46,26 @@ impl Scope {
         }
     }
 
-    pub(super) fn has_pod(&self, pod: &Object) -> bool {
+    pub(super) fn matches_pod(&self, pod: &Object) -> bool {
         let is_best_effort = || match text(pod, &["status", "qosClass"]) {
-            "" => quality(pod) == "BestEffort",
+            "" => qos_class(pod) == "BestEffort",
             class => class == "BestEffort",
         };
         match self.name.as_str() {
-            "Terminating" => is_limited(pod),
-            "NotTerminating" => !is_limited(pod),
+            "Terminating" => has_active_deadline(pod),
+            "NotTerminating" => !has_active_deadline(pod),
             "BestEffort" => is_best_effort(),
             "NotBestEffort" => !is_best_effort(),
             "PriorityClass" => {
                 let class = text(pod, &["spec", "priorityClassName"]);
                 self.meets(&Vec::from_iter((!class.is_empty()).then_some(class)))
             }
-            "CrossNamespacePodAffinity" => looks_elsewhere(pod),
+            "CrossNamespacePodAffinity" => uses_cross_namespace_affinity(pod),
             _ => false,
         }
     }
 
-    pub(super) fn has_claim(&self, claim: &Object) -> bool {
+    pub(super) fn matches_claim(&self, claim: &Object) -> bool {
         let classes = [
             &["spec", "volumeAttributesClassName"][..],
             &["status", "currentVolumeAttributesClassName"],
@@ -88,11 +88,11 @@ impl Scope {
     }
 }
 
-pub(super) fn is_limited(pod: &Object) -> bool {
+pub(super) fn has_active_deadline(pod: &Object) -> bool {
     pod.at(&["spec", "activeDeadlineSeconds"]).and_then(Value::as_i64).is_some_and(|seconds| seconds >= 0)
 }
 
-fn looks_elsewhere(pod: &Object) -> bool {
+fn uses_cross_namespace_affinity(pod: &Object) -> bool {
     let is_elsewhere = |term: &Object| {
         !is_empty(term.get("namespaces"))
             || term.get("namespaceSelector").is_some_and(|one| *one != Value::Null)

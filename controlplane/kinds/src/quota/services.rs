@@ -7,14 +7,14 @@
 
 use keelson_schema::{Object, Value};
 
-use super::{Amount, Amounts};
+use super::{Quantity, ResourceList};
 use crate::tree::text;
 
 pub(super) fn tracks(name: &str) -> bool {
     ["count/services", "services", "services.nodeports", "services.loadbalancers"].contains(&name)
 }
 
-pub(super) fn usage(service: &Object) -> Amounts {
+pub(super) fn usage(service: &Object) -> ResourceList {
     let ports = service.object("spec").map(|spec| spec.list("ports")).unwrap_or_default();
     let all = ports.len();
     let named = || {
@@ -28,14 +28,14 @@ pub(super) fn usage(service: &Object) -> Amounts {
         "LoadBalancer" => (1, all),
         _ => (0, 0),
     };
-    let mut sum = Amounts::default();
+    let mut sum = ResourceList::default();
     for (name, count) in [
         ("count/services", 1),
         ("services", 1),
         ("services.loadbalancers", balancers),
         ("services.nodeports", ports as u64),
     ] {
-        sum.set(name, Amount::count(count));
+        sum.set(name, Quantity::count(count));
     }
     sum
 }

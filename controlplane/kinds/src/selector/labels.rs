@@ -8,8 +8,8 @@
 
 use keelson_schema::Object;
 
-use super::tokens::{Token, tokens};
-use crate::field::{Fault, FieldError, aggregate};
+use super::lexer::{Token, tokens};
+use crate::field::{ErrorType, FieldError, aggregate};
 use crate::names;
 
 /// How a requirement relates its key and its values.
@@ -95,25 +95,25 @@ impl Requirement {
     /// # Errors
     /// Upstream's message.
     pub fn new(key: String, operator: Operator, values: Vec<String>) -> Result<Requirement, String> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let wrong_key = names::label_key(&key);
         if !wrong_key.is_empty() {
-            faults.push(FieldError::of_str(Fault::Invalid, "key", &key, wrong_key.join("; ")));
+            errors.push(FieldError::of_str(ErrorType::Invalid, "key", &key, wrong_key.join("; ")));
         }
         if matches!(operator, Operator::GreaterThan | Operator::LessThan) {
-            for (at, value) in values.iter().enumerate().filter(|(_, value)| whole(value).is_none()) {
+            for (at, value) in values.iter().enumerate().filter(|(_, value)| parse_int(value).is_none()) {
                 let detail = "for 'Gt', 'Lt' operators, the value must be an integer";
-                faults.push(FieldError::of_str(Fault::Invalid, format!("values[{at}]"), value, detail));
+                errors.push(FieldError::of_str(ErrorType::Invalid, format!("values[{at}]"), value, detail));
             }
         }
         for (at, value) in values.iter().enumerate() {
             let wrong = names::label_value(value);
             if !wrong.is_empty() {
                 let path = format!("values[{at}][{key}]");
-                faults.push(FieldError::of_str(Fault::Invalid, path, value, wrong.join("; ")));
+                errors.push(FieldError::of_str(ErrorType::Invalid, path, value, wrong.join("; ")));
             }
         }
-        if faults.is_empty() { Ok(Requirement { key, operator, values }) } else { Err(aggregate(&faults)) }
+        if errors.is_empty() { Ok(Requirement { key, operator, values }) } else { Err(aggregate(&errors)) }
     }
 
     fn matches(&self, held: Option<&str>) -> bool {
@@ -129,12 +129,12 @@ impl Requirement {
     }
 
     fn compared(&self, held: Option<&str>) -> Option<(i64, i64)> {
-        Some((whole(held?)?, whole(self.values.first()?)?))
+        Some((parse_int(held?)?, parse_int(self.values.first()?)?))
     }
 }
 
 /// A number as Go's `ParseInt` reads it.
-fn whole(text: &str) -> Option<i64> {
+fn parse_int(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
@@ -147,16 +147,16 @@ impl Parser {
     fn requirements(&mut self) -> Result<Vec<Requirement>, String> {
         let mut found = Vec::new();
         loop {
-            match self.ahead() {
-                Token::Name(_) | Token::Not => {
+            match self.peek() {
+                Token::Identifier(_) | Token::Not => {
                     let requirement = self
                         .requirement()
-                        .map_err(|fault| format!("unable to parse requirement: {fault}"))?;
+                        .map_err(|error| format!("unable to parse requirement: {error}"))?;
                     found.push(requirement);
                     match self.take() {
                         Token::End => return Ok(found),
-                        Token::Comma => match self.ahead() {
-                            Token::Name(_) | Token::Not => {}
+                        Token::Comma => match self.peek() {
+                            Token::Identifier(_) | Token::Not => {}
                             other => {
                                 return Err(format!(
                                     "found '{}', expected: identifier after ','",
@@ -206,14 +206,14 @@ impl Parser {
             unary = Some(Operator::DoesNotExist);
             token = self.take();
         }
-        let Token::Name(key) = token else {
+        let Token::Identifier(key) = token else {
             return Err(format!("found '{}', expected: identifier", token.text()));
         };
         let wrong = names::label_key(&key);
         if !wrong.is_empty() {
-            return Err(FieldError::of_str(Fault::Invalid, "<nil>", &key, wrong.join("; ")).to_string());
+            return Err(FieldError::of_str(ErrorType::Invalid, "<nil>", &key, wrong.join("; ")).to_string());
         }
-        if matches!(self.ahead(), Token::End | Token::Comma) {
+        if matches!(self.peek(), Token::End | Token::Comma) {
             unary = unary.or(Some(Operator::Exists));
         }
         Ok((key, unary))
@@ -242,9 +242,9 @@ impl Parser {
             Token::Open => {}
             other => return Err(format!("found '{}' expected: '('", other.text())),
         }
-        let first = self.ahead();
+        let first = self.peek();
         match first {
-            Token::Name(_) | Token::Comma => {
+            Token::Identifier(_) | Token::Comma => {
                 let values = self.list()?;
                 match self.take() {
                     Token::Close => Ok(values),
@@ -265,9 +265,9 @@ impl Parser {
         let mut values = Vec::new();
         loop {
             match self.take() {
-                Token::Name(value) => {
+                Token::Identifier(value) => {
                     values.push(value);
-                    match self.ahead() {
+                    match self.peek() {
                         Token::Comma => {}
                         Token::Close => return Ok(values),
                         other => return Err(format!("found '{}', expected: ',' or ')'", other.text())),
@@ -277,7 +277,7 @@ impl Parser {
                     if values.is_empty() {
                         values.push(String::new());
                     }
-                    match self.ahead() {
+                    match self.peek() {
                         Token::Close => {
                             values.push(String::new());
                             return Ok(values);
@@ -292,25 +292,25 @@ impl Parser {
     }
 
     fn exact_value(&mut self) -> Result<String, String> {
-        if matches!(self.ahead(), Token::End | Token::Comma) {
+        if matches!(self.peek(), Token::End | Token::Comma) {
             return Ok(String::new());
         }
         match self.take() {
-            Token::Name(value) => Ok(value),
+            Token::Identifier(value) => Ok(value),
             other => Err(format!("found '{}', expected: identifier", other.text())),
         }
     }
 
     /// The next token, with `in` and `notin` as identifiers.
-    fn ahead(&self) -> Token {
+    fn peek(&self) -> Token {
         match &self.tokens[self.at] {
-            keyword @ (Token::In | Token::NotIn) => Token::Name(keyword.text().to_owned()),
+            keyword @ (Token::In | Token::NotIn) => Token::Identifier(keyword.text().to_owned()),
             token => token.clone(),
         }
     }
 
     fn take(&mut self) -> Token {
-        let token = self.ahead();
+        let token = self.peek();
         self.at += 1;
         token
     }

@@ -6,6 +6,6 @@
 //! Source: k8s.io/apimachinery `labels`, `fields`.
 
 pub mod fields;
+pub mod label_selector;
 pub mod labels;
-mod tokens;
-pub mod written;
+mod lexer;

@@ -26,16 +26,16 @@ impl Strategy {
 
     /// The warning for a deletion through a version that names no propagation policy.
     pub fn orphan_warning(&self, version: &str) -> Option<&'static str> {
-        self.steps.orphan_warning.filter(|_| self.orphans(version))
+        self.hooks.orphan_warning.filter(|_| self.orphans(version))
     }
 
     /// None for a kind without graceful deletion.
     pub fn grace_period(&self) -> Option<GracePeriod> {
-        self.steps.grace_period
+        self.hooks.grace_period
     }
 
     /// None for a kind whose objects contain no others.
     pub fn termination(&self) -> Option<Termination> {
-        self.steps.termination
+        self.hooks.termination
     }
 }

@@ -10,8 +10,8 @@ use std::sync::OnceLock;
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema};
 
-use crate::reach::Ways;
-use crate::tree::below;
+use crate::tree::object_at_mut;
+use crate::type_walker::TypeWalker;
 
 const TEXT: &str = include_str!("disabled.txt");
 
@@ -35,7 +35,7 @@ impl Disabled {
             object.remove(self.field);
             return;
         };
-        if let Some(place) = below(object, &[within])
+        if let Some(place) = object_at_mut(object, &[within])
             && place.remove(self.field).is_some()
             && place.is_empty()
         {
@@ -46,7 +46,7 @@ impl Disabled {
 
 /// Removes fields of features that are off and that the old object does not use.
 pub(super) fn drop_disabled(schema: Schema, id: TypeId, object: &mut Object, old: Option<&Object>) {
-    static WAYS: OnceLock<Ways<Disabled>> = OnceLock::new();
+    static WAYS: OnceLock<TypeWalker<Disabled>> = OnceLock::new();
     let ways = WAYS.get_or_init(read);
     let used = used(ways, id, object);
     if used == 0 {
@@ -62,7 +62,7 @@ pub(super) fn drop_disabled(schema: Schema, id: TypeId, object: &mut Object, old
 }
 
 /// The features an object uses, a bit each.
-fn used(ways: &Ways<Disabled>, id: TypeId, object: &mut Object) -> u64 {
+fn used(ways: &TypeWalker<Disabled>, id: TypeId, object: &mut Object) -> u64 {
     let mut used = 0;
     ways.each(id, object, &mut |object, disabled| {
         if disabled.is_used(object) {
@@ -73,7 +73,7 @@ fn used(ways: &Ways<Disabled>, id: TypeId, object: &mut Object) -> u64 {
 }
 
 /// The field paths of the newest minor: older ones lack most of the fields, and had the features off too.
-fn read() -> Ways<Disabled> {
+fn read() -> TypeWalker<Disabled> {
     let schema = Schema::current();
     let table = schema.table();
     let mut known: Vec<(TypeId, Disabled)> = Vec::new();
@@ -87,12 +87,12 @@ fn read() -> Ways<Disabled> {
             };
             let (within, field) = word().map_or((None, first), |field| (Some(first), field));
             let package = format!("{group}.{version}");
-            let id = table.named(&package, of).unwrap_or_else(|| panic!("no type {package}.{of}"));
+            let id = table.type_by_name(&package, of).unwrap_or_else(|| panic!("no type {package}.{of}"));
             assert!(table.fields(id).iter().any(|known| known.name == first), "{name} is no field");
             known.push((id, Disabled { feature: 1 << at, within, field }));
         }
     }
-    Ways::new(schema, table.kinds().map(|(_, _, id)| id), false, |id| {
+    TypeWalker::new(schema, table.kinds().map(|(_, _, id)| id), false, |id| {
         known.iter().filter(|(of, _)| *of == id).map(|(_, disabled)| *disabled).collect()
     })
 }

@@ -13,7 +13,7 @@ use keelson_schema::table::{Shape, ShapeId, TypeId};
 use keelson_schema::{Object, Schema, Value};
 
 use crate::tree::is_empty;
-use crate::validate::amount::Amount;
+use crate::validate::quantity::Quantity;
 
 /// A comparison that uses the schema's types.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ impl Equality {
     }
 
     /// Whether two structs of type `id` are equal but for some fields.
-    pub(super) fn but_for(self, id: TypeId, apart: &[&str], one: &Object, other: &Object) -> bool {
+    pub(super) fn except(self, id: TypeId, apart: &[&str], one: &Object, other: &Object) -> bool {
         let members = self.schema.members(id).filter(|(field, _)| !apart.contains(&field.name));
         let equal = |name| (one.get(name), other.get(name));
         members.map(|(field, _)| (field.shape, equal(field.name))).all(|(shape, (one, other))| {
@@ -86,8 +86,8 @@ impl Equality {
                         others.get(name).is_some_and(|other| self.values(of, Some(one), Some(other)))
                     })
             }
-            Shape::Struct(id) => self.but_for(id, &[], entries(one), entries(other)),
-            Shape::Special(Special::Quantity) => Amount::of(one) == Amount::of(other),
+            Shape::Struct(id) => self.except(id, &[], entries(one), entries(other)),
+            Shape::Special(Special::Quantity) => Quantity::of(one) == Quantity::of(other),
             shape => {
                 let zero = zero(shape);
                 one.unwrap_or(&zero) == other.unwrap_or(&zero)
@@ -122,7 +122,7 @@ fn zero(shape: Shape) -> Value {
 }
 
 /// Equality without the schema: a missing value equals an empty list or map, and field order is ignored.
-pub fn same(one: Option<&Value>, other: Option<&Value>) -> bool {
+pub fn semantic_equal(one: Option<&Value>, other: Option<&Value>) -> bool {
     let is_bare = |value: Option<&Value>| match value {
         None | Some(Value::Null) => true,
         Some(value @ (Value::List(_) | Value::Object(_))) => is_empty(Some(value)),
@@ -130,11 +130,12 @@ pub fn same(one: Option<&Value>, other: Option<&Value>) -> bool {
     };
     match (one, other) {
         (Some(Value::Object(one)), Some(Value::Object(other))) => {
-            one.iter().all(|(name, value)| same(Some(value), other.get(name)))
+            one.iter().all(|(name, value)| semantic_equal(Some(value), other.get(name)))
                 && other.iter().all(|(name, value)| one.get(name).is_some() || is_bare(Some(value)))
         }
         (Some(Value::List(one)), Some(Value::List(other))) => {
-            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| same(Some(one), Some(other)))
+            one.len() == other.len()
+                && one.iter().zip(other).all(|(one, other)| semantic_equal(Some(one), Some(other)))
         }
         (one, other) => one == other || is_bare(one) && is_bare(other),
     }

@@ -4,7 +4,7 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use super::World;
+use super::StrategyContext;
 use crate::tree::text;
 
 /// Source: k8s.io/kubernetes `pkg/registry/batch/job/storage/storage.go`.
@@ -12,13 +12,13 @@ pub(super) const ORPHAN_WARNING: &str = "child pods are preserved by default whe
     propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning";
 
 /// Selects the job's pods by its UID, unless `manualSelector` is set.
-pub(super) fn select(object: &mut Object, world: World<'_>) {
+pub(super) fn generate_selector(object: &mut Object, context: StrategyContext<'_>) {
     if object.at(&["spec", "manualSelector"]).and_then(Value::as_bool) == Some(true) {
         return;
     }
     let own = |object: &Object, field| text(object, &["metadata", field]).to_owned();
     let (name, uid) = (own(object, "name"), own(object, "uid"));
-    let is_shared = world.is_unlabelled && object.at(&["spec", "template", "metadata", "labels"]).is_some();
+    let is_shared = context.is_unlabelled && object.at(&["spec", "template", "metadata", "labels"]).is_some();
     let spec = object.child("spec");
     let labels = spec.child("template").child("metadata").child("labels");
     let by = [

@@ -8,19 +8,19 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/*/*/strategy.go`.
 
-pub mod addresses;
+pub mod cluster_ips;
 mod deletion;
-mod devices;
 mod disabled;
 mod equality;
-pub mod families;
+mod hooks;
 pub mod internal_types;
+pub mod ip_families;
 mod jobs;
-mod parts;
+mod pod_resources;
 mod pods;
-mod resources;
+mod resource_claims;
 pub mod service;
-mod steps;
+mod subresources;
 
 use std::sync::OnceLock;
 
@@ -28,15 +28,15 @@ use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, Text, Value};
 
 use crate::tree::put;
-use crate::validate::metadata::{NameForm, segment_name, subdomain_name};
+use crate::validate::metadata::{NameValidator, segment_name, subdomain_name};
 pub use deletion::{GracePeriod, Termination};
 use disabled::drop_disabled;
 use equality::Equality;
-pub use equality::same;
-pub use pods::quality;
-use steps::Steps;
+pub use equality::semantic_equal;
+use hooks::Hooks;
+pub use pods::qos_class;
 
-pub use parts::Part;
+pub use subresources::Part;
 
 /// Paths of fields, each as its segments.
 pub type FieldPaths = &'static [&'static [&'static str]];
@@ -45,7 +45,7 @@ const TEXT: &str = include_str!("kinds.txt");
 
 /// The facts about a request that a strategy needs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct World<'a> {
+pub struct StrategyContext<'a> {
     /// The time in RFC 3339.
     pub now: &'a str,
     /// The caller.
@@ -71,11 +71,11 @@ pub struct Strategy {
     /// The status is written only through its subresource.
     pub has_status: bool,
     /// An update creates a missing object.
-    pub puts_create: bool,
+    pub allows_create_on_update: bool,
     /// A deletion responds with the object, not with a Status.
-    pub is_returned: bool,
+    pub returns_deleted_object: bool,
     /// The API versions in which an update needs a resource version; an empty list means all.
-    needs_version: Option<Vec<&'static str>>,
+    requires_resource_version: Option<Vec<&'static str>>,
     /// The fields whose change bumps the generation; none if the kind has no generation.
     generation: Option<Vec<&'static str>>,
     /// Those fields are compared exactly, not semantically.
@@ -83,11 +83,11 @@ pub struct Strategy {
     /// The generation is also bumped for fields that are then dropped.
     counts_dropped: bool,
     /// Whether new objects have a generation.
-    begins_counted: bool,
+    starts_at_generation_one: bool,
     /// A new object without a name is given one.
-    pub is_named: bool,
+    pub defaults_name: bool,
     /// `generateName` gets a random suffix.
-    pub invents_names: bool,
+    pub adds_name_suffix: bool,
     /// Metadata that a status update does not change.
     status_keeps: Vec<&'static str>,
     /// The API versions in which a deletion orphans dependents by default.
@@ -113,8 +113,8 @@ pub struct Strategy {
     /// Permissions that a write needs besides its verb.
     pub extra_authorization: Option<ExtraAuthorization>,
     /// The check of names, unless the validation rules of the kind have their own.
-    pub validate_name: NameForm,
-    steps: Steps,
+    pub validate_name: NameValidator,
+    hooks: Hooks,
 }
 
 /// Permissions that depend on an object's content. The API server checks them, since that takes its authorizer.
@@ -140,11 +140,11 @@ impl Strategy {
     }
 
     /// The strategy of a custom resource.
-    pub fn extension(has_status: bool) -> &'static Strategy {
+    pub fn for_custom_resource(has_status: bool) -> &'static Strategy {
         const WORDS: [&str; 2] =
             ["generation=*,status needs-version", "status generation=* status-keeps=all needs-version"];
         static KNOWN: OnceLock<[Strategy; 2]> = OnceLock::new();
-        &KNOWN.get_or_init(|| WORDS.map(Strategy::read))[usize::from(has_status)]
+        &KNOWN.get_or_init(|| WORDS.map(Strategy::parse))[usize::from(has_status)]
     }
 
     /// Completes an object that was read from storage. A `match` and no row, since it runs for every decoded object.
@@ -153,30 +153,32 @@ impl Strategy {
     #[inline]
     pub fn default_on_read(group: &str, kind: &str, object: &mut Object) {
         match (group, kind) {
-            ("", "Service") => addresses::read(object),
-            ("", "PersistentVolumeClaim") => steps::default_claim_phase(object),
+            ("", "Service") => cluster_ips::default_on_read(object),
+            ("", "PersistentVolumeClaim") => hooks::default_claim_phase(object),
             _ => {}
         }
     }
 
     /// Whether an update through an API version needs a resource version.
-    pub fn needs_version(&self, version: &str) -> bool {
-        self.needs_version.as_ref().is_some_and(|known| known.is_empty() || known.contains(&version))
+    pub fn requires_resource_version(&self, version: &str) -> bool {
+        self.requires_resource_version
+            .as_ref()
+            .is_some_and(|known| known.is_empty() || known.contains(&version))
     }
 
     /// The fields that a write of `part` does not own in `managedFields` (upstream's `GetResetFields`).
     pub fn reset_fields(&self, part: Part) -> FieldPaths {
         match part {
             // For the subresources of pods upstream means to restrict the fields, and does not.
-            Part::Scale | Part::EphemeralContainers | Part::Resources => &[],
-            Part::Finalizers => &[&["status"]],
+            Part::Scale | Part::EphemeralContainers | Part::Resize => &[],
+            Part::Finalize => &[&["status"]],
             Part::Approval => &[&["spec"], &["status", "certificate"]],
-            Part::Main => match self.steps.reset_fields {
+            Part::Main => match self.hooks.reset_fields {
                 Some(fields) => fields,
                 None if self.has_status => &[&["status"]],
                 None => &[],
             },
-            Part::Status => match self.steps.status_reset_fields {
+            Part::Status => match self.hooks.status_reset_fields {
                 Some(fields) => fields,
                 None if self.status_keeps == METADATA => &[&["spec"], &["metadata"]],
                 None => &[&["spec"]],
@@ -185,72 +187,78 @@ impl Strategy {
     }
 
     /// Prepares a new object of type `id`. Its name, UID and timestamps are already set.
-    pub fn create(&self, schema: Schema, id: TypeId, object: &mut Object, world: World<'_>) {
+    pub fn prepare_for_create(
+        &self,
+        schema: Schema,
+        id: TypeId,
+        object: &mut Object,
+        context: StrategyContext<'_>,
+    ) {
         if self.has_status {
             object.remove("status");
         }
-        if self.begins_counted {
+        if self.starts_at_generation_one {
             object.child("metadata").set(Text::fixed("generation"), Value::Int(1));
         }
         drop_disabled(schema, id, object, None);
-        (self.steps.create)(object, world);
+        (self.hooks.create)(object, context);
     }
 
     /// Restores from the old object the fields that this write may not change. System-managed metadata is already restored.
-    pub fn update(
+    pub fn prepare_for_update(
         &self,
         schema: Schema,
         id: TypeId,
         part: Part,
         object: &mut Object,
         old: &Object,
-        world: World<'_>,
+        context: StrategyContext<'_>,
     ) {
         match part {
             Part::Main | Part::Scale => {
                 if self.has_status {
-                    keep(object, old, "status");
+                    copy_field(object, old, "status");
                 }
                 if self.counts_dropped {
-                    self.count(schema, id, object, old);
+                    self.bump_generation(schema, id, object, old);
                 }
                 drop_disabled(schema, id, object, Some(old));
-                (self.steps.update)(object, old, world);
+                (self.hooks.update)(object, old, context);
                 if !self.counts_dropped {
-                    self.count(schema, id, object, old);
+                    self.bump_generation(schema, id, object, old);
                 }
             }
             Part::Status => {
                 let mut kept = old.clone();
-                keep(&mut kept, object, "metadata");
-                keep(&mut kept, object, "status");
+                copy_field(&mut kept, object, "metadata");
+                copy_field(&mut kept, object, "status");
                 *object = kept;
                 let metadata = old.object("metadata").cloned().unwrap_or_default();
                 for field in &self.status_keeps {
-                    keep(object.child("metadata"), &metadata, field);
+                    copy_field(object.child("metadata"), &metadata, field);
                 }
                 drop_disabled(schema, id, object, Some(old));
-                (self.steps.status)(object, old, world);
+                (self.hooks.status)(object, old, context);
             }
-            Part::Finalizers => keep(object, old, "status"),
-            Part::Approval => parts::approve(object, old, world),
+            Part::Finalize => copy_field(object, old, "status"),
+            Part::Approval => subresources::approve(object, old, context),
             Part::EphemeralContainers => {
-                parts::join(object, old);
-                self.count(schema, id, object, old);
+                subresources::update_ephemeral_containers(object, old);
+                self.bump_generation(schema, id, object, old);
             }
-            Part::Resources => {
-                parts::resize(object, old);
-                self.count(schema, id, object, old);
+            Part::Resize => {
+                subresources::resize(object, old);
+                self.bump_generation(schema, id, object, old);
             }
         }
     }
 
     /// Bumps the generation if the desired state changed.
-    fn count(&self, schema: Schema, id: TypeId, object: &mut Object, old: &Object) {
+    fn bump_generation(&self, schema: Schema, id: TypeId, object: &mut Object, old: &Object) {
         let Some(fields) = &self.generation else { return };
         let equality = Equality { schema, is_exact: self.is_exact };
         let changed = fields.iter().any(|field| match *field {
-            "*" => !equality.but_for(id, &["metadata", "status", "apiVersion", "kind"], object, old),
+            "*" => !equality.except(id, &["metadata", "status", "apiVersion", "kind"], object, old),
             path => !equality.at(id, path, object, old),
         });
         if changed {
@@ -259,18 +267,18 @@ impl Strategy {
         }
     }
 
-    fn read(words: &'static str) -> Strategy {
+    fn parse(words: &'static str) -> Strategy {
         let mut strategy = Strategy {
             has_status: false,
-            puts_create: false,
-            is_returned: false,
-            needs_version: None,
+            allows_create_on_update: false,
+            returns_deleted_object: false,
+            requires_resource_version: None,
             generation: None,
             is_exact: false,
             counts_dropped: false,
-            begins_counted: false,
-            is_named: false,
-            invents_names: true,
+            starts_at_generation_one: false,
+            defaults_name: false,
+            adds_name_suffix: true,
             status_keeps: Vec::new(),
             orphans: Vec::new(),
             publishes_returned_object: false,
@@ -284,27 +292,27 @@ impl Strategy {
             ttl_seconds: None,
             extra_authorization: None,
             validate_name: subdomain_name,
-            steps: Steps::NONE,
+            hooks: Hooks::NONE,
         };
         for word in words.split_ascii_whitespace() {
             let (name, value) = word.split_once('=').unwrap_or((word, ""));
             let values = || value.split(',').filter(|value| !value.is_empty()).collect();
             match name {
                 "status" => strategy.has_status = true,
-                "put-creates" => strategy.puts_create = true,
+                "put-creates" => strategy.allows_create_on_update = true,
                 "returned" => {
-                    strategy.is_returned = true;
+                    strategy.returns_deleted_object = true;
                     strategy.publishes_returned_object = value != "unpublished";
                 }
-                "needs-version" => strategy.needs_version = Some(values()),
+                "needs-version" => strategy.requires_resource_version = Some(values()),
                 "generation" | "counts" => {
                     strategy.generation = Some(values());
-                    strategy.begins_counted = name == "generation";
+                    strategy.starts_at_generation_one = name == "generation";
                 }
                 "exactly" => strategy.is_exact = true,
                 "counts-dropped" => strategy.counts_dropped = true,
-                "uninvented" => strategy.invents_names = false,
-                "named" => strategy.is_named = true,
+                "uninvented" => strategy.adds_name_suffix = false,
+                "named" => strategy.defaults_name = true,
                 "status-keeps" if value == "all" => strategy.status_keeps = METADATA.to_vec(),
                 "status-keeps" => strategy.status_keeps = values(),
                 "orphans" => strategy.orphans = values(),
@@ -326,7 +334,7 @@ impl Strategy {
                     })
                 }
                 "do" => {
-                    strategy.steps = steps::named(value).unwrap_or_else(|| panic!("unknown hooks {value}"))
+                    strategy.hooks = hooks::named(value).unwrap_or_else(|| panic!("unknown hooks {value}"))
                 }
                 _ => panic!("unknown word {word} in a strategy"),
             }
@@ -350,13 +358,13 @@ fn rows() -> impl Iterator<Item = Row> {
         let words = parts.next().unwrap_or_default();
         groups.split(',').map(move |group| {
             let group = if group == "core" { "" } else { group };
-            Row { group, kind, strategy: Strategy::read(words) }
+            Row { group, kind, strategy: Strategy::parse(words) }
         })
     })
 }
 
 /// Sets a field to what it is in another object.
-fn keep(object: &mut Object, old: &Object, field: &'static str) {
+fn copy_field(object: &mut Object, old: &Object, field: &'static str) {
     put(object, field, old.get(field).cloned());
 }
 
@@ -365,9 +373,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_that_is_kept_has_a_strategy() {
+    fn every_stored_kind_has_a_strategy() {
         let schema = Schema::current();
-        for resource in schema.resources().filter(|resource| resource.word("path").is_some()) {
+        for resource in schema.resources().filter(|resource| resource.attribute("path").is_some()) {
             let found = Strategy::of(resource.group, resource.kind);
             assert!(found.is_some(), "{} {}", resource.group, resource.kind);
             let status = format!("{}/status", resource.name);

@@ -4,15 +4,15 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use super::{World, keep, resources};
-use crate::quota::footprint::is_of_pods;
-use crate::tree::{below, is_empty, items, text};
+use super::{StrategyContext, copy_field, pod_resources};
+use crate::quota::pod_resources::is_pod_level_resource;
+use crate::tree::{is_empty, items, object_at_mut, text};
 
-pub(super) fn create(pod: &mut Object, world: World<'_>) {
+pub(super) fn create(pod: &mut Object, context: StrategyContext<'_>) {
     let gated = !is_empty(pod.at(&["spec", "schedulingGates"]));
-    select_by_keys(pod);
-    resources::complete(pod);
-    let quality = quality(pod);
+    merge_match_label_keys(pod);
+    pod_resources::set_defaults(pod);
+    let quality = qos_class(pod);
     let status = pod.child("status");
     status.set(Text::fixed("phase"), Value::from("Pending"));
     status.set(Text::fixed("qosClass"), Value::from(quality));
@@ -23,7 +23,7 @@ pub(super) fn create(pod: &mut Object, world: World<'_>) {
             ("status", "False"),
             ("reason", "SchedulingGated"),
             ("message", "Scheduling is blocked due to non-empty scheduling gates"),
-            ("lastTransitionTime", world.now),
+            ("lastTransitionTime", context.now),
         ];
         for (field, value) in fields {
             condition.set(Text::fixed(field), Value::from(value));
@@ -32,17 +32,17 @@ pub(super) fn create(pod: &mut Object, world: World<'_>) {
     }
 }
 
-pub(super) fn update(pod: &mut Object, old: &Object, _: World<'_>) {
+pub(super) fn update(pod: &mut Object, old: &Object, _: StrategyContext<'_>) {
     if pod.at(&["spec", "resources"]).is_none()
         && let Some(spec) = old.object("spec")
     {
-        keep(pod.child("spec"), spec, "resources");
+        copy_field(pod.child("spec"), spec, "resources");
     }
 }
 
 /// A writer that does not know a field leaves it as it was.
-pub(super) fn status(pod: &mut Object, old: &Object, _: World<'_>) {
-    let held = old.object("status").cloned().unwrap_or_default();
+pub(super) fn status(pod: &mut Object, old: &Object, _: StrategyContext<'_>) {
+    let previous = old.object("status").cloned().unwrap_or_default();
     let status = pod.child("status");
     for field in [
         "qosClass",
@@ -52,10 +52,10 @@ pub(super) fn status(pod: &mut Object, old: &Object, _: World<'_>) {
         "observedGeneration",
     ] {
         if status.get(field).is_none() {
-            keep(status, &held, field);
+            copy_field(status, &previous, field);
         }
     }
-    let mut known: Vec<&Object> = held.list("conditions").iter().filter_map(Value::as_object).collect();
+    let mut known: Vec<&Object> = previous.list("conditions").iter().filter_map(Value::as_object).collect();
     for condition in items(status, "conditions") {
         // Conditions of one type may be several, and are matched in their order.
         let Some(at) = known.iter().position(|known| known.get("type") == condition.get("type")) else {
@@ -63,7 +63,7 @@ pub(super) fn status(pod: &mut Object, old: &Object, _: World<'_>) {
         };
         let before = known.remove(at);
         if condition.get("observedGeneration").is_none() {
-            keep(condition, before, "observedGeneration");
+            copy_field(condition, before, "observedGeneration");
         }
     }
     if status.is_empty() {
@@ -80,16 +80,16 @@ pub(super) fn grace_period(pod: &Object, requested: Option<i64>) -> i64 {
 }
 
 /// The QoS class, from the pod-level resources, or else from those of all containers.
-pub fn quality(pod: &Object) -> &'static str {
+pub fn qos_class(pod: &Object) -> &'static str {
     let Some(spec) = pod.object("spec") else { return "BestEffort" };
-    if let Some(resources) = spec.object("resources").filter(|resources| counts(resources)) {
-        return quality_of(resources);
+    if let Some(resources) = spec.object("resources").filter(|resources| has_pod_level_resources(resources)) {
+        return qos_class_of(resources);
     }
     let containers = spec.list("initContainers").iter().chain(spec.list("containers"));
     let none = Object::new();
     let mut found: Vec<_> = containers
         .filter_map(Value::as_object)
-        .map(|container| quality_of(container.object("resources").unwrap_or(&none)))
+        .map(|container| qos_class_of(container.object("resources").unwrap_or(&none)))
         .collect();
     found.dedup();
     match found[..] {
@@ -100,15 +100,15 @@ pub fn quality(pod: &Object) -> &'static str {
 }
 
 /// Whether pod-level resources name CPU, memory or huge pages.
-fn counts(resources: &Object) -> bool {
+fn has_pod_level_resources(resources: &Object) -> bool {
     ["requests", "limits"]
         .iter()
         .filter_map(|list| resources.object(list))
         .flat_map(Object::iter)
-        .any(|(name, _)| is_of_pods(name))
+        .any(|(name, _)| is_pod_level_resource(name))
 }
 
-fn quality_of(resources: &Object) -> &'static str {
+fn qos_class_of(resources: &Object) -> &'static str {
     let (requests, limits) = (resources.object("requests"), resources.object("limits"));
     if requests.is_none_or(Object::is_empty) && limits.is_none_or(Object::is_empty) {
         return "BestEffort";
@@ -125,19 +125,19 @@ fn quality_of(resources: &Object) -> &'static str {
 }
 
 /// Merges `matchLabelKeys` and `mismatchLabelKeys`, with the pod's label values, into the selectors beside them.
-fn select_by_keys(pod: &mut Object) {
+fn merge_match_label_keys(pod: &mut Object) {
     let labels = pod.object("metadata").and_then(|metadata| metadata.object("labels")).cloned();
-    let (Some(labels), Some(spec)) = (labels, below(pod, &["spec"])) else { return };
+    let (Some(labels), Some(spec)) = (labels, object_at_mut(pod, &["spec"])) else { return };
     for constraint in items(spec, "topologySpreadConstraints") {
         extend_selector(constraint, &labels);
     }
     for kind in ["podAffinity", "podAntiAffinity"] {
-        let Some(affinity) = below(spec, &["affinity", kind]) else { continue };
+        let Some(affinity) = object_at_mut(spec, &["affinity", kind]) else { continue };
         for term in items(affinity, "requiredDuringSchedulingIgnoredDuringExecution") {
             extend_selector(term, &labels);
         }
         for weighted in items(affinity, "preferredDuringSchedulingIgnoredDuringExecution") {
-            if let Some(term) = below(weighted, &["podAffinityTerm"]) {
+            if let Some(term) = object_at_mut(weighted, &["podAffinityTerm"]) {
                 extend_selector(term, &labels);
             }
         }
@@ -156,7 +156,7 @@ fn extend_selector(term: &mut Object, labels: &Object) {
             more.push(Value::Object(requirement));
         }
     }
-    let Some(selector) = below(term, &["labelSelector"]).filter(|_| !more.is_empty()) else { return };
+    let Some(selector) = object_at_mut(term, &["labelSelector"]).filter(|_| !more.is_empty()) else { return };
     let mut all = selector.list("matchExpressions").to_vec();
     all.extend(more);
     selector.set(Text::fixed("matchExpressions"), Value::List(all));

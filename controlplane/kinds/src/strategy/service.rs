@@ -6,34 +6,34 @@ use std::collections::BTreeSet;
 
 use keelson_schema::{Object, Value};
 
-use super::same;
-use crate::tree::{below, is_empty, items, text};
+use super::semantic_equal;
+use crate::tree::{is_empty, items, object_at_mut, text};
 
 /// Whether the service has a cluster IP, including "None".
-pub fn wants_address(service: &Object) -> bool {
+pub fn needs_cluster_ip(service: &Object) -> bool {
     text(service, &["spec", "type"]) != "ExternalName"
 }
 
-pub fn wants_node_ports(service: &Object) -> bool {
+pub fn needs_node_ports(service: &Object) -> bool {
     matches!(text(service, &["spec", "type"]), "NodePort" | "LoadBalancer")
 }
 
 /// Whether missing node ports are allocated automatically.
-pub fn draws_node_ports(service: &Object) -> bool {
+pub fn allocates_node_ports(service: &Object) -> bool {
     let said = service.at(&["spec", "allocateLoadBalancerNodePorts"]).and_then(Value::as_bool);
-    wants_node_ports(service) && (!is_balanced(service) || said != Some(false))
+    needs_node_ports(service) && (!is_load_balancer(service) || said != Some(false))
 }
 
-fn is_balanced(service: &Object) -> bool {
+fn is_load_balancer(service: &Object) -> bool {
     text(service, &["spec", "type"]) == "LoadBalancer"
 }
 
-pub fn has_checks(service: &Object) -> bool {
-    is_balanced(service) && text(service, &["spec", "externalTrafficPolicy"]) == "Local"
+pub fn needs_health_check_node_port(service: &Object) -> bool {
+    is_load_balancer(service) && text(service, &["spec", "externalTrafficPolicy"]) == "Local"
 }
 
-fn is_reached_from_outside(service: &Object) -> bool {
-    wants_node_ports(service)
+fn is_externally_accessible(service: &Object) -> bool {
+    needs_node_ports(service)
         || text(service, &["spec", "type"]) == "ClusterIP" && !is_empty(service.at(&["spec", "externalIPs"]))
 }
 
@@ -43,11 +43,11 @@ type Need = (fn(&Object) -> bool, &'static [&'static [&'static str]]);
 /// Drops unchanged fields that the old type needed and the new one does not.
 pub(super) fn drop_unneeded(service: &mut Object, old: &Object) {
     let needs: [Need; 5] = [
-        (wants_address, &[&["clusterIP", "clusterIPs"], &["ipFamilies"], &["ipFamilyPolicy"]]),
-        (has_checks, &[&["healthCheckNodePort"]]),
-        (is_balanced, &[&["allocateLoadBalancerNodePorts"]]),
-        (is_balanced, &[&["loadBalancerClass"]]),
-        (is_reached_from_outside, &[&["externalTrafficPolicy"]]),
+        (needs_cluster_ip, &[&["clusterIP", "clusterIPs"], &["ipFamilies"], &["ipFamilyPolicy"]]),
+        (needs_health_check_node_port, &[&["healthCheckNodePort"]]),
+        (is_load_balancer, &[&["allocateLoadBalancerNodePorts"]]),
+        (is_load_balancer, &[&["loadBalancerClass"]]),
+        (is_externally_accessible, &[&["externalTrafficPolicy"]]),
     ];
     let ports = |service: &Object| {
         let ports = service.object("spec").map(|spec| spec.list("ports")).unwrap_or_default();
@@ -58,18 +58,18 @@ pub(super) fn drop_unneeded(service: &mut Object, old: &Object) {
             .collect::<BTreeSet<_>>()
     };
     let bare_ports =
-        wants_node_ports(old) && !wants_node_ports(service) && ports(old).is_superset(&ports(service));
+        needs_node_ports(old) && !needs_node_ports(service) && ports(old).is_superset(&ports(service));
     let idle: Vec<&str> = needs
         .iter()
         .filter(|(needs, _)| needs(old) && !needs(service))
         .flat_map(|(_, together)| together.iter())
         .filter(|fields| {
-            fields.iter().all(|field| same(service.at(&["spec", field]), old.at(&["spec", field])))
+            fields.iter().all(|field| semantic_equal(service.at(&["spec", field]), old.at(&["spec", field])))
         })
         .flat_map(|fields| fields.iter().copied())
         .collect();
-    let keeps_balancer = is_balanced(service);
-    if let Some(spec) = below(service, &["spec"]) {
+    let keeps_balancer = is_load_balancer(service);
+    if let Some(spec) = object_at_mut(service, &["spec"]) {
         for field in idle {
             spec.remove(field);
         }
@@ -77,7 +77,7 @@ pub(super) fn drop_unneeded(service: &mut Object, old: &Object) {
             items(spec, "ports").for_each(|port| drop(port.remove("nodePort")));
         }
     }
-    if !keeps_balancer && let Some(status) = below(service, &["status"]) {
+    if !keeps_balancer && let Some(status) = object_at_mut(service, &["status"]) {
         status.remove("loadBalancer");
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/autoscaling/validation`, `pkg/registry/autoscaling/horizontalpodautoscaler`.
 
-use super::amount::Amount;
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::metadata::{self, subdomain_name};
-use super::place::Place;
+use super::quantity::Quantity;
 use super::resource_names;
 use super::rules::Rules;
 use crate::names;
@@ -14,7 +14,7 @@ const PERIOD_SECONDS_MAX: i64 = 1800;
 const WINDOW_SECONDS_MAX: i64 = 3600;
 const METRICS: [&str; 5] = ["ContainerResource", "External", "Object", "Pods", "Resource"];
 /// The validator of a metric source.
-type Source = fn(&mut Faults, &Place, Versions);
+type Source = fn(&mut ErrorList, &FieldRef, Versions);
 
 /// Field, metric type and validator of each source, in upstream's order.
 const SOURCES: [(&str, &str, Source); 5] = [
@@ -41,17 +41,17 @@ pub(super) fn rules(kind: &str) -> Rules {
     }
 }
 
-fn created(out: &mut Faults, object: &Place) {
+fn created(out: &mut ErrorList, object: &FieldRef) {
     metadata::created(out, &object.get("metadata"), true, subdomain_name);
     spec(out, &object.get("spec"), None);
 }
 
-fn updated(out: &mut Faults, object: &Place, old: &Place) {
+fn updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
     spec(out, &object.get("spec"), Some(&old.get("spec")));
 }
 
-fn status_updated(out: &mut Faults, object: &Place, old: &Place) {
+fn status_updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
     let status = object.get("status");
     for condition in status.get("conditions").items() {
@@ -61,17 +61,17 @@ fn status_updated(out: &mut Faults, object: &Place, old: &Place) {
     out.not_negative(&status.get("desiredReplicas"));
 }
 
-fn spec(out: &mut Faults, spec: &Place, old: Option<&Place>) {
+fn spec(out: &mut ErrorList, spec: &FieldRef, old: Option<&FieldRef>) {
     let (least, most, target) =
         (spec.get("minReplicas"), spec.get("maxReplicas"), spec.get("scaleTargetRef"));
     if least.is_set() && most.number() < least.number() {
-        out.invalid_shown(&most, most.number(), "must be greater than or equal to `minReplicas`");
+        out.invalid_value(&most, most.number(), "must be greater than or equal to `minReplicas`");
     }
-    let is_kept = |old: &Place| {
+    let is_kept = |old: &FieldRef| {
         let held = old.get("scaleTargetRef");
-        ["apiVersion", "kind"].iter().all(|name| held.get(name).text() == target.get(name).text())
+        ["apiVersion", "kind"].iter().all(|name| held.get(name).str() == target.get(name).str())
     };
-    let versions = match target.get("kind").text() {
+    let versions = match target.get("kind").str() {
         _ if old.is_some_and(is_kept) => Versions::Any,
         "ReplicationController" => Versions::WellFormed,
         _ => Versions::OfGroups,
@@ -86,20 +86,20 @@ fn spec(out: &mut Faults, spec: &Place, old: Option<&Place>) {
     if most.number() == 0 {
         out.required(&most, "");
     } else if most.number() < 0 {
-        out.invalid_shown(&most, most.number(), "must be greater than or equal to 1");
+        out.invalid_value(&most, most.number(), "must be greater than or equal to 1");
     }
 }
 
-fn reference(out: &mut Faults, reference: &Place, versions: Versions) {
-    out.need_form(&reference.get("kind"), names::path_segment);
-    out.need_form(&reference.get("name"), names::path_segment);
+fn reference(out: &mut ErrorList, reference: &FieldRef, versions: Versions) {
+    out.require_format(&reference.get("kind"), names::path_segment);
+    out.require_format(&reference.get("name"), names::path_segment);
     let version = reference.get("apiVersion");
-    if let Some(why) = version_fault(version.text(), versions) {
+    if let Some(why) = api_version_error(version.str(), versions) {
         out.invalid(&version, why);
     }
 }
 
-fn version_fault(text: &str, versions: Versions) -> Option<String> {
+fn api_version_error(text: &str, versions: Versions) -> Option<String> {
     match text.matches('/').count() {
         _ if versions == Versions::Any => None,
         2.. => Some(format!("unexpected GroupVersion string: {text}")),
@@ -112,28 +112,28 @@ fn version_fault(text: &str, versions: Versions) -> Option<String> {
     }
 }
 
-fn metrics(out: &mut Faults, spec: &Place, old: Option<&Place>) {
-    let is_odd = |metric: &Place| {
+fn metrics(out: &mut ErrorList, spec: &FieldRef, old: Option<&FieldRef>) {
+    let is_odd = |metric: &FieldRef| {
         let object = metric.get("object");
         let described = object.get("describedObject");
         let version = described.get("apiVersion");
-        metric.get("type").text() == "Object"
+        metric.get("type").str() == "Object"
             && object.is_set()
-            && version_fault(version.text(), Versions::WellFormed).is_some()
+            && api_version_error(version.str(), Versions::WellFormed).is_some()
     };
-    let spared = old.is_some_and(|old| old.get("metrics").items().any(|metric| is_odd(&metric)));
+    let relaxed = old.is_some_and(|old| old.get("metrics").items().any(|metric| is_odd(&metric)));
     let (metrics, least) = (spec.get("metrics"), spec.get("minReplicas"));
     for metric in metrics.items() {
-        self::metric(out, &metric, if spared { Versions::Any } else { Versions::WellFormed });
+        self::metric(out, &metric, if relaxed { Versions::Any } else { Versions::WellFormed });
     }
-    let from_outside = |metric: Place| matches!(metric.get("type").text(), "Object" | "External");
+    let from_outside = |metric: FieldRef| matches!(metric.get("type").str(), "Object" | "External");
     if least.number_if_set() == Some(0) && !metrics.items().any(from_outside) {
         let why = "must specify at least one Object or External metric to support scaling to zero replicas";
         out.forbidden(&metrics, why);
     }
 }
 
-fn metric(out: &mut Faults, metric: &Place, versions: Versions) {
+fn metric(out: &mut ErrorList, metric: &FieldRef, versions: Versions) {
     let kind = metric.get("type");
     if kind.is_empty() {
         out.required(&kind, "must specify a metric source type");
@@ -143,9 +143,9 @@ fn metric(out: &mut Faults, metric: &Place, versions: Versions) {
     if let Some((field, _, rule)) = given.first() {
         rule(out, &metric.get(field), versions);
     }
-    let fits = |source: &&&(&str, &str, _)| source.1 == kind.text();
+    let fits = |source: &&&(&str, &str, _)| source.1 == kind.str();
     if let Some((field, ..)) =
-        SOURCES.iter().find(|source| source.1 == kind.text() && !given.iter().any(|it| fits(&it)))
+        SOURCES.iter().find(|source| source.1 == kind.str() && !given.iter().any(|it| fits(&it)))
     {
         out.required(&metric.get(field), "must populate information for the given metric source");
     }
@@ -156,7 +156,7 @@ fn metric(out: &mut Faults, metric: &Place, versions: Versions) {
     }
 }
 
-fn object(out: &mut Faults, source: &Place, versions: Versions) {
+fn object(out: &mut ErrorList, source: &FieldRef, versions: Versions) {
     reference(out, &source.get("describedObject"), versions);
     identifier(out, &source.get("metric"));
     let target = self::target(out, source);
@@ -165,7 +165,7 @@ fn object(out: &mut Faults, source: &Place, versions: Versions) {
     }
 }
 
-fn external(out: &mut Faults, source: &Place, _: Versions) {
+fn external(out: &mut ErrorList, source: &FieldRef, _: Versions) {
     identifier(out, &source.get("metric"));
     let target = self::target(out, source);
     match (target.get("value").is_set(), target.get("averageValue").is_set()) {
@@ -183,7 +183,7 @@ fn external(out: &mut Faults, source: &Place, _: Versions) {
     }
 }
 
-fn pods(out: &mut Faults, source: &Place, _: Versions) {
+fn pods(out: &mut ErrorList, source: &FieldRef, _: Versions) {
     identifier(out, &source.get("metric"));
     let target = self::target(out, source);
     if !target.get("averageValue").is_set() {
@@ -191,30 +191,30 @@ fn pods(out: &mut Faults, source: &Place, _: Versions) {
     }
 }
 
-fn resource(out: &mut Faults, source: &Place, _: Versions) {
+fn resource(out: &mut ErrorList, source: &FieldRef, _: Versions) {
     if source.get("name").is_empty() {
         out.required(&source.get("name"), "must specify a resource name");
     }
     utilization(out, source);
 }
 
-fn container_resource(out: &mut Faults, source: &Place, _: Versions) {
+fn container_resource(out: &mut ErrorList, source: &FieldRef, _: Versions) {
     let (name, container) = (source.get("name"), source.get("container"));
     if name.is_empty() {
         out.required(&name, "must specify a resource name");
     } else {
-        resource_names::of_container(out, &name, name.text());
+        resource_names::of_container(out, &name, name.str());
     }
     if container.is_empty() {
         out.required(&container, "must specify a container");
     } else {
-        out.form(&container, names::dns_label);
+        out.format(&container, names::dns_label);
     }
     utilization(out, source);
 }
 
 /// A resource target is either a utilization or an average value.
-fn utilization(out: &mut Faults, source: &Place) {
+fn utilization(out: &mut ErrorList, source: &FieldRef) {
     let target = self::target(out, source);
     match (target.get("averageUtilization").is_set(), target.get("averageValue").is_set()) {
         (false, false) => {
@@ -229,44 +229,44 @@ fn utilization(out: &mut Faults, source: &Place) {
     }
 }
 
-fn identifier(out: &mut Faults, metric: &Place) {
+fn identifier(out: &mut ErrorList, metric: &FieldRef) {
     if metric.get("name").is_empty() {
         out.required(&metric.get("name"), "must specify a metric name");
     } else {
-        out.form(&metric.get("name"), names::path_segment);
+        out.format(&metric.get("name"), names::path_segment);
     }
 }
 
 /// Validates and returns the metric's target.
-fn target<'p, 'v>(out: &mut Faults, source: &'p Place<'p, 'v>) -> Place<'p, 'v> {
+fn target<'p, 'v>(out: &mut ErrorList, source: &'p FieldRef<'p, 'v>) -> FieldRef<'p, 'v> {
     let target = source.get("target");
     let (kind, share) = (target.get("type"), target.get("averageUtilization"));
     if kind.is_empty() {
         out.required(&kind, "must specify a metric target type");
     }
-    if !matches!(kind.text(), "Utilization" | "Value" | "AverageValue") {
+    if !matches!(kind.str(), "Utilization" | "Value" | "AverageValue") {
         out.invalid(&kind, "must be either Utilization, Value, or AverageValue");
     }
     for amount in [target.get("value"), target.get("averageValue")] {
-        if amount.is_set() && Amount::of(amount.value) <= Amount::ZERO {
+        if amount.is_set() && Quantity::of(amount.value) <= Quantity::ZERO {
             out.invalid(&amount, "must be positive");
         }
     }
     if share.is_set() && share.number() < 1 {
-        out.invalid_shown(&share, share.number(), "must be greater than 0");
+        out.invalid_value(&share, share.number(), "must be greater than 0");
     }
     target
 }
 
 /// The scaling rules of one direction.
-fn scaling(out: &mut Faults, rules: &Place) {
+fn scaling(out: &mut ErrorList, rules: &FieldRef) {
     if !rules.is_set() {
         return;
     }
     let (window, policies, tolerance) =
         (rules.get("stabilizationWindowSeconds"), rules.get("policies"), rules.get("tolerance"));
     if window.number() < 0 {
-        out.invalid_shown(&window, window.number(), "must be greater than or equal to zero");
+        out.invalid_value(&window, window.number(), "must be greater than or equal to zero");
     }
     out.at_most(&window, WINDOW_SECONDS_MAX);
     out.one_of_if_set(&rules.get("selectPolicy"), &["Disabled", "Max", "Min"]);
@@ -278,7 +278,7 @@ fn scaling(out: &mut Faults, rules: &Place) {
         for name in ["value", "periodSeconds"] {
             let number = policy.get(name);
             if number.number() <= 0 {
-                out.invalid_shown(&number, number.number(), "must be greater than zero");
+                out.invalid_value(&number, number.number(), "must be greater than zero");
             }
         }
         out.at_most(&policy.get("periodSeconds"), PERIOD_SECONDS_MAX);

@@ -20,17 +20,17 @@ static ZONES: LazyLock<Vec<&str>> = LazyLock::new(|| include_str!("../../data/zo
 
 /// A field of a schedule: its range, and the names of its numbers.
 struct Field {
-    least: u64,
-    most: u64,
+    min: u64,
+    max: u64,
     names: &'static [&'static str],
 }
 
 const FIELDS: [Field; 5] = [
-    Field { least: 0, most: 59, names: &[] },
-    Field { least: 0, most: 23, names: &[] },
-    Field { least: 1, most: 31, names: &[] },
-    Field { least: 1, most: 12, names: &MONTHS },
-    Field { least: 0, most: 6, names: &DAYS },
+    Field { min: 0, max: 59, names: &[] },
+    Field { min: 0, max: 23, names: &[] },
+    Field { min: 1, max: 31, names: &[] },
+    Field { min: 1, max: 12, names: &MONTHS },
+    Field { min: 0, max: 6, names: &DAYS },
 ];
 
 /// Reads a schedule.
@@ -44,7 +44,7 @@ pub(crate) fn parse(schedule: &str) -> Result<(), String> {
             return Err("invalid schedule format: runtime error: slice bounds out of range [:-1]".to_owned());
         };
         let zone = zone.split_once('=').map_or("", |(_, zone)| zone);
-        if !zone_faults(zone).is_empty() && !matches!(zone, "" | "Local") {
+        if !time_zone_errors(zone).is_empty() && !matches!(zone, "" | "Local") {
             return Err(format!("provided bad location {zone}: unknown time zone {zone}"));
         }
         rest = after.trim();
@@ -81,7 +81,7 @@ fn range(text: &str, field: &Field) -> Result<(), String> {
     let steps: Vec<_> = text.split('/').collect();
     let ends: Vec<_> = steps[0].split('-').collect();
     let (begin, mut end) = if matches!(ends[0], "*" | "?") {
-        (field.least, field.most)
+        (field.min, field.max)
     } else {
         let begin = number(ends[0], field)?;
         match ends[..] {
@@ -95,17 +95,17 @@ fn range(text: &str, field: &Field) -> Result<(), String> {
         [_, step] => {
             let step = plain_number(step)?;
             if ends.len() == 1 {
-                end = field.most;
+                end = field.max;
             }
             step
         }
         _ => return Err(format!("too many slashes: {text}")),
     };
-    if begin < field.least {
-        return Err(format!("beginning of range ({begin}) below minimum ({}): {text}", field.least));
+    if begin < field.min {
+        return Err(format!("beginning of range ({begin}) below minimum ({}): {text}", field.min));
     }
-    if end > field.most {
-        return Err(format!("end of range ({end}) above maximum ({}): {text}", field.most));
+    if end > field.max {
+        return Err(format!("end of range ({end}) above maximum ({}): {text}", field.max));
     }
     if begin > end {
         return Err(format!("beginning of range ({begin}) beyond end of range ({end}): {text}"));
@@ -119,7 +119,7 @@ fn range(text: &str, field: &Field) -> Result<(), String> {
 fn number(text: &str, field: &Field) -> Result<u64, String> {
     let lower = text.to_lowercase();
     match field.names.iter().position(|name| *name == lower) {
-        Some(at) => Ok(at as u64 + field.least),
+        Some(at) => Ok(at as u64 + field.min),
         None => plain_number(text),
     }
 }
@@ -137,7 +137,7 @@ fn plain_number(text: &str) -> Result<u64, String> {
     u64::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {text}"))
 }
 
-pub(crate) fn zone_faults(zone: &str) -> Vec<String> {
+pub(crate) fn time_zone_errors(zone: &str) -> Vec<String> {
     if zone.is_empty() {
         return vec!["timeZone must be nil or non-empty string".to_owned()];
     }

@@ -5,21 +5,21 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation/events.go`.
 
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::field_ref::{FieldRef, Path};
 use super::metadata::{self, subdomain_name};
-use super::place::{Path, Place};
 
 const SHORT_BYTES_MAX: usize = 128;
 const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// Rules for all versions; `reporter` is the version's name for `reportingComponent`.
-fn always(out: &mut Faults, event: &Place, reporter: &'static str) {
+fn always(out: &mut ErrorList, event: &FieldRef, reporter: &'static str) {
     let metadata = event.get("metadata");
-    let (own, object) = (metadata.get("namespace").text(), event.get("involvedObject"));
+    let (own, object) = (metadata.get("namespace").str(), event.get("involvedObject"));
     let namespace = object.get("namespace");
     let unequal = "does not match event.namespace";
     if !event.get("eventTime").is_set() {
-        let agrees = match namespace.text() {
+        let agrees = match namespace.str() {
             "" => matches!(own, "" | "default"),
             other => other == own,
         };
@@ -32,7 +32,7 @@ fn always(out: &mut Faults, event: &Place, reporter: &'static str) {
         out.invalid(&namespace, unequal);
     }
     let controller = event.named(reporter, event.get("reportingComponent").value);
-    out.need(&controller);
+    out.require(&controller);
     out.label_key(&controller);
     for (name, most, needed) in [
         ("reportingInstance", SHORT_BYTES_MAX, true),
@@ -42,22 +42,22 @@ fn always(out: &mut Faults, event: &Place, reporter: &'static str) {
     ] {
         let field = event.get(name);
         if needed {
-            out.need(&field);
+            out.require(&field);
         }
         if field.len() > most {
-            out.invalid_text(&field, "", format!("can have at most {most} characters"));
+            out.invalid_str(&field, "", format!("can have at most {most} characters"));
         }
     }
 }
 
-fn series(out: &mut Faults, event: &Place) {
+fn series(out: &mut ErrorList, event: &FieldRef) {
     let series = event.get("series");
     if !series.is_set() {
         return;
     }
-    let top = |name| Place { path: Path::Name(&Path::Root, name), value: None };
+    let top = |name| FieldRef { path: Path::Name(&Path::Root, name), value: None };
     if series.get("count").number() < 2 {
-        out.invalid_text(&top("series.count"), "", "should be at least 2");
+        out.invalid_str(&top("series.count"), "", "should be at least 2");
     }
     if !series.get("lastObservedTime").is_set() {
         out.required(&top("series.lastObservedTime"), "");
@@ -65,16 +65,16 @@ fn series(out: &mut Faults, event: &Place) {
 }
 
 /// An event of the core group.
-pub(crate) fn created(out: &mut Faults, event: &Place) {
+pub(crate) fn created(out: &mut ErrorList, event: &FieldRef) {
     always(out, event, "reportingComponent");
 }
 
-pub(crate) fn updated(out: &mut Faults, event: &Place, _: &Place) {
+pub(crate) fn updated(out: &mut ErrorList, event: &FieldRef, _: &FieldRef) {
     always(out, event, "reportingComponent");
 }
 
 /// An event of `events.k8s.io`.
-pub(crate) fn newer_created(out: &mut Faults, event: &Place) {
+pub(crate) fn newer_created(out: &mut ErrorList, event: &FieldRef) {
     always(out, event, "reportingController");
     metadata::created(out, &event.get("metadata"), true, subdomain_name);
     series(out, event);
@@ -82,8 +82,8 @@ pub(crate) fn newer_created(out: &mut Faults, event: &Place) {
         out.required(&event.get("eventTime"), "");
     }
     let kind = event.get("type");
-    if !matches!(kind.text(), "Normal" | "Warning") {
-        out.invalid_text(&kind, "", format!("has invalid value: {}", kind.text()));
+    if !matches!(kind.str(), "Normal" | "Warning") {
+        out.invalid_str(&kind, "", format!("has invalid value: {}", kind.str()));
     }
     for name in ["firstTimestamp", "lastTimestamp", "count", "source"] {
         let field = event.get(name);
@@ -93,18 +93,18 @@ pub(crate) fn newer_created(out: &mut Faults, event: &Place) {
             _ => field.is_set(),
         };
         if held {
-            out.invalid_text(&field, "", "needs to be unset");
+            out.invalid_str(&field, "", "needs to be unset");
         }
     }
 }
 
-pub(crate) fn newer_updated(out: &mut Faults, event: &Place, old: &Place) {
+pub(crate) fn newer_updated(out: &mut ErrorList, event: &FieldRef, old: &FieldRef) {
     always(out, event, "reportingController");
     metadata::updated(out, &event.get("metadata"), &old.get("metadata"));
     if event.get("series").value != old.get("series").value {
         series(out, event);
     }
-    for (field, told_as, shape) in [
+    for (field, reported_as, shape) in [
         ("involvedObject", "involvedObject", "core.ObjectReference"),
         ("reason", "reason", "string"),
         ("message", "message", "string"),
@@ -120,6 +120,6 @@ pub(crate) fn newer_updated(out: &mut Faults, event: &Place, old: &Place) {
         ("reportingComponent", "reportingController", "string"),
         ("reportingInstance", "reportingInstance", "string"),
     ] {
-        out.immutable(&event.named(told_as, event.get(field).value), &old.get(field), shape);
+        out.immutable(&event.named(reported_as, event.get(field).value), &old.get(field), shape);
     }
 }

@@ -7,11 +7,11 @@
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation` (`validateCELCondition`).
 
 use keelson_cel::admission::{Options, environment};
-use keelson_cel::{Age, Refusal, Type};
+use keelson_cel::{CompileError, EnvType, Type};
 
-use super::faults::Faults;
-use super::place::Place;
-use crate::field::{Fault, FieldError};
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
+use crate::field::{ErrorType, FieldError};
 
 /// Compiles the expressions of one object.
 #[derive(Debug, Default)]
@@ -23,18 +23,18 @@ pub(crate) struct Compiler {
 }
 
 /// The environment and result type of an expression.
-pub(crate) struct Wanted<'w> {
+pub(crate) struct ExpressionOptions<'w> {
     /// The old object's expressions in the same fields.
-    pub(crate) kept: &'w [&'w str],
+    pub(crate) stored: &'w [&'w str],
     /// Allowed result types; empty for any.
     pub(crate) types: &'w [Type],
     pub(crate) authorizer: bool,
     pub(crate) patches: bool,
 }
 
-impl Default for Wanted<'_> {
+impl Default for ExpressionOptions<'_> {
     fn default() -> Self {
-        Wanted { kept: &[], types: &[Type::Bool], authorizer: true, patches: false }
+        ExpressionOptions { stored: &[], types: &[Type::Bool], authorizer: true, patches: false }
     }
 }
 
@@ -52,31 +52,35 @@ impl Compiler {
     /// Compiles `text` and reports errors at `at`. Returns the result type.
     pub(crate) fn check(
         &self,
-        out: &mut Faults,
-        at: &Place,
+        out: &mut ErrorList,
+        at: &FieldRef,
         text: &str,
-        wanted: &Wanted<'_>,
+        wanted: &ExpressionOptions<'_>,
     ) -> Option<Type> {
-        let age = if wanted.kept.contains(&at.text()) { Age::Stored } else { Age::New };
-        let Wanted { authorizer, patches, .. } = *wanted;
+        let age = if wanted.stored.contains(&at.str()) {
+            EnvType::StoredExpressions
+        } else {
+            EnvType::NewExpressions
+        };
+        let ExpressionOptions { authorizer, patches, .. } = *wanted;
         let mut known = environment(age, Options { parameters: self.parameters, authorizer, patches });
         if let Some(variables) = &self.variables {
             known = known.with_variables(variables.iter().cloned());
         }
         match known.compile(text, wanted.types) {
             Ok(compiled) => return Some(compiled.checked.output().clone()),
-            Err(Refusal::Invalid(why)) => out.invalid_text(at, text, why),
-            Err(Refusal::Internal(why)) => {
-                out.push(FieldError::new(Fault::Internal, at.path.to_string(), why));
+            Err(CompileError::Invalid(why)) => out.invalid_str(at, text, why),
+            Err(CompileError::Internal(why)) => {
+                out.push(FieldError::new(ErrorType::Internal, at.path.to_string(), why));
             }
         }
         None
     }
 
     /// Compiles a variable, which the expressions after it can name.
-    pub(crate) fn variable(&mut self, out: &mut Faults, at: &Place, name: &str, kept: &[&str]) {
-        let wanted = Wanted { kept, types: &[], ..Wanted::default() };
-        let of = self.check(out, at, at.text(), &wanted);
+    pub(crate) fn variable(&mut self, out: &mut ErrorList, at: &FieldRef, name: &str, stored: &[&str]) {
+        let wanted = ExpressionOptions { stored, types: &[], ..ExpressionOptions::default() };
+        let of = self.check(out, at, at.str(), &wanted);
         let variables = self.variables.get_or_insert_default();
         variables.retain(|(known, _)| known != name);
         variables.push((name.to_owned(), of.unwrap_or(Type::Dyn)));

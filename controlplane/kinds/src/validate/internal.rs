@@ -10,8 +10,8 @@ use std::sync::LazyLock;
 
 use keelson_schema::{Object, Value, json};
 
-use super::amount::Amount;
-use super::difference;
+use super::diff;
+use super::quantity::Quantity;
 
 /// How a value is built.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ enum Shape {
     Bool,
     Quantity,
     Time,
-    Either,
+    IntOrString,
     /// Shown as it is in the storage version.
     Json,
     Struct(&'static str),
@@ -32,11 +32,11 @@ enum Shape {
 
 #[derive(Debug)]
 struct Field {
-    shown: &'static str,
+    go_name: &'static str,
     /// The path in the storage version; empty if there is none.
     path: Vec<&'static str>,
     shape: Shape,
-    omitted: bool,
+    omit_empty: bool,
 }
 
 static TYPES: LazyLock<HashMap<&str, Vec<Field>>> = LazyLock::new(|| {
@@ -52,7 +52,7 @@ fn field(line: &'static str) -> Option<Field> {
     let mut words = line.split(' ');
     let (shown, path, shape) = (words.next()?, words.next()?, words.next()?);
     let path = if path == "-" { Vec::new() } else { path.split('.').collect() };
-    Some(Field { shown, path, shape: self::shape(shape), omitted: words.next().is_some() })
+    Some(Field { go_name: shown, path, shape: self::shape(shape), omit_empty: words.next().is_some() })
 }
 
 fn shape(text: &'static str) -> Shape {
@@ -63,7 +63,7 @@ fn shape(text: &'static str) -> Shape {
         "bool" => Shape::Bool,
         "quantity" => Shape::Quantity,
         "time" => Shape::Time,
-        "intstr" => Shape::Either,
+        "intstr" => Shape::IntOrString,
         "json" => Shape::Json,
         _ => match (text.strip_prefix('*'), text.strip_prefix("[]"), text.strip_prefix("{}")) {
             (Some(rest), ..) => Shape::Pointer(inner(rest)),
@@ -105,7 +105,7 @@ pub(crate) fn set_fields(name: &'static str, value: Option<&Value>) -> impl Iter
         Some(Value::String(text)) => !text.is_empty(),
         Some(_) => true,
     };
-    fields(name).iter().filter(says).map(|field| field.shown)
+    fields(name).iter().filter(says).map(|field| field.go_name)
 }
 
 /// A value as errors show it: of upstream's type `name` as JSON, e.g. `core.Taint`, `*core.Probe` or `[]string`.
@@ -122,7 +122,7 @@ fn write(shape: &Shape, value: Option<&Value>, out: &mut String) {
         }
         (Shape::Pointer(inner), value) => write(inner, value, out),
         (Shape::String, None) => out.push_str("\"\""),
-        (Shape::Number | Shape::Either, None) => out.push('0'),
+        (Shape::Number | Shape::IntOrString, None) => out.push('0'),
         (Shape::Bool, None) => out.push_str("false"),
         (Shape::Quantity, None) => out.push_str("\"0\""),
         (Shape::List(inner), Some(Value::List(items))) => {
@@ -140,11 +140,11 @@ fn write(shape: &Shape, value: Option<&Value>, out: &mut String) {
             joined('{', writers, '}', out);
         }
         (Shape::Struct(name), value) => {
-            let shown = fields(name).iter().filter(|field| !field.omitted || !is_zero(field.of(value)));
+            let shown = fields(name).iter().filter(|field| !field.omit_empty || !is_zero(field.of(value)));
             let writers = shown.map(|field| {
                 |out: &mut String| {
                     out.push('"');
-                    out.push_str(field.shown);
+                    out.push_str(field.go_name);
                     out.push_str("\":");
                     write(&field.shape, field.of(value), out);
                 }
@@ -181,13 +181,13 @@ fn is_zero(value: Option<&Value>) -> bool {
 
 /// Whether two values of upstream's type `name` are equal: empty lists and maps are as good as none, quantities are
 /// numbers.
-pub(crate) fn same(name: &'static str, one: Option<&Value>, other: Option<&Value>) -> bool {
-    alike(&shape(name), one, other)
+pub(crate) fn semantic_equal(name: &'static str, one: Option<&Value>, other: Option<&Value>) -> bool {
+    equal_as(&shape(name), one, other)
 }
 
-fn alike(shape: &Shape, one: Option<&Value>, other: Option<&Value>) -> bool {
+fn equal_as(shape: &Shape, one: Option<&Value>, other: Option<&Value>) -> bool {
     match shape {
-        Shape::Pointer(inner) => one.is_some() == other.is_some() && alike(inner, one, other),
+        Shape::Pointer(inner) => one.is_some() == other.is_some() && equal_as(inner, one, other),
         Shape::List(inner) => {
             let items = |value: Option<&Value>| match value {
                 Some(Value::List(items)) => items.clone(),
@@ -195,7 +195,7 @@ fn alike(shape: &Shape, one: Option<&Value>, other: Option<&Value>) -> bool {
             };
             let (one, other) = (items(one), items(other));
             one.len() == other.len()
-                && one.iter().zip(&other).all(|(one, other)| alike(inner, Some(one), Some(other)))
+                && one.iter().zip(&other).all(|(one, other)| equal_as(inner, Some(one), Some(other)))
         }
         Shape::Map(inner) => {
             let empty = Object::new();
@@ -203,17 +203,17 @@ fn alike(shape: &Shape, one: Option<&Value>, other: Option<&Value>) -> bool {
             let (one, other) = (map(one).unwrap_or_else(|| empty.clone()), map(other).unwrap_or(empty));
             one.len() == other.len()
                 && one.iter().all(|(key, value)| {
-                    other.get(key).is_some_and(|found| alike(inner, Some(value), Some(found)))
+                    other.get(key).is_some_and(|found| equal_as(inner, Some(value), Some(found)))
                 })
         }
         Shape::Struct(name) => {
-            fields(name).iter().all(|field| alike(&field.shape, field.of(one), field.of(other)))
+            fields(name).iter().all(|field| equal_as(&field.shape, field.of(one), field.of(other)))
         }
-        Shape::Quantity => Amount::of(one) == Amount::of(other),
-        Shape::String | Shape::Number | Shape::Either | Shape::Bool => {
+        Shape::Quantity => Quantity::of(one) == Quantity::of(other),
+        Shape::String | Shape::Number | Shape::IntOrString | Shape::Bool => {
             let zero = match shape {
                 Shape::String => Value::from(""),
-                Shape::Number | Shape::Either => Value::Int(0),
+                Shape::Number | Shape::IntOrString => Value::Int(0),
                 _ => Value::Bool(false),
             };
             one.unwrap_or(&zero) == other.unwrap_or(&zero)
@@ -234,5 +234,5 @@ pub(crate) fn changes(name: &'static str, old: Option<&Value>, new: Option<&Valu
         };
         text.split('\n').map(narrow).collect::<Vec<_>>()
     };
-    difference::unified(&lines(old), &lines(new))
+    diff::unified(&lines(old), &lines(new))
 }

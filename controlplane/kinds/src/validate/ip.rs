@@ -39,13 +39,13 @@ pub(crate) fn address(text: &str) -> Vec<String> {
     let Some(found) = lenient(text) else {
         return vec!["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)".to_owned()];
     };
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     match text.parse::<IpAddr>() {
-        Err(_) => faults.push("must not have leading 0s".to_owned()),
-        Ok(_) if is_mapped(found) => faults.push("must not be an IPv4-mapped IPv6 address".to_owned()),
+        Err(_) => errors.push("must not have leading 0s".to_owned()),
+        Ok(_) if is_mapped(found) => errors.push("must not be an IPv4-mapped IPv6 address".to_owned()),
         Ok(_) => {}
     }
-    faults
+    errors
 }
 
 /// Validates an address that must be in canonical form.
@@ -56,21 +56,21 @@ pub(crate) fn strict(text: &str) -> Vec<String> {
 }
 
 /// The errors, or `other` if there are none.
-fn or(faults: Vec<String>, other: Option<String>) -> Vec<String> {
-    if faults.is_empty() { other.into_iter().collect() } else { faults }
+fn or(errors: Vec<String>, other: Option<String>) -> Vec<String> {
+    if errors.is_empty() { other.into_iter().collect() } else { errors }
 }
 
 /// As [`strict`], for a CIDR.
-pub(crate) fn strict_range(text: &str) -> Vec<String> {
-    let usual = lenient_range(text)
+pub(crate) fn strict_cidr(text: &str) -> Vec<String> {
+    let usual = lenient_cidr(text)
         .map(|(address, length)| format!("{}/{length}", canonical(masked(address, length))));
     let unusual = usual.filter(|usual| usual != text);
-    or(range(text), unusual.map(|usual| format!("must be in canonical form ({})", quoted(&usual))))
+    or(cidr(text), unusual.map(|usual| format!("must be in canonical form ({})", quoted(&usual))))
 }
 
 /// Validates an interface address with its prefix length.
 pub(crate) fn interface(text: &str) -> Vec<String> {
-    let Some((address, length)) = lenient_range(text) else {
+    let Some((address, length)) = lenient_cidr(text) else {
         return vec!["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned()];
     };
     // A mapped address is one of IPv4, in a network that much shorter.
@@ -87,7 +87,7 @@ pub(crate) fn is_strictly_within(inner: (IpAddr, u32), outer: (IpAddr, u32)) -> 
 }
 
 /// An address and the length of its prefix, as older servers read them.
-pub fn lenient_range(text: &str) -> Option<(IpAddr, u32)> {
+pub fn lenient_cidr(text: &str) -> Option<(IpAddr, u32)> {
     let (address, length) = text.split_once('/')?;
     let address = lenient(address)?;
     let digits = !length.is_empty() && length.bytes().all(|byte| byte.is_ascii_digit());
@@ -109,8 +109,8 @@ fn masked(address: IpAddr, length: u32) -> IpAddr {
 }
 
 /// Validates a CIDR in a legacy field.
-pub(crate) fn range(text: &str) -> Vec<String> {
-    let Some((address, length)) = lenient_range(text) else {
+pub(crate) fn cidr(text: &str) -> Vec<String> {
+    let Some((address, length)) = lenient_cidr(text) else {
         return vec!["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".to_owned()];
     };
     let (written, digits) = text.split_once('/').unwrap_or_default();
@@ -141,8 +141,8 @@ pub(crate) fn address_warning(path: &str, text: &str) -> Option<String> {
 }
 
 /// The warnings about a CIDR in an unusual form.
-pub(crate) fn range_warnings(path: &str, text: &str) -> Vec<String> {
-    let Some((address, length)) = lenient_range(text) else { return Vec::new() };
+pub(crate) fn cidr_warnings(path: &str, text: &str) -> Vec<String> {
+    let Some((address, length)) = lenient_cidr(text) else { return Vec::new() };
     let net = format!("{}/{length}", canonical(masked(address, length)));
     let mut warnings = Vec::new();
     if masked(address, length) != address {
@@ -152,7 +152,7 @@ pub(crate) fn range_warnings(path: &str, text: &str) -> Vec<String> {
         let why = format!("is ambiguous in this context (should be {net} or {single}?)");
         warnings.push(format!("{path}: CIDR value {shown} {why}"));
     }
-    if range(text).iter().any(|why| !why.contains("bits set")) {
+    if cidr(text).iter().any(|why| !why.contains("bits set")) {
         let (shown, net) = (quoted(text), quoted(&net));
         warnings.push(format!("{path}: non-standard CIDR value {shown} is invalid: use {net}"));
     }
@@ -165,7 +165,7 @@ pub(crate) fn range_warnings(path: &str, text: &str) -> Vec<String> {
 }
 
 /// Whether both IP families occur; none if an address does not parse.
-pub(crate) fn is_dual<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<bool> {
+pub(crate) fn is_dual_stack<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<bool> {
     let mut families = [false; 2];
     for text in texts {
         families[usize::from(lenient(text)?.to_canonical().is_ipv6())] = true;
@@ -178,25 +178,25 @@ pub(crate) fn endpoint(text: &str) -> Vec<String> {
     let Some(address) = lenient(text).map(|address| address.to_canonical()) else {
         return vec!["must be a valid IP address".to_owned()];
     };
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if address.is_unspecified() {
-        faults.push(format!("may not be unspecified ({text})"));
+        errors.push(format!("may not be unspecified ({text})"));
     }
     if address.is_loopback() {
-        faults.push("may not be in the loopback range (127.0.0.0/8, ::1/128)".to_owned());
+        errors.push("may not be in the loopback range (127.0.0.0/8, ::1/128)".to_owned());
     }
     let (local, local_group) = match address {
         IpAddr::V4(address) => (address.is_link_local(), address.octets()[..3] == [224, 0, 0]),
         IpAddr::V6(address) => (address.is_unicast_link_local(), address.segments()[0] & 0xff0f == 0xff02),
     };
     if local {
-        faults.push("may not be in the link-local range (169.254.0.0/16, fe80::/10)".to_owned());
+        errors.push("may not be in the link-local range (169.254.0.0/16, fe80::/10)".to_owned());
     }
     if local_group {
         let why = "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)";
-        faults.push(why.to_owned());
+        errors.push(why.to_owned());
     }
-    faults
+    errors
 }
 
 #[cfg(test)]
@@ -204,13 +204,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zeros_in_front_are_told() {
+    fn leading_zeros_are_rejected() {
         assert_eq!(address("10.0.0.1"), Vec::<String>::new());
         assert_eq!(address("010.0.0.1"), ["must not have leading 0s"]);
         assert_eq!(address("::ffff:1.2.3.4"), ["must not be an IPv4-mapped IPv6 address"]);
         assert_eq!(address("a").len(), 1);
-        assert_eq!(range("10.0.0.0/08"), ["must not have leading 0s in IP or prefix length"]);
-        assert_eq!(range("10.0.0.1/8"), ["must not have bits set beyond the prefix length"]);
-        assert_eq!(range("::/0"), Vec::<String>::new());
+        assert_eq!(cidr("10.0.0.0/08"), ["must not have leading 0s in IP or prefix length"]);
+        assert_eq!(cidr("10.0.0.1/8"), ["must not have bits set beyond the prefix length"]);
+        assert_eq!(cidr("::/0"), Vec::<String>::new());
     }
 }

@@ -6,17 +6,17 @@ use std::collections::BTreeSet;
 
 use keelson_schema::go::quoted;
 
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::jobs::at_most;
-use super::place::Place;
-use crate::field::{Fault, FieldError};
+use crate::field::{ErrorType, FieldError};
 
 const RULES_MAX: usize = 20;
 const EXIT_CODES_MAX: usize = 255;
 const INDEXES_BYTES_MAX: usize = 64 << 10;
 
 /// Requires one of `known`; the error lists them as Go prints a slice.
-fn need_listed(out: &mut Faults, field: &Place, known: &[&str]) {
+fn need_listed(out: &mut ErrorList, field: &FieldRef, known: &[&str]) {
     if field.is_empty() {
         let known: Vec<_> = known.iter().map(|name| quoted(name)).collect();
         out.required(field, &format!("valid values: [{}]", known.join(" ")));
@@ -25,7 +25,7 @@ fn need_listed(out: &mut Faults, field: &Place, known: &[&str]) {
     }
 }
 
-pub(super) fn failure_policy(out: &mut Faults, spec: &Place, policy: &Place) {
+pub(super) fn failure_policy(out: &mut ErrorList, spec: &FieldRef, policy: &FieldRef) {
     let rules = policy.get("rules");
     if rules.len() > RULES_MAX {
         out.too_many(&rules, RULES_MAX);
@@ -40,7 +40,7 @@ pub(super) fn failure_policy(out: &mut Faults, spec: &Place, policy: &Place) {
     for rule in rules.items() {
         let (action, codes, conditions) =
             (rule.get("action"), rule.get("onExitCodes"), rule.get("onPodConditions"));
-        if action.text() != "FailIndex" {
+        if action.str() != "FailIndex" {
             need_listed(out, &action, &["Count", "FailIndex", "FailJob", "Ignore"]);
         } else if !spec.get("backoffLimitPerIndex").is_set() {
             out.invalid(&action, "requires the backoffLimitPerIndex to be set");
@@ -60,14 +60,14 @@ pub(super) fn failure_policy(out: &mut Faults, spec: &Place, policy: &Place) {
             (false, true) => "specifying one of OnExitCodes and OnPodConditions is required",
             _ => continue,
         };
-        out.push(FieldError::new(Fault::Invalid, rule.path.to_string(), why));
+        out.push(FieldError::new(ErrorType::Invalid, rule.path.to_string(), why));
     }
 }
 
-fn exit_codes(out: &mut Faults, codes: &Place, names: &BTreeSet<&str>) {
+fn exit_codes(out: &mut ErrorList, codes: &FieldRef, names: &BTreeSet<&str>) {
     let (operator, name, values) = (codes.get("operator"), codes.get("containerName"), codes.get("values"));
     need_listed(out, &operator, &["In", "NotIn"]);
-    if name.is_set() && !names.contains(name.text()) {
+    if name.is_set() && !names.contains(name.str()) {
         out.invalid(&name, "must be one of the container or initContainer names in the pod template");
     }
     if values.is_empty() {
@@ -78,11 +78,11 @@ fn exit_codes(out: &mut Faults, codes: &Place, names: &BTreeSet<&str>) {
     let (mut given, mut last, mut ordered) = (BTreeSet::new(), i64::MIN, true);
     for value in values.items() {
         let number = value.number();
-        if operator.text() == "In" && number == 0 {
-            out.invalid_shown(&value, number, "must not be 0 for the In operator");
+        if operator.str() == "In" && number == 0 {
+            out.invalid_value(&value, number, "must not be 0 for the In operator");
         }
         if !given.insert(number) {
-            out.push(FieldError::of(Fault::Duplicate, value.path.to_string(), number, ""));
+            out.push(FieldError::of(ErrorType::Duplicate, value.path.to_string(), number, ""));
         }
         ordered &= last <= number;
         last = number;
@@ -92,7 +92,7 @@ fn exit_codes(out: &mut Faults, codes: &Place, names: &BTreeSet<&str>) {
     }
 }
 
-pub(super) fn success_policy(out: &mut Faults, policy: &Place, completions: &Place) {
+pub(super) fn success_policy(out: &mut ErrorList, policy: &FieldRef, completions: &FieldRef) {
     let (rules, all) = (policy.get("rules"), completions.number());
     if rules.is_empty() {
         out.required(&rules, "at least one rules must be specified when the successPolicy is specified");
@@ -108,7 +108,7 @@ pub(super) fn success_policy(out: &mut Faults, policy: &Place, completions: &Pla
         if indexes.len() > INDEXES_BYTES_MAX {
             out.too_long(&indexes, INDEXES_BYTES_MAX);
         }
-        let total = self::indexes(indexes.text(), all);
+        let total = self::indexes(indexes.str(), all);
         if let Err(why) = &total {
             out.invalid(&indexes, format!("error parsing succeededIndexes: {why}"));
         }

@@ -11,69 +11,69 @@ use std::collections::BTreeSet;
 
 use keelson_schema::go::quoted;
 
-use super::faults::{Faults, IMMUTABLE};
+use super::error_list::{ErrorList, IMMUTABLE};
+use super::field_ref::FieldRef;
 use super::metadata;
-use super::place::Place;
-use crate::field::{Fault, FieldError};
+use crate::field::{ErrorType, FieldError};
 
 /// Whether a condition is true.
-fn is(status: &Place, kind: &str) -> bool {
+fn is(status: &FieldRef, kind: &str) -> bool {
     let conditions = status.get("conditions");
-    conditions.items().any(|one| (one.get("type").text(), one.get("status").text()) == (kind, "True"))
+    conditions.items().any(|one| (one.get("type").str(), one.get("status").str()) == (kind, "True"))
 }
 
-fn is_finished(status: &Place) -> bool {
+fn is_finished(status: &FieldRef) -> bool {
     is(status, "Complete") || is(status, "Failed")
 }
 
-pub(crate) fn updated(out: &mut Faults, job: &Place, old: &Place) {
+pub(crate) fn updated(out: &mut ErrorList, job: &FieldRef, old: &FieldRef) {
     metadata::updated(out, &job.get("metadata"), &old.get("metadata"));
     let (spec, status, before) = (job.get("spec"), job.get("status"), old.get("status"));
     for name in ["active", "succeeded", "failed", "ready", "terminating"] {
         out.not_negative(&status.get(name));
     }
     uncounted(out, &status.get("uncountedTerminatedPods"));
-    ends(out, &status, &before);
-    leaves_nothing(out, &spec, &status, &before);
+    terminal_conditions(out, &status, &before);
+    finished_job(out, &spec, &status, &before);
     indexes(out, &spec, &status, &before);
     pods(out, &status, &before);
-    succeeds(out, &spec, &status);
-    follows(out, &spec, &status, &before);
+    success_criteria(out, &spec, &status);
+    transitions(out, &spec, &status, &before);
 }
 
 /// An error about all conditions, which are not shown.
-fn conditions(out: &mut Faults, status: &Place, why: &str) {
-    out.push(FieldError::new(Fault::Invalid, status.get("conditions").path.to_string(), why));
+fn conditions(out: &mut ErrorList, status: &FieldRef, why: &str) {
+    out.push(FieldError::new(ErrorType::Invalid, status.get("conditions").path.to_string(), why));
 }
 
 /// An error about a time; none is shown as null.
-fn wrong_time(out: &mut Faults, at: &Place, why: &str) {
-    let shown = at.text_if_set().map_or_else(|| "null".to_owned(), quoted);
-    out.invalid_shown(at, shown, why);
+fn wrong_time(out: &mut ErrorList, at: &FieldRef, why: &str) {
+    let shown = at.str_if_set().map_or_else(|| "null".to_owned(), quoted);
+    out.invalid_value(at, shown, why);
 }
 
 /// The UIDs in `uncountedTerminatedPods` must be unique.
-fn uncounted(out: &mut Faults, pods: &Place) {
+fn uncounted(out: &mut ErrorList, pods: &FieldRef) {
     let mut seen = BTreeSet::new();
     for list in ["succeeded", "failed"] {
         for pod in pods.get(list).items() {
             if pod.is_empty() {
                 out.invalid(&pod, "must not be empty");
-            } else if !seen.insert(pod.text()) {
-                out.duplicate(&pod, pod.text());
+            } else if !seen.insert(pod.str()) {
+                out.duplicate(&pod, pod.str());
             }
         }
     }
 }
 
 /// The terminal conditions and `completionTime`.
-fn ends(out: &mut Faults, status: &Place, before: &Place) {
+fn terminal_conditions(out: &mut ErrorList, status: &FieldRef, before: &FieldRef) {
     let turns = |kind| is(status, kind) != is(before, kind);
     let (complete, failed, target) =
         (is(status, "Complete"), is(status, "Failed"), is(status, "FailureTarget"));
     let (start, end) = (status.get("startTime"), status.get("completionTime"));
-    let end_differs = end.text_if_set() != before.get("completionTime").text_if_set();
-    let start_differs = start.text_if_set() != before.get("startTime").text_if_set();
+    let end_differs = end.str_if_set() != before.get("completionTime").str_if_set();
+    let start_differs = start.str_if_set() != before.get("startTime").str_if_set();
     if complete && failed && (turns("Complete") || turns("Failed")) {
         conditions(out, status, "cannot set Complete=True and Failed=true conditions");
     }
@@ -93,7 +93,7 @@ fn ends(out: &mut Faults, status: &Place, before: &Place) {
     if is_reversed && (start_differs || end_differs) {
         wrong_time(out, &end, "must be equal to or after `startTime`");
     }
-    let lost_differ = status.get("failedIndexes").text_if_set() != before.get("failedIndexes").text_if_set();
+    let lost_differ = status.get("failedIndexes").str_if_set() != before.get("failedIndexes").str_if_set();
     if failed && !target && (turns("Failed") || lost_differ) {
         conditions(out, status, "cannot set Failed=True condition without the FailureTarget=true condition");
     }
@@ -104,14 +104,14 @@ fn ends(out: &mut Faults, status: &Place, before: &Place) {
 }
 
 /// A finished job has a start time, and no active or uncounted pods.
-fn leaves_nothing(out: &mut Faults, spec: &Place, status: &Place, before: &Place) {
+fn finished_job(out: &mut ErrorList, spec: &FieldRef, status: &FieldRef, before: &FieldRef) {
     if !is_finished(status) {
         return;
     }
     let ends = !is_finished(before);
     let (active, start) = (status.get("active"), status.get("startTime"));
     if active.number() > 0 && (ends || active.number() != before.get("active").number()) {
-        out.invalid_shown(&active, active.number(), "active>0 is invalid for finished job");
+        out.invalid_value(&active, active.number(), "active>0 is invalid for finished job");
     }
     let never_runs = spec.get("suspend").flag() && spec.get("completions").number_if_set() == Some(0);
     if !start.is_set() && (ends || before.get("startTime").is_set()) && !never_runs {
@@ -122,39 +122,39 @@ fn leaves_nothing(out: &mut Faults, spec: &Place, status: &Place, before: &Place
     let differ = succeeded.list() != pods_before.get("succeeded").list()
         || failed.list() != pods_before.get("failed").list();
     if succeeded.len() + failed.len() > 0 && (ends || differ) {
-        let shown = |list: &Place| {
-            let pods: Vec<String> = list.texts().map(quoted).collect();
+        let shown = |list: &FieldRef| {
+            let pods: Vec<String> = list.strings().map(quoted).collect();
             if list.is_set() { format!("[{}]", pods.join(",")) } else { "null".to_owned() }
         };
         let shown = format!("{{\"Succeeded\":{},\"Failed\":{}}}", shown(&succeeded), shown(&failed));
-        out.invalid_shown(&pods, shown, "must be empty for finished job");
+        out.invalid_value(&pods, shown, "must be empty for finished job");
     }
 }
 
 /// `completedIndexes` and `failedIndexes`.
-fn indexes(out: &mut Faults, spec: &Place, status: &Place, before: &Place) {
+fn indexes(out: &mut ErrorList, spec: &FieldRef, status: &FieldRef, before: &FieldRef) {
     let (done, lost) = (status.get("completedIndexes"), status.get("failedIndexes"));
-    let done_differs = done.text() != before.get("completedIndexes").text();
-    let lost_differs = lost.text_if_set() != before.get("failedIndexes").text_if_set();
+    let done_differs = done.str() != before.get("completedIndexes").str();
+    let lost_differs = lost.str_if_set() != before.get("failedIndexes").str_if_set();
     let count = spec.get("completions").number_if_set();
     let has_limit = spec.get("backoffLimitPerIndex").is_set();
     if let Some(count) = count {
         let parts =
             [(&done, done_differs, "completedIndexes"), (&lost, lost_differs && has_limit, "failedIndexes")];
         for (at, _, name) in parts.into_iter().filter(|(_, differs, _)| *differs) {
-            if let Err(why) = check_indexes(at.text(), count) {
+            if let Err(why) = check_indexes(at.str(), count) {
                 out.invalid(at, format!("error parsing {name}: {why}"));
             }
         }
     }
-    if done_differs && !done.is_empty() && spec.get("completionMode").text() != "Indexed" {
+    if done_differs && !done.is_empty() && spec.get("completionMode").str() != "Indexed" {
         out.invalid(&done, "cannot set non-empty completedIndexes when non-indexed completion mode");
     }
     if lost_differs && lost.is_set() && !has_limit {
         out.invalid(&lost, "cannot set non-null failedIndexes when backoffLimitPerIndex is null");
     }
     if (done_differs || lost_differs)
-        && let Some(both) = count.and_then(|count| overlap(done.text(), lost.text(), count))
+        && let Some(both) = count.and_then(|count| overlap(done.str(), lost.str(), count))
     {
         out.invalid(&lost, format!("failedIndexes and completedIndexes overlap at index: {both}"));
     }
@@ -213,21 +213,21 @@ fn overlap(done: &str, lost: &str, count: i64) -> Option<i64> {
     None
 }
 
-fn pods(out: &mut Faults, status: &Place, before: &Place) {
+fn pods(out: &mut ErrorList, status: &FieldRef, before: &FieldRef) {
     let differs = |name| status.get(name).number_if_set() != before.get(name).number_if_set();
     let (ending, ready) = (status.get("terminating"), status.get("ready"));
     let ends = is_finished(status) != is_finished(before);
     if ending.number() > 0 && is_finished(status) && (ends || differs("terminating")) {
-        out.invalid_shown(&ending, ending.number(), "terminating>0 is invalid for finished job");
+        out.invalid_value(&ending, ending.number(), "terminating>0 is invalid for finished job");
     }
     let active = status.get("active").number();
     if ready.number() > active && (differs("ready") || active != before.get("active").number()) {
-        out.invalid_shown(&ready, ready.number(), "cannot set more ready pods than active");
+        out.invalid_value(&ready, ready.number(), "cannot set more ready pods than active");
     }
 }
 
 /// `SuccessCriteriaMet` excludes failure, and a job with a success policy needs it to complete.
-fn succeeds(out: &mut Faults, spec: &Place, status: &Place) {
+fn success_criteria(out: &mut ErrorList, spec: &FieldRef, status: &FieldRef) {
     let met = is(status, "SuccessCriteriaMet");
     if met && is(status, "Failed") {
         conditions(out, status, "cannot set SuccessCriteriaMet=True and Failed=true conditions");
@@ -242,33 +242,33 @@ fn succeeds(out: &mut Faults, spec: &Place, status: &Place) {
 }
 
 /// Conditions, counters and times that cannot be reverted.
-fn follows(out: &mut Faults, spec: &Place, status: &Place, before: &Place) {
+fn transitions(out: &mut ErrorList, spec: &FieldRef, status: &FieldRef, before: &FieldRef) {
     for kind in ["Failed", "Complete", "FailureTarget"] {
         if is(before, kind) && !is(status, kind) {
             conditions(out, status, &format!("cannot disable the terminal {kind}=True condition"));
         }
     }
-    let is_elastic = spec.get("completionMode").text() == "Indexed"
+    let is_elastic = spec.get("completionMode").str() == "Indexed"
         && spec.get("completions").number_if_set() == spec.get("parallelism").number_if_set();
     for (name, may_fall) in [("failed", false), ("succeeded", is_elastic)] {
         let count = status.get(name);
         if count.number() < before.get(name).number() && !may_fall {
-            out.invalid_shown(&count, count.number(), format!("cannot decrease the {name} counter"));
+            out.invalid_value(&count, count.number(), format!("cannot decrease the {name} counter"));
         }
     }
     let (end, end_before) = (status.get("completionTime"), before.get("completionTime"));
-    if end.is_set() && end_before.is_set() && end.text() != end_before.text() {
+    if end.is_set() && end_before.is_set() && end.str() != end_before.str() {
         wrong_time(out, &end, IMMUTABLE);
     }
     let (start, start_before) = (status.get("startTime"), before.get("startTime"));
-    let is_false = |status: &Place| {
+    let is_false = |status: &FieldRef| {
         let conditions = status.get("conditions");
         conditions
             .items()
-            .any(|one| (one.get("type").text(), one.get("status").text()) == ("Suspended", "False"))
+            .any(|one| (one.get("type").str(), one.get("status").str()) == ("Suspended", "False"))
     };
     let resumes = is(before, "Suspended") && is_false(status);
-    let differs = start_before.is_set() && start.text_if_set() != start_before.text_if_set();
+    let differs = start_before.is_set() && start.str_if_set() != start_before.str_if_set();
     if differs && !resumes && !spec.get("suspend").flag() {
         wrong_time(out, &start, "field is immutable for unsuspended job once set");
     }

@@ -4,14 +4,14 @@
 
 use keelson_schema::{Text, Value};
 
-use super::faults::{Faults, IMMUTABLE};
+use super::error_list::{ErrorList, IMMUTABLE};
+use super::field_ref::FieldRef;
 use super::internal;
 use super::job_policies::{failure_policy, success_policy};
 use super::metadata::{self, subdomain_name};
-use super::place::Place;
-use super::pods::{Spared, template};
+use super::pods::{PodOptions, template};
 use super::selectors;
-use super::workloads::has_odd_values;
+use super::workloads::has_invalid_values;
 use crate::names;
 
 const INDEXES_MAX: i64 = 100_000;
@@ -19,29 +19,29 @@ const MANY_INDEXES: i64 = 100_000;
 const PARALLEL_OF_MANY_MAX: i64 = 10_000;
 const MANAGER_BYTES_MAX: usize = 63;
 
-pub(crate) fn created(out: &mut Faults, job: &Place) {
+pub(crate) fn created(out: &mut ErrorList, job: &FieldRef) {
     metadata::created(out, &job.get("metadata"), true, subdomain_name);
     generated_selector(out, job);
     let spec = job.get("spec");
-    self::spec(out, &spec, Spared::default());
+    self::spec(out, &spec, PodOptions::default());
     selected(out, &spec, false);
-    name_of_last(out, job);
+    last_pod_hostname(out, job);
 }
 
 /// The generated selector must match the job's pods and no others.
-fn generated_selector(out: &mut Faults, job: &Place) {
+fn generated_selector(out: &mut ErrorList, job: &FieldRef) {
     let (metadata, spec) = (job.get("metadata"), job.get("spec"));
     let selector = spec.get("selector");
     if spec.get("manualSelector").flag() || !selector.is_set() {
         return;
     }
     let (uid, name) = (metadata.get("uid"), metadata.get("name"));
-    out.need(&uid);
+    out.require(&uid);
     let expected = [
-        ("controller-uid", uid.text()),
-        ("job-name", name.text()),
-        ("batch.kubernetes.io/controller-uid", uid.text()),
-        ("batch.kubernetes.io/job-name", name.text()),
+        ("controller-uid", uid.str()),
+        ("job-name", name.str()),
+        ("batch.kubernetes.io/controller-uid", uid.str()),
+        ("batch.kubernetes.io/job-name", name.str()),
     ];
     let template = spec.get("template");
     let of_template = template.get("metadata");
@@ -50,10 +50,10 @@ fn generated_selector(out: &mut Faults, job: &Place) {
     for (key, value) in expected {
         let label = labels.key(key);
         let why = format!("must be '{value}'");
-        match label.text_if_set() {
+        match label.str_if_set() {
             None => out.required(&label, &why),
             Some(found) if found != value => {
-                out.invalid_as(&Place { path: label.path, value: labels.value }, "{}string", why);
+                out.invalid_as(&FieldRef { path: label.path, value: labels.value }, "{}string", why);
             }
             Some(_) => {}
         }
@@ -66,21 +66,21 @@ fn generated_selector(out: &mut Faults, job: &Place) {
 }
 
 /// The hostname of an indexed job's last pod must be a DNS label.
-fn name_of_last(out: &mut Faults, job: &Place) {
+fn last_pod_hostname(out: &mut ErrorList, job: &FieldRef) {
     let (metadata, spec) = (job.get("metadata"), job.get("spec"));
     let (name, count) = (metadata.get("name"), spec.get("completions").number());
-    if spec.get("completionMode").text() == "Indexed" && count > 0 {
-        let host = format!("{}-{}", name.text(), count - 1);
+    if spec.get("completionMode").str() == "Indexed" && count > 0 {
+        let host = format!("{}-{}", name.str(), count - 1);
         if !names::dns_label(&host).is_empty() {
             out.invalid(&name, format!("will not able to create pod with invalid DNS label: {host}"));
         }
     }
 }
 
-fn selected(out: &mut Faults, spec: &Place, spared: bool) {
+fn selected(out: &mut ErrorList, spec: &FieldRef, relaxed: bool) {
     let (selector, template) = (spec.get("selector"), spec.get("template"));
     if selector.is_set() {
-        selectors::by_labels(out, &selector, spared);
+        selectors::label_selector(out, &selector, relaxed);
     } else {
         out.required(&selector, "");
     }
@@ -90,13 +90,13 @@ fn selected(out: &mut Faults, spec: &Place, spared: bool) {
     }
 }
 
-pub(super) fn at_most(out: &mut Faults, field: &Place, most: i64, why: &str) {
+pub(super) fn at_most(out: &mut ErrorList, field: &FieldRef, most: i64, why: &str) {
     if field.is_set() && field.number() > most {
-        out.invalid_shown(field, field.number(), why);
+        out.invalid_value(field, field.number(), why);
     }
 }
 
-pub(crate) fn spec(out: &mut Faults, spec: &Place, spared: Spared) {
+pub(crate) fn spec(out: &mut ErrorList, spec: &FieldRef, relaxed: PodOptions) {
     for name in [
         "parallelism",
         "completions",
@@ -117,13 +117,13 @@ pub(crate) fn spec(out: &mut Faults, spec: &Place, spared: Spared) {
     }
     let mode = spec.get("completionMode");
     out.one_of_if_set(&mode, &["NonIndexed", "Indexed"]);
-    let indexed = mode.text() == "Indexed";
+    let indexed = mode.str() == "Indexed";
     if indexed {
         self::indexed(out, spec);
-    } else if matches!(mode.text_if_set(), None | Some("NonIndexed")) {
+    } else if matches!(mode.str_if_set(), None | Some("NonIndexed")) {
         for field in [&per_index, &failed] {
             if field.is_set() {
-                out.invalid_shown(field, field.number(), "requires indexed completion mode");
+                out.invalid_value(field, field.number(), "requires indexed completion mode");
             }
         }
     }
@@ -141,10 +141,10 @@ pub(crate) fn spec(out: &mut Faults, spec: &Place, spared: Spared) {
     let known: &[&str] = if failure.is_set() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
     out.one_of_if_set(&spec.get("podReplacementPolicy"), known);
     let template = spec.get("template");
-    template::all(out, &template, spared);
+    template::all(out, &template, relaxed);
     let inner = template.get("spec");
     let restart = inner.get("restartPolicy");
-    match restart.text() {
+    match restart.str() {
         "" | "Always" => out.required(&restart, "valid values: \"OnFailure\", \"Never\""),
         "OnFailure" if failure.is_set() => {
             out.invalid(&restart, "only \"Never\" is supported when podFailurePolicy is specified");
@@ -154,17 +154,17 @@ pub(crate) fn spec(out: &mut Faults, spec: &Place, spared: Spared) {
 }
 
 /// `managedBy`: a domain-prefixed path.
-fn manager(out: &mut Faults, manager: &Place) {
-    if out.need(manager) {
-        match manager.text().split_once('/').filter(|(domain, path)| !domain.is_empty() && !path.is_empty()) {
+fn manager(out: &mut ErrorList, manager: &FieldRef) {
+    if out.require(manager) {
+        match manager.str().split_once('/').filter(|(domain, path)| !domain.is_empty() && !path.is_empty()) {
             None => out.invalid(manager, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
             Some((domain, path)) => {
-                out.form_of(manager, domain, names::dns_subdomain);
+                out.format_of(manager, domain, names::dns_subdomain);
                 let known = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte);
                 if !path.bytes().all(known) {
                     let why =
                         r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-                    out.invalid_text(manager, path, why);
+                    out.invalid_str(manager, path, why);
                 }
             }
         }
@@ -174,7 +174,7 @@ fn manager(out: &mut Faults, manager: &Place) {
     }
 }
 
-fn indexed(out: &mut Faults, spec: &Place) {
+fn indexed(out: &mut ErrorList, spec: &FieldRef) {
     let (count, parallel) = (spec.get("completions"), spec.get("parallelism"));
     let failed = spec.get("maxFailedIndexes");
     if !count.is_set() {
@@ -198,21 +198,21 @@ fn indexed(out: &mut Faults, spec: &Place) {
     }
 }
 
-pub(crate) fn updated(out: &mut Faults, job: &Place, old: &Place) {
+pub(crate) fn updated(out: &mut ErrorList, job: &FieldRef, old: &FieldRef) {
     let (new, old_spec) = (job.get("spec"), old.get("spec"));
-    let mut spared = Spared::by_template(&old_spec.get("template"));
-    spared.selector_values |= has_odd_values(&old_spec.get("selector"));
+    let mut relaxed = PodOptions::from_old_template(&old_spec.get("template"));
+    relaxed.selector_values |= has_invalid_values(&old_spec.get("selector"));
     metadata::updated(out, &job.get("metadata"), &old.get("metadata"));
-    spec(out, &new, spared);
-    selected(out, &new, spared.selector_values);
+    spec(out, &new, relaxed);
+    selected(out, &new, relaxed.selector_values);
     let (count, old_count) = (new.get("completions"), old_spec.get("completions"));
-    if new.get("completionMode").text() != "Indexed" {
+    if new.get("completionMode").str() != "Indexed" {
         out.immutable(&count, &old_count, "*number");
     } else if count.is_set()
         && count.value != old_count.value
         && count.number() != new.get("parallelism").number()
     {
-        out.invalid_shown(&count, count.number(), "can only be modified in tandem with spec.parallelism");
+        out.invalid_value(&count, count.number(), "can only be modified in tandem with spec.parallelism");
     }
     out.immutable(&new.get("selector"), &old_spec.get("selector"), "*meta.LabelSelector");
     template_changes(out, &new, old);
@@ -225,16 +225,16 @@ pub(crate) fn updated(out: &mut Faults, job: &Place, old: &Place) {
     ] {
         out.immutable(&new.get(name), &old_spec.get(name), shape);
     }
-    name_of_last(out, job);
+    last_pod_hostname(out, job);
 }
 
 /// Scheduling directives and resources are mutable while a job is suspended.
-fn template_changes(out: &mut Faults, spec: &Place, old: &Place) {
+fn template_changes(out: &mut ErrorList, spec: &FieldRef, old: &FieldRef) {
     let (old_spec, status) = (old.get("spec"), old.get("status"));
     let (template, old_template) = (spec.get("template"), old_spec.get("template"));
     let suspended = old_spec.get("suspend").flag();
     let was_suspended = status.get("conditions").items().any(|condition| {
-        (condition.get("type").text(), condition.get("status").text()) == ("Suspended", "True")
+        (condition.get("type").str(), condition.get("status").str()) == ("Suspended", "True")
     });
     let free = suspended
         && (!status.get("startTime").is_set() || was_suspended)
@@ -243,7 +243,7 @@ fn template_changes(out: &mut Faults, spec: &Place, old: &Place) {
         return out.immutable(&template, &old_template, "core.PodTemplateSpec");
     }
     let (pod, old_pod) = (template.get("spec"), old_template.get("spec"));
-    let mut held = old_pod.inside().cloned().unwrap_or_default();
+    let mut held = old_pod.object().cloned().unwrap_or_default();
     for name in ["nodeSelector", "tolerations", "schedulingGates"] {
         put(&mut held, name, pod.get(name).value);
     }
@@ -264,12 +264,12 @@ fn template_changes(out: &mut Faults, spec: &Place, old: &Place) {
             continue;
         }
         for (old, new) in held.iter_mut().filter_map(Value::as_object_mut).zip(new.items()) {
-            if old.str("name").unwrap_or_default() == new.get("name").text() {
+            if old.str("name").unwrap_or_default() == new.get("name").str() {
                 put(old, "resources", new.get("resources").value);
             }
         }
     }
-    if !internal::same("core.PodSpec", pod.value, Some(&Value::Object(held))) {
+    if !internal::semantic_equal("core.PodSpec", pod.value, Some(&Value::Object(held))) {
         out.invalid_as(&spec.named("template.spec", pod.value), "core.PodSpec", IMMUTABLE);
     }
 }
@@ -282,10 +282,10 @@ fn put(object: &mut keelson_schema::Object, name: &'static str, value: Option<&V
 }
 
 /// The warning about a job with very many indexes.
-pub(crate) fn warnings(spec: &Place) -> Option<String> {
+pub(crate) fn warnings(spec: &FieldRef) -> Option<String> {
     let many = spec.get("completions").number() > MANY_INDEXES;
     let parallel = spec.get("parallelism").number() > PARALLEL_OF_MANY_MAX;
     let why = "In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail";
-    let told = many && parallel && spec.get("completionMode").text() == "Indexed";
-    told.then(|| format!("{}: {why}", spec.path))
+    let reported = many && parallel && spec.get("completionMode").str() == "Indexed";
+    reported.then(|| format!("{}: {why}", spec.path))
 }

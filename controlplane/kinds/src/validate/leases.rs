@@ -2,9 +2,9 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/coordination/validation`.
 
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::metadata::{self, subdomain_name};
-use super::place::Place;
 use super::rules::Rules;
 use crate::names;
 
@@ -15,30 +15,30 @@ pub(super) fn rules(kind: &str) -> Rules {
     }
 }
 
-fn created(out: &mut Faults, object: &Place) {
+fn created(out: &mut ErrorList, object: &FieldRef) {
     metadata::created(out, &object.get("metadata"), true, subdomain_name);
     spec(out, &object.get("spec"));
 }
 
-fn updated(out: &mut Faults, object: &Place, old: &Place) {
+fn updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
     spec(out, &object.get("spec"));
 }
 
-fn spec(out: &mut Faults, spec: &Place) {
+fn spec(out: &mut ErrorList, spec: &FieldRef) {
     let (seconds, strategy, holder) =
         (spec.get("leaseDurationSeconds"), spec.get("strategy"), spec.get("preferredHolder"));
     if seconds.is_set() && seconds.number() <= 0 {
-        out.invalid_shown(&seconds, seconds.number(), "must be greater than 0");
+        out.invalid_value(&seconds, seconds.number(), "must be greater than 0");
     }
     out.not_negative(&spec.get("leaseTransitions"));
     if strategy.is_set() {
         // Upstream adds the name once more.
-        let told = strategy.named("strategy", strategy.value);
-        if strategy.text().contains('/') {
-            out.form(&told, names::label_key);
+        let reported = strategy.named("strategy", strategy.value);
+        if strategy.str().contains('/') {
+            out.format(&reported, names::label_key);
         } else {
-            out.one_of(&told, &["OldestEmulationVersion"]);
+            out.one_of(&reported, &["OldestEmulationVersion"]);
         }
     }
     if !holder.is_empty() && strategy.is_empty() {

@@ -5,8 +5,8 @@
 use keelson_schema::Value;
 use keelson_schema::go::quoted;
 
-use super::faults::Faults;
-use super::place::{Path, Place};
+use super::error_list::ErrorList;
+use super::field_ref::{FieldRef, Path};
 use super::selectors;
 use crate::field::FieldError;
 use crate::names;
@@ -36,16 +36,16 @@ const OF_OBJECTS: [&str; 13] = [
 ];
 
 /// Validates a kind's names; `prefix` is true for `generateName`.
-pub type NameForm = fn(name: &str, prefix: bool) -> Vec<String>;
+pub type NameValidator = fn(name: &str, prefix: bool) -> Vec<String>;
 
 /// A DNS subdomain, as most kinds have it.
 pub fn subdomain_name(name: &str, prefix: bool) -> Vec<String> {
-    names::dns_subdomain(&masked(name, prefix))
+    names::dns_subdomain(&mask_trailing_dash(name, prefix))
 }
 
 /// A DNS label.
 pub fn label_name(name: &str, prefix: bool) -> Vec<String> {
-    names::dns_label(&masked(name, prefix))
+    names::dns_label(&mask_trailing_dash(name, prefix))
 }
 
 /// A URL path segment.
@@ -54,7 +54,7 @@ pub fn segment_name(name: &str, prefix: bool) -> Vec<String> {
 }
 
 /// A prefix may end with a dash, since more follows. Upstream masks the character before it too.
-fn masked(name: &str, prefix: bool) -> String {
+fn mask_trailing_dash(name: &str, prefix: bool) -> String {
     let rest = name.strip_suffix('-').filter(|rest| prefix && !rest.is_empty());
     match rest.and_then(|rest| name.get(..rest.len() - 1)) {
         Some(rest) => format!("{rest}a"),
@@ -63,69 +63,73 @@ fn masked(name: &str, prefix: bool) -> String {
 }
 
 /// Validates the metadata at `path` on create, for a kind without rules here.
-pub fn faults_of_new(
+pub fn validate_object_meta(
     path: &str,
     metadata: Option<&Value>,
     namespaced: bool,
-    form: NameForm,
+    form: NameValidator,
 ) -> Vec<FieldError> {
-    let mut out = Faults::default();
-    common(&mut out, &Place { path: Path::Name(&Path::Root, path), value: metadata }, namespaced, form);
+    let mut out = ErrorList::default();
+    common(&mut out, &FieldRef { path: Path::Name(&Path::Root, path), value: metadata }, namespaced, form);
     out.into_errors()
 }
 
 /// As [`validate_object_meta`], for an update; `old` is the old metadata.
-pub fn faults_of_next(path: &str, metadata: Option<&Value>, old: Option<&Value>) -> Vec<FieldError> {
-    let mut out = Faults::default();
-    let at = |value| Place { path: Path::Name(&Path::Root, path), value };
+pub fn validate_object_meta_update(
+    path: &str,
+    metadata: Option<&Value>,
+    old: Option<&Value>,
+) -> Vec<FieldError> {
+    let mut out = ErrorList::default();
+    let at = |value| FieldRef { path: Path::Name(&Path::Root, path), value };
     common_update(&mut out, &at(metadata), &at(old));
     out.into_errors()
 }
 
 /// The metadata of any object, as far as they do not depend on its kind.
 pub(crate) fn common(
-    out: &mut Faults,
-    metadata: &Place,
+    out: &mut ErrorList,
+    metadata: &FieldRef,
     namespaced: bool,
     form: impl Fn(&str, bool) -> Vec<String>,
 ) {
     let (name, base, namespace) =
         (metadata.get("name"), metadata.get("generateName"), metadata.get("namespace"));
     if !base.is_empty() {
-        for why in form(base.text(), true) {
+        for why in form(base.str(), true) {
             out.invalid(&base, why);
         }
     }
     if name.is_empty() {
         out.required(&name, "name or generateName is required");
     }
-    for why in if name.is_empty() { Vec::new() } else { form(name.text(), false) } {
+    for why in if name.is_empty() { Vec::new() } else { form(name.str(), false) } {
         out.invalid(&name, why);
     }
     match (namespaced, namespace.is_empty()) {
-        (true, _) => out.need_form(&namespace, names::dns_label),
+        (true, _) => out.require_format(&namespace, names::dns_label),
         (false, true) => {}
         (false, false) => out.forbidden(&namespace, "not allowed on this type"),
     }
     out.not_negative(&metadata.get("generation"));
     selectors::labels(out, &metadata.get("labels"));
     annotations(out, &metadata.get("annotations"));
-    owners(out, &metadata.get("ownerReferences"));
+    owner_references(out, &metadata.get("ownerReferences"));
     let finalizers = metadata.get("finalizers");
-    for finalizer in finalizers.texts() {
-        out.form_of(&finalizers, finalizer, names::label_key);
+    for finalizer in finalizers.strings() {
+        out.format_of(&finalizers, finalizer, names::label_key);
     }
-    if ["orphan", "foregroundDeletion"].iter().all(|name| finalizers.texts().any(|found| found == *name)) {
+    if ["orphan", "foregroundDeletion"].iter().all(|name| finalizers.strings().any(|found| found == *name)) {
         let why = "finalizer orphan and foregroundDeletion cannot be both set";
         out.invalid_as(&finalizers, "[]string", why);
     }
-    managers(out, &metadata.get("managedFields"));
+    managed_fields(out, &metadata.get("managedFields"));
 }
 
 /// The metadata of a new object of a kind.
 pub(crate) fn created(
-    out: &mut Faults,
-    metadata: &Place,
+    out: &mut ErrorList,
+    metadata: &FieldRef,
     namespaced: bool,
     form: impl Fn(&str, bool) -> Vec<String>,
 ) {
@@ -133,21 +137,21 @@ pub(crate) fn created(
     standard_finalizers(out, metadata);
 }
 
-fn standard_finalizers(out: &mut Faults, metadata: &Place) {
+fn standard_finalizers(out: &mut ErrorList, metadata: &FieldRef) {
     for finalizer in metadata.get("finalizers").items() {
         standard_finalizer(out, &finalizer);
     }
 }
 
 /// A finalizer without a domain is one of those that are known.
-pub(crate) fn standard_finalizer(out: &mut Faults, finalizer: &Place) {
-    if !finalizer.text().contains('/') && !STANDARD_FINALIZERS.contains(&finalizer.text()) {
+pub(crate) fn standard_finalizer(out: &mut ErrorList, finalizer: &FieldRef) {
+    if !finalizer.str().contains('/') && !STANDARD_FINALIZERS.contains(&finalizer.str()) {
         out.invalid(finalizer, "name is neither a standard finalizer name nor is it fully qualified");
     }
 }
 
 /// The metadata of a template: only labels and annotations.
-pub(crate) fn template(out: &mut Faults, metadata: &Place) {
+pub(crate) fn template(out: &mut ErrorList, metadata: &FieldRef) {
     annotations(out, &metadata.get("annotations"));
     selectors::labels(out, &metadata.get("labels"));
     for name in OF_OBJECTS {
@@ -161,9 +165,9 @@ pub(crate) fn template(out: &mut Faults, metadata: &Place) {
 }
 
 /// The update checks for any object.
-pub(crate) fn common_update(out: &mut Faults, metadata: &Place, old: &Place) {
+pub(crate) fn common_update(out: &mut ErrorList, metadata: &FieldRef, old: &FieldRef) {
     if old.get("deletionTimestamp").is_set() {
-        late_finalizers(out, &metadata.get("finalizers"), &old.get("finalizers"));
+        no_new_finalizers(out, &metadata.get("finalizers"), &old.get("finalizers"));
     }
     let version = metadata.get("resourceVersion");
     if version.is_empty() {
@@ -172,7 +176,7 @@ pub(crate) fn common_update(out: &mut Faults, metadata: &Place, old: &Place) {
     let generation = metadata.get("generation");
     out.not_negative(&generation);
     if generation.number() < old.get("generation").number() {
-        out.invalid_shown(&generation, generation.number(), "must not be decremented");
+        out.invalid_value(&generation, generation.number(), "must not be decremented");
     }
     for (name, shape) in [
         ("name", "string"),
@@ -186,20 +190,20 @@ pub(crate) fn common_update(out: &mut Faults, metadata: &Place, old: &Place) {
     }
     selectors::labels(out, &metadata.get("labels"));
     annotations(out, &metadata.get("annotations"));
-    owners(out, &metadata.get("ownerReferences"));
-    managers(out, &metadata.get("managedFields"));
+    owner_references(out, &metadata.get("ownerReferences"));
+    managed_fields(out, &metadata.get("managedFields"));
 }
 
 /// The update checks for a built-in kind.
-pub(crate) fn updated(out: &mut Faults, metadata: &Place, old: &Place) {
+pub(crate) fn updated(out: &mut ErrorList, metadata: &FieldRef, old: &FieldRef) {
     common_update(out, metadata, old);
     standard_finalizers(out, metadata);
 }
 
 /// A terminating object takes no new finalizers.
-fn late_finalizers(out: &mut Faults, finalizers: &Place, old: &Place) {
+fn no_new_finalizers(out: &mut ErrorList, finalizers: &FieldRef, old: &FieldRef) {
     let mut new: Vec<_> =
-        finalizers.texts().filter(|name| !old.texts().any(|held| held == *name)).map(quoted).collect();
+        finalizers.strings().filter(|name| !old.strings().any(|held| held == *name)).map(quoted).collect();
     if new.is_empty() {
         return;
     }
@@ -210,11 +214,11 @@ fn late_finalizers(out: &mut Faults, finalizers: &Place, old: &Place) {
 }
 
 /// The keys and total size of annotations.
-pub(crate) fn annotations(out: &mut Faults, annotations: &Place) {
+pub(crate) fn annotations(out: &mut ErrorList, annotations: &FieldRef) {
     let mut bytes = 0;
     for (key, value) in annotations.entries() {
         for why in names::label_key(&key.to_lowercase()) {
-            out.invalid_text(annotations, key, why);
+            out.invalid_str(annotations, key, why);
         }
         bytes += key.len() + value.len();
     }
@@ -223,11 +227,11 @@ pub(crate) fn annotations(out: &mut Faults, annotations: &Place) {
     }
 }
 
-fn owners(out: &mut Faults, owners: &Place) {
+fn owner_references(out: &mut ErrorList, owners: &FieldRef) {
     let mut manager: Option<String> = None;
     for owner in owners.items() {
         let (version, kind) = (owner.get("apiVersion"), owner.get("kind"));
-        let text = version.text();
+        let text = version.str();
         if text.matches('/').count() > 1 || text.ends_with('/') {
             out.invalid(&version, "must be <group>/<version> or <version>");
         }
@@ -236,7 +240,7 @@ fn owners(out: &mut Faults, owners: &Place) {
                 out.required(&owner.get(name), "must not be empty");
             }
         }
-        if (text, kind.text()) == ("v1", "Event") {
+        if (text, kind.str()) == ("v1", "Event") {
             out.invalid_as(
                 &owner,
                 "meta.OwnerReference",
@@ -244,7 +248,7 @@ fn owners(out: &mut Faults, owners: &Place) {
             );
         }
         if owner.get("controller").flag() {
-            let name = format!("{}/{}", kind.text(), owner.get("name").text());
+            let name = format!("{}/{}", kind.str(), owner.get("name").str());
             match &manager {
                 Some(first) => {
                     let why = "Only one reference can have Controller set to true. Found \"true\" in references for";
@@ -256,7 +260,7 @@ fn owners(out: &mut Faults, owners: &Place) {
     }
 }
 
-fn managers(out: &mut Faults, managers: &Place) {
+fn managed_fields(out: &mut ErrorList, managers: &FieldRef) {
     for entry in managers.items() {
         let operation = entry.get("operation");
         if operation.is_empty() {
@@ -265,7 +269,7 @@ fn managers(out: &mut Faults, managers: &Place) {
             out.one_of(&operation, &["Apply", "Update"]);
         }
         let form = entry.get("fieldsType");
-        if !matches!(form.text(), "" | "FieldsV1") {
+        if !matches!(form.str(), "" | "FieldsV1") {
             out.invalid(&form, "must be `FieldsV1`");
         }
         if entry.get("manager").len() > MANAGER_BYTES_MAX {

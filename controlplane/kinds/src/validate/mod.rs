@@ -7,23 +7,23 @@
 //! Source: k8s.io/apiserver `registry/rest` (`BeforeCreate`, `BeforeUpdate`); k8s.io/kubernetes `pkg/registry/*/strategy.go`.
 
 mod admission;
-mod aggregation;
-pub(crate) mod amount;
+mod api_service;
 mod autoscaling;
 mod certificates;
-mod claims;
 mod conditions;
 mod config;
+mod crd;
 mod cron;
-mod declared;
-mod definitions;
-mod devices;
-mod difference;
-mod disruption;
+mod cron_job;
+mod declarative;
+mod diff;
+mod disruption_budget;
+mod endpoint_slices;
 mod endpoints;
+mod error_list;
 mod events;
 mod expressions;
-mod faults;
+mod field_ref;
 mod flowcontrol;
 pub(crate) mod internal;
 mod ip;
@@ -35,22 +35,22 @@ pub mod metadata;
 mod migrations;
 mod networking;
 mod nodes;
-mod persistent;
-mod place;
+mod persistent_volumes;
 mod pods;
-mod priorities;
+mod priority_class;
+pub(crate) mod quantity;
 mod quotas;
 mod rbac;
+mod resource;
 pub(crate) mod resource_names;
 mod rules;
-mod runtimes;
-mod scheduled;
+mod runtime_class;
 mod selectors;
 mod services;
 mod signers;
-mod slices;
-mod sources;
 mod storage;
+mod volume_claims;
+mod volume_sources;
 mod webhook;
 mod workloads;
 
@@ -58,18 +58,18 @@ use keelson_schema::{Object, Value};
 
 use crate::field::FieldError;
 use crate::strategy::Part;
-pub use certificates::{is_answered, is_signed};
-pub use definitions::{is_structural, unstructural};
-use faults::Faults;
-pub use internal::json as shown_as;
-pub use ip::{lenient as lenient_address, lenient_range};
-use metadata::{NameForm, segment_name};
-use place::{Path, Place};
+pub use certificates::{is_signed, pod_certificate_status_changed};
+pub use crd::{is_structural, non_structural_errors};
+use error_list::ErrorList;
+use field_ref::{FieldRef, Path};
+pub use internal::json as internal_json;
+pub use ip::{lenient as lenient_address, lenient_cidr};
+use metadata::{NameValidator, segment_name};
 pub use rules::Rules;
 
 /// Errors, or warnings if there are none.
 #[derive(Debug, Default, PartialEq)]
-pub struct Findings {
+pub struct ValidationResult {
     /// The reasons to reject the object.
     pub errors: Vec<FieldError>,
     /// Warnings for the client.
@@ -77,14 +77,14 @@ pub struct Findings {
 }
 
 /// Runs `run` on the object as the root field.
-fn with<T>(object: Object, run: impl FnOnce(&Place) -> T) -> T {
-    run(&Place { path: Path::Root, value: Some(&Value::Object(object)) })
+fn with<T>(object: Object, run: impl FnOnce(&FieldRef) -> T) -> T {
+    run(&FieldRef { path: Path::Root, value: Some(&Value::Object(object)) })
 }
 
 /// Validates a create.
-pub fn created(rules: &Rules, namespaced: bool, form: NameForm, object: Object) -> Findings {
+pub fn created(rules: &Rules, namespaced: bool, form: NameValidator, object: Object) -> ValidationResult {
     with(object, |object| {
-        let mut out = Faults::default();
+        let mut out = ErrorList::default();
         match rules.created {
             Some(created) => created(&mut out, object),
             None => metadata::created(&mut out, &object.get("metadata"), namespaced, form),
@@ -94,13 +94,13 @@ pub fn created(rules: &Rules, namespaced: bool, form: NameForm, object: Object) 
         }
         let errors = out.into_errors();
         let warnings = rules.warnings.filter(|_| errors.is_empty());
-        Findings { warnings: warnings.map(|find| find(object, None)).unwrap_or_default(), errors }
+        ValidationResult { warnings: warnings.map(|find| find(object, None)).unwrap_or_default(), errors }
     })
 }
 
 /// Validates only a Service's cluster IP fields, before allocation.
 pub fn service_addresses(service: &Object, old: Option<&Object>) -> Vec<FieldError> {
-    let mut out = Faults::default();
+    let mut out = ErrorList::default();
     with(service.clone(), |service| match old {
         None => services::addresses(&mut out, &service.get("spec"), None),
         Some(old) => with(old.clone(), |old| {
@@ -112,7 +112,7 @@ pub fn service_addresses(service: &Object, old: Option<&Object>) -> Vec<FieldErr
 
 /// Validates only the metadata of an update, by the rules common to all kinds.
 pub fn changed_metadata(namespaced: bool, object: &Object, old: &Object) -> Vec<FieldError> {
-    let mut out = Faults::default();
+    let mut out = ErrorList::default();
     with(object.clone(), |object| {
         with(old.clone(), |old| {
             metadata::common(&mut out, &object.get("metadata"), namespaced, segment_name);
@@ -123,20 +123,20 @@ pub fn changed_metadata(namespaced: bool, object: &Object, old: &Object) -> Vec<
 }
 
 /// Validates an update.
-pub fn updated(rules: &Rules, part: Part, namespaced: bool, object: Object, old: Object) -> Findings {
+pub fn updated(rules: &Rules, part: Part, namespaced: bool, object: Object, old: Object) -> ValidationResult {
     with(object, |object| {
         with(old, |old| {
             let (metadata, old_metadata) = (object.get("metadata"), old.get("metadata"));
-            let mut out = Faults::default();
+            let mut out = ErrorList::default();
             metadata::common(&mut out, &metadata, namespaced, segment_name);
             metadata::common_update(&mut out, &metadata, &old_metadata);
             let updated = match part {
                 Part::Main => rules.updated,
                 Part::Status => rules.status_updated,
-                Part::Finalizers => rules.finalized,
+                Part::Finalize => rules.finalized,
                 Part::EphemeralContainers => rules.ephemeral_updated,
                 Part::Approval => rules.approved,
-                Part::Resources => rules.resized,
+                Part::Resize => rules.resized,
                 Part::Scale => None,
             };
             match updated {
@@ -150,7 +150,7 @@ pub fn updated(rules: &Rules, part: Part, namespaced: bool, object: Object, old:
                 Part::Status => rules.status_warnings.map(|find| find(object)),
                 _ => None,
             };
-            Findings { warnings: warnings.unwrap_or_default(), errors }
+            ValidationResult { warnings: warnings.unwrap_or_default(), errors }
         })
     })
 }

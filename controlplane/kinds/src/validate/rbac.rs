@@ -2,9 +2,9 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/rbac/validation`.
 
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::field_ref::{FieldRef, Path};
 use super::metadata::{self, segment_name};
-use super::place::{Path, Place};
 use super::rules::Rules;
 use super::selectors;
 use crate::names;
@@ -31,33 +31,34 @@ pub(super) fn rules(kind: &str) -> Rules {
     }
 }
 
-fn role(out: &mut Faults, role: &Place, namespaced: bool) {
+fn role(out: &mut ErrorList, role: &FieldRef, namespaced: bool) {
     permissions(out, role, namespaced);
     need_verbs(out, role);
 }
 
-fn role_updated(out: &mut Faults, role: &Place, old: &Place) {
+fn role_updated(out: &mut ErrorList, role: &FieldRef, old: &FieldRef) {
     permissions(out, role, true);
     metadata::updated(out, &role.get("metadata"), &old.get("metadata"));
     need_verbs(out, role);
 }
 
-fn cluster_role_updated(out: &mut Faults, role: &Place, old: &Place) {
+fn cluster_role_updated(out: &mut ErrorList, role: &FieldRef, old: &FieldRef) {
     let rule = old.get("aggregationRule");
-    let spared = rule.get("clusterRoleSelectors").items().any(|selector| selectors::has_faults(&selector));
-    cluster_role(out, role, spared);
+    let allow_invalid_values =
+        rule.get("clusterRoleSelectors").items().any(|selector| selectors::is_invalid(&selector));
+    cluster_role(out, role, allow_invalid_values);
     metadata::updated(out, &role.get("metadata"), &old.get("metadata"));
     need_verbs(out, role);
 }
 
 /// A declarative rule, which comes after all others.
-fn need_verbs(out: &mut Faults, role: &Place) {
+fn need_verbs(out: &mut ErrorList, role: &FieldRef) {
     for rule in role.get("rules").items() {
-        out.need(&rule.get("verbs"));
+        out.require(&rule.get("verbs"));
     }
 }
 
-fn permissions(out: &mut Faults, role: &Place, namespaced: bool) {
+fn permissions(out: &mut ErrorList, role: &FieldRef, namespaced: bool) {
     metadata::created(out, &role.get("metadata"), namespaced, segment_name);
     for rule in role.get("rules").items() {
         let (paths, groups, resources) =
@@ -81,7 +82,7 @@ fn permissions(out: &mut Faults, role: &Place, namespaced: bool) {
     }
 }
 
-fn cluster_role(out: &mut Faults, role: &Place, spared: bool) {
+fn cluster_role(out: &mut ErrorList, role: &FieldRef, allow_invalid_values: bool) {
     permissions(out, role, false);
     let rule = role.get("aggregationRule");
     let selectors = rule.get("clusterRoleSelectors");
@@ -89,55 +90,55 @@ fn cluster_role(out: &mut Faults, role: &Place, spared: bool) {
         out.required(&selectors, "at least one clusterRoleSelector required if aggregationRule is non-nil");
     }
     for selector in selectors.items() {
-        selectors::by_labels(out, &selector, spared);
-        if selectors::matches(&selector, &Place { path: Path::Root, value: None }).is_none() {
-            out.invalid_shown(&selector, "null", "invalid label selector.");
+        selectors::label_selector(out, &selector, allow_invalid_values);
+        if selectors::matches(&selector, &FieldRef { path: Path::Root, value: None }).is_none() {
+            out.invalid_value(&selector, "null", "invalid label selector.");
         }
     }
 }
 
-fn created(out: &mut Faults, binding: &Place, namespaced: bool) {
+fn created(out: &mut ErrorList, binding: &FieldRef, namespaced: bool) {
     self::binding(out, binding, namespaced, true);
     need_subjects(out, binding);
-    out.need(&binding.get("roleRef").get("name"));
+    out.require(&binding.get("roleRef").get("name"));
 }
 
 /// `roleRef` is immutable: otherwise a user who may update the binding could escalate privileges.
-fn updated(out: &mut Faults, binding: &Place, old: &Place, namespaced: bool) {
+fn updated(out: &mut ErrorList, binding: &FieldRef, old: &FieldRef, namespaced: bool) {
     self::binding(out, binding, namespaced, false);
     metadata::updated(out, &binding.get("metadata"), &old.get("metadata"));
     out.immutable(&binding.get("roleRef"), &old.get("roleRef"), "rbac.RoleRef");
     need_subjects(out, binding);
 }
 
-fn need_subjects(out: &mut Faults, binding: &Place) {
+fn need_subjects(out: &mut ErrorList, binding: &FieldRef) {
     for subject in binding.get("subjects").items() {
-        out.need(&subject.get("name"));
+        out.require(&subject.get("name"));
     }
 }
 
 /// `is_new`: the role's name is a declarative rule then, which comes after all others.
-fn binding(out: &mut Faults, binding: &Place, namespaced: bool, is_new: bool) {
+fn binding(out: &mut ErrorList, binding: &FieldRef, namespaced: bool, is_new: bool) {
     metadata::created(out, &binding.get("metadata"), namespaced, segment_name);
     let role = binding.get("roleRef");
     out.one_of(&role.get("apiGroup"), &[GROUP]);
     out.one_of(&role.get("kind"), if namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] });
-    if is_new || out.need(&role.get("name")) {
-        out.form_if_any(&role.get("name"), names::path_segment);
+    if is_new || out.require(&role.get("name")) {
+        out.format_if_any(&role.get("name"), names::path_segment);
     }
     for subject in binding.get("subjects").items() {
         self::subject(out, &subject, namespaced);
     }
 }
 
-fn subject(out: &mut Faults, subject: &Place, namespaced: bool) {
+fn subject(out: &mut ErrorList, subject: &FieldRef, namespaced: bool) {
     let (kind, group) = (subject.get("kind"), subject.get("apiGroup"));
-    match kind.text() {
+    match kind.str() {
         "ServiceAccount" => {
-            out.form_if_any(&subject.get("name"), names::dns_subdomain);
+            out.format_if_any(&subject.get("name"), names::dns_subdomain);
             out.one_of(&group, &[""]);
             if !namespaced {
-                out.need(&subject.get("namespace"));
+                out.require(&subject.get("namespace"));
             }
         }
         "User" | "Group" => out.one_of(&group, &[GROUP]),

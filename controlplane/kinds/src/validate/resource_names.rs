@@ -2,9 +2,9 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/helper`.
 
-use super::amount::Amount;
-use super::faults::Faults;
-use super::place::Place;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
+use super::quantity::Quantity;
 use crate::names;
 
 /// Objects that a quota counts.
@@ -19,7 +19,7 @@ const COUNTED: [&str; 9] = [
     "services.nodeports",
     "services.loadbalancers",
 ];
-const COMPUTED: [&str; 9] = [
+const COMPUTE_RESOURCES: [&str; 9] = [
     "cpu",
     "memory",
     "ephemeral-storage",
@@ -31,12 +31,12 @@ const COMPUTED: [&str; 9] = [
     "limits.ephemeral-storage",
 ];
 
-pub(crate) fn is_pages(name: &str) -> bool {
+pub(crate) fn is_huge_pages(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
 fn is_pages_of_quota(name: &str) -> bool {
-    is_pages(name) || name.starts_with("requests.hugepages-")
+    is_huge_pages(name) || name.starts_with("requests.hugepages-")
 }
 
 /// Whether Kubernetes gives the name its meaning.
@@ -44,8 +44,8 @@ pub(crate) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-pub(crate) fn may_exceed(name: &str) -> bool {
-    is_native(name) && !is_pages(name)
+pub(crate) fn is_overcommit_allowed(name: &str) -> bool {
+    is_native(name) && !is_huge_pages(name)
 }
 
 /// Whether it is an extended resource, such as a device.
@@ -55,57 +55,57 @@ pub(crate) fn is_extended(name: &str) -> bool {
         && names::label_key(&format!("requests.{name}")).is_empty()
 }
 
-pub(crate) fn is_of_quota(name: &str) -> bool {
+pub(crate) fn is_quota_resource(name: &str) -> bool {
     COUNTED.contains(&name)
-        || COMPUTED.contains(&name)
+        || COMPUTE_RESOURCES.contains(&name)
         || name == "requests.storage"
         || is_pages_of_quota(name)
 }
 
 fn is_standard(name: &str) -> bool {
-    is_of_quota(name) || name == "storage"
+    is_quota_resource(name) || name == "storage"
 }
 
 /// Validates any resource name. True if it is valid.
-pub(crate) fn any(out: &mut Faults, at: &Place, name: &str) -> bool {
+pub(crate) fn any(out: &mut ErrorList, at: &FieldRef, name: &str) -> bool {
     let before = out.len();
-    out.form_of(at, name, names::label_key);
+    out.format_of(at, name, names::label_key);
     if out.len() == before && !name.contains('/') && !is_standard(name) {
-        out.invalid_text(at, name, "must be a standard resource type or fully qualified");
+        out.invalid_str(at, name, "must be a standard resource type or fully qualified");
     }
     out.len() == before
 }
 
 /// A resource of a container.
-pub(crate) fn of_container(out: &mut Faults, at: &Place, name: &str) {
+pub(crate) fn of_container(out: &mut ErrorList, at: &FieldRef, name: &str) {
     any(out, at, name);
     if !name.contains('/') {
-        if !["cpu", "memory", "ephemeral-storage"].contains(&name) && !is_pages(name) {
-            out.invalid_text(at, name, "must be a standard resource for containers");
+        if !["cpu", "memory", "ephemeral-storage"].contains(&name) && !is_huge_pages(name) {
+            out.invalid_str(at, name, "must be a standard resource for containers");
         }
     } else if !is_native(name) && !is_extended(name) {
-        out.invalid_text(at, name, "doesn't follow extended resource name standard");
+        out.invalid_str(at, name, "doesn't follow extended resource name standard");
     }
 }
 
 /// A resource that a quota can limit.
-pub(crate) fn of_quota(out: &mut Faults, at: &Place, name: &str) {
+pub(crate) fn of_quota(out: &mut ErrorList, at: &FieldRef, name: &str) {
     any(out, at, name);
-    if !name.contains('/') && !is_of_quota(name) {
-        out.invalid_text(at, name, "must be a standard resource for quota");
+    if !name.contains('/') && !is_quota_resource(name) {
+        out.invalid_str(at, name, "must be a standard resource for quota");
     }
 }
 
-pub(crate) fn not_negative(out: &mut Faults, at: &Place) {
-    if Amount::of(at.value) < Amount::ZERO {
+pub(crate) fn not_negative(out: &mut ErrorList, at: &FieldRef) {
+    if Quantity::of(at.value) < Quantity::ZERO {
         out.invalid(at, "must be greater than or equal to 0");
     }
 }
 
 /// A quantity must not be negative, and must be an integer for counts and extended resources.
-pub(crate) fn amount(out: &mut Faults, at: &Place, name: &str) {
+pub(crate) fn quantity(out: &mut ErrorList, at: &FieldRef, name: &str) {
     not_negative(out, at);
-    if (COUNTED.contains(&name) || is_extended(name)) && Amount::of(at.value).is_fractional() {
+    if (COUNTED.contains(&name) || is_extended(name)) && Quantity::of(at.value).is_fractional() {
         out.invalid(at, "must be an integer");
     }
 }

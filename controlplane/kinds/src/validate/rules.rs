@@ -5,19 +5,20 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/*/strategy.go`.
 
-use super::faults::Faults;
-use super::place::Place;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::pods::{pod, resize, template, template_warnings};
 use super::{
-    admission, aggregation, autoscaling, certificates, claims, config, definitions, devices, disruption,
-    endpoints, events, flowcontrol, job_status, jobs, leases, migrations, networking, nodes, persistent,
-    priorities, quotas, rbac, runtimes, scheduled, services, slices, storage, workloads,
+    admission, api_service, autoscaling, certificates, config, crd, cron_job, disruption_budget,
+    endpoint_slices, endpoints, events, flowcontrol, job_status, jobs, leases, migrations, networking, nodes,
+    persistent_volumes, priority_class, quotas, rbac, resource, runtime_class, services, storage,
+    volume_claims, workloads,
 };
 use crate::names;
 
-type Created = fn(&mut Faults, &Place);
-type Updated = fn(&mut Faults, &Place, &Place);
-type Warnings = fn(&Place, Option<&Place>) -> Vec<String>;
+type Created = fn(&mut ErrorList, &FieldRef);
+type Updated = fn(&mut ErrorList, &FieldRef, &FieldRef);
+type Warnings = fn(&FieldRef, Option<&FieldRef>) -> Vec<String>;
 
 /// The rules of a kind.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,7 +31,7 @@ pub struct Rules {
     pub(super) approved: Option<Updated>,
     pub(super) resized: Option<Updated>,
     pub(super) warnings: Option<Warnings>,
-    pub(super) status_warnings: Option<fn(&Place) -> Vec<String>>,
+    pub(super) status_warnings: Option<fn(&FieldRef) -> Vec<String>>,
 }
 
 impl Rules {
@@ -60,23 +61,23 @@ impl Rules {
     pub fn of(group: &str, kind: &str) -> Rules {
         match group {
             "" => core(kind),
-            "apiextensions.k8s.io" => definitions::rules(kind),
-            "apiregistration.k8s.io" => aggregation::rules(kind),
+            "apiextensions.k8s.io" => crd::rules(kind),
+            "apiregistration.k8s.io" => api_service::rules(kind),
             "admissionregistration.k8s.io" => admission::rules(kind),
             "apps" | "extensions" => apps(kind),
             "autoscaling" => autoscaling::rules(kind),
             "batch" => batch(kind),
             "certificates.k8s.io" => certificates::rules(kind),
             "coordination.k8s.io" => leases::rules(kind),
-            "discovery.k8s.io" => slices::rules(kind),
+            "discovery.k8s.io" => endpoint_slices::rules(kind),
             "events.k8s.io" => Rules::new(events::newer_created, events::newer_updated),
             "flowcontrol.apiserver.k8s.io" => flowcontrol::rules(kind),
             "networking.k8s.io" => networking::rules(kind),
-            "node.k8s.io" => runtimes::rules(kind),
-            "policy" => disruption::rules(kind),
+            "node.k8s.io" => runtime_class::rules(kind),
+            "policy" => disruption_budget::rules(kind),
             "rbac.authorization.k8s.io" => rbac::rules(kind),
-            "resource.k8s.io" => devices::rules(kind),
-            "scheduling.k8s.io" => priorities::rules(kind),
+            "resource.k8s.io" => resource::rules(kind),
+            "scheduling.k8s.io" => priority_class::rules(kind),
             "storage.k8s.io" => storage::rules(kind),
             "storagemigration.k8s.io" => migrations::rules(kind),
             _ => Rules::default(),
@@ -92,9 +93,11 @@ fn core(kind: &str) -> Rules {
         }
         "PodTemplate" => Rules::new(template::created, template::updated)
             .warn(|object, old| changed(object, old, |object| template_warnings(&object.get("template")))),
-        "ReplicationController" => Rules::new(workloads::controller::created, workloads::controller::updated)
-            .status(workloads::counts::of_replicas)
-            .warn(|object, old| named(object, old, of_template(object, old))),
+        "ReplicationController" => {
+            Rules::new(workloads::replication_controller::created, workloads::replication_controller::updated)
+                .status(workloads::status::of_replicas)
+                .warn(|object, old| named(object, old, of_template(object, old)))
+        }
         "Service" => Rules::new(services::created, services::updated)
             .status(services::status_updated)
             .warn(|object, _| services::warnings(object)),
@@ -115,12 +118,12 @@ fn core(kind: &str) -> Rules {
         "Node" => Rules::new(nodes::created, nodes::updated)
             .status(nodes::status_updated)
             .warn(|object, _| nodes::warnings(object)),
-        "PersistentVolume" => Rules::new(persistent::created, persistent::updated)
-            .status(persistent::status_updated)
-            .warn(|object, _| persistent::warnings(object)),
-        "PersistentVolumeClaim" => Rules::new(claims::created, claims::updated)
-            .status(claims::status_updated)
-            .warn(|object, _| claims::warnings(object)),
+        "PersistentVolume" => Rules::new(persistent_volumes::created, persistent_volumes::updated)
+            .status(persistent_volumes::status_updated)
+            .warn(|object, _| persistent_volumes::warnings(object)),
+        "PersistentVolumeClaim" => Rules::new(volume_claims::created, volume_claims::updated)
+            .status(volume_claims::status_updated)
+            .warn(|object, _| volume_claims::warnings(object)),
         "LimitRange" => Rules::new(quotas::limits::created, quotas::limits::updated),
         "Event" => Rules::new(events::created, events::updated),
         "ResourceQuota" => Rules::new(quotas::quota::created, quotas::quota::updated)
@@ -131,25 +134,27 @@ fn core(kind: &str) -> Rules {
 }
 
 fn apps(kind: &str) -> Rules {
-    use workloads::counts;
+    use workloads::status;
     match kind {
-        "ReplicaSet" => Rules::new(workloads::replicas::created, workloads::replicas::updated)
-            .status(counts::of_replicas)
+        "ReplicaSet" => Rules::new(workloads::replica_set::created, workloads::replica_set::updated)
+            .status(status::of_replicas)
             .warn(|object, old| named(object, old, of_template(object, old))),
         "Deployment" => Rules::new(workloads::deployment::created, workloads::deployment::updated)
-            .status(counts::of_deployment)
+            .status(status::of_deployment)
             .warn(|object, old| named(object, old, of_template(object, old))),
-        "StatefulSet" => Rules::new(workloads::stateful::created, workloads::stateful::updated)
-            .status(counts::of_stateful)
+        "StatefulSet" => Rules::new(workloads::stateful_set::created, workloads::stateful_set::updated)
+            .status(status::of_stateful_set)
             .warn(|object, old| {
                 let mut warnings = of_template(object, old);
-                warnings.extend(workloads::stateful::warnings(object, old.is_some()));
+                warnings.extend(workloads::stateful_set::warnings(object, old.is_some()));
                 warnings
             }),
-        "DaemonSet" => Rules::new(workloads::daemons::created, workloads::daemons::updated)
-            .status(counts::of_daemons)
+        "DaemonSet" => Rules::new(workloads::daemon_set::created, workloads::daemon_set::updated)
+            .status(status::of_daemon_set)
             .warn(of_template),
-        "ControllerRevision" => Rules::new(workloads::revision::created, workloads::revision::updated),
+        "ControllerRevision" => {
+            Rules::new(workloads::controller_revision::created, workloads::controller_revision::updated)
+        }
         _ => Rules::default(),
     }
 }
@@ -157,61 +162,65 @@ fn apps(kind: &str) -> Rules {
 fn batch(kind: &str) -> Rules {
     match kind {
         "Job" => Rules::new(jobs::created, jobs::updated).status(job_status::updated).warn(job_warnings),
-        "CronJob" => Rules::new(scheduled::created, scheduled::updated).warn(scheduled_warnings),
+        "CronJob" => Rules::new(cron_job::created, cron_job::updated).warn(cron_job_warnings),
         _ => Rules::default(),
     }
 }
 
 /// Warnings that an update repeats only if the generation changes.
-fn changed(object: &Place, old: Option<&Place>, find: impl Fn(&Place) -> Vec<String>) -> Vec<String> {
-    let generation = |object: &Place| object.get("metadata").get("generation").number();
+fn changed(
+    object: &FieldRef,
+    old: Option<&FieldRef>,
+    find: impl Fn(&FieldRef) -> Vec<String>,
+) -> Vec<String> {
+    let generation = |object: &FieldRef| object.get("metadata").get("generation").number();
     match old.filter(|old| generation(old) == generation(object)) {
         Some(_) => Vec::new(),
         None => find(object),
     }
 }
 
-fn of_template(object: &Place, old: Option<&Place>) -> Vec<String> {
+fn of_template(object: &FieldRef, old: Option<&FieldRef>) -> Vec<String> {
     changed(object, old, |object| template_warnings(&object.get("spec").get("template")))
 }
 
 /// Adds the warning for a name that becomes part of pod names but is not a DNS label.
-fn named(object: &Place, old: Option<&Place>, others: Vec<String>) -> Vec<String> {
+fn named(object: &FieldRef, old: Option<&FieldRef>, others: Vec<String>) -> Vec<String> {
     let metadata = object.get("metadata");
-    let why = names::dns_label(metadata.get("name").text());
-    let told = "this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended";
+    let why = names::dns_label(metadata.get("name").str());
+    let reported = "this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended";
     let own =
-        (old.is_none() && !why.is_empty()).then(|| format!("metadata.name: {told}: [{}]", why.join(" ")));
+        (old.is_none() && !why.is_empty()).then(|| format!("metadata.name: {reported}: [{}]", why.join(" ")));
     own.into_iter().chain(others).collect()
 }
 
-fn pod_warnings(object: &Place, old: Option<&Place>) -> Vec<String> {
+fn pod_warnings(object: &FieldRef, old: Option<&FieldRef>) -> Vec<String> {
     if old.is_some() {
         return Vec::new();
     }
     let metadata = object.get("metadata");
-    let why = names::dns_label(metadata.get("name").text());
-    let told = "this is used in the Pod's hostname, which can result in surprising behavior; a DNS label is recommended";
-    let own = (!why.is_empty()).then(|| format!("metadata.name: {told}: [{}]", why.join(" ")));
+    let why = names::dns_label(metadata.get("name").str());
+    let reported = "this is used in the Pod's hostname, which can result in surprising behavior; a DNS label is recommended";
+    let own = (!why.is_empty()).then(|| format!("metadata.name: {reported}: [{}]", why.join(" ")));
     own.into_iter().chain(super::pods::pod_warnings(object)).collect()
 }
 
-fn of_job(spec: &Place) -> Vec<String> {
+fn of_job(spec: &FieldRef) -> Vec<String> {
     jobs::warnings(spec).into_iter().chain(template_warnings(&spec.get("template"))).collect()
 }
 
-fn job_warnings(object: &Place, old: Option<&Place>) -> Vec<String> {
+fn job_warnings(object: &FieldRef, old: Option<&FieldRef>) -> Vec<String> {
     named(object, old, changed(object, old, |object| of_job(&object.get("spec"))))
 }
 
-fn scheduled_warnings(object: &Place, old: Option<&Place>) -> Vec<String> {
+fn cron_job_warnings(object: &FieldRef, old: Option<&FieldRef>) -> Vec<String> {
     let spec = object.get("spec");
     let found = changed(object, old, |_| {
         let template = spec.get("jobTemplate");
         of_job(&template.get("spec"))
     });
     let mut warnings = named(object, old, found);
-    if old.is_some() && spec.get("schedule").text().contains("TZ") {
+    if old.is_some() && spec.get("schedule").str().contains("TZ") {
         let more =
             "see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details";
         warnings

@@ -3,26 +3,26 @@
 //! Source: k8s.io/apimachinery `apis/meta/v1/validation`, `labels`; k8s.io/kubernetes `pkg/apis/core/validation`
 //! (`ValidateNodeSelector`).
 
-use super::faults::Faults;
-use super::place::Place;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use crate::names;
 
 const UNKNOWN: &str = "not a valid selector operator";
 
 /// The keys and values of labels.
-pub(crate) fn labels(out: &mut Faults, labels: &Place) {
+pub(crate) fn labels(out: &mut ErrorList, labels: &FieldRef) {
     for (key, value) in labels.entries() {
-        out.form_of(labels, key, names::label_key);
-        out.form_of(labels, value.text(), names::label_value);
+        out.format_of(labels, key, names::label_key);
+        out.format_of(labels, value.str(), names::label_value);
     }
 }
 
 /// With `allow_invalid_values`, label values in expressions are not checked: the old selector had invalid ones.
-pub(crate) fn by_labels(out: &mut Faults, selector: &Place, spared: bool) {
+pub(crate) fn label_selector(out: &mut ErrorList, selector: &FieldRef, allow_invalid_values: bool) {
     labels(out, &selector.get("matchLabels"));
     for rule in selector.get("matchExpressions").items() {
         let (operator, values) = (rule.get("operator"), rule.get("values"));
-        match operator.text() {
+        match operator.str() {
             "In" | "NotIn" if values.is_empty() => {
                 out.required(&values, "must be specified when `operator` is 'In' or 'NotIn'");
             }
@@ -33,44 +33,44 @@ pub(crate) fn by_labels(out: &mut Faults, selector: &Place, spared: bool) {
             _ => out.invalid(&operator, UNKNOWN),
         }
         out.label_key(&rule.get("key"));
-        for value in values.items().filter(|_| !spared) {
-            out.form(&value, names::label_value);
+        for value in values.items().filter(|_| !allow_invalid_values) {
+            out.format(&value, names::label_value);
         }
     }
 }
 
-pub(crate) fn has_faults(selector: &Place) -> bool {
-    let mut faults = Faults::default();
-    by_labels(&mut faults, selector, false);
-    faults.len() > 0
+pub(crate) fn is_invalid(selector: &FieldRef) -> bool {
+    let mut errors = ErrorList::default();
+    label_selector(&mut errors, selector, false);
+    errors.len() > 0
 }
 
 /// Whether a selector has no rule; an absent one matches nothing, and so is not empty.
-pub(crate) fn is_empty(selector: &Place) -> bool {
+pub(crate) fn is_empty(selector: &FieldRef) -> bool {
     selector.is_set() && selector.get("matchLabels").len() + selector.get("matchExpressions").len() == 0
 }
 
 /// Whether a selector matches labels; none if it is malformed.
-pub(crate) fn matches(selector: &Place, labels: &Place) -> Option<bool> {
+pub(crate) fn matches(selector: &FieldRef, labels: &FieldRef) -> Option<bool> {
     if !selector.is_set() {
         return Some(false);
     }
     let mut matches = true;
     for (key, value) in selector.get("matchLabels").entries() {
-        if !names::label_key(key).is_empty() || !names::label_value(value.text()).is_empty() {
+        if !names::label_key(key).is_empty() || !names::label_value(value.str()).is_empty() {
             return None;
         }
-        matches &= labels.key(key).text_if_set() == Some(value.text());
+        matches &= labels.key(key).str_if_set() == Some(value.str());
     }
     for rule in selector.get("matchExpressions").items() {
-        let (key, values) = (rule.get("key").text(), rule.get("values"));
+        let (key, values) = (rule.get("key").str(), rule.get("values"));
         let wrong = |value: &str| !names::label_value(value).is_empty();
-        if !names::label_key(key).is_empty() || values.texts().any(wrong) {
+        if !names::label_key(key).is_empty() || values.strings().any(wrong) {
             return None;
         }
         let found = labels.key(key);
-        let held = found.is_set() && values.texts().any(|value| value == found.text());
-        matches &= match (rule.get("operator").text(), values.is_empty()) {
+        let held = found.is_set() && values.strings().any(|value| value == found.str());
+        matches &= match (rule.get("operator").str(), values.is_empty()) {
             ("In", false) => held,
             ("NotIn", false) => !held,
             ("Exists", true) => found.is_set(),
@@ -82,25 +82,25 @@ pub(crate) fn matches(selector: &Place, labels: &Place) -> Option<bool> {
 }
 
 /// Whether all entries of a map are among the labels.
-pub(crate) fn map_matches(selector: &Place, labels: &Place) -> bool {
-    selector.entries().all(|(key, value)| labels.key(key).text_if_set() == Some(value.text()))
+pub(crate) fn map_matches(selector: &FieldRef, labels: &FieldRef) -> bool {
+    selector.entries().all(|(key, value)| labels.key(key).str_if_set() == Some(value.str()))
 }
 
-pub(crate) fn by_nodes(out: &mut Faults, selector: &Place, spared: bool) {
+pub(crate) fn node_selector(out: &mut ErrorList, selector: &FieldRef, allow_invalid_values: bool) {
     let terms = selector.get("nodeSelectorTerms");
     if terms.is_empty() {
         out.required(&terms, "must have at least one node selector term");
     }
     for term in terms.items() {
-        node_term(out, &term, spared);
+        node_term(out, &term, allow_invalid_values);
     }
 }
 
 /// A node selector term.
-pub(crate) fn node_term(out: &mut Faults, term: &Place, spared: bool) {
+pub(crate) fn node_term(out: &mut ErrorList, term: &FieldRef, allow_invalid_values: bool) {
     for rule in term.get("matchExpressions").items() {
         let (operator, values) = (rule.get("operator"), rule.get("values"));
-        match operator.text() {
+        match operator.str() {
             "In" | "NotIn" if values.is_empty() => {
                 out.required(&values, "must be specified when `operator` is 'In' or 'NotIn'");
             }
@@ -114,13 +114,13 @@ pub(crate) fn node_term(out: &mut Faults, term: &Place, spared: bool) {
             _ => out.invalid(&operator, UNKNOWN),
         }
         out.label_key(&rule.get("key"));
-        for value in values.items().filter(|_| !spared) {
-            out.form(&value, names::label_value);
+        for value in values.items().filter(|_| !allow_invalid_values) {
+            out.format(&value, names::label_value);
         }
     }
     for rule in term.get("matchFields").items() {
         let (operator, values, key) = (rule.get("operator"), rule.get("values"), rule.get("key"));
-        match operator.text() {
+        match operator.str() {
             "In" | "NotIn" if values.len() == 1 => {}
             "In" | "NotIn" => {
                 let why = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
@@ -128,20 +128,20 @@ pub(crate) fn node_term(out: &mut Faults, term: &Place, spared: bool) {
             }
             _ => out.invalid(&operator, UNKNOWN),
         }
-        if key.text() != "metadata.name" {
+        if key.str() != "metadata.name" {
             out.invalid(&key, "not a valid field selector key");
             continue;
         }
         for value in values.items() {
-            out.form(&value, names::dns_subdomain);
+            out.format(&value, names::dns_subdomain);
         }
     }
 }
 
 /// Whether a term has an invalid label value.
-pub(crate) fn has_odd_values(terms: &Place) -> bool {
+pub(crate) fn has_invalid_values(terms: &FieldRef) -> bool {
     let wrong = |value: &str| !names::label_value(value).is_empty();
     terms
         .items()
-        .any(|term| term.get("matchExpressions").items().any(|rule| rule.get("values").texts().any(wrong)))
+        .any(|term| term.get("matchExpressions").items().any(|rule| rule.get("values").strings().any(wrong)))
 }

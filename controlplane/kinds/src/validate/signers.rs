@@ -4,9 +4,9 @@
 
 use keelson_schema::go::quoted;
 
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::metadata;
-use super::place::Place;
 use crate::names;
 
 const DOMAIN_BYTES_MAX: usize = 253;
@@ -20,11 +20,11 @@ pub(crate) fn is_kubernetes(signer: &str) -> bool {
 }
 
 /// The name of a signer: a domain and a path.
-pub(crate) fn name(out: &mut Faults, signer: &Place) {
-    if !out.need(signer) {
+pub(crate) fn name(out: &mut ErrorList, signer: &FieldRef) {
+    if !out.require(signer) {
         return;
     }
-    let [domain, path] = signer.text().split('/').collect::<Vec<_>>()[..] else {
+    let [domain, path] = signer.str().split('/').collect::<Vec<_>>()[..] else {
         let why = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
         return out.invalid(signer, why);
     };
@@ -34,7 +34,7 @@ pub(crate) fn name(out: &mut Faults, signer: &Place) {
     parts(out, signer, domain, names::dns_label);
     if !domain.contains('.') {
         let why = "should be a domain with at least two segments separated by dots";
-        out.invalid_text(signer, domain, why);
+        out.invalid_str(signer, domain, why);
     }
     parts(out, signer, path, names::dns_subdomain);
     if signer.len() > BYTES_MAX {
@@ -43,15 +43,15 @@ pub(crate) fn name(out: &mut Faults, signer: &Place) {
 }
 
 /// Only the first invalid label is reported.
-fn parts(out: &mut Faults, signer: &Place, text: &str, form: fn(&str) -> Vec<String>) {
+fn parts(out: &mut ErrorList, signer: &FieldRef, text: &str, form: fn(&str) -> Vec<String>) {
     let wrong = text.split('.').map(|part| (part, form(part))).find(|(_, why)| !why.is_empty());
     for (part, why) in wrong.into_iter().flat_map(|(part, why)| why.into_iter().map(move |why| (part, why))) {
-        out.invalid_text(signer, text, format!("validating label {}: {why}", quoted(part)));
+        out.invalid_str(signer, text, format!("validating label {}: {why}", quoted(part)));
     }
 }
 
 /// User annotations for a signer: keys must be domain-prefixed.
-pub(crate) fn annotations(out: &mut Faults, annotations: &Place) {
+pub(crate) fn annotations(out: &mut ErrorList, annotations: &FieldRef) {
     let mut bytes = 0;
     for (key, value) in annotations.entries() {
         bytes += key.len() + value.len();
@@ -61,10 +61,10 @@ pub(crate) fn annotations(out: &mut Faults, annotations: &Place) {
             out.required(annotations, "");
             continue;
         }
-        out.form_of(annotations, &key, names::label_key);
+        out.format_of(annotations, &key, names::label_key);
         if out.len() == before && !key.contains('/') {
             let why = "must be a domain-prefixed key (such as \"acme.io/foo\")";
-            out.invalid_text(annotations, &key, why);
+            out.invalid_str(annotations, &key, why);
         }
     }
     if bytes > metadata::ANNOTATIONS_BYTES_MAX {

@@ -4,8 +4,8 @@
 
 use keelson_schema::go::url::Url;
 
-use super::faults::{Faults, range};
-use super::place::Place;
+use super::error_list::{ErrorList, range};
+use super::field_ref::FieldRef;
 use crate::names;
 
 const FORM: &str = "; desired format: https://host[/path]";
@@ -13,23 +13,23 @@ const FORM: &str = "; desired format: https://host[/path]";
 /// Versions of reviews that a server can send.
 pub(super) const REVIEWS: [&str; 2] = ["v1", "v1beta1"];
 
-pub(super) fn url(out: &mut Faults, url: &Place) {
-    let found = match Url::parse(url.text()) {
+pub(super) fn url(out: &mut ErrorList, url: &FieldRef) {
+    let found = match Url::parse(url.str()) {
         Ok(found) => found,
         Err(why) => return out.required(url, &format!("url must be a valid URL: {why}{FORM}")),
     };
     if found.scheme != "https" {
-        out.invalid_text(url, &found.scheme, format!("'https' is the only allowed URL scheme{FORM}"));
+        out.invalid_str(url, &found.scheme, format!("'https' is the only allowed URL scheme{FORM}"));
     }
     if found.host.is_empty() {
-        out.invalid_text(url, "", format!("host must be specified{FORM}"));
+        out.invalid_str(url, "", format!("host must be specified{FORM}"));
     }
     if let Some(user) = &found.user {
-        out.invalid_text(url, user, "user information is not permitted in the URL");
+        out.invalid_str(url, user, "user information is not permitted in the URL");
     }
     for (part, name) in [(&found.fragment, "fragments"), (&found.query, "query parameters")] {
         if !part.is_empty() {
-            out.invalid_text(url, part, format!("{name} are not permitted in the URL"));
+            out.invalid_str(url, part, format!("{name} are not permitted in the URL"));
         }
     }
 }
@@ -40,15 +40,15 @@ pub(super) fn has_host(text: &str) -> bool {
 }
 
 /// A webhook's review versions; with `know_one`, the server must support at least one.
-pub(super) fn reviews(out: &mut Faults, versions: &Place, know_one: bool) {
+pub(super) fn reviews(out: &mut ErrorList, versions: &FieldRef, know_one: bool) {
     let mut given = Vec::new();
     for version in versions.items() {
-        if given.contains(&version.text()) {
+        if given.contains(&version.str()) {
             out.invalid(&version, "duplicate version");
             continue;
         }
-        given.push(version.text());
-        out.form(&version, names::dns_1035_label);
+        given.push(version.str());
+        out.format(&version, names::dns_1035_label);
     }
     if know_one && !given.iter().any(|version| REVIEWS.contains(version)) {
         out.invalid_as(versions, "[]string", format!("must include at least one of {}", REVIEWS.join(", ")));
@@ -56,14 +56,14 @@ pub(super) fn reviews(out: &mut Faults, versions: &Place, know_one: bool) {
 }
 
 /// A service reference. Upstream swaps name and namespace in its errors.
-pub(super) fn service(out: &mut Faults, service: &Place) {
+pub(super) fn service(out: &mut ErrorList, service: &FieldRef) {
     let (port, path) = (service.get("port"), service.get("path"));
-    out.need(&service.named("name", service.get("namespace").value));
-    out.need(&service.named("namespace", service.get("name").value));
+    out.require(&service.named("name", service.get("namespace").value));
+    out.require(&service.named("namespace", service.get("name").value));
     if !(1..=65535).contains(&port.number()) {
-        out.invalid_shown(&port, port.number(), format!("port is not valid: {}", range(1, 65535)));
+        out.invalid_value(&port, port.number(), format!("port is not valid: {}", range(1, 65535)));
     }
-    let text = path.text();
+    let text = path.str();
     if matches!(text, "" | "/") {
         return;
     }

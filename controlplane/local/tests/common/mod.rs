@@ -66,7 +66,7 @@ impl Kit {
     /// Lets a lease end; elsewhere it does so by itself.
     pub async fn end(&self, lease: Lease) {
         match &self.world {
-            World::Memory(memory) => memory.end(lease),
+            World::Memory(memory) => memory.expire(lease),
             // In steps that whoever looks at the leases sees.
             World::Member(member) => {
                 for _ in 0..40 {

@@ -9,23 +9,23 @@ use keelson_schema::special::Special;
 use keelson_schema::table::{Field, Shape, ShapeId, TypeId};
 use keelson_schema::{Schema, Text, Value};
 
-use super::element::Element;
-use super::form::{Elements, Entries, Form, Is};
+use super::path_element::PathElement;
+use super::schema::{MapValues, MergeListType, MergeSchema, MergeType};
 use super::value::equal;
 
 /// A reference to a value's type.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Place<'f> {
+pub(super) enum TypeRef<'f> {
     /// A whole object.
     Object(TypeId),
     /// A value of a built-in type; the field has the list and map markers.
     Value(ShapeId, Option<&'static Field>),
     /// A value of a custom resource.
-    Own(&'f Form),
+    Custom(&'f MergeSchema),
     /// Any JSON: maps merge, lists do not.
     Deduced,
     /// Any JSON, atomic.
-    Whole,
+    UntypedAtomic,
     /// A field that is not in the schema.
     Unknown,
 }
@@ -39,7 +39,7 @@ pub(super) enum Atom<'f> {
     /// Any of them, deduced from the value; `whole` makes it atomic. A CRD's schema may describe the list or map case.
     Any {
         whole: bool,
-        form: Option<&'f Form>,
+        form: Option<&'f MergeSchema>,
     },
 }
 
@@ -55,13 +55,13 @@ pub(super) enum Scalar {
 /// A list.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct List<'f> {
-    pub(super) relation: Relation<'f>,
-    pub(super) element: Place<'f>,
+    pub(super) relation: ElementRelationship<'f>,
+    pub(super) element: TypeRef<'f>,
 }
 
 /// How a list's elements are identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Relation<'f> {
+pub(super) enum ElementRelationship<'f> {
     /// Not at all: the list is owned as a whole.
     Atomic,
     /// By their values.
@@ -94,7 +94,7 @@ pub(super) struct Map<'f> {
     pub(super) atomic: bool,
     fields: Fields<'f>,
     /// The type of entries that are not declared fields.
-    entries: Place<'f>,
+    entries: TypeRef<'f>,
 }
 
 /// A map's declared fields.
@@ -102,31 +102,32 @@ pub(super) struct Map<'f> {
 enum Fields<'f> {
     None,
     /// Those of a struct.
-    Of(TypeId),
+    Struct(TypeId),
     /// Those of a CRD's schema.
-    Own(&'f Form),
+    Custom(&'f MergeSchema),
 }
 
-impl<'f> Place<'f> {
+impl<'f> TypeRef<'f> {
     pub(super) fn atom(self, schema: Schema) -> Atom<'f> {
         let table = schema.table();
         match self {
-            Place::Object(id) => Atom::Map(Map::of_struct(schema, id, None)),
-            Place::Own(form) => own(schema, form),
-            Place::Deduced => Atom::Any { whole: false, form: None },
-            Place::Whole => Atom::Any { whole: true, form: None },
-            Place::Unknown => Atom::Scalar(Scalar::Untyped),
-            Place::Value(id, field) => match table.shape(id) {
-                Shape::Pointer(inner) => Place::Value(inner, field).atom(schema),
+            TypeRef::Object(id) => Atom::Map(Map::of_struct(schema, id, None)),
+            TypeRef::Custom(merge_schema) => custom_atom(schema, merge_schema),
+            TypeRef::Deduced => Atom::Any { whole: false, form: None },
+            TypeRef::UntypedAtomic => Atom::Any { whole: true, form: None },
+            TypeRef::Unknown => Atom::Scalar(Scalar::Untyped),
+            TypeRef::Value(id, field) => match table.shape(id) {
+                Shape::Pointer(inner) => TypeRef::Value(inner, field).atom(schema),
                 // The named list type has no markers, and those of the field do not apply to it.
-                Shape::Wrapped(list) => Place::Value(list, None).atom(schema),
+                Shape::Wrapped(list) => TypeRef::Value(list, None).atom(schema),
                 Shape::Struct(id) => Atom::Map(Map::of_struct(schema, id, field)),
-                Shape::List(inner) => {
-                    Atom::List(List { relation: Relation::of(field), element: Place::Value(inner, None) })
-                }
+                Shape::List(inner) => Atom::List(List {
+                    relation: ElementRelationship::of(field),
+                    element: TypeRef::Value(inner, None),
+                }),
                 Shape::Map(inner) => {
                     let atomic = field.and_then(Field::is_atomic) == Some(true);
-                    Atom::Map(Map { atomic, fields: Fields::None, entries: Place::Value(inner, None) })
+                    Atom::Map(Map { atomic, fields: Fields::None, entries: TypeRef::Value(inner, None) })
                 }
                 Shape::Bool => Atom::Scalar(Scalar::Boolean),
                 Shape::String | Shape::Bytes => Atom::Scalar(Scalar::String),
@@ -138,13 +139,13 @@ impl<'f> Place<'f> {
     }
 }
 
-fn own<'f>(schema: Schema, form: &'f Form) -> Atom<'f> {
-    match (form.scalar(), form.is) {
+fn custom_atom<'f>(schema: Schema, merge_schema: &'f MergeSchema) -> Atom<'f> {
+    match (merge_schema.scalar(), merge_schema.value_type) {
         (Some(scalar), _) => Atom::Scalar(scalar),
-        (_, Is::Known(id)) => Atom::Map(Map::of_struct(schema, id, None)),
-        (_, Is::List) => Atom::List(List::of_form(form)),
-        (_, Is::Map) => Atom::Map(Map::of_form(form)),
-        _ => Atom::Any { whole: false, form: Some(form) },
+        (_, MergeType::BuiltIn(id)) => Atom::Map(Map::of_struct(schema, id, None)),
+        (_, MergeType::List) => Atom::List(List::from_schema(merge_schema)),
+        (_, MergeType::Map) => Atom::Map(Map::from_schema(merge_schema)),
+        _ => Atom::Any { whole: false, form: Some(merge_schema) },
     }
 }
 
@@ -155,31 +156,33 @@ fn of_special<'f>(special: Special) -> Atom<'f> {
             Atom::Scalar(Scalar::Untyped)
         }
         Special::RawExtension => Atom::Any { whole: true, form: None },
-        Special::FieldsV1 => Atom::Map(Map { atomic: false, fields: Fields::None, entries: Place::Deduced }),
+        Special::FieldsV1 => {
+            Atom::Map(Map { atomic: false, fields: Fields::None, entries: TypeRef::Deduced })
+        }
         _ => Atom::Any { whole: false, form: None },
     }
 }
 
-impl<'f> Relation<'f> {
-    fn of(field: Option<&'static Field>) -> Relation<'f> {
+impl<'f> ElementRelationship<'f> {
+    fn of(field: Option<&'static Field>) -> ElementRelationship<'f> {
         match field {
-            Some(field) if field.is_set() => Relation::Set,
+            Some(field) if field.is_set() => ElementRelationship::Set,
             Some(field) if field.is_keyed() => {
-                Relation::Keyed(Keys::Text(field.rule("keys").unwrap_or_default()))
+                ElementRelationship::Keyed(Keys::Text(field.rule("keys").unwrap_or_default()))
             }
-            _ => Relation::Atomic,
+            _ => ElementRelationship::Atomic,
         }
     }
 }
 
 impl<'f> Map<'f> {
-    fn of_form(form: &'f Form) -> Map<'f> {
-        let entries = match &form.entries {
-            Entries::None => Place::Unknown,
-            Entries::Any => Place::Deduced,
-            Entries::Each(form) => Place::Own(form),
+    fn from_schema(merge_schema: &'f MergeSchema) -> Map<'f> {
+        let entries = match &merge_schema.entries {
+            MapValues::None => TypeRef::Unknown,
+            MapValues::Any => TypeRef::Deduced,
+            MapValues::Schema(merge_schema) => TypeRef::Custom(merge_schema),
         };
-        Map { atomic: form.atomic, fields: Fields::Own(form), entries }
+        Map { atomic: merge_schema.atomic, fields: Fields::Custom(merge_schema), entries }
     }
 
     fn of_struct(schema: Schema, id: TypeId, field: Option<&'static Field>) -> Map<'f> {
@@ -187,36 +190,42 @@ impl<'f> Map<'f> {
         let atomic = field.and_then(Field::is_atomic).unwrap_or(known.is_atomic);
         // A struct without declared fields accepts any.
         let entries = if known.is_open || schema.members(id).next().is_none() {
-            Place::Deduced
+            TypeRef::Deduced
         } else {
-            Place::Unknown
+            TypeRef::Unknown
         };
-        Map { atomic, fields: Fields::Of(id), entries }
+        Map { atomic, fields: Fields::Struct(id), entries }
     }
 
     /// The type of a field or entry, and whether it is a declared field.
-    pub(super) fn at(&self, schema: Schema, name: &str) -> (Place<'f>, bool) {
+    pub(super) fn at(&self, schema: Schema, name: &str) -> (TypeRef<'f>, bool) {
         let field = match self.fields {
             Fields::None => None,
-            Fields::Of(id) => schema.member(id, name).map(|field| Place::Value(field.shape, Some(field))),
-            Fields::Own(form) => form.field(name).map(Place::Own),
+            Fields::Struct(id) => {
+                schema.member(id, name).map(|field| TypeRef::Value(field.shape, Some(field)))
+            }
+            Fields::Custom(merge_schema) => merge_schema.field(name).map(TypeRef::Custom),
         };
-        field.map_or((self.entries, false), |place| (place, true))
+        field.map_or((self.entries, false), |type_ref| (type_ref, true))
     }
 }
 
 impl<'f> Atom<'f> {
     /// Resolves `Any` by the value; an absent value counts as a map.
-    pub(super) fn of(self, value: Option<&Value>) -> Atom<'f> {
-        let Atom::Any { whole, form } = self else { return self };
-        let inner = if whole { Place::Whole } else { Place::Deduced };
+    pub(super) fn deduce(self, value: Option<&Value>) -> Atom<'f> {
+        let Atom::Any { whole, form: merge_schema } = self else { return self };
+        let inner = if whole { TypeRef::UntypedAtomic } else { TypeRef::Deduced };
         match value {
-            None | Some(Value::Null | Value::Object(_)) => match form {
-                Some(form) => Atom::Map(Map::of_form(form)),
+            None | Some(Value::Null | Value::Object(_)) => match merge_schema {
+                Some(merge_schema) => Atom::Map(Map::from_schema(merge_schema)),
                 None => Atom::Map(Map { atomic: whole, fields: Fields::None, entries: inner }),
             },
-            Some(Value::List(_)) if form.is_some() => Atom::List(List::of_form(form.expect("it is there"))),
-            Some(Value::List(_)) => Atom::List(List { relation: Relation::Atomic, element: Place::Whole }),
+            Some(Value::List(_)) if merge_schema.is_some() => {
+                Atom::List(List::from_schema(merge_schema.expect("it is there")))
+            }
+            Some(Value::List(_)) => {
+                Atom::List(List { relation: ElementRelationship::Atomic, element: TypeRef::UntypedAtomic })
+            }
             Some(_) => Atom::Scalar(Scalar::Untyped),
         }
     }
@@ -228,24 +237,27 @@ impl<'f> Atom<'f> {
 }
 
 impl<'f> List<'f> {
-    fn of_form(form: &'f Form) -> List<'f> {
-        let relation = match &form.elements {
-            Elements::Whole => Relation::Atomic,
-            Elements::Set => Relation::Set,
-            Elements::Keyed(names) => Relation::Keyed(Keys::List(names)),
+    fn from_schema(merge_schema: &'f MergeSchema) -> List<'f> {
+        let relation = match &merge_schema.list_type {
+            MergeListType::Atomic => ElementRelationship::Atomic,
+            MergeListType::Set => ElementRelationship::Set,
+            MergeListType::Map(names) => ElementRelationship::Keyed(Keys::List(names)),
         };
-        List { relation, element: form.items.as_deref().map_or(Place::Whole, Place::Own) }
+        List {
+            relation,
+            element: merge_schema.items.as_deref().map_or(TypeRef::UntypedAtomic, TypeRef::Custom),
+        }
     }
 
     /// The path element that identifies a list item.
     ///
     /// # Errors
     /// The item has no valid key.
-    pub(super) fn element(&self, schema: Schema, value: &Value) -> Result<Element, String> {
+    pub(super) fn element(&self, schema: Schema, value: &Value) -> Result<PathElement, String> {
         match self.relation {
-            Relation::Atomic => Err("invalid indexing of non-associative list".to_owned()),
-            Relation::Keyed(keys) => self.keyed(schema, keys, value),
-            Relation::Set => match value {
+            ElementRelationship::Atomic => Err("invalid indexing of non-associative list".to_owned()),
+            ElementRelationship::Keyed(keys) => self.keyed(schema, keys, value),
+            ElementRelationship::Set => match value {
                 Value::Object(_) => {
                     Err("associative list without keys has an element that's a map type".to_owned())
                 }
@@ -253,12 +265,12 @@ impl<'f> List<'f> {
                 Value::Null => {
                     Err("associative list without keys has an element that's an explicit null".to_owned())
                 }
-                value => Ok(Element::Value(value.clone())),
+                value => Ok(PathElement::Value(value.clone())),
             },
         }
     }
 
-    fn keyed(&self, schema: Schema, keys: Keys, value: &Value) -> Result<Element, String> {
+    fn keyed(&self, schema: Schema, keys: Keys, value: &Value) -> Result<PathElement, String> {
         let map = match value {
             Value::Object(map) => map,
             Value::Null => return Err("associative list with keys may not have a null element".to_owned()),
@@ -276,15 +288,15 @@ impl<'f> List<'f> {
             return Err(format!("{why} [{}] {more}", keys.join(" ")));
         }
         key.sort_by(|one, other| one.0.cmp(&other.0));
-        Ok(Element::Key(key))
+        Ok(PathElement::Key(key))
     }
 
     /// The default of an omitted key field.
     fn default_of(&self, schema: Schema, name: &str) -> Option<Value> {
         let Atom::Map(map) = self.element.atom(schema) else { return None };
         let (shape, field) = match map.at(schema, name) {
-            (Place::Value(shape, Some(field)), true) => (shape, field),
-            (Place::Own(form), true) => return form.default.clone(),
+            (TypeRef::Value(shape, Some(field)), true) => (shape, field),
+            (TypeRef::Custom(merge_schema), true) => return merge_schema.default.clone(),
             _ => return None,
         };
         if let Some(text) = field.rule("default") {

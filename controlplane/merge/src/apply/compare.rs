@@ -7,33 +7,33 @@
 
 use keelson_schema::{Object, Schema, Value};
 
-use super::atom::{Atom, List, Map, Place, Relation, same};
-use super::element::Element;
+use super::atom::{Atom, ElementRelationship, List, Map, TypeRef, same};
 use super::filter::Filter;
 use super::index::Index;
 use super::pairs::{fields_of, items_of, pairs};
+use super::path_element::PathElement;
 use super::set::{Node, Set};
-use super::typed::Typed;
+use super::typed::TypedValue;
 use super::value::equal;
 
 /// The fields that differ between two objects of one type.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Changes {
+pub(super) struct Comparison {
     pub(super) removed: Set,
     pub(super) modified: Set,
     pub(super) added: Set,
 }
 
-impl Changes {
-    pub(super) fn between(schema: Schema, old: &Typed, new: &Typed) -> Changes {
-        let found = compare(schema, old.place(), Some(&old.value), Some(&new.value));
+impl Comparison {
+    pub(super) fn between(schema: Schema, old: &TypedValue, new: &TypedValue) -> Comparison {
+        let found = compare(schema, old.type_ref(), Some(&old.value), Some(&new.value));
         let [removed, modified, added] = found.0.map(|side| Set::from_nodes(side.below));
-        Changes { removed, modified, added }
+        Comparison { removed, modified, added }
     }
 
     /// The changes that a filter lets through.
-    pub(super) fn filtered(self, filter: &Filter) -> Changes {
-        Changes {
+    pub(super) fn filtered(self, filter: &Filter) -> Comparison {
+        Comparison {
             removed: filter.apply(self.removed),
             modified: filter.apply(self.modified),
             added: filter.apply(self.added),
@@ -69,10 +69,10 @@ impl Found {
     }
 
     /// Adds a child's results.
-    fn take(&mut self, element: &Element, inner: Found) {
+    fn take(&mut self, element: &PathElement, inner: Found) {
         for (side, Side { member, below }) in self.0.iter_mut().zip(inner.0) {
             if member || !below.is_empty() {
-                side.below.push(Node { element: element.clone(), member, below: Set::from_nodes(below) });
+                side.below.push(Node { element: element.clone(), member, children: Set::from_nodes(below) });
             }
         }
     }
@@ -85,9 +85,9 @@ impl Found {
     }
 }
 
-fn compare(schema: Schema, place: Place, old: Option<&Value>, new: Option<&Value>) -> Found {
-    let atom = place.atom(schema);
-    let (before, after) = (atom.of(old), atom.of(new));
+fn compare(schema: Schema, type_ref: TypeRef, old: Option<&Value>, new: Option<&Value>) -> Found {
+    let atom = type_ref.atom(schema);
+    let (before, after) = (atom.deduce(old), atom.deduce(new));
     let atom = if new.is_none() { before } else { after };
     let mut found = of_atom(schema, atom, old, new);
     if old.is_some() && new.is_some() && !before.is_like(&after) {
@@ -103,7 +103,9 @@ fn of_atom(schema: Schema, atom: Atom, old: Option<&Value>, new: Option<&Value>)
             _ => return Found::whole(old, new),
         },
         Atom::List(list) => match (list.relation, items_of(old), items_of(new)) {
-            (Relation::Set | Relation::Keyed(_), old, new) if !(old.is_empty() && new.is_empty()) => {
+            (ElementRelationship::Set | ElementRelationship::Keyed(_), old, new)
+                if !(old.is_empty() && new.is_empty()) =>
+            {
                 lists(schema, list, old, new)
             }
             _ => return Found::whole(old, new),
@@ -119,8 +121,8 @@ fn of_atom(schema: Schema, atom: Atom, old: Option<&Value>, new: Option<&Value>)
 fn maps(schema: Schema, map: Map, old: Option<&Object>, new: Option<&Object>) -> Found {
     let mut found = Found::default();
     for (name, old, new) in pairs(old, new) {
-        let (place, _) = map.at(schema, name);
-        found.take(&Element::Field(name.clone()), compare(schema, place, old, new));
+        let (type_ref, _) = map.at(schema, name);
+        found.take(&PathElement::Field(name.clone()), compare(schema, type_ref, old, new));
     }
     found
 }

@@ -7,8 +7,8 @@ use std::fmt;
 
 use keelson_schema::go::quoted;
 
-use super::element::Element;
-use super::owners::Owner;
+use super::managed_fields::ManagedFieldsEntry;
+use super::path_element::PathElement;
 use super::set::Set;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,7 +21,7 @@ pub(super) struct Conflict {
     id: String,
     /// The manager as messages print it.
     manager: String,
-    pub(super) path: Vec<Element>,
+    pub(super) path: Vec<PathElement>,
 }
 
 /// The status cause of one conflict.
@@ -35,9 +35,9 @@ pub struct Cause {
 
 impl Conflicts {
     /// The conflicts with each manager.
-    pub(super) fn new(found: &BTreeMap<String, (Owner, Set)>) -> Conflicts {
-        let with = |(id, (owner, set)): (&String, &(Owner, Set))| {
-            let (id, manager) = (id.clone(), told(owner));
+    pub(super) fn new(found: &BTreeMap<String, (ManagedFieldsEntry, Set)>) -> Conflicts {
+        let with = |(id, (owner, set)): (&String, &(ManagedFieldsEntry, Set))| {
+            let (id, manager) = (id.clone(), format_manager(owner));
             set.paths()
                 .into_iter()
                 .map(move |path| Conflict { id: id.clone(), manager: manager.clone(), path })
@@ -59,14 +59,14 @@ impl Conflicts {
     pub fn causes(&self) -> Vec<Cause> {
         let cause = |conflict: &Conflict| Cause {
             message: format!("conflict with {}", conflict.manager),
-            field: shown(&conflict.path),
+            field: format_path(&conflict.path),
         };
         self.0.iter().map(cause).collect()
     }
 }
 
 /// A manager as conflict messages print it.
-fn told(owner: &Owner) -> String {
+fn format_manager(owner: &ManagedFieldsEntry) -> String {
     let mut text = quoted(&owner.manager);
     if !owner.subresource.is_empty() {
         text.push_str(&format!(" with subresource {}", quoted(&owner.subresource)));
@@ -77,14 +77,14 @@ fn told(owner: &Owner) -> String {
     text
 }
 
-fn shown(path: &[Element]) -> String {
+fn format_path(path: &[PathElement]) -> String {
     path.iter().map(ToString::to_string).collect()
 }
 
 impl fmt::Display for Conflicts {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [conflict] = self.0.as_slice() {
-            let (manager, path) = (&conflict.manager, shown(&conflict.path));
+            let (manager, path) = (&conflict.manager, format_path(&conflict.path));
             return write!(out, "Apply failed with 1 conflict: conflict with {manager}: {path}");
         }
         write!(out, "Apply failed with {} conflicts: ", self.0.len())?;
@@ -95,7 +95,7 @@ impl fmt::Display for Conflicts {
                 write!(out, "{line}conflicts with {}:", conflict.manager)?;
                 last = Some(&conflict.id);
             }
-            write!(out, "\n- {}", shown(&conflict.path))?;
+            write!(out, "\n- {}", format_path(&conflict.path))?;
         }
         Ok(())
     }

@@ -5,28 +5,36 @@
 
 use keelson_schema::{Schema, Text, Value};
 
-use super::atom::{Atom, List, Map, Place, Relation};
-use super::element::Element;
+use super::atom::{Atom, ElementRelationship, List, Map, TypeRef};
+use super::path_element::PathElement;
 use super::set::{Node, Set};
-use super::typed::Typed;
+use super::typed::TypedValue;
 
 /// Every field and element of an object; an atomic value counts as one.
-pub(super) fn fields_of(schema: Schema, object: &Typed) -> Set {
-    below(schema, object.place(), &object.value).1
+pub(super) fn to_field_set(schema: Schema, object: &TypedValue) -> Set {
+    below(schema, object.type_ref(), &object.value).1
 }
 
 /// Whether a value is a member itself, and its children.
-fn below(schema: Schema, place: Place, value: &Value) -> (bool, Set) {
-    match (place.atom(schema).of(Some(value)), value) {
-        (Atom::Map(Map { atomic: true, .. }) | Atom::List(List { relation: Relation::Atomic, .. }), _)
+fn below(schema: Schema, type_ref: TypeRef, value: &Value) -> (bool, Set) {
+    match (type_ref.atom(schema).deduce(Some(value)), value) {
+        (
+            Atom::Map(Map { atomic: true, .. })
+            | Atom::List(List { relation: ElementRelationship::Atomic, .. }),
+            _,
+        )
         | (Atom::Scalar(_) | Atom::Any { .. }, _) => (true, Set::default()),
         (Atom::List(list), Value::List(items)) => (false, elements(schema, list, items)),
         (Atom::Map(map), Value::Object(fields)) => {
             let node = |(name, value): (&Text, &Value)| {
-                let (place, known) = map.at(schema, name);
-                let (member, below) = below(schema, place, value);
+                let (type_ref, known) = map.at(schema, name);
+                let (member, below) = below(schema, type_ref, value);
                 let empty = *value == Value::Null || value.as_object().is_some_and(|map| map.is_empty());
-                Node { element: Element::Field(name.clone()), member: member || empty || !known, below }
+                Node {
+                    element: PathElement::Field(name.clone()),
+                    member: member || empty || !known,
+                    children: below,
+                }
             };
             (false, Set::from_nodes(fields.iter().map(node).collect()))
         }
@@ -38,14 +46,14 @@ fn elements(schema: Schema, list: List, items: &[Value]) -> Set {
     let mut nodes: Vec<Node> = Vec::with_capacity(items.len());
     for item in items {
         let Ok(element) = list.element(schema, item) else { continue };
-        nodes.push(Node { element, member: true, below: below(schema, list.element, item).1 });
+        nodes.push(Node { element, member: true, children: below(schema, list.element, item).1 });
     }
     nodes.sort_by(|one, other| one.element.cmp(&other.element));
     // A duplicate element is owned as a whole.
     nodes.dedup_by(|next, one| {
         let same = next.element == one.element;
         if same {
-            one.below = Set::default();
+            one.children = Set::default();
         }
         same
     });
@@ -53,47 +61,47 @@ fn elements(schema: Schema, list: List, items: &[Value]) -> Set {
 }
 
 /// Makes every struct field with children a member of the set.
-pub(super) fn with_parents(schema: Schema, place: Place, set: &Set) -> Set {
-    let atom = place.atom(schema);
+pub(super) fn with_parents(schema: Schema, type_ref: TypeRef, set: &Set) -> Set {
+    let atom = type_ref.atom(schema);
     let node = |node: &Node| {
         let (inner, known) = match (atom, &node.element) {
-            (Atom::Map(map), Element::Field(name)) => map.at(schema, name),
-            (Atom::Any { .. }, Element::Field(name)) => match atom.of(None) {
+            (Atom::Map(map), PathElement::Field(name)) => map.at(schema, name),
+            (Atom::Any { .. }, PathElement::Field(name)) => match atom.deduce(None) {
                 Atom::Map(map) => map.at(schema, name),
-                _ => (Place::Unknown, false),
+                _ => (TypeRef::Unknown, false),
             },
-            (Atom::List(list), Element::Key(_)) => (list.element, false),
-            _ => (Place::Unknown, false),
+            (Atom::List(list), PathElement::Key(_)) => (list.element, false),
+            _ => (TypeRef::Unknown, false),
         };
         Node {
             element: node.element.clone(),
-            member: node.member || (known && !node.below.is_empty()),
-            below: with_parents(schema, inner, &node.below),
+            member: node.member || (known && !node.children.is_empty()),
+            children: with_parents(schema, inner, &node.children),
         }
     };
     Set::from_nodes(set.nodes().iter().map(node).collect())
 }
 
 /// The set after a schema change: owning part of a value that became atomic means owning all of it.
-pub(super) fn reconciled(schema: Schema, place: Place, set: &Set) -> Set {
-    let node = |node: &Node, inner: Place| {
+pub(super) fn reconcile_with_schema(schema: Schema, type_ref: TypeRef, set: &Set) -> Set {
+    let node = |node: &Node, inner: TypeRef| {
         let whole = match inner.atom(schema) {
             Atom::Map(map) => map.atomic,
-            Atom::List(list) => list.relation == Relation::Atomic,
+            Atom::List(list) => list.relation == ElementRelationship::Atomic,
             _ => false,
         };
         let mut node = node.clone();
-        if whole && !node.below.is_empty() {
-            (node.member, node.below) = (true, Set::default());
-        } else if !node.below.is_empty() {
-            node.below = reconciled(schema, inner, &node.below);
+        if whole && !node.children.is_empty() {
+            (node.member, node.children) = (true, Set::default());
+        } else if !node.children.is_empty() {
+            node.children = reconcile_with_schema(schema, inner, &node.children);
         }
         node
     };
-    let atom = place.atom(schema);
+    let atom = type_ref.atom(schema);
     let nodes = set.nodes().iter().map(|known| match (atom, &known.element) {
-        (Atom::Map(map), Element::Field(name)) => match map.at(schema, name).0 {
-            Place::Unknown => known.clone(),
+        (Atom::Map(map), PathElement::Field(name)) => match map.at(schema, name).0 {
+            TypeRef::Unknown => known.clone(),
             inner => node(known, inner),
         },
         (Atom::List(list), _) => node(known, list.element),

@@ -10,7 +10,7 @@ pub enum Filter {
     #[default]
     All,
     /// All but these and their children.
-    Without(Set),
+    Exclude(Set),
 }
 
 impl Filter {
@@ -18,7 +18,7 @@ impl Filter {
     pub fn apply(&self, set: Set) -> Set {
         match self {
             Filter::All => set,
-            Filter::Without(fields) => set.without(fields),
+            Filter::Exclude(fields) => set.recursive_difference(fields),
         }
     }
 }

@@ -6,10 +6,10 @@
 use keelson_schema::{Schema, Value};
 
 use super::atom::List;
-use super::element::Element;
+use super::path_element::PathElement;
 
 /// Each element once, sorted, with the values that have it.
-pub(super) struct Index<'a>(Vec<(Element, Vec<&'a Value>)>);
+pub(super) struct Index<'a>(Vec<(PathElement, Vec<&'a Value>)>);
 
 impl<'a> Index<'a> {
     pub(super) fn new(schema: Schema, list: List, items: &'a [Value]) -> Index<'a> {
@@ -27,7 +27,7 @@ impl<'a> Index<'a> {
     }
 
     /// The values of an element; none if there is no such element.
-    pub(super) fn get(&self, element: &Element) -> &[&'a Value] {
+    pub(super) fn get(&self, element: &PathElement) -> &[&'a Value] {
         match self.0.binary_search_by(|(known, _)| known.cmp(element)) {
             Ok(at) => &self.0[at].1,
             Err(_) => &[],
@@ -35,7 +35,7 @@ impl<'a> Index<'a> {
     }
 
     /// Whether there is such an element.
-    pub(super) fn has(&self, element: &Element) -> bool {
+    pub(super) fn has(&self, element: &PathElement) -> bool {
         !self.get(element).is_empty()
     }
 
@@ -45,12 +45,12 @@ impl<'a> Index<'a> {
     }
 
     /// An element's sorted position; that of the next one if it is absent.
-    pub(super) fn place(&self, element: &Element) -> usize {
+    pub(super) fn position(&self, element: &PathElement) -> usize {
         self.0.partition_point(|(known, _)| known < element)
     }
 
     /// All elements with their values.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Element, &[&'a Value])> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&PathElement, &[&'a Value])> {
         self.0.iter().map(|(element, values)| (element, values.as_slice()))
     }
 }

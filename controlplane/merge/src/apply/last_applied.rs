@@ -8,10 +8,10 @@
 use bytes::Bytes;
 use keelson_schema::{Object, Schema, Text, Value, json};
 
-use super::compare::Changes;
-use super::fields::fields_of;
+use super::compare::Comparison;
+use super::fields::to_field_set;
 use super::set::Set;
-use super::typed::Typed;
+use super::typed::TypedValue;
 use super::validate::check;
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -21,30 +21,30 @@ pub(super) const MANAGER: &str = "kubectl";
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 
 /// The last applied fields that are unchanged since; none without the annotation.
-pub(super) fn unchanged(schema: Schema, live: &Typed) -> Option<Set> {
+pub(super) fn allowed_conflicts(schema: Schema, live: &TypedValue) -> Option<Set> {
     let annotations = live.value.as_object()?.at(&["metadata", "annotations"])?;
     let text = annotations.as_object()?.str(ANNOTATION).filter(|text| !text.is_empty())?;
     let value = json::decode_any(&Bytes::copy_from_slice(text.as_bytes())).ok()?;
-    let said = live.with(value);
-    let kind = |object: &Typed| object.value.as_object().map(|object| object.kind().to_owned());
-    if said.api_version() != live.api_version() || kind(&said) != kind(live) {
+    let applied = live.with(value);
+    let kind = |object: &TypedValue| object.value.as_object().map(|object| object.kind().to_owned());
+    if applied.api_version() != live.api_version() || kind(&applied) != kind(live) {
         return None;
     }
-    check(schema, &said, false).ok()?;
-    let changes = Changes::between(schema, &said, live);
-    let fields = fields_of(schema, &said);
+    check(schema, &applied, false).ok()?;
+    let changes = Comparison::between(schema, &applied, live);
+    let fields = to_field_set(schema, &applied);
     Some(fields.difference(&changes.modified).difference(&changes.added).difference(&changes.removed))
 }
 
 /// Writes the applied configuration into the annotation, if the object has it.
-pub(super) fn follow(object: &mut Object, said: &Object) {
+pub(super) fn update_annotation(object: &mut Object, applied: &Object) {
     let annotations = object.get_mut("metadata").and_then(Value::as_object_mut);
     let annotations = annotations.and_then(|held| held.get_mut("annotations")).and_then(Value::as_object_mut);
     let Some(annotations) = annotations else { return };
     if annotations.str(ANNOTATION).is_none_or(str::is_empty) {
         return;
     }
-    let text = text(said);
+    let text = text(applied);
     let others = annotations.iter().filter(|(name, _)| *name != ANNOTATION);
     let bytes: usize = others.map(|(name, value)| name.len() + value.as_str().map_or(0, str::len)).sum();
     if bytes + ANNOTATION.len() + text.len() > ANNOTATIONS_BYTES_MAX {
@@ -55,14 +55,14 @@ pub(super) fn follow(object: &mut Object, said: &Object) {
 }
 
 /// The applied configuration's JSON, without the annotation itself.
-fn text(said: &Object) -> String {
-    let mut said = said.clone();
-    if let Some(metadata) = said.get_mut("metadata").and_then(Value::as_object_mut)
+fn text(applied: &Object) -> String {
+    let mut applied = applied.clone();
+    if let Some(metadata) = applied.get_mut("metadata").and_then(Value::as_object_mut)
         && let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut)
     {
         annotations.remove(ANNOTATION);
     }
-    let mut text = json::encode_any(&Value::Object(said));
+    let mut text = json::encode_any(&Value::Object(applied));
     text.push(b'\n');
     String::from_utf8_lossy(&text).into_owned()
 }

@@ -7,74 +7,74 @@
 
 use keelson_schema::{Schema, Value};
 
-use super::atom::{Atom, List, Place, Relation, Scalar};
-use super::element::Element;
-use super::typed::Typed;
-use crate::go::{shown, type_of};
+use super::atom::{Atom, ElementRelationship, List, Scalar, TypeRef};
+use super::path_element::PathElement;
+use super::typed::TypedValue;
+use crate::go::{format_value, type_of};
 
 /// Validates an object. A live object may have duplicate keys in associative lists; an applied one may not.
 ///
 /// # Errors
 /// All errors in one message.
-pub(super) fn check(schema: Schema, object: &Typed, duplicates: bool) -> Result<(), String> {
-    let mut check = Check { schema, duplicates, path: Vec::new(), faults: Vec::new(), bytes: 0 };
-    check.value(object.place(), &object.value);
-    match check.faults.as_slice() {
+pub(super) fn check(schema: Schema, object: &TypedValue, duplicates: bool) -> Result<(), String> {
+    let mut check = Validator { schema, duplicates, path: Vec::new(), errors: Vec::new(), bytes: 0 };
+    check.value(object.type_ref(), &object.value);
+    match check.errors.as_slice() {
         [] => Ok(()),
-        [fault] => Err(fault.clone()),
-        faults => Err(format!("errors:\n  {}", faults.join("\n  "))),
+        [error] => Err(error.clone()),
+        errors => Err(format!("errors:\n  {}", errors.join("\n  "))),
     }
 }
 
-struct Check {
+struct Validator {
     schema: Schema,
     duplicates: bool,
-    path: Vec<Element>,
-    faults: Vec<String>,
+    path: Vec<PathElement>,
+    errors: Vec<String>,
     bytes: usize,
 }
 
 /// Limit on the total size of the errors: each has a path, which can be as long as the object itself.
-const FAULTS_BYTES_MAX: usize = 1 << 20;
+const ERRORS_BYTES_MAX: usize = 1 << 20;
 
-impl Check {
-    fn fault(&mut self, why: &str) {
-        if self.bytes > FAULTS_BYTES_MAX {
+impl Validator {
+    fn add_error(&mut self, why: &str) {
+        if self.bytes > ERRORS_BYTES_MAX {
             return;
         }
         let path: String = self.path.iter().map(ToString::to_string).collect();
-        let fault = if path.is_empty() { why.to_owned() } else { format!("{path}: {why}") };
-        self.bytes += fault.len();
-        self.faults.push(fault);
+        let error = if path.is_empty() { why.to_owned() } else { format!("{path}: {why}") };
+        self.bytes += error.len();
+        self.errors.push(error);
     }
 
-    fn below(&mut self, element: Element, place: Place, value: &Value) {
+    fn below(&mut self, element: PathElement, type_ref: TypeRef, value: &Value) {
         self.path.push(element);
-        self.value(place, value);
+        self.value(type_ref, value);
         self.path.pop();
     }
 
-    fn value(&mut self, place: Place, value: &Value) {
-        match (place.atom(self.schema).of(Some(value)), value) {
+    fn value(&mut self, type_ref: TypeRef, value: &Value) {
+        match (type_ref.atom(self.schema).deduce(Some(value)), value) {
             (_, Value::Null) => {}
             (Atom::Map(map), Value::Object(fields)) => {
                 for (name, value) in fields.iter() {
-                    let (place, _) = map.at(self.schema, name);
-                    if let Place::Unknown = place {
-                        self.path.push(Element::Field(name.clone()));
-                        self.fault("field not declared in schema");
+                    let (type_ref, _) = map.at(self.schema, name);
+                    if let TypeRef::Unknown = type_ref {
+                        self.path.push(PathElement::Field(name.clone()));
+                        self.add_error("field not declared in schema");
                         self.path.pop();
                         break;
                     }
-                    self.below(Element::Field(name.clone()), place, value);
+                    self.below(PathElement::Field(name.clone()), type_ref, value);
                 }
             }
-            (Atom::Map(_), _) => self.fault(&format!("expected map, got &{{{}}}", shown(value))),
+            (Atom::Map(_), _) => self.add_error(&format!("expected map, got &{{{}}}", format_value(value))),
             (Atom::List(list), Value::List(items)) => self.items(list, items),
-            (Atom::List(_), _) => self.fault(&format!("expected list, got &{{{}}}", shown(value))),
+            (Atom::List(_), _) => self.add_error(&format!("expected list, got &{{{}}}", format_value(value))),
             (Atom::Scalar(scalar), value) => {
-                if let Some(why) = misfit(scalar, value) {
-                    self.fault(&why);
+                if let Some(why) = scalar_error(scalar, value) {
+                    self.add_error(&why);
                 }
             }
             (Atom::Any { .. }, _) => {}
@@ -85,14 +85,17 @@ impl Check {
         let mut seen = std::collections::BTreeSet::new();
         for (at, item) in items.iter().enumerate() {
             let element = match list.relation {
-                Relation::Atomic => Element::Index(at as i64),
+                ElementRelationship::Atomic => PathElement::Index(at as i64),
                 _ => match list.element(self.schema, item) {
                     Ok(element) => element,
-                    Err(why) => return self.fault(&format!("element {at}: {why}")),
+                    Err(why) => return self.add_error(&format!("element {at}: {why}")),
                 },
             };
-            if list.relation != Relation::Atomic && !self.duplicates && !seen.insert(element.clone()) {
-                self.fault(&format!("duplicate entries for key {element}"));
+            if list.relation != ElementRelationship::Atomic
+                && !self.duplicates
+                && !seen.insert(element.clone())
+            {
+                self.add_error(&format!("duplicate entries for key {element}"));
             }
             self.below(element, list.element, item);
         }
@@ -100,7 +103,7 @@ impl Check {
 }
 
 /// A scalar's type error, if any.
-fn misfit(scalar: Scalar, value: &Value) -> Option<String> {
+fn scalar_error(scalar: Scalar, value: &Value) -> Option<String> {
     let fits = match scalar {
         Scalar::Numeric => matches!(value, Value::Int(_) | Value::Float(_)),
         Scalar::String => matches!(value, Value::String(_)),
@@ -116,7 +119,7 @@ fn misfit(scalar: Scalar, value: &Value) -> Option<String> {
         Scalar::Boolean => "boolean",
         Scalar::Untyped => "any scalar",
     };
-    Some(format!("expected {wanted}, got &{{{}}}", shown(value)))
+    Some(format!("expected {wanted}, got &{{{}}}", format_value(value)))
 }
 
 /// A value as `%#v` prints it.
@@ -133,6 +136,6 @@ fn source(value: &Value) -> String {
                 .map(|(name, value)| format!("{}:{}", keelson_schema::go::quoted(name), source(value)));
             format!("map[string]interface {{}}{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
-        other => shown(other),
+        other => format_value(other),
     }
 }

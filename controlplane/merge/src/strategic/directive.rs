@@ -5,41 +5,42 @@
 use hashbrown::HashSet;
 use keelson_schema::{Object, Text, Value};
 
-use super::Fault;
-use crate::go::{shown, type_of};
+use super::PatchError;
+use crate::go::{format_value, type_of};
 
 /// Replaces or deletes a map or a list element.
 pub(super) const DIRECTIVE: &str = "$patch";
 /// The fields to keep; all others are cleared.
 const RETAIN: &str = "$retainKeys";
 /// The elements to delete from a list of scalars.
-const GONE: &str = "$deleteFromPrimitiveList";
+const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList";
 /// The order of a list.
 pub(super) const ORDER: &str = "$setElementOrder";
 
-pub(super) const BAD_ORDER: Fault = Fault::Malformed("invalid patch format of setElementOrder list");
-const BAD_GONE: Fault = Fault::Malformed("invalid patch format of primitive list");
-const BAD_RETAIN: Fault = Fault::Malformed("invalid patch format of retainKeys");
+pub(super) const BAD_ORDER: PatchError =
+    PatchError::Malformed("invalid patch format of setElementOrder list");
+const BAD_DELETE_LIST: PatchError = PatchError::Malformed("invalid patch format of primitive list");
+const BAD_RETAIN: PatchError = PatchError::Malformed("invalid patch format of retainKeys");
 
 /// The field that a `$setElementOrder` key refers to.
-pub(super) fn order_of(name: &str) -> Result<Option<Text>, Fault> {
-    behind(name, ORDER, BAD_ORDER)
+pub(super) fn order_list_field(name: &str) -> Result<Option<Text>, PatchError> {
+    field_after_prefix(name, ORDER, BAD_ORDER)
 }
 
 /// The field that a `$deleteFromPrimitiveList` key refers to.
-pub(super) fn gone_from(name: &str) -> Result<Option<Text>, Fault> {
-    behind(name, GONE, BAD_GONE)
+pub(super) fn delete_list_field(name: &str) -> Result<Option<Text>, PatchError> {
+    field_after_prefix(name, DELETE_FROM_LIST, BAD_DELETE_LIST)
 }
 
-fn behind(name: &str, prefix: &str, fault: Fault) -> Result<Option<Text>, Fault> {
+fn field_after_prefix(name: &str, prefix: &str, error: PatchError) -> Result<Option<Text>, PatchError> {
     match name.strip_prefix(prefix) {
         None => Ok(None),
-        Some(rest) => rest.strip_prefix('/').map(|field| Some(Text::from(field))).ok_or(fault),
+        Some(rest) => rest.strip_prefix('/').map(|field| Some(Text::from(field))).ok_or(error),
     }
 }
 
 /// Extracts `$retainKeys` from a patch, which must set no other fields.
-pub(super) fn retained(patch: &mut Object) -> Result<Option<HashSet<Text>>, Fault> {
+pub(super) fn retained(patch: &mut Object) -> Result<Option<HashSet<Text>>, PatchError> {
     let Some(found) = patch.remove(RETAIN) else { return Ok(None) };
     let Value::List(names) = found else { return Err(BAD_RETAIN) };
     let kept: HashSet<Text> = names
@@ -49,21 +50,24 @@ pub(super) fn retained(patch: &mut Object) -> Result<Option<HashSet<Text>>, Faul
             _ => None,
         })
         .collect();
-    let told = |name: &Text, value: &Value| {
-        *value == Value::Null || name.starts_with(GONE) || name.starts_with(ORDER) || kept.contains(name)
+    let is_allowed = |name: &Text, value: &Value| {
+        *value == Value::Null
+            || name.starts_with(DELETE_FROM_LIST)
+            || name.starts_with(ORDER)
+            || kept.contains(name)
     };
-    if patch.iter().all(|(name, value)| told(name, value)) { Ok(Some(kept)) } else { Err(BAD_RETAIN) }
+    if patch.iter().all(|(name, value)| is_allowed(name, value)) { Ok(Some(kept)) } else { Err(BAD_RETAIN) }
 }
 
 /// The error for an unknown directive.
-pub(super) fn unknown(found: &Value, patch: &Object) -> Fault {
+pub(super) fn unknown(found: &Value, patch: &Object) -> PatchError {
     let what = match found {
         Value::String(text) => text.to_string(),
         Value::Null => type_of(found).to_owned(),
-        other => format!("%!s({}={})", type_of(other), shown(other)),
+        other => format!("%!s({}={})", type_of(other), format_value(other)),
     };
-    let map = shown(&Value::Object(patch.clone()));
-    Fault::Other(format!("unknown patch type: {what} in map: {map}"))
+    let map = format_value(&Value::Object(patch.clone()));
+    PatchError::Other(format!("unknown patch type: {what} in map: {map}"))
 }
 
 /// Strips directives from the value of a new field; none if it is a directive itself.

@@ -8,9 +8,9 @@
 //! Source: k8s.io/apimachinery `util/strategicpatch/patch.go`.
 
 mod directive;
-mod field;
 mod list;
 mod order;
+mod patch_meta;
 mod scalar;
 
 use std::cell::Cell;
@@ -19,13 +19,13 @@ use std::collections::BTreeMap;
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, Text, Value};
 
-use crate::go::{shown, type_of};
+use crate::go::{format_value, type_of};
 use directive::{DIRECTIVE, without_directives, without_nulls};
-use field::{STEPS_MAX, Target};
+use patch_meta::{STEPS_MAX, Target};
 
 /// Why a patch cannot be merged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum PatchError {
     /// The patch is malformed.
     #[error("{0}")]
     Malformed(&'static str),
@@ -38,8 +38,8 @@ pub enum Fault {
 }
 
 /// The error for a value of the wrong type.
-fn wrong_type(expected: &str, found: &Value) -> Fault {
-    Fault::Other(format!("expected a {expected}, but received a {}", type_of(found)))
+fn wrong_type(expected: &str, found: &Value) -> PatchError {
+    PatchError::Other(format!("expected a {expected}, but received a {}", type_of(found)))
 }
 
 const MAP: &str = "map[string]interface {}";
@@ -49,7 +49,7 @@ const LIST: &str = "[]interface {}";
 ///
 /// # Errors
 /// An invalid patch, with upstream's message.
-pub fn patch(schema: Schema, id: TypeId, object: Object, patch: Object) -> Result<Object, Fault> {
+pub fn patch(schema: Schema, id: TypeId, object: Object, patch: Object) -> Result<Object, PatchError> {
     merge(Target::new(schema, id, &Cell::new(STEPS_MAX)), object, patch)
 }
 
@@ -60,10 +60,10 @@ struct Change {
     /// `$setElementOrder`.
     order: Option<Value>,
     /// `$deleteFromPrimitiveList`.
-    gone: Option<Value>,
+    deleted: Option<Value>,
 }
 
-fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object, Fault> {
+fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object, PatchError> {
     target.step(object.len() + patch.len())?;
     if let Some(found) = patch.get(DIRECTIVE) {
         return match found.as_str() {
@@ -78,8 +78,9 @@ fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object
     let retained = directive::retained(&mut patch)?;
     let mut changes = changes(patch)?.into_iter().peekable();
     let mut merged = Vec::with_capacity(object.len());
-    let held = object.into_entries().into_iter();
-    for (name, value) in held.filter(|(name, _)| retained.as_ref().is_none_or(|kept| kept.contains(name))) {
+    let original = object.into_entries().into_iter();
+    for (name, value) in original.filter(|(name, _)| retained.as_ref().is_none_or(|kept| kept.contains(name)))
+    {
         while let Some((new, change)) = changes.next_if(|(changed, _)| *changed < name) {
             let value = changed(target, &new, None, change)?;
             merged.extend(value.map(|value| (new, value)));
@@ -98,13 +99,13 @@ fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object
 }
 
 /// Groups a patch's values and directives by field.
-fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, Fault> {
+fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, PatchError> {
     let mut changes: BTreeMap<Text, Change> = BTreeMap::new();
     for (name, value) in patch.into_entries() {
-        if let Some(field) = directive::order_of(&name)? {
+        if let Some(field) = directive::order_list_field(&name)? {
             changes.entry(field).or_default().order = Some(value);
-        } else if let Some(field) = directive::gone_from(&name)? {
-            changes.entry(field).or_default().gone = Some(value);
+        } else if let Some(field) = directive::delete_list_field(&name)? {
+            changes.entry(field).or_default().deleted = Some(value);
         } else {
             changes.entry(name).or_default().value = Some(value);
         }
@@ -116,23 +117,23 @@ fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, Fault> {
 fn changed(
     target: Target<'_>,
     name: &str,
-    held: Option<Value>,
+    original: Option<Value>,
     change: Change,
-) -> Result<Option<Value>, Fault> {
-    let mut held = held;
+) -> Result<Option<Value>, PatchError> {
+    let mut original = original;
     if let Some(order) = change.order {
-        held = list::ordered(target, name, held, change.value, order)?;
+        original = list::ordered(target, name, original, change.value, order)?;
     } else if let Some(value) = change.value {
-        held = replaced(target, name, held, value)?;
+        original = replaced(target, name, original, value)?;
     }
-    match (held, change.gone) {
-        (held, None) => Ok(held),
+    match (original, change.deleted) {
+        (original, None) => Ok(original),
         (_, Some(Value::Null)) | (None, Some(_)) => Ok(None),
-        (Some(Value::List(held)), Some(Value::List(gone))) => {
+        (Some(Value::List(original)), Some(Value::List(deleted))) => {
             let (inner, strategy) = target.elements(name)?;
-            list::merged(inner, held, gone, strategy.key, true).map(|items| Some(Value::List(items)))
+            list::merged(inner, original, deleted, strategy.key, true).map(|items| Some(Value::List(items)))
         }
-        (held, Some(_)) => Ok(held),
+        (original, Some(_)) => Ok(original),
     }
 }
 
@@ -140,25 +141,25 @@ fn changed(
 fn replaced(
     target: Target<'_>,
     name: &str,
-    held: Option<Value>,
+    original: Option<Value>,
     value: Value,
-) -> Result<Option<Value>, Fault> {
-    match (held, value) {
+) -> Result<Option<Value>, PatchError> {
+    match (original, value) {
         (_, Value::Null) => Ok(None),
-        (Some(Value::Object(held)), Value::Object(value)) => {
+        (Some(Value::Object(original)), Value::Object(value)) => {
             let (inner, strategy) = target.field(name)?;
-            let merged = if strategy.replaces { value } else { merge(inner, held, value)? };
+            let merged = if strategy.replaces { value } else { merge(inner, original, value)? };
             Ok(Some(Value::Object(merged)))
         }
-        (Some(Value::List(held)), Value::List(value)) => {
+        (Some(Value::List(original)), Value::List(value)) => {
             let (inner, strategy) = target.elements(name)?;
-            list::with_strategy(inner, &strategy, held, value).map(|items| Some(Value::List(items)))
+            list::with_strategy(inner, &strategy, original, value).map(|items| Some(Value::List(items)))
         }
         (_, value) => Ok(without_directives(without_nulls(value))),
     }
 }
 
 /// An element that lacks the key by which its list merges.
-fn without_key(element: &Value, key: &str) -> Fault {
-    Fault::Other(format!("map: {} does not contain declared merge key: {key}", shown(element)))
+fn missing_merge_key(element: &Value, key: &str) -> PatchError {
+    PatchError::Other(format!("map: {} does not contain declared merge key: {key}", format_value(element)))
 }

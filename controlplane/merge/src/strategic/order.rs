@@ -8,17 +8,17 @@ use keelson_schema::Value;
 use super::scalar::Scalar;
 
 /// Each element's index in a list; the first of duplicates.
-pub(super) struct Places(HashMap<Scalar, usize>);
+pub(super) struct Positions(HashMap<Scalar, usize>);
 
-impl Places {
-    pub(super) fn new(list: &[Value], key: &str) -> Places {
+impl Positions {
+    pub(super) fn new(list: &[Value], key: &str) -> Positions {
         let mut places = HashMap::with_capacity(list.len());
         for (at, element) in list.iter().enumerate() {
             if let Some(found) = Scalar::of_element(element, key) {
                 places.entry(found).or_insert(at);
             }
         }
-        Places(places)
+        Positions(places)
     }
 
     pub(super) fn find(&self, element: &Value, key: &str) -> Option<usize> {
@@ -27,18 +27,22 @@ impl Places {
 }
 
 /// Orders a merged list. `wanted` is the patch's order, `original` that of the old list.
-pub(super) fn settle(merged: Vec<Value>, wanted: &Places, held: &Places, key: &str) -> Vec<Value> {
+pub(super) fn normalize_element_order(
+    merged: Vec<Value>,
+    wanted: &Positions,
+    original: &Positions,
+    key: &str,
+) -> Vec<Value> {
     let (mut patched, mut others): (Vec<_>, Vec<_>) =
         merged.into_iter().partition(|element| wanted.find(element, key).is_some());
     patched.sort_by_key(|element| wanted.find(element, key));
-    others.sort_by_key(|element| held.find(element, key));
+    others.sort_by_key(|element| original.find(element, key));
     let mut out = Vec::with_capacity(patched.len() + others.len());
     let mut patched = patched.into_iter().peekable();
     for other in others {
-        let place = held.find(&other, key);
+        let place = original.find(&other, key);
         // The old order decides only between two that it has.
-        let first =
-            |next: &Value| !matches!((place, held.find(next, key)), (Some(one), Some(next)) if one < next);
+        let first = |next: &Value| !matches!((place, original.find(next, key)), (Some(one), Some(next)) if one < next);
         while let Some(next) = patched.next_if(|next| first(next)) {
             out.push(next);
         }

@@ -16,17 +16,17 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 /// The cache is cleared at this size.
-const REMEMBERED_MAX: usize = 16_384;
+const CACHE_ENTRIES_MAX: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct Events {
     /// The name suffix and count of each Event, by the hash of its content.
-    told: Mutex<HashMap<u64, (u64, u32)>>,
+    recorded: Mutex<HashMap<u64, (u64, u32)>>,
 }
 
-pub(super) struct Said<'a> {
+pub(super) struct NewEvent<'a> {
     /// An `ObjectReference`.
-    pub(super) about: Value,
+    pub(super) involved_object: Value,
     pub(super) kind: EventType,
     pub(super) reason: &'a str,
     pub(super) message: &'a str,
@@ -34,12 +34,18 @@ pub(super) struct Said<'a> {
 
 impl Events {
     /// Records an Event as a node.
-    pub(super) async fn tell(&self, client: &Client, node: &str, clock: &dyn Clock, said: Said<'_>) {
-        let Said { about, kind, reason, message } = said;
+    pub(super) async fn record(
+        &self,
+        client: &Client,
+        node: &str,
+        clock: &dyn Clock,
+        new_event: NewEvent<'_>,
+    ) {
+        let NewEvent { involved_object: about, kind, reason, message } = new_event;
         let mut hasher = DefaultHasher::new();
         (about["uid"].as_str(), about["fieldPath"].as_str(), reason, message).hash(&mut hasher);
         let key = hasher.finish();
-        let again = self.told.lock().get_mut(&key).map(|(name, count)| {
+        let again = self.recorded.lock().get_mut(&key).map(|(name, count)| {
             *count += 1;
             (*name, *count)
         });
@@ -75,11 +81,11 @@ impl Events {
         });
         match client.create(&all, &event).await {
             Ok(_) => {
-                let mut told = self.told.lock();
-                if told.len() >= REMEMBERED_MAX {
-                    told.clear();
+                let mut recorded = self.recorded.lock();
+                if recorded.len() >= CACHE_ENTRIES_MAX {
+                    recorded.clear();
                 }
-                told.insert(key, (end, 1));
+                recorded.insert(key, (end, 1));
             }
             Err(error) => tracing::debug!(node, reason, %error, "cannot create an Event"),
         }

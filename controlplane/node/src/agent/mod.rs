@@ -17,11 +17,11 @@ use keelson_client::views::{NamespacedName, Node, Pod};
 use keelson_client::{Api, ApiError, Cache, Client, Clock, Subscription, User, WorkQueue};
 use parking_lot::{Mutex, RwLock};
 
-use crate::core::node::Description;
+use crate::core::node::NodeConfig;
 use crate::runtime::Runtime;
 use events::Events;
 use nodes::Registration;
-use pods::Known;
+use pods::PodWorker;
 
 /// The user agent of each node.
 const AGENT: &str = "kubelet/v1.37.0";
@@ -41,22 +41,22 @@ pub(crate) struct Agents {
     nodes: Cache<Node>,
     runtime: Arc<dyn Runtime>,
     queue: WorkQueue<NamespacedName>,
-    lives: WorkQueue<Life>,
+    heartbeats: WorkQueue<HeartbeatKey>,
     agents: RwLock<HashMap<Arc<str>, Arc<Agent>>>,
-    known: Mutex<HashMap<NamespacedName, Known>>,
+    pod_workers: Mutex<HashMap<NamespacedName, PodWorker>>,
     events: Events,
 }
 
 /// One node.
 struct Agent {
-    description: Description,
+    config: NodeConfig,
     client: Client,
     registration: Mutex<Registration>,
 }
 
 /// The heartbeats of a node: its status and its Lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Life {
+enum HeartbeatKey {
     Node(Arc<str>),
     Lease(Arc<str>),
 }
@@ -78,46 +78,46 @@ impl Agents {
             nodes,
             runtime,
             queue: WorkQueue::new(Arc::clone(&clock)),
-            lives: WorkQueue::new(Arc::clone(&clock)),
+            heartbeats: WorkQueue::new(Arc::clone(&clock)),
             clock,
             agents: RwLock::default(),
-            known: Mutex::default(),
+            pod_workers: Mutex::default(),
             events: Events::default(),
         })
     }
 
     /// Adds a node, which registers itself.
-    pub(crate) fn add(&self, description: Description) {
+    pub(crate) fn add(&self, description: NodeConfig) {
         let name = Arc::clone(&description.name);
         let user = User::new(&format!("system:node:{name}"), ["system:nodes".to_owned()]);
         let client = Client::new(Arc::clone(&self.api), user, AGENT);
-        let agent = Agent { description, client, registration: Mutex::default() };
+        let agent = Agent { config: description, client, registration: Mutex::default() };
         self.agents.write().insert(Arc::clone(&name), Arc::new(agent));
         // Those that an earlier process has run.
         self.pods.on_node(&name).iter().for_each(|pod| self.queue.add(pod.metadata.key()));
-        self.lives.add(Life::Node(name));
+        self.heartbeats.add(HeartbeatKey::Node(name));
     }
 
     /// Removes a node and its Node object. Its pods are cleaned up as after the loss of a machine.
     pub(crate) fn remove(&self, name: &Arc<str>) {
         self.agents.write().remove(name);
         let pods = self.pods.on_node(name);
-        let mut known = self.known.lock();
+        let mut known = self.pod_workers.lock();
         pods.iter().for_each(|pod| drop(known.remove(&pod.metadata.key())));
         drop(known);
-        self.lives.add(Life::Node(Arc::clone(name)));
+        self.heartbeats.add(HeartbeatKey::Node(Arc::clone(name)));
     }
 
     /// Runs all nodes; never returns.
     pub(crate) async fn run(self: &Arc<Agents>) {
         let _subscription = self.subscribe();
-        let lives = self.lives.run(NODE_WORKERS, |life| self.show(life));
+        let heartbeats = self.heartbeats.run(NODE_WORKERS, |key| self.sync_heartbeat(key));
         let pods = async {
             // With a partial cache, IPs and host ports in use would be allocated again.
             self.pods.synced().await;
             self.queue.run(WORKERS, async |pod| self.sync_pod(&pod).await).await;
         };
-        future::join(lives, pods).await;
+        future::join(heartbeats, pods).await;
     }
 
     fn subscribe(self: &Arc<Agents>) -> Subscription {
@@ -129,10 +129,10 @@ impl Agents {
         })
     }
 
-    async fn show(&self, life: Life) -> Result<(), ApiError> {
-        match &life {
-            Life::Node(name) => self.sync_node(name).await,
-            Life::Lease(name) => {
+    async fn sync_heartbeat(&self, key: HeartbeatKey) -> Result<(), ApiError> {
+        match &key {
+            HeartbeatKey::Node(name) => self.sync_node(name).await,
+            HeartbeatKey::Lease(name) => {
                 self.sync_lease(name).await;
                 Ok(())
             }

@@ -7,8 +7,8 @@ use keelson_client::views::{Node, View};
 use keelson_client::{ApiError, DeleteOptions, EventType, IgnoreNotFound};
 use serde_json::{Value, json};
 
-use super::events::Said;
-use super::{Agent, Agents, Life};
+use super::events::NewEvent;
+use super::{Agent, Agents, HeartbeatKey};
 use crate::core::node::{Heartbeat, PERIOD, lease};
 use crate::core::patch;
 
@@ -36,18 +36,20 @@ impl Agents {
                 .map(drop);
         };
         let is_registered = agent.registration.lock().uid.is_some();
-        let done = if is_registered { self.show_node(&agent).await } else { self.register(&agent).await };
+        let done =
+            if is_registered { self.sync_node_status(&agent).await } else { self.register(&agent).await };
         if let Err(error) = &done {
             tracing::debug!(node = &**name, %error, "cannot update the Node");
         }
-        self.lives.add_after(Life::Node(Arc::clone(name)), if done.is_ok() { PERIOD } else { RETRY });
+        self.heartbeats
+            .add_after(HeartbeatKey::Node(Arc::clone(name)), if done.is_ok() { PERIOD } else { RETRY });
         Ok(())
     }
 
     async fn register(&self, agent: &Agent) -> Result<(), ApiError> {
-        let name = &agent.description.name;
+        let name = &agent.config.name;
         let now = self.clock.now();
-        let wanted = agent.description.object(now);
+        let wanted = agent.config.object(now);
         let node = match agent.client.create("/api/v1/nodes", &wanted).await {
             Err(error) if error.is_already_exists() => {
                 let node: Value = agent.client.get(&Node::path("", name)).await?;
@@ -58,25 +60,30 @@ impl Agents {
                         .await?;
                 }
                 // The Node predates this process: report its status at once.
-                self.show_whole_node(agent, &node).await?;
+                self.patch_node_status(agent, &node).await?;
                 node
             }
             node => {
                 let node = node?;
-                agent.registration.lock().heartbeat.is_shown(0, now);
+                agent.registration.lock().heartbeat.mark_reported(0, now);
                 node
             }
         };
         agent.registration.lock().uid = node["metadata"]["uid"].as_str().map(Into::into);
-        self.lives.add(Life::Lease(Arc::clone(name)));
+        self.heartbeats.add(HeartbeatKey::Lease(Arc::clone(name)));
         let about = json!({ "kind": "Node", "name": **name, "uid": node["metadata"]["uid"] });
-        let said = Said { about, kind: EventType::Normal, reason: "Starting", message: "Starting kubelet." };
-        self.events.tell(&agent.client, name, &*self.clock, said).await;
+        let new_event = NewEvent {
+            involved_object: about,
+            kind: EventType::Normal,
+            reason: "Starting",
+            message: "Starting kubelet.",
+        };
+        self.events.record(&agent.client, name, &*self.clock, new_event).await;
         Ok(())
     }
 
-    async fn show_node(&self, agent: &Agent) -> Result<(), ApiError> {
-        let name = &agent.description.name;
+    async fn sync_node_status(&self, agent: &Agent) -> Result<(), ApiError> {
+        let name = &agent.config.name;
         // A deleted Node is not registered again until its agent restarts.
         let Some(node) = self.nodes.get("", name) else { return Ok(()) };
         let images = self.runtime.images(name).len();
@@ -85,19 +92,19 @@ impl Agents {
             return Ok(());
         }
         match agent.client.find(&Node::path("", name)).await? {
-            Some(node) => self.show_whole_node(agent, &node).await,
+            Some(node) => self.patch_node_status(agent, &node).await,
             None => Ok(()),
         }
     }
 
-    async fn show_whole_node(&self, agent: &Agent, node: &Value) -> Result<(), ApiError> {
-        let (now, images) = (self.clock.now(), self.runtime.images(&agent.description.name));
-        let status = agent.description.status(&node["status"], &images, now);
+    async fn patch_node_status(&self, agent: &Agent, node: &Value) -> Result<(), ApiError> {
+        let (now, images) = (self.clock.now(), self.runtime.images(&agent.config.name));
+        let status = agent.config.status(&node["status"], &images, now);
         if let Some(patch) = patch::between(&node["status"], &status) {
-            let path = format!("{}/status", Node::path("", &agent.description.name));
+            let path = format!("{}/status", Node::path("", &agent.config.name));
             agent.client.patch(&path, &json!({ "status": patch })).await?;
         }
-        agent.registration.lock().heartbeat.is_shown(images.len(), now);
+        agent.registration.lock().heartbeat.mark_reported(images.len(), now);
         Ok(())
     }
 
@@ -109,11 +116,12 @@ impl Agents {
             tracing::debug!(node = &**name, %error, "cannot renew the Lease");
             agent.registration.lock().lease = None;
         }
-        self.lives.add_after(Life::Lease(Arc::clone(name)), if done.is_ok() { PERIOD } else { RETRY });
+        self.heartbeats
+            .add_after(HeartbeatKey::Lease(Arc::clone(name)), if done.is_ok() { PERIOD } else { RETRY });
     }
 
     async fn renew(&self, agent: &Agent) -> Result<(), ApiError> {
-        let (name, client) = (&agent.description.name, &agent.client);
+        let (name, client) = (&agent.config.name, &agent.client);
         let (uid, last) = {
             let registration = agent.registration.lock();
             let last = registration.lease.as_ref().and_then(|lease| serde_json::from_str(lease).ok());

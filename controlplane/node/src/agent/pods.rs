@@ -8,7 +8,7 @@ use keelson_client::{ApiError, DeleteOptions, Event, IgnoreNotFound};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::events::Said;
+use super::events::NewEvent;
 use super::references::unmet;
 use super::{Agent, Agents};
 use crate::core::admission::admit;
@@ -21,7 +21,7 @@ use crate::runtime::{Report, Reports};
 const RECONCILE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The state of a pod between syncs.
-pub(super) struct Known {
+pub(super) struct PodWorker {
     uid: Uid,
     machine: Machine,
     /// The runtime's reports, with their due times (uptime).
@@ -29,7 +29,7 @@ pub(super) struct Known {
     /// When the state machine wants its next sync.
     next: Option<Duration>,
     /// The last reported phase and readiness.
-    shown: (PodPhase, bool),
+    reported: (PodPhase, bool),
     /// Changes of the pod, and how many of them were synced. A change during a sync causes another.
     changes: u32,
     seen: u32,
@@ -47,7 +47,7 @@ enum Machine {
 }
 
 /// One sync of a pod.
-struct Turn<'a> {
+struct PodSync<'a> {
     agents: &'a Agents,
     agent: &'a Agent,
     key: &'a NamespacedName,
@@ -62,7 +62,7 @@ impl Agents {
             Event::Applied { old, new: Object::Pod(new) } => (old.as_ref().and_then(PodView::of), new),
             Event::Deleted(Object::Pod(gone)) => {
                 let key = gone.metadata.key();
-                if self.known.lock().contains_key(&key) {
+                if self.pod_workers.lock().contains_key(&key) {
                     self.queue.add(key);
                 }
                 return;
@@ -74,10 +74,10 @@ impl Agents {
         }
         let key = new.metadata.key();
         let is_other = old.is_none_or(|old| is_changed(old, new));
-        let mut known = self.known.lock();
+        let mut known = self.pod_workers.lock();
         match known.get_mut(&key) {
             Some(known) if known.uid == new.metadata.uid && !is_other => {
-                if known.shown != (new.status.phase, new.is_ready()) {
+                if known.reported != (new.status.phase, new.is_ready()) {
                     self.queue.add_after(key, RECONCILE_PERIOD);
                 }
                 return;
@@ -92,10 +92,10 @@ impl Agents {
         let view = self.pods.get(&key.namespace, &key.name);
         let agent = view.as_ref().and_then(|view| self.agent(view.node_name.as_ref()?));
         let (Some(view), Some(agent)) = (view, agent) else {
-            self.known.lock().remove(key);
+            self.pod_workers.lock().remove(key);
             return Ok(());
         };
-        let Some(changes) = self.work(key, &view) else { return Ok(()) };
+        let Some(changes) = self.pending_changes(key, &view) else { return Ok(()) };
         let path = PodView::path(&key.namespace, &key.name);
         // If the pod was deleted or recreated, its event is on the way.
         let Some(object): Option<Value> = agent.client.find(&path).await? else { return Ok(()) };
@@ -104,11 +104,11 @@ impl Agents {
         }
         let pod = Manifest::deserialize(&object)
             .map_err(|error| ApiError::new(format!("cannot decode pod {key}: {error}")))?;
-        let mut turn = Turn { agents: self, agent: &agent, key, object, pod, events: Vec::new() };
-        let mut machine = self.begin(&view, &mut turn)?;
+        let mut turn = PodSync { agents: self, agent: &agent, key, object, pod, events: Vec::new() };
+        let mut machine = self.take_machine(&view, &mut turn)?;
         let done = turn.run(&mut machine).await;
-        let has_ended = machine.has_ended();
-        if let Some(known) = self.known.lock().get_mut(key) {
+        let has_ended = machine.is_terminated();
+        if let Some(known) = self.pod_workers.lock().get_mut(key) {
             known.machine = Machine::Idle(machine);
             if done.is_ok() {
                 known.seen = changes;
@@ -117,7 +117,7 @@ impl Agents {
                 // The reports are consumed already, so only this makes the retry sync.
                 known.seen = changes.wrapping_sub(1);
             }
-            self.wake(key, known);
+            self.schedule_sync(key, known);
         }
         let reference = reference(&turn.object);
         for event in &turn.events {
@@ -126,28 +126,28 @@ impl Agents {
                 about["fieldPath"] = format!("spec.{}{{{}}}", turn.pod.list(at), spec.name).into();
             }
             let (reason, message) = (&event.reason, &event.message);
-            let said = Said { about, kind: event.kind(), reason, message };
-            self.events.tell(&agent.client, &agent.description.name, &*self.clock, said).await;
+            let new_event = NewEvent { involved_object: about, kind: event.kind(), reason, message };
+            self.events.record(&agent.client, &agent.config.name, &*self.clock, new_event).await;
         }
         done
     }
 
     /// The change count, if the pod needs a sync now; otherwise schedules the next one.
-    fn work(&self, key: &NamespacedName, view: &PodView) -> Option<u32> {
+    fn pending_changes(&self, key: &NamespacedName, view: &PodView) -> Option<u32> {
         let now = self.clock.uptime();
-        let mut all = self.known.lock();
+        let mut all = self.pod_workers.lock();
         if all.get(key).is_none_or(|known| known.uid != view.metadata.uid) {
             // A pod that terminated before this process started is left alone.
             if !view.is_active() && !view.metadata.is_deleting() {
                 all.remove(key);
                 return None;
             }
-            let known = Known {
+            let known = PodWorker {
                 uid: view.metadata.uid.clone(),
                 machine: Machine::Absent,
                 inbox: Vec::new(),
                 next: None,
-                shown: (view.status.phase, view.is_ready()),
+                reported: (view.status.phase, view.is_ready()),
                 changes: 1,
                 seen: 0,
                 is_deleted: false,
@@ -156,24 +156,24 @@ impl Agents {
             return Some(1);
         }
         let known = all.get(key).filter(|known| !known.is_deleted)?;
-        let is_shown = known.shown == (view.status.phase, view.is_ready());
-        let is_due = known.next_turn().is_some_and(|at| at <= now);
-        if known.changes == known.seen && is_shown && !is_due {
-            self.wake(key, known);
+        let is_reported = known.reported == (view.status.phase, view.is_ready());
+        let is_due = known.next_sync().is_some_and(|at| at <= now);
+        if known.changes == known.seen && is_reported && !is_due {
+            self.schedule_sync(key, known);
             return None;
         }
         Some(known.changes)
     }
 
-    fn wake(&self, key: &NamespacedName, known: &Known) {
-        if let Some(at) = known.next_turn() {
+    fn schedule_sync(&self, key: &NamespacedName, known: &PodWorker) {
+        if let Some(at) = known.next_sync() {
             self.queue.add_after(key.clone(), at.saturating_sub(self.clock.uptime()));
         }
     }
 
     /// Takes a pod's state machine. A new pod is admitted or rejected; one from an earlier process is restored.
-    fn begin(&self, view: &PodView, turn: &mut Turn<'_>) -> Result<Box<Pod>, ApiError> {
-        let mut all = self.known.lock();
+    fn take_machine(&self, view: &PodView, turn: &mut PodSync<'_>) -> Result<Box<Pod>, ApiError> {
+        let mut all = self.pod_workers.lock();
         let gone = || ApiError::new("the pod is not on this node any more");
         let known = all.get_mut(turn.key).ok_or_else(gone)?;
         if let Machine::Idle(machine) = std::mem::replace(&mut known.machine, Machine::Busy) {
@@ -183,7 +183,7 @@ impl Agents {
         if status["startTime"].is_string() {
             return Ok(Box::new(Pod::restore(&turn.pod, status, now)));
         }
-        let name = &turn.agent.description.name;
+        let name = &turn.agent.config.name;
         let Some(node) = self.nodes.get("", name) else {
             known.machine = Machine::Absent;
             return Err(ApiError::new("the node is not registered yet"));
@@ -191,19 +191,20 @@ impl Agents {
         let mut others = self.pods.on_node(name);
         others.retain(|other| {
             let key = other.metadata.key();
-            let has_ended = |known: &Known| matches!(known.shown.0, PodPhase::Succeeded | PodPhase::Failed);
+            let has_ended =
+                |known: &PodWorker| matches!(known.reported.0, PodPhase::Succeeded | PodPhase::Failed);
             let is_accepted = match all.get(&key) {
                 Some(known) if has_ended(known) => false,
-                None | Some(Known { machine: Machine::Absent, .. }) => other.status.start_time.is_some(),
+                None | Some(PodWorker { machine: Machine::Absent, .. }) => other.status.start_time.is_some(),
                 Some(_) => true,
             };
-            is_accepted && !other.has_ended() && key != *turn.key
+            is_accepted && !other.is_terminal() && key != *turn.key
         });
         let Err(rejection) = admit(&node, &turn.pod, view, &others) else {
             return Ok(Box::new(Pod::accepted(&turn.pod, now)));
         };
         if let Some(known) = all.get_mut(turn.key) {
-            known.shown = (PodPhase::Failed, false);
+            known.reported = (PodPhase::Failed, false);
         }
         let (pod, event) = Pod::rejected(rejection, now);
         turn.events.push(event);
@@ -213,7 +214,7 @@ impl Agents {
     /// Takes the reports that are due, in order.
     fn due(&self, key: &NamespacedName) -> Vec<Report> {
         let now = self.clock.uptime();
-        let mut all = self.known.lock();
+        let mut all = self.pod_workers.lock();
         let Some(known) = all.get_mut(key) else { return Vec::new() };
         let mut due: Vec<_> = known.inbox.extract_if(.., |(at, _)| *at <= now).collect();
         due.sort_by_key(|(at, _)| *at);
@@ -221,8 +222,8 @@ impl Agents {
     }
 }
 
-impl Known {
-    fn next_turn(&self) -> Option<Duration> {
+impl PodWorker {
+    fn next_sync(&self) -> Option<Duration> {
         self.inbox.iter().map(|(at, _)| *at).chain(self.next).min()
     }
 }
@@ -264,7 +265,7 @@ impl Reports for Inbox {
     fn send(&self, after: Duration, report: Report) {
         let Some(agents) = self.agents.upgrade() else { return };
         let at = agents.clock.uptime() + after;
-        let mut all = agents.known.lock();
+        let mut all = agents.pod_workers.lock();
         // Another pod may have the name by now.
         let Some(known) = all.get_mut(&self.key).filter(|known| known.uid == self.uid) else { return };
         known.inbox.push((at, report));
@@ -275,50 +276,50 @@ impl Reports for Inbox {
     }
 }
 
-impl Turn<'_> {
+impl PodSync<'_> {
     /// Steps the state machine until nothing more is due.
     async fn run(&mut self, machine: &mut Pod) -> Result<(), ApiError> {
-        let Turn { agents, agent, key, .. } = *self;
+        let PodSync { agents, agent, key, .. } = *self;
         let uid = Uid::new(&self.pod.metadata.uid);
         let inbox: Arc<dyn Reports> =
             Arc::new(Inbox { agents: Weak::clone(&agents.own), key: key.clone(), uid });
         loop {
             let now = agents.clock.now();
-            let turn = machine.turn(&self.pod, agents.due(key), now);
+            let turn = machine.sync(&self.pod, agents.due(key), now);
             self.events.extend(turn.events);
             for action in turn.actions {
                 match unmet(&agent.client, &self.pod, &action).await {
                     Some(report) => inbox.send(Duration::ZERO, report),
-                    None => agents.runtime.begin(&agent.description.name, &self.pod, action, &inbox),
+                    None => agents.runtime.begin(&agent.config.name, &self.pod, action, &inbox),
                 }
             }
             let uptime = agents.clock.uptime();
             let next = turn.next.map(|at| uptime + at.since(now));
             let has_more = {
-                let mut all = agents.known.lock();
+                let mut all = agents.pod_workers.lock();
                 // It is gone, or its node is.
                 let Some(known) = all.get_mut(key) else { return Ok(()) };
                 known.next = next;
-                known.next_turn().is_some_and(|at| at <= uptime)
+                known.next_sync().is_some_and(|at| at <= uptime)
             };
-            if turn.is_shown || !has_more {
-                self.show(machine).await?;
+            if turn.must_report || !has_more {
+                self.patch_status(machine).await?;
             }
             if !has_more {
                 break;
             }
         }
-        if machine.has_ended() && self.pod.is_deleting() {
+        if machine.is_terminated() && self.pod.is_deleting() {
             self.delete().await?;
         }
         Ok(())
     }
 
-    async fn show(&mut self, machine: &Pod) -> Result<(), ApiError> {
+    async fn patch_status(&mut self, machine: &Pod) -> Result<(), ApiError> {
         let old = &self.object["status"];
         let (agents, agent) = (self.agents, self.agent);
         let is_final = matches!(old["phase"].as_str(), Some("Succeeded" | "Failed"));
-        let host_ips = [agent.description.address];
+        let host_ips = [agent.config.address];
         // A terminal phase is final, also if another client set it.
         let status = if is_final {
             old.clone()
@@ -328,8 +329,8 @@ impl Turn<'_> {
         let is_ready = |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
         let is_ready = status["conditions"].as_array().is_some_and(|all| all.iter().any(is_ready));
         let phase = PodPhase::deserialize(&status["phase"]).unwrap_or_default();
-        if let Some(known) = agents.known.lock().get_mut(self.key) {
-            known.shown = (phase, is_ready);
+        if let Some(known) = agents.pod_workers.lock().get_mut(self.key) {
+            known.reported = (phase, is_ready);
         }
         let Some(patch) = patch::between(old, &status) else { return Ok(()) };
         let path = format!("{}/status", PodView::path(&self.key.namespace, &self.key.name));
@@ -342,7 +343,7 @@ impl Turn<'_> {
     /// Deletes the terminated pod without a grace period.
     async fn delete(&self) -> Result<(), ApiError> {
         let uid = Some(Uid::new(&self.pod.metadata.uid));
-        let options = DeleteOptions { grace_seconds: Some(0), uid, ..DeleteOptions::default() };
+        let options = DeleteOptions { grace_period_seconds: Some(0), uid, ..DeleteOptions::default() };
         let path = PodView::path(&self.key.namespace, &self.key.name);
         ignore_replaced(self.agent.client.delete(&path, &options).await)
     }
@@ -364,7 +365,7 @@ mod tests {
     #[test]
     fn an_idle_pod_takes_less_than_a_kilobyte() {
         // With one container that has an image and an end of its own behind it.
-        let state = size_of::<(NamespacedName, Known, Pod, Container)>();
+        let state = size_of::<(NamespacedName, PodWorker, Pod, Container)>();
         assert!(state < 600, "{state} bytes");
     }
 }

@@ -30,39 +30,42 @@ pub struct Rejection {
 /// # Errors
 /// It does not fit.
 pub fn admit(node: &Node, manifest: &Manifest, pod: &Pod, others: &[Arc<Pod>]) -> Result<(), Rejection> {
-    let said = |reason: &str, message: &str| {
+    let reject = |reason: &str, message: &str| {
         Err(Rejection { reason: reason.to_owned(), message: message.to_owned() })
     };
-    let failed = |name: &str, why: &str| said(name, &format!("Predicate {name} failed: {why}"));
+    let failed = |name: &str, why: &str| reject(name, &format!("Predicate {name} failed: {why}"));
     if pod.metadata.labels.get("kubernetes.io/os").is_some_and(|os| os != "linux") {
         let message = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label";
-        return said("PodOSSelectorNodeLabelDoesNotMatch", message);
+        return reject("PodOSSelectorNodeLabelDoesNotMatch", message);
     }
     if manifest.spec.os.as_ref().is_some_and(|os| os.name != "linux") {
-        return said("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
+        return reject("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
     }
-    if let Some(Lack { name, requested, used, capacity }) = lack(node, pod, others) {
+    if let Some(InsufficientResource { name, requested, used, capacity }) =
+        insufficient_resource(node, pod, others)
+    {
         let message = format!(
             "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"
         );
-        return said(&format!("OutOf{name}"), &message);
+        return reject(&format!("OutOf{name}"), &message);
     }
-    if !is_wanted(node, pod) {
+    if !matches_node_affinity(node, pod) {
         return failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
     }
     let taken: Vec<&ContainerPort> = others.iter().flat_map(|other| host_ports(other)).collect();
-    if host_ports(pod).any(|port| taken.iter().any(|held| clash(port, held))) {
+    if host_ports(pod).any(|port| taken.iter().any(|held| ports_conflict(port, held))) {
         return failed("NodePorts", "node(s) didn't have free ports for the requested pod ports");
     }
     let evicts = |taint: &&Taint| &*taint.effect == "NoExecute";
-    let is_borne = |taint: &Taint| pod.spec.tolerations.iter().any(|toleration| bears(toleration, taint));
-    if node.spec.taints.iter().filter(evicts).any(|taint| !is_borne(taint)) {
+    let is_tolerated =
+        |taint: &Taint| pod.spec.tolerations.iter().any(|toleration| tolerates(toleration, taint));
+    if node.spec.taints.iter().filter(evicts).any(|taint| !is_tolerated(taint)) {
         return failed("TaintToleration", "node(s) had taints that the pod didn't tolerate");
     }
     Ok(())
 }
 
-struct Lack {
+struct InsufficientResource {
     name: Arc<str>,
     requested: i64,
     used: i64,
@@ -71,11 +74,11 @@ struct Lack {
 
 type Requests = BTreeMap<Arc<str>, i64>;
 
-fn lack(node: &Node, pod: &Pod, others: &[Arc<Pod>]) -> Option<Lack> {
+fn insufficient_resource(node: &Node, pod: &Pod, others: &[Arc<Pod>]) -> Option<InsufficientResource> {
     let capacity = |name: &str| node.status.allocatable.get(name);
     let (pods, count) = (capacity("pods").unwrap_or(0), i64::try_from(others.len()).unwrap_or(i64::MAX));
     if count >= pods {
-        return Some(Lack { name: "pods".into(), requested: 1, used: count, capacity: pods });
+        return Some(InsufficientResource { name: "pods".into(), requested: 1, used: count, capacity: pods });
     }
     let mut used = Requests::new();
     others.iter().for_each(|other| add(&mut used, &requests(other)));
@@ -95,7 +98,12 @@ fn lack(node: &Node, pod: &Pod, others: &[Arc<Pod>]) -> Option<Lack> {
             None => 0,
         };
         let used = used.get(&name).copied().unwrap_or(0);
-        (requested > 0 && requested > capacity - used).then_some(Lack { name, requested, used, capacity })
+        (requested > 0 && requested > capacity - used).then_some(InsufficientResource {
+            name,
+            requested,
+            used,
+            capacity,
+        })
     })
 }
 
@@ -104,16 +112,16 @@ fn requests(pod: &Pod) -> Requests {
     let of = |list: &ResourceList| -> Requests {
         list.iter().map(|(name, amount)| (Arc::clone(name), amount)).collect()
     };
-    let (mut sum, mut staying, mut most) = (Requests::new(), Requests::new(), Requests::new());
+    let (mut sum, mut sidecars, mut most) = (Requests::new(), Requests::new(), Requests::new());
     pod.spec.containers.iter().for_each(|container| add(&mut sum, &of(&container.resources.requests)));
     for container in &pod.spec.init_containers {
         let mut needed = of(&container.resources.requests);
         if is_sidecar(container) {
             add(&mut sum, &needed);
-            add(&mut staying, &needed);
-            needed.clone_from(&staying);
+            add(&mut sidecars, &needed);
+            needed.clone_from(&sidecars);
         } else {
-            add(&mut needed, &staying);
+            add(&mut needed, &sidecars);
         }
         raise(&mut most, needed);
     }
@@ -140,7 +148,7 @@ fn is_sidecar(container: &Container) -> bool {
     &*container.restart_policy == "Always"
 }
 
-fn is_wanted(node: &Node, pod: &Pod) -> bool {
+fn matches_node_affinity(node: &Node, pod: &Pod) -> bool {
     let label = |key: &str| node.metadata.labels.get(key);
     let selected = pod.spec.node_selector.iter().all(|(key, value)| label(key) == Some(value));
     let meets = |wanted: &NodeSelectorRequirement, value: Option<&str>| {
@@ -168,12 +176,12 @@ fn is_wanted(node: &Node, pod: &Pod) -> bool {
 }
 
 fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
-    let staying = pod.spec.init_containers.iter().filter(|container| is_sidecar(container));
-    let ports = staying.chain(&pod.spec.containers).flat_map(|container| &container.ports);
+    let sidecars = pod.spec.init_containers.iter().filter(|container| is_sidecar(container));
+    let ports = sidecars.chain(&pod.spec.containers).flat_map(|container| &container.ports);
     ports.filter(|port| port.host_port > 0)
 }
 
-fn clash(a: &ContainerPort, b: &ContainerPort) -> bool {
+fn ports_conflict(a: &ContainerPort, b: &ContainerPort) -> bool {
     let protocol = |port: &ContainerPort| match &*port.protocol {
         "" => "TCP".to_owned(),
         named => named.to_owned(),
@@ -183,7 +191,7 @@ fn clash(a: &ContainerPort, b: &ContainerPort) -> bool {
     a.host_port == b.host_port && protocol(a) == protocol(b) && same_ip
 }
 
-fn bears(toleration: &Toleration, taint: &Taint) -> bool {
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     let covers = |own: &str, of_taint: &str| own.is_empty() || own == of_taint;
     covers(&toleration.effect, &taint.effect)
         && covers(&toleration.key, &taint.key)
@@ -232,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_in_the_kubelets_words() {
+    fn rejections_have_the_kubelets_messages() {
         assert_eq!(check(asking("1"), &[asking("1")]), "");
         assert_eq!(
             check(asking("1500m"), &[asking("600m")]),
@@ -268,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_that_run_before_the_others_count_where_they_need_more() {
+    fn init_containers_count_where_they_request_more() {
         let container = |cpu: &str, policy: Value| json!({ "name": cpu, "restartPolicy": policy, "resources": { "requests": { "cpu": cpu } } });
         let init = [container("1", "Always".into()), container("3", Value::Null)];
         let (_, pod) = pod(json!({ "initContainers": init, "containers": [container("2", Value::Null)] }));

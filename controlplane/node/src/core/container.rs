@@ -139,9 +139,9 @@ pub(super) struct Waiting {
 /// The parts of a `ContainerStatus` that a container is restored from.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Shown {
-    state: ShownState,
-    last_state: ShownState,
+struct ApiStatus {
+    state: ApiState,
+    last_state: ApiState,
     restart_count: u32,
     started: bool,
     ready: bool,
@@ -154,20 +154,20 @@ struct Shown {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct ShownState {
-    running: Option<ShownRunning>,
-    terminated: Option<ShownExit>,
+struct ApiState {
+    running: Option<ApiRunning>,
+    terminated: Option<ApiTerminated>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct ShownRunning {
+struct ApiRunning {
     started_at: Option<Timestamp>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct ShownExit {
+struct ApiTerminated {
     exit_code: i32,
     reason: Box<str>,
     message: Box<str>,
@@ -180,10 +180,10 @@ struct ShownExit {
 impl Container {
     /// The container as its status in the API shows it.
     pub(super) fn restore(status: &Value) -> Container {
-        let Shown { state, last_state, restart_count, started, ready, image, image_id, container_id } =
-            Shown::deserialize(status).unwrap_or_default();
+        let ApiStatus { state, last_state, restart_count, started, ready, image, image_id, container_id } =
+            ApiStatus::deserialize(status).unwrap_or_default();
         let image = Arc::new(Image { name: image, id: image_id });
-        let exit = |exit: ShownExit| {
+        let exit = |exit: ApiTerminated| {
             Box::new(Exit {
                 id: ContainerId::parse(&exit.container_id),
                 image: Arc::clone(&image),
@@ -196,7 +196,7 @@ impl Container {
         };
         let last = last_state.terminated.map(exit);
         let (state, last) = match (state.running, state.terminated, ContainerId::parse(&container_id)) {
-            (Some(ShownRunning { started_at: Some(started_at) }), _, Some(id)) => {
+            (Some(ApiRunning { started_at: Some(started_at) }), _, Some(id)) => {
                 let running = Running {
                     id,
                     image: Arc::clone(&image),

@@ -81,8 +81,8 @@ pub struct ContainerSpec {
     /// In the place of the image's entrypoint.
     pub command: Vec<String>,
     pub args: Vec<String>,
-    pub env: Vec<Variable>,
-    pub env_from: Vec<VariablesSource>,
+    pub env: Vec<EnvVar>,
+    pub env_from: Vec<EnvFromSource>,
     /// Until this succeeds the container counts as not started.
     pub startup_probe: Option<Probe>,
     /// Until this succeeds the container is not ready.
@@ -95,13 +95,13 @@ pub struct ContainerSpec {
 /// A variable, as far as its value comes from elsewhere.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Variable {
-    pub value_from: Option<ValueSource>,
+pub struct EnvVar {
+    pub value_from: Option<EnvVarSource>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct ValueSource {
+pub struct EnvVarSource {
     /// A key of a Secret.
     pub secret_key_ref: Option<Reference>,
     /// A key of a ConfigMap.
@@ -110,7 +110,7 @@ pub struct ValueSource {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct VariablesSource {
+pub struct EnvFromSource {
     /// A Secret.
     pub secret_ref: Option<Reference>,
     /// A ConfigMap.

@@ -28,7 +28,7 @@ const IMAGES_MAX: usize = 50;
 const MEMORY_RESERVED_KIB: u64 = 100 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Description {
+pub struct NodeConfig {
     /// Its name, which is its host name, too.
     pub name: Arc<str>,
     pub address: IpAddr,
@@ -50,7 +50,7 @@ const CONDITIONS: [[&str; 4]; 4] = [
     ["Ready", "True", "KubeletReady", "kubelet is posting ready status"],
 ];
 
-impl Description {
+impl NodeConfig {
     /// The object with which the node registers itself.
     pub fn object(&self, now: Timestamp) -> Value {
         let mut labels = json!({ "kubernetes.io/hostname": *self.name });
@@ -161,7 +161,7 @@ fn conditions(old: &Value, now: Timestamp) -> Vec<Value> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     /// When, and how many images it had.
-    shown: Option<(Timestamp, usize)>,
+    reported: Option<(Timestamp, usize)>,
 }
 
 impl Heartbeat {
@@ -169,13 +169,13 @@ impl Heartbeat {
     pub fn is_due(self, node: &Node, images: usize, now: Timestamp) -> bool {
         let is_so =
             |[kind, status, ..]: &[&str; 4]| node.condition(kind).map(Condition::status) == Some(*status);
-        self.shown.is_none_or(|(at, shown)| shown != images || now.since(at) >= REPORT_PERIOD)
+        self.reported.is_none_or(|(at, shown)| shown != images || now.since(at) >= REPORT_PERIOD)
             || !CONDITIONS.iter().all(is_so)
             || node.status.has_unallocatable
     }
 
-    pub fn is_shown(&mut self, images: usize, now: Timestamp) {
-        self.shown = Some((now, images));
+    pub fn mark_reported(&mut self, images: usize, now: Timestamp) {
+        self.reported = Some((now, images));
     }
 }
 
@@ -202,8 +202,8 @@ mod tests {
     use super::*;
     use crate::core::patch;
 
-    fn node() -> Description {
-        Description {
+    fn node() -> NodeConfig {
+        NodeConfig {
             name: "n".into(),
             address: "198.18.0.1".parse().unwrap(),
             labels: vec![("zone".to_owned(), "a".to_owned())],
@@ -218,14 +218,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_shows_itself_when_it_has_changed_and_every_five_minutes() {
+    fn status_is_reported_on_change_and_every_five_minutes() {
         let object = node().object(at(0));
         assert_eq!(object["metadata"]["labels"]["kubernetes.io/arch"], "amd64");
         assert_eq!(object["status"]["allocatable"]["memory"], "946176Ki");
         let view: Node = serde_json::from_str(&object.to_string()).unwrap();
         let mut heartbeat = Heartbeat::default();
         assert!(heartbeat.is_due(&view, 0, at(0)), "a new process shows that it is there");
-        heartbeat.is_shown(0, at(0));
+        heartbeat.mark_reported(0, at(0));
         assert_eq!(
             [(0, 299), (1, 299), (0, 300)].map(|(images, time)| heartbeat.is_due(&view, images, at(time))),
             [false, true, true]

@@ -70,12 +70,12 @@ const DEADLINE_EXCEEDED: Failure =
     ("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
 
 #[derive(Debug, Default, PartialEq)]
-pub struct Turn {
+pub struct SyncResult {
     /// To be done in this order.
     pub actions: Vec<Action>,
     pub events: Vec<PodEvent>,
     /// Whether the status must be reported now, since the next sync changes it.
-    pub is_shown: bool,
+    pub must_report: bool,
     /// The time of the next sync, if nothing happens before.
     pub next: Option<Timestamp>,
 }
@@ -154,17 +154,17 @@ impl Pod {
     }
 
     /// Whether nothing runs any more, so that the pod can be deleted once its status is reported.
-    pub fn has_ended(&self) -> bool {
+    pub fn is_terminated(&self) -> bool {
         matches!(self.stage, Stage::Terminated { .. } | Stage::Rejected(_))
     }
 
     /// Applies the reports and computes the next actions.
-    pub fn turn(&mut self, pod: &Manifest, reports: Vec<Report>, now: Timestamp) -> Turn {
-        let mut turn = Turn::default();
+    pub fn sync(&mut self, pod: &Manifest, reports: Vec<Report>, now: Timestamp) -> SyncResult {
+        let mut result = SyncResult::default();
         let count = pod.containers().count();
         // Only ephemeral containers can be added: a pod with other containers is not the one that was admitted.
-        if self.has_ended() || !(pod.main().end..=count).contains(&self.containers.len()) {
-            return turn;
+        if self.is_terminated() || !(pod.main().end..=count).contains(&self.containers.len()) {
+            return result;
         }
         if self.containers.len() < count {
             let mut containers = std::mem::take(&mut self.containers).into_vec();
@@ -172,21 +172,21 @@ impl Pod {
             self.containers = containers.into();
         }
         if std::mem::take(&mut self.is_restored) {
-            turn.actions = self.watched();
+            result.actions = self.watched();
         }
-        turn.is_shown = self.stage == Stage::Accepted;
+        result.must_report = self.stage == Stage::Accepted;
         for report in reports {
-            self.take(pod, report, now, &mut turn);
+            self.apply_report(pod, report, now, &mut result);
         }
-        if turn.is_shown {
-            turn.next = Some(now);
+        if result.must_report {
+            result.next = Some(now);
             if self.stage == Stage::Accepted {
                 self.stage = Stage::Active;
             }
         } else {
-            self.decide(pod, now, &mut turn);
+            self.decide(pod, now, &mut result);
         }
-        turn
+        result
     }
 
     /// Actions that make the runtime watch the running containers.
@@ -202,7 +202,7 @@ impl Pod {
         running.map(watch).collect()
     }
 
-    fn take(&mut self, pod: &Manifest, report: Report, now: Timestamp, turn: &mut Turn) {
+    fn apply_report(&mut self, pod: &Manifest, report: Report, now: Timestamp, result: &mut SyncResult) {
         let name = |at: usize| pod.container(at).map_or("", |container| &container.image);
         match report {
             Report::SandboxRunning(addresses) => self.sandbox = Sandbox::Running(addresses),
@@ -214,32 +214,32 @@ impl Pod {
             Report::NotMounted { message, again } => {
                 self.sandbox = Sandbox::Waiting(now + again);
                 let reason = "FailedMount".to_owned();
-                turn.events.push(PodEvent { is_warning: true, reason, message, container: None });
+                result.events.push(PodEvent { is_warning: true, reason, message, container: None });
             }
             Report::NotConfigured { at, message, again } => {
                 let held = &mut self.containers[at];
                 held.is_starting = false;
-                turn.warn(at, "Failed", format!("Error: {message}"));
+                result.warn(at, "Failed", format!("Error: {message}"));
                 let (reason, until) = ("CreateContainerConfigError", Some(now + again));
                 held.waiting = Some(Box::new(Waiting { reason, message, until, ..Waiting::default() }));
-                turn.is_shown = true;
+                result.must_report = true;
             }
             Report::Pulling { at } => {
-                turn.tell(at, "Pulling", format!("Pulling image {}", quoted(name(at))));
+                result.normal(at, "Pulling", format!("Pulling image {}", quoted(name(at))));
             }
             Report::Pulled { at, pull: None } => {
                 let image = quoted(name(at));
                 let message = format!(
                     "Container image {image} already present on machine and can be accessed by the pod"
                 );
-                turn.tell(at, "Pulled", message);
+                result.normal(at, "Pulled", message);
             }
             Report::Pulled { at, pull: Some((time, size)) } => {
                 let (image, time) = (quoted(name(at)), duration::format_unsigned(time));
                 let took = format!("in {time} ({time} including waiting). Image size: {size} bytes.");
-                turn.tell(at, "Pulled", format!("Successfully pulled image {image} {took}"));
+                result.normal(at, "Pulled", format!("Successfully pulled image {image} {took}"));
             }
-            Report::PullFailed { at, message } => self.pull_failed(name(at), at, message, now, turn),
+            Report::PullFailed { at, message } => self.pull_failed(name(at), at, message, now, result),
             Report::Started { at, id, image } => {
                 let Some(spec) = pod.container(at) else { return };
                 let is_started = spec.startup_probe.is_none();
@@ -247,8 +247,8 @@ impl Pod {
                 let running =
                     Running { id, image, started_at: now, is_started, is_ready, is_stopping: false };
                 self.containers[at].start(running);
-                turn.tell(at, "Created", "Container created".to_owned());
-                turn.tell(at, "Started", "Container started".to_owned());
+                result.normal(at, "Created", "Container created".to_owned());
+                result.normal(at, "Started", "Container started".to_owned());
             }
             Report::Probed { at, id, is_startup, is_ok } => {
                 let has_readiness = pod.container(at).is_some_and(|spec| spec.readiness_probe.is_some());
@@ -270,45 +270,45 @@ impl Pod {
                 let is_replaced = running.is_stopping && is_active;
                 held.end(code, reason, now);
                 held.is_replaced = is_replaced;
-                turn.is_shown |= is_active && (is_replaced || pod.restarts(at, code));
+                result.must_report |= is_active && (is_replaced || pod.restarts(at, code));
             }
         }
     }
 
-    fn pull_failed(&mut self, image: &str, at: usize, why: String, now: Timestamp, turn: &mut Turn) {
+    fn pull_failed(&mut self, image: &str, at: usize, why: String, now: Timestamp, result: &mut SyncResult) {
         let held = &mut self.containers[at];
         held.is_starting = false;
         held.pulls.next(now, now);
         let until = held.pulls.until(now, now).map(|(until, _)| until);
-        turn.warn(at, "Failed", format!("Failed to pull image {}: {why}", quoted(image)));
-        turn.warn(at, "Failed", "Error: ErrImagePull".to_owned());
+        result.warn(at, "Failed", format!("Failed to pull image {}: {why}", quoted(image)));
+        result.warn(at, "Failed", "Error: ErrImagePull".to_owned());
         let image = image.into();
         held.waiting = Some(Box::new(Waiting { reason: "ErrImagePull", message: why, image, until }));
-        turn.is_shown = true;
+        result.must_report = true;
     }
 
-    fn decide(&mut self, pod: &Manifest, now: Timestamp, turn: &mut Turn) {
+    fn decide(&mut self, pod: &Manifest, now: Timestamp, result: &mut SyncResult) {
         if self.stage == Stage::Active {
             let time = pod.spec.active_deadline_seconds.map(Duration::from_secs);
             let deadline = time.map(|time| self.started_at + time);
             let is_late = deadline.is_some_and(|deadline| deadline <= now);
             if !is_late && !pod.is_deleting() && !self.is_done(pod) {
-                turn.at(deadline);
-                return self.start(pod, now, turn);
+                result.resync_at(deadline);
+                return self.start(pod, now, result);
             }
             let failure = is_late.then_some(DEADLINE_EXCEEDED);
             if let Some((reason, message)) = failure {
                 let (reason, message) = (reason.to_owned(), message.to_owned());
-                turn.events.push(PodEvent { is_warning: false, reason, message, container: None });
+                result.events.push(PodEvent { is_warning: false, reason, message, container: None });
             }
             self.stage = Stage::Terminating { until: now + pod.grace_period(), failure };
             for (at, container) in pod.containers().enumerate() {
                 if self.containers[at].running().is_some() {
-                    turn.tell(at, "Killing", format!("Stopping container {}", container.name));
+                    result.normal(at, "Killing", format!("Stopping container {}", container.name));
                 }
             }
         }
-        self.stop(pod, now, turn);
+        self.stop(pod, now, result);
     }
 
     /// Whether nothing is left to run: all is done, or a container failed that has to succeed first.
@@ -324,20 +324,20 @@ impl Pod {
     }
 
     /// Starts what is to run next.
-    fn start(&mut self, pod: &Manifest, now: Timestamp, turn: &mut Turn) {
+    fn start(&mut self, pod: &Manifest, now: Timestamp, result: &mut SyncResult) {
         match self.sandbox {
             Sandbox::Running(_) => {}
-            Sandbox::Waiting(until) if until > now => return turn.at(Some(until)),
+            Sandbox::Waiting(until) if until > now => return result.resync_at(Some(until)),
             Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Stopped(_) => {
                 self.sandbox = Sandbox::Starting;
-                return turn.actions.push(Action::RunPodSandbox);
+                return result.actions.push(Action::RunPodSandbox);
             }
             Sandbox::Starting | Sandbox::Stopping(_) => return,
         }
-        self.replace(pod, turn);
+        self.replace(pod, result);
         for at in pod.main().end..self.containers.len() {
             if self.containers[at].state == State::Created {
-                self.launch(pod, at, now, turn);
+                self.launch(pod, at, now, result);
             }
         }
         let init = pod.init_len();
@@ -352,7 +352,7 @@ impl Pod {
                 continue;
             }
             if held.running().is_none() {
-                self.launch(pod, at, now, turn);
+                self.launch(pod, at, now, result);
             }
             if !is_initialized {
                 return;
@@ -365,13 +365,13 @@ impl Pod {
                 State::Exited(exit) => self.containers[at].is_replaced || pod.restarts(at, exit.code),
             };
             if starts {
-                self.launch(pod, at, now, turn);
+                self.launch(pod, at, now, result);
             }
         }
     }
 
     /// Stops containers whose image has changed.
-    fn replace(&mut self, pod: &Manifest, turn: &mut Turn) {
+    fn replace(&mut self, pod: &Manifest, result: &mut SyncResult) {
         for (at, spec) in pod.containers().enumerate().take(pod.main().end) {
             let is_main = at >= pod.init_len();
             if !is_main && !pod.is_sidecar(at) {
@@ -383,17 +383,17 @@ impl Pod {
             }
             running.is_stopping = true;
             let (id, grace_period) = (running.id, pod.grace_period());
-            turn.actions.push(Action::StopContainer { at, id, grace_period });
+            result.actions.push(Action::StopContainer { at, id, grace_period });
             let message = match is_main {
                 true => format!("Container {} definition changed, will be restarted", spec.name),
                 false => format!("Init container {} definition changed", spec.name),
             };
-            turn.tell(at, "Killing", message);
+            result.normal(at, "Killing", message);
         }
     }
 
     /// Starts a container, unless it has failed too often to be tried again now.
-    fn launch(&mut self, pod: &Manifest, at: usize, now: Timestamp, turn: &mut Turn) {
+    fn launch(&mut self, pod: &Manifest, at: usize, now: Timestamp, result: &mut SyncResult) {
         let Some(spec) = pod.container(at) else { return };
         let held = &mut self.containers[at];
         if held.is_starting {
@@ -414,10 +414,10 @@ impl Pod {
                 let message = format!("Back-off pulling image {}", quoted(&spec.image));
                 waiting.message = format!("{message}: ErrImagePull: {}", waiting.message);
                 waiting.reason = "ImagePullBackOff";
-                turn.tell(at, "BackOff", message);
-                turn.warn(at, "Failed", "Error: ImagePullBackOff".to_owned());
+                result.normal(at, "BackOff", message);
+                result.warn(at, "Failed", "Error: ImagePullBackOff".to_owned());
             }
-            return turn.at(Some(until));
+            return result.resync_at(Some(until));
         }
         if let Some(failed) = held.exit().map(|exit| exit.finished_at.unwrap_or(now)) {
             if let Some((until, time)) = held.crashes.until(failed, now) {
@@ -428,23 +428,23 @@ impl Pod {
                     let reason = "CrashLoopBackOff";
                     let until = Some(until);
                     held.waiting = Some(Box::new(Waiting { reason, message, until, ..Waiting::default() }));
-                    turn.warn(
+                    result.warn(
                         at,
                         "BackOff",
                         format!("Back-off restarting failed container {name} in pod {pod}"),
                     );
                 }
-                return turn.at(Some(until));
+                return result.resync_at(Some(until));
             }
             held.crashes.next(failed, now);
         }
         held.is_starting = true;
         let attempt = held.restart_count + u32::from(held.has_run());
-        turn.actions.push(Action::StartContainer { at, attempt });
+        result.actions.push(Action::StartContainer { at, attempt });
     }
 
     /// Stops what runs: sidecars after all others, in the opposite order of their start.
-    fn stop(&mut self, pod: &Manifest, now: Timestamp, turn: &mut Turn) {
+    fn stop(&mut self, pod: &Manifest, now: Timestamp, result: &mut SyncResult) {
         let Stage::Terminating { until, failure } = &mut self.stage else { return };
         // A grace period can be shortened, never extended.
         let is_shorter = pod.metadata.deletion_timestamp.is_some_and(|asked| asked < *until);
@@ -462,7 +462,7 @@ impl Pod {
             let Some(running) = self.containers[at].running_mut() else { continue };
             if is_shorter || !running.is_stopping {
                 running.is_stopping = true;
-                turn.actions.push(Action::StopContainer { at, id: running.id, grace_period });
+                result.actions.push(Action::StopContainer { at, id: running.id, grace_period });
             }
         }
         if !running.is_empty() {
@@ -471,7 +471,7 @@ impl Pod {
         match &mut self.sandbox {
             Sandbox::Running(addresses) => {
                 self.sandbox = Sandbox::Stopping(std::mem::take(addresses));
-                turn.actions.push(Action::StopPodSandbox);
+                result.actions.push(Action::StopPodSandbox);
             }
             Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Stopped(_) => {
                 self.stage = Stage::Terminated { failure }
@@ -507,21 +507,21 @@ impl Container {
     }
 }
 
-impl Turn {
-    fn tell(&mut self, at: usize, reason: &str, message: String) {
-        self.say(at, reason, message, false);
+impl SyncResult {
+    fn normal(&mut self, at: usize, reason: &str, message: String) {
+        self.record(at, reason, message, false);
     }
 
     fn warn(&mut self, at: usize, reason: &str, message: String) {
-        self.say(at, reason, message, true);
+        self.record(at, reason, message, true);
     }
 
-    fn say(&mut self, at: usize, reason: &str, message: String, is_warning: bool) {
+    fn record(&mut self, at: usize, reason: &str, message: String, is_warning: bool) {
         self.events.push(PodEvent { is_warning, reason: reason.to_owned(), message, container: Some(at) });
     }
 
     /// Requests a sync no later than `time`.
-    fn at(&mut self, time: Option<Timestamp>) {
+    fn resync_at(&mut self, time: Option<Timestamp>) {
         self.next = self.next.into_iter().chain(time).min();
     }
 }

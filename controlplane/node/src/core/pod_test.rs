@@ -52,9 +52,9 @@ impl Story {
         Story { object, machine, now: 0, events: Vec::new() }
     }
 
-    fn turn(&mut self, reports: Vec<Report>) -> Turn {
+    fn turn(&mut self, reports: Vec<Report>) -> SyncResult {
         let pod = Manifest::deserialize(&self.object).unwrap();
-        let turn = self.machine.turn(&pod, reports, at(self.now));
+        let turn = self.machine.sync(&pod, reports, at(self.now));
         self.events.extend(turn.events.iter().map(|event| format!("{}: {}", event.reason, event.message)));
         turn
     }
@@ -114,7 +114,7 @@ fn order() -> Value {
 #[test]
 fn a_pod_is_accepted_and_starts() {
     let mut story = Story::new(one("Always"));
-    assert!(story.turn(Vec::new()).is_shown);
+    assert!(story.turn(Vec::new()).must_report);
     let unready = "containers with unready status: [c]";
     let waiting = json!({
         "name": "c", "image": "i", "imageID": "", "restartCount": 0, "ready": false, "started": false,
@@ -183,7 +183,7 @@ fn a_pod_is_accepted_and_starts() {
             "Started: Container started",
         ]
     );
-    assert_eq!((story.turn(Vec::new()), story.patch()), (Turn::default(), Value::Null), "it is idle");
+    assert_eq!((story.turn(Vec::new()), story.patch()), (SyncResult::default(), Value::Null), "it is idle");
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn a_container_that_crashes_starts_again_and_then_waits() {
     let mut story = Story::started(one("Always"));
     story.now = 5;
     let turn = story.turn(vec![exited(0, 3)]);
-    assert!(turn.is_shown && turn.actions.is_empty(), "the end is shown before the next run: {turn:?}");
+    assert!(turn.must_report && turn.actions.is_empty(), "the end is shown before the next run: {turn:?}");
     let patch = story.patch();
     assert_eq!(patch["phase"], Value::Null);
     let ended = json!({ "terminated": {
@@ -253,7 +253,7 @@ fn a_pod_that_is_done_succeeds_or_fails() {
         story.now = 5;
         assert_eq!(story.turn(vec![exited(0, code)]).actions, [Action::StopPodSandbox]);
         story.turn(vec![Report::SandboxStopped]);
-        assert!(story.machine.has_ended());
+        assert!(story.machine.is_terminated());
         let patch = story.patch();
         assert_eq!(patch["phase"], phase);
         let is_false = |kind: &str| json!({ "type": kind, "status": "False", "reason": reason, "lastTransitionTime": at(5) });
@@ -291,7 +291,7 @@ fn a_deleted_pod_stops_and_shows_that() {
         assert_eq!(story.turn(vec![exited(0, code)]).actions, [Action::StopPodSandbox]);
         story.turn(vec![Report::SandboxStopped]);
         assert_eq!(story.patch()["phase"], phase);
-        assert!(story.machine.has_ended());
+        assert!(story.machine.is_terminated());
     }
 }
 
@@ -308,7 +308,7 @@ fn a_pod_that_never_started_fails_when_it_is_deleted() {
 }
 
 #[test]
-fn containers_that_run_before_the_others_go_in_order() {
+fn init_containers_run_in_order() {
     let spec = json!({
         "restartPolicy": "Always",
         "initContainers": [
@@ -350,7 +350,7 @@ fn containers_that_run_before_the_others_go_in_order() {
     assert_eq!(story.turn(Vec::new()).actions, [Action::StartContainer { at: 1, attempt: 1 }]);
     story.turn(vec![started(1)]);
     story.object["metadata"]["deletionTimestamp"] = json!(at(30));
-    let stopped = |turn: Turn| -> Vec<usize> {
+    let stopped = |turn: SyncResult| -> Vec<usize> {
         let places = turn.actions.iter().filter_map(|action| match action {
             Action::StopContainer { at, .. } => Some(*at),
             _ => None,
@@ -363,7 +363,7 @@ fn containers_that_run_before_the_others_go_in_order() {
 }
 
 #[test]
-fn a_pod_whose_beginning_fails_for_good_fails() {
+fn a_pod_fails_with_its_init_container() {
     let spec = json!({ "restartPolicy": "Never", "initContainers": [{ "name": "i" }], "containers": [{ "name": "c" }] });
     let mut story = Story::started(spec);
     assert_eq!(story.turn(vec![exited(0, 1)]).actions, [Action::StopPodSandbox]);
@@ -408,7 +408,7 @@ fn an_image_that_cannot_be_fetched_is_tried_again() {
         let waiting = &story.container("containerStatuses", 0)["state"]["waiting"];
         format!("{}: {}", waiting["reason"].as_str().unwrap(), waiting["message"].as_str().unwrap())
     };
-    assert!(story.turn(vec![Report::PullFailed { at: 0, message: "no such image".to_owned() }]).is_shown);
+    assert!(story.turn(vec![Report::PullFailed { at: 0, message: "no such image".to_owned() }]).must_report);
     assert_eq!(waiting(&mut story), "ErrImagePull: no such image");
     assert_eq!(story.turn(Vec::new()).next, Some(at(10)));
     assert_eq!(
@@ -443,7 +443,7 @@ fn a_pod_may_be_active_for_so_long_only() {
 }
 
 #[test]
-fn another_process_goes_on_with_a_pod_as_it_is_shown() {
+fn a_pod_is_restored_from_its_status() {
     let mut story = Story::started(one("Always"));
     story.turn(vec![exited(0, 3)]);
     story.turn(Vec::new());
@@ -455,7 +455,7 @@ fn another_process_goes_on_with_a_pod_as_it_is_shown() {
     assert_eq!(story.patch(), Value::Null, "nothing changes by a restart");
     let watch = Action::WatchContainer { at: 0, id: ID, started_at: at(0), attempt: 1 };
     assert_eq!(story.turn(Vec::new()).actions, [watch]);
-    assert_eq!(story.turn(Vec::new()), Turn::default());
+    assert_eq!(story.turn(Vec::new()), SyncResult::default());
 }
 
 /// `computePodActions` starts them whenever there is a sandbox, and never again; `getPhase` and the conditions do not look at
@@ -505,7 +505,7 @@ fn a_container_whose_image_changes_is_replaced_whatever_its_policy() {
             "Killing: Container c definition changed, will be restarted"
         );
         assert!(story.turn(Vec::new()).actions.is_empty(), "it has been asked");
-        assert!(story.turn(vec![exited(0, 137)]).is_shown);
+        assert!(story.turn(vec![exited(0, 137)]).must_report);
         story.patch();
         assert_eq!(story.turn(Vec::new()).actions, [Action::StartContainer { at: 0, attempt: 1 }]);
     }

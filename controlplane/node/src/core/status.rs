@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use keelson_client::Timestamp;
-use keelson_kinds::quota::{Amounts, footprint};
+use keelson_kinds::quota::{ResourceList, pod_resources};
 use keelson_schema::go::quoted;
 use keelson_schema::json as tree;
 use serde_json::{Map, Value, json};
@@ -38,30 +38,30 @@ const OTHERS_FIELDS: [&str; 3] =
     ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"];
 
 /// A container's state as the API reports it.
-enum Seen<'a> {
+enum ApiState<'a> {
     /// It does not run; with the end of its last run, if there was one.
     Waiting(Cow<'a, str>, &'a str, Option<&'a Exit>),
     Running,
     Terminated(Cow<'a, Exit>),
 }
 
-impl Seen<'_> {
+impl ApiState<'_> {
     /// The exit code of a container that does not run, if it has run.
     fn code(&self) -> Option<i32> {
         match self {
-            Seen::Waiting(_, _, last) => last.map(|exit| exit.code),
-            Seen::Running => None,
-            Seen::Terminated(exit) => Some(exit.code),
+            ApiState::Waiting(_, _, last) => last.map(|exit| exit.code),
+            ApiState::Running => None,
+            ApiState::Terminated(exit) => Some(exit.code),
         }
     }
 }
 
-struct View<'a> {
+struct StatusBuilder<'a> {
     machine: &'a Pod,
     pod: &'a Manifest,
     old: &'a Value,
     now: Timestamp,
-    seen: Vec<Seen<'a>>,
+    api_state: Vec<ApiState<'a>>,
 }
 
 impl Pod {
@@ -81,8 +81,8 @@ impl Pod {
             }
             return complete(status, pod, old);
         }
-        let mut view = View { machine: self, pod, old, now, seen: Vec::new() };
-        view.seen = (0..self.containers.len()).map(|at| view.seen(at)).collect();
+        let mut view = StatusBuilder { machine: self, pod, old, now, api_state: Vec::new() };
+        view.api_state = (0..self.containers.len()).map(|at| view.api_state(at)).collect();
         let phase = view.phase();
         if let Stage::Terminated { .. } = self.stage {
             view.end_all();
@@ -156,10 +156,10 @@ fn resources(object: &Value, is_running: bool, status: &mut Value) {
     let spec = json!({ "spec": object["spec"] }).to_string();
     let Ok(pod) = tree::decode_any(&spec.into()) else { return };
     let Some(pod) = pod.as_object() else { return };
-    let list = |amounts: &Amounts| -> Map<String, Value> {
+    let list = |amounts: &ResourceList| -> Map<String, Value> {
         amounts.iter().map(|(name, amount)| (name.to_owned(), amount.text().as_str().into())).collect()
     };
-    let (requests, mut limits) = (footprint::requests(pod), footprint::limits(pod));
+    let (requests, mut limits) = (pod_resources::requests(pod), pod_resources::limits(pod));
     let mut given = requests.clone();
     if is_running {
         // As the pod's cgroup would report: no limit if one container has none.
@@ -168,8 +168,8 @@ fn resources(object: &Value, is_running: bool, status: &mut Value) {
             let mut containers = containers.into_iter().flatten();
             containers.all(|container| !container["resources"]["limits"][name].is_null())
         };
-        given.keep(|name| matches!(name, "cpu" | "memory"));
-        limits.keep(|name| matches!(name, "cpu" | "memory") && is_limited(name));
+        given.retain(|name| matches!(name, "cpu" | "memory"));
+        limits.retain(|name| matches!(name, "cpu" | "memory") && is_limited(name));
     }
     let mut resources = Map::new();
     for (name, amounts) in [("requests", &given), ("limits", &limits)] {
@@ -183,8 +183,8 @@ fn resources(object: &Value, is_running: bool, status: &mut Value) {
     }
 }
 
-impl<'a> View<'a> {
-    fn held(&self, at: usize) -> &'a Container {
+impl<'a> StatusBuilder<'a> {
+    fn container(&self, at: usize) -> &'a Container {
         &self.machine.containers[at]
     }
 
@@ -196,8 +196,8 @@ impl<'a> View<'a> {
         at < self.pod.init_len() && !self.pod.is_sidecar(at)
     }
 
-    fn seen(&self, at: usize) -> Seen<'a> {
-        let held = self.held(at);
+    fn api_state(&self, at: usize) -> ApiState<'a> {
+        let held = self.container(at);
         let waiting = || match &held.waiting {
             Some(waiting) => (Cow::from(waiting.reason), waiting.message.as_str()),
             None if self.pod.init_len() > 0 => ("PodInitializing".into(), ""),
@@ -206,16 +206,16 @@ impl<'a> View<'a> {
         match &held.state {
             State::Created => {
                 let (reason, message) = waiting();
-                Seen::Waiting(reason, message, None)
+                ApiState::Waiting(reason, message, None)
             }
-            State::Running(_) => Seen::Running,
+            State::Running(_) => ApiState::Running,
             State::Exited(exit) => {
                 let restarts = self.pod.restarts(at, exit.code) && !self.pod.is_deleting();
                 if held.waiting.is_some() && restarts {
                     let (reason, message) = waiting();
-                    return Seen::Waiting(reason, message, Some(exit));
+                    return ApiState::Waiting(reason, message, Some(exit));
                 }
-                Seen::Terminated(Cow::Borrowed(exit))
+                ApiState::Terminated(Cow::Borrowed(exit))
             }
         }
     }
@@ -223,15 +223,15 @@ impl<'a> View<'a> {
     /// Marks containers that should have run and did not as `ContainerStatusUnknown`.
     fn end_all(&mut self) {
         let (init, main) = (self.pod.init_len(), self.pod.main());
-        let has_begun = |seen: &Seen<'_>| !matches!(seen, Seen::Waiting(_, _, None));
+        let has_begun = |seen: &ApiState<'_>| !matches!(seen, ApiState::Waiting(_, _, None));
         let is_initialized = init == 0
-            || self.seen[main].iter().any(has_begun)
-            || matches!(&self.seen[init - 1], Seen::Terminated(exit) if exit.code == 0);
-        let begun = self.seen[..init].iter().rposition(has_begun).unwrap_or(0);
-        for (at, seen) in self.seen.iter_mut().enumerate() {
+            || self.api_state[main].iter().any(has_begun)
+            || matches!(&self.api_state[init - 1], ApiState::Terminated(exit) if exit.code == 0);
+        let begun = self.api_state[..init].iter().rposition(has_begun).unwrap_or(0);
+        for (at, seen) in self.api_state.iter_mut().enumerate() {
             let is_lost = if at < init { at <= begun } else { is_initialized };
-            if is_lost && let Seen::Waiting(..) = seen {
-                *seen = Seen::Terminated(Cow::Owned(Exit {
+            if is_lost && let ApiState::Waiting(..) = seen {
+                *seen = ApiState::Terminated(Cow::Owned(Exit {
                     code: 137,
                     reason: "ContainerStatusUnknown".into(),
                     message: "The container could not be located when the pod was terminated".into(),
@@ -249,22 +249,24 @@ impl<'a> View<'a> {
         };
         let init = self.pod.init_len();
         let fails = |at: &usize| {
-            let code = self.seen[*at].code().filter(|code| *code != 0);
+            let code = self.api_state[*at].code().filter(|code| *code != 0);
             code.is_some_and(|code| !self.pod.restarts(*at, code))
         };
         let has_failed = (0..init).any(|at| self.is_init(at) && fails(&at));
-        let main = &self.seen[self.pod.main()];
-        let has_begun = main.iter().any(|seen| !matches!(seen, Seen::Waiting(_, _, None)));
-        let is_pending = |at: usize| match &self.seen[at] {
-            Seen::Running if self.is_init(at) => true,
-            Seen::Running => !has_begun && !self.held(at).running().is_some_and(|running| running.is_started),
-            Seen::Waiting(_, _, None) => true,
-            Seen::Waiting(..) | Seen::Terminated(_) => false,
+        let main = &self.api_state[self.pod.main()];
+        let has_begun = main.iter().any(|seen| !matches!(seen, ApiState::Waiting(_, _, None)));
+        let is_pending = |at: usize| match &self.api_state[at] {
+            ApiState::Running if self.is_init(at) => true,
+            ApiState::Running => {
+                !has_begun && !self.container(at).running().is_some_and(|running| running.is_started)
+            }
+            ApiState::Waiting(_, _, None) => true,
+            ApiState::Waiting(..) | ApiState::Terminated(_) => false,
         };
-        let is_waiting = main.iter().any(|seen| matches!(seen, Seen::Waiting(_, _, None)));
-        let runs = self.seen[..self.pod.main().end].iter().any(|seen| matches!(seen, Seen::Running));
-        let codes = || main.iter().filter_map(Seen::code);
-        let is_over = |(at, seen): (usize, &Seen<'_>)| {
+        let is_waiting = main.iter().any(|seen| matches!(seen, ApiState::Waiting(_, _, None)));
+        let runs = self.api_state[..self.pod.main().end].iter().any(|seen| matches!(seen, ApiState::Running));
+        let codes = || main.iter().filter_map(ApiState::code);
+        let is_over = |(at, seen): (usize, &ApiState<'_>)| {
             seen.code().is_some_and(|code| !self.pod.restarts(init + at, code))
         };
         let phase = if has_failed {
@@ -316,7 +318,7 @@ impl<'a> View<'a> {
         };
         let incomplete = names(&|at| at < init && !self.is_complete(at));
         let has_begun =
-            self.seen[self.pod.main()].iter().any(|seen| !matches!(seen, Seen::Waiting(_, _, None)));
+            self.api_state[self.pod.main()].iter().any(|seen| !matches!(seen, ApiState::Waiting(_, _, None)));
         let uninitialized = incomplete.filter(|_| phase != "Succeeded" && !has_begun).map(|names| {
             ("ContainersNotInitialized", format!("containers with incomplete status: [{names}]"))
         });
@@ -331,7 +333,7 @@ impl<'a> View<'a> {
             None => ("True", "", String::new()),
             Some((reason, message)) => ("False", reason, message),
         };
-        let is_so = |fault: Option<(&'static str, String)>| match fault {
+        let is_so = |failure: Option<(&'static str, String)>| match failure {
             None => ("True", "", String::new()),
             Some((reason, message)) => ("False", reason, message),
         };
@@ -368,7 +370,7 @@ impl<'a> View<'a> {
 
     /// Reason and message, if some readiness gates are not met.
     fn closed_gates(&self, others: &[Value]) -> Option<(&'static str, String)> {
-        let fault = |kind: &str| match others.iter().find(|condition| condition["type"] == kind) {
+        let failure = |kind: &str| match others.iter().find(|condition| condition["type"] == kind) {
             None => Some(format!(
                 "corresponding condition of pod readiness gate {} does not exist.",
                 quoted(kind)
@@ -381,8 +383,8 @@ impl<'a> View<'a> {
             )),
         };
         let gates = self.pod.spec.readiness_gates.iter();
-        let faults: Vec<String> = gates.filter_map(|gate| fault(&gate.condition_type)).collect();
-        (!faults.is_empty()).then(|| ("ReadinessGatesNotReady", faults.join(", ")))
+        let failures: Vec<String> = gates.filter_map(|gate| failure(&gate.condition_type)).collect();
+        (!failures.is_empty()).then(|| ("ReadinessGatesNotReady", failures.join(", ")))
     }
 
     /// Whether an init container has succeeded, or a sidecar has started.
@@ -391,21 +393,21 @@ impl<'a> View<'a> {
     }
 
     fn is_started(&self, at: usize) -> bool {
-        self.held(at).running().is_some_and(|running| running.is_started)
+        self.container(at).running().is_some_and(|running| running.is_started)
     }
 
     fn is_ready(&self, at: usize) -> bool {
-        match &self.seen[at] {
-            Seen::Terminated(exit) => self.is_init(at) && exit.code == 0,
-            Seen::Waiting(..) => false,
-            Seen::Running => {
-                !self.is_init(at) && self.held(at).running().is_some_and(|running| running.is_ready)
+        match &self.api_state[at] {
+            ApiState::Terminated(exit) => self.is_init(at) && exit.code == 0,
+            ApiState::Waiting(..) => false,
+            ApiState::Running => {
+                !self.is_init(at) && self.container(at).running().is_some_and(|running| running.is_ready)
             }
         }
     }
 
     fn container_status(&self, at: usize) -> Value {
-        let (held, spec) = (self.held(at), self.spec(at));
+        let (held, spec) = (self.container(at), self.spec(at));
         let no_image = Image { name: spec.image.as_str().into(), id: Box::default() };
         let (id, image) = match &held.state {
             State::Created => (None, &no_image),
@@ -413,13 +415,13 @@ impl<'a> View<'a> {
             State::Exited(exit) => (exit.id, &*exit.image),
         };
         let last = held.last.as_deref().map(terminated);
-        let (state, last) = match &self.seen[at] {
-            Seen::Running => {
+        let (state, last) = match &self.api_state[at] {
+            ApiState::Running => {
                 let started_at = held.running().map(|running| running.started_at);
                 (json!({ "running": { "startedAt": started_at } }), last)
             }
-            Seen::Terminated(exit) => (terminated(exit), last),
-            Seen::Waiting(reason, message, exit) => {
+            ApiState::Terminated(exit) => (terminated(exit), last),
+            ApiState::Waiting(reason, message, exit) => {
                 let mut waiting = json!({ "reason": reason });
                 if !message.is_empty() {
                     waiting["message"] = (*message).into();

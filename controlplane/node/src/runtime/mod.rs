@@ -60,11 +60,7 @@ pub enum Action {
         attempt: u32,
     },
     /// End a container: ask it to, and kill it after the grace period.
-    StopContainer {
-        at: usize,
-        id: ContainerId,
-        grace_period: Duration,
-    },
+    StopContainer { at: usize, id: ContainerId, grace_period: Duration },
     /// Take the sandbox and its addresses away.
     StopPodSandbox,
 }

@@ -67,7 +67,7 @@ impl Simulated {
         }
         let pods = self.pods.on_node(node);
         let is_used = |address: IpAddr| {
-            pods.iter().any(|pod| !pod.has_ended() && pod.status.pod_ips.contains(&address))
+            pods.iter().any(|pod| !pod.is_terminal() && pod.status.pod_ips.contains(&address))
         };
         let ranges = ranges.into_iter().zip(&mut machine.cursors);
         ranges.filter_map(|(range, cursor)| range.next(cursor, is_used)).collect()

@@ -11,15 +11,15 @@ mod schema;
 use keelson_schema::Schema;
 use serde_json::{Value, json};
 
-use crate::definitions::Dialect;
+use crate::definitions::OpenApiVersion;
 use crate::document::{Paths, Sink, define};
 use crate::gnostic::{self, Encoder};
-use crate::packed::{self, Text};
-use crate::publisher::{Document, Form, Resource};
+use crate::gzip::{self, JsonWriter};
+use crate::publisher::{Document, DocumentFormat, Resource};
 
 /// One served version of a CRD.
 #[derive(Clone, Debug)]
-pub struct Defined {
+pub struct PublishedCrd {
     /// The group.
     pub group: &'static str,
     /// The version.
@@ -33,12 +33,12 @@ pub struct Defined {
     /// `openAPIV3Schema`; none if there is none, or one that is not structural.
     pub schema: Option<Value>,
     /// The legacy `spec.preserveUnknownFields`.
-    pub keeps_unknown: bool,
+    pub preserve_unknown_fields: bool,
     /// `selectableFields`
-    pub selectable: Vec<String>,
+    pub selectable_fields: Vec<String>,
 }
 
-impl Defined {
+impl PublishedCrd {
     /// The name of a kind: `com.example.v1.Thing`.
     fn model(&self, kind: &str) -> String {
         let group: Vec<&str> = self.group.rsplit('.').collect();
@@ -47,48 +47,48 @@ impl Defined {
 }
 
 /// Writes the CRDs' additions to the v2 document, which already has the shared parameters and types.
-pub(crate) fn v2(schema: Schema, defined: &[Defined], out: &mut dyn Sink) {
-    let mut paths = Paths::new(schema, Dialect::V2);
+pub(crate) fn v2(schema: Schema, defined: &[PublishedCrd], out: &mut dyn Sink) {
+    let mut paths = Paths::new(schema, OpenApiVersion::V2);
     out.open("paths");
     defined.iter().for_each(|defined| paths.write_all(&routes::of(&paths.installer, defined), out));
     out.close();
     out.open("definitions");
-    defined.iter().for_each(|defined| schema::write(defined, Dialect::V2, out));
+    defined.iter().for_each(|defined| schema::write(defined, OpenApiVersion::V2, out));
     out.close();
 }
 
 /// The v3 document of a CRD group and version. `tag` is its ETag.
-pub fn custom(schema: Schema, defined: &[Defined], form: Form, tag: &str) -> Document {
-    let whole = match form {
-        Form::Json => {
-            let mut text = Text::new();
+pub fn custom(schema: Schema, defined: &[PublishedCrd], format: DocumentFormat, tag: &str) -> Document {
+    let whole = match format {
+        DocumentFormat::Json => {
+            let mut text = JsonWriter::new();
             v3(schema, defined, &mut text);
-            packed::join(text.finish().0.iter())
+            gzip::join(text.finish().0.iter())
         }
-        Form::Protobuf => {
+        DocumentFormat::Protobuf => {
             let mut encoder = Encoder::new(&gnostic::v3::DOCUMENT);
             v3(schema, defined, &mut encoder);
-            packed::join([packed::part(&encoder.bytes)].iter())
+            gzip::join([gzip::part(&encoder.bytes)].iter())
         }
     };
     Document::new(tag, whole)
 }
 
-fn v3(schema: Schema, defined: &[Defined], out: &mut dyn Sink) {
+fn v3(schema: Schema, defined: &[PublishedCrd], out: &mut dyn Sink) {
     out.member("openapi", &json!("3.0.0"));
     out.member("info", &json!({ "title": "Kubernetes CRD Swagger", "version": "v0.1.0" }));
-    let mut paths = Paths::new(schema, Dialect::V3);
+    let mut paths = Paths::new(schema, OpenApiVersion::V3);
     out.open("paths");
     defined.iter().for_each(|defined| paths.write_all(&routes::of(&paths.installer, defined), out));
     out.close();
     out.open("components");
     out.open("schemas");
     for kind in ["ObjectMeta", "ListMeta"] {
-        schema.table().named("meta.v1", kind).map(|id| paths.models.add(id));
+        schema.table().type_by_name("meta.v1", kind).map(|id| paths.models.add(id));
     }
     let versions: Vec<_> = defined.first().map(|first| (first.group, first.version)).into_iter().collect();
-    define(schema, Dialect::V3, &versions, paths.models, out);
-    defined.iter().for_each(|defined| schema::write(defined, Dialect::V3, out));
+    define(schema, OpenApiVersion::V3, &versions, paths.models, out);
+    defined.iter().for_each(|defined| schema::write(defined, OpenApiVersion::V3, out));
     out.close();
     out.close();
 }

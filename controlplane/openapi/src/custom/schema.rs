@@ -9,53 +9,55 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::custom::Defined;
-use crate::definitions::{Dialect, object, of_kinds};
+use crate::custom::PublishedCrd;
+use crate::definitions::{OpenApiVersion, object, type_meta_descriptions};
 use crate::document::Sink;
 use crate::texts::describe;
 
 const CONVENTIONS: &str =
     "https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md";
-const KEEPS_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
+const PRESERVE_UNKNOWN_FIELDS: &str = "x-kubernetes-preserve-unknown-fields";
 
 /// Writes the schema of the objects and that of their lists.
-pub(super) fn write(defined: &Defined, dialect: Dialect, out: &mut dyn Sink) {
-    let of_kinds = of_kinds();
-    let writer = Writer { defined, dialect, of_kinds: &of_kinds };
-    out.member(&defined.model(defined.kind), &Value::Object(writer.object()));
-    out.member(&defined.model(defined.list_kind), &Value::Object(writer.list()));
+pub(super) fn write(crd: &PublishedCrd, dialect: OpenApiVersion, out: &mut dyn Sink) {
+    let type_meta = type_meta_descriptions();
+    let writer = Writer { crd, dialect, type_meta: &type_meta };
+    out.member(&crd.model(crd.kind), &Value::Object(writer.object()));
+    out.member(&crd.model(crd.list_kind), &Value::Object(writer.list()));
 }
 
 struct Writer<'a> {
-    defined: &'a Defined,
-    dialect: Dialect,
+    crd: &'a PublishedCrd,
+    dialect: OpenApiVersion,
     /// The descriptions of `kind` and `apiVersion`.
-    of_kinds: &'a [(&'static str, String)],
+    type_meta: &'a [(&'static str, String)],
 }
 
 impl Writer<'_> {
     fn object(&self) -> Map<String, Value> {
         let is_silent = |schema: &Map<String, Value>| {
-            self.dialect == Dialect::V2 && (self.defined.keeps_unknown || is_true(schema, KEEPS_UNKNOWN))
+            self.dialect == OpenApiVersion::V2
+                && (self.crd.preserve_unknown_fields || is_true(schema, PRESERVE_UNKNOWN_FIELDS))
         };
-        let said = self.defined.schema.clone().map(object);
-        let mut schema = match said.filter(|schema| !is_silent(schema)) {
+        let declared = self.crd.schema.clone().map(object);
+        let mut schema = match declared.filter(|schema| !is_silent(schema)) {
             None => object(json!({ "type": "object" })),
             Some(mut schema) => {
-                let translate = if self.dialect == Dialect::V2 { lowered } else { unfolded };
-                each(&mut schema, &mut |part| translate(part));
-                self.dress(&mut schema, "core.v1.ConfigMap", "ObjectMeta");
-                each(&mut schema, &mut |part| self.embed(part));
+                let translate =
+                    if self.dialect == OpenApiVersion::V2 { downgrade_to_v2 } else { unfold_int_or_string };
+                visit(&mut schema, &mut |part| translate(part));
+                self.add_meta_properties(&mut schema, "core.v1.ConfigMap", "ObjectMeta");
+                visit(&mut schema, &mut |part| self.add_embedded_properties(part));
                 schema
             }
         };
-        self.finish(&mut schema, self.defined.kind);
+        self.finish(&mut schema, self.crd.kind);
         schema
     }
 
     fn list(&self) -> Map<String, Value> {
-        let Defined { kind, list_kind, .. } = self.defined;
-        let name = self.defined.resources.first().map_or("", |whole| whole.name);
+        let PublishedCrd { kind, list_kind, .. } = self.crd;
+        let name = self.crd.resources.first().map_or("", |whole| whole.name);
         let mut schema = object(json!({
             "description": format!("{list_kind} is a list of {kind}"),
             "type": "object",
@@ -63,38 +65,38 @@ impl Writer<'_> {
             "properties": { "items": {
                 "description": format!("List of {name}. More info: {CONVENTIONS}"),
                 "type": "array",
-                "items": self.dialect.reference(&self.defined.model(kind)),
+                "items": self.dialect.reference(&self.crd.model(kind)),
             } },
         }));
-        self.dress(&mut schema, "core.v1.PodList", "ListMeta");
+        self.add_meta_properties(&mut schema, "core.v1.PodList", "ListMeta");
         self.finish(&mut schema, list_kind);
         schema
     }
 
     /// Adds `kind`, `apiVersion` and `metadata`; the description of `metadata` is that of the type `like`.
-    fn dress(&self, schema: &mut Map<String, Value>, like: &str, metadata: &str) {
+    fn add_meta_properties(&self, schema: &mut Map<String, Value>, like: &str, metadata: &str) {
         let text = describe(&format!("io.k8s.api.{like}"), "metadata").unwrap_or_default();
         let reference = self.dialect.reference(&format!("io.k8s.apimachinery.pkg.apis.meta.v1.{metadata}"));
         let metadata = match self.dialect {
-            Dialect::V2 => json!({ "description": text, "$ref": reference["$ref"] }),
+            OpenApiVersion::V2 => json!({ "description": text, "$ref": reference["$ref"] }),
             // `$ref` must have no siblings.
-            Dialect::V3 => json!({ "description": text, "allOf": [reference] }),
+            OpenApiVersion::V3 => json!({ "description": text, "allOf": [reference] }),
         };
         let properties = schema.entry("properties").or_insert_with(|| json!({}));
         properties["metadata"] = metadata;
-        for (name, text) in self.of_kinds {
+        for (name, text) in self.type_meta {
             properties[*name] = json!({ "description": text, "type": "string" });
         }
     }
 
     /// Adds the same properties to an `x-kubernetes-embedded-resource`.
-    fn embed(&self, part: &mut Map<String, Value>) {
+    fn add_embedded_properties(&self, part: &mut Map<String, Value>) {
         if !is_true(part, "x-kubernetes-embedded-resource")
-            || self.dialect == Dialect::V2 && is_true(part, KEEPS_UNKNOWN)
+            || self.dialect == OpenApiVersion::V2 && is_true(part, PRESERVE_UNKNOWN_FIELDS)
         {
             return;
         }
-        self.dress(part, "core.v1.ConfigMap", "ObjectMeta");
+        self.add_meta_properties(part, "core.v1.ConfigMap", "ObjectMeta");
         let version = "apiVersion defines the versioned schema of this representation of an object";
         let kind = "kind is a string value representing the type of this object. In CamelCase";
         for (name, text, place) in [("apiVersion", version, "resources"), ("kind", kind, "types-kinds")] {
@@ -110,7 +112,7 @@ impl Writer<'_> {
     }
 
     fn finish(&self, schema: &mut Map<String, Value>, kind: &str) {
-        let Defined { group, version, selectable, .. } = self.defined;
+        let PublishedCrd { group, version, selectable_fields: selectable, .. } = self.crd;
         let is = json!([{ "group": group, "version": version, "kind": kind }]);
         schema.insert("x-kubernetes-group-version-kind".to_owned(), is);
         if !selectable.is_empty() {
@@ -126,22 +128,22 @@ fn is_true(schema: &Map<String, Value>, name: &str) -> bool {
 }
 
 /// Visits a schema and its subschemas in pre-order, except those under `allOf`, `anyOf`, `oneOf` and `not`.
-fn each(schema: &mut Map<String, Value>, change: &mut dyn FnMut(&mut Map<String, Value>)) {
+fn visit(schema: &mut Map<String, Value>, change: &mut dyn FnMut(&mut Map<String, Value>)) {
     change(schema);
     for (name, value) in schema.iter_mut() {
         match (name.as_str(), value) {
             ("properties", Value::Object(properties)) => {
                 let parts = properties.values_mut().filter_map(Value::as_object_mut);
-                parts.for_each(|part| each(part, change));
+                parts.for_each(|part| visit(part, change));
             }
-            ("items" | "additionalProperties", Value::Object(part)) => each(part, change),
+            ("items" | "additionalProperties", Value::Object(part)) => visit(part, change),
             _ => {}
         }
     }
 }
 
 /// Expresses `x-kubernetes-int-or-string` with `anyOf`.
-fn unfolded(part: &mut Map<String, Value>) {
+fn unfold_int_or_string(part: &mut Map<String, Value>) {
     let either = json!([{ "type": "integer" }, { "type": "string" }]);
     let first = json!({ "anyOf": either });
     if !is_true(part, "x-kubernetes-int-or-string")
@@ -158,13 +160,13 @@ fn unfolded(part: &mut Map<String, Value>) {
 }
 
 /// Removes the keywords that v2 lacks, or that its clients would enforce too strictly.
-fn lowered(part: &mut Map<String, Value>) {
-    let (is_nullable, keeps_unknown) = (is_true(part, "nullable"), is_true(part, KEEPS_UNKNOWN));
-    let mut gone = vec!["allOf", "anyOf", "oneOf", "not", "default", "nullable"];
+fn downgrade_to_v2(part: &mut Map<String, Value>) {
+    let (is_nullable, keeps_unknown) = (is_true(part, "nullable"), is_true(part, PRESERVE_UNKNOWN_FIELDS));
+    let mut removed = vec!["allOf", "anyOf", "oneOf", "not", "default", "nullable"];
     if is_nullable || keeps_unknown {
-        gone.extend(["items", "properties"]);
+        removed.extend(["items", "properties"]);
     }
-    gone.iter().for_each(|name| drop(part.remove(*name)));
+    removed.iter().for_each(|name| drop(part.remove(*name)));
     let kind = part.get("type").and_then(Value::as_str).unwrap_or_default();
     let has_items = part.contains_key("items");
     if is_nullable || kind == "array" && !has_items || kind == "object" && keeps_unknown {

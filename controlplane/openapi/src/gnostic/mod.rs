@@ -18,11 +18,11 @@ pub(crate) enum Message {
     /// An object: each member is a field.
     Members(&'static [Member]),
     /// One of several messages, the first that fits, in the field of that number.
-    Choice(&'static [(When, u32, &'static Message)]),
+    OneOf(&'static [(When, u32, &'static Message)]),
     /// One value, or a list of them, in field 1.
     List(Kind),
     /// A message in field 1, or a boolean in field 2.
-    OrFlag(&'static Message),
+    OrBool(&'static Message),
 }
 
 /// The condition that selects a `oneof` case.
@@ -40,8 +40,8 @@ pub(crate) struct Member(&'static str, u32, Kind);
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Text,
-    Flag,
-    Whole,
+    Bool,
+    Integer,
     /// Any number.
     Number,
     /// Anything, as YAML, which JSON is.
@@ -123,8 +123,8 @@ fn is_list(kind: Kind) -> bool {
 fn write(number: u32, kind: Kind, value: &Value, out: &mut Vec<u8>) {
     match (kind, value) {
         (Kind::Text, Value::String(text)) => field(number, text.as_bytes(), out),
-        (Kind::Flag, Value::Bool(true)) => flag(number, true, out),
-        (Kind::Whole, value) => {
+        (Kind::Bool, Value::Bool(true)) => flag(number, true, out),
+        (Kind::Integer, value) => {
             if let Some(value) = value.as_i64().filter(|value| *value != 0) {
                 key(number, 0, out);
                 varint(value as u64, out);
@@ -165,7 +165,7 @@ fn encoded(message: &'static Message, value: &Value) -> Vec<u8> {
                 member(members, name, value, &mut out);
             }
         }
-        Message::Choice(choices) => {
+        Message::OneOf(choices) => {
             let fits = |when: &When| match when {
                 When::Has(name) => object.contains_key(*name),
                 When::Is(name, wanted) => object.get(*name).is_some_and(|value| value == wanted),
@@ -179,7 +179,7 @@ fn encoded(message: &'static Message, value: &Value) -> Vec<u8> {
             Value::Array(items) => items.iter().for_each(|item| write(1, *kind, item, &mut out)),
             one => write(1, *kind, one, &mut out),
         },
-        Message::OrFlag(inner) => match value {
+        Message::OrBool(inner) => match value {
             Value::Bool(value) => flag(2, *value, &mut out),
             value => field(1, &encoded(inner, value), &mut out),
         },

@@ -2,8 +2,8 @@
 //!
 //! Source: gnostic-models `openapiv3/OpenAPIv3.proto`.
 
-use super::Kind::{Any, Flag, Message as One, Number, Scalar, Text, Whole};
-use super::Message::{Choice, List, Members, OrFlag};
+use super::Kind::{Any, Bool, Integer, Message as One, Number, Scalar, Text};
+use super::Message::{List, Members, OneOf, OrBool};
 use super::When::{Has, Otherwise};
 use super::{Member as M, Message};
 
@@ -16,7 +16,7 @@ pub(crate) static DOCUMENT: Message = Members(&[
 
 static COMPONENTS: Message = Members(&[
     M("schemas", 1, One(&SCHEMAS)),
-    M("securitySchemes", 7, One(&Members(&[M("*", 1, One(&Choice(&[(Otherwise, 1, &SECURITY)])))]))),
+    M("securitySchemes", 7, One(&Members(&[M("*", 1, One(&OneOf(&[(Otherwise, 1, &SECURITY)])))]))),
 ]);
 
 static SECURITY: Message =
@@ -38,25 +38,25 @@ static OPERATION: Message = Members(&[
     M("description", 3, Text),
     M("operationId", 5, Text),
     M("parameters", 6, One(&PARAMETER)),
-    M("requestBody", 7, One(&Choice(&[(Otherwise, 1, &REQUEST)]))),
-    M("responses", 8, One(&Members(&[M("*", 2, One(&Choice(&[(Otherwise, 1, &RESPONSE)])))]))),
+    M("requestBody", 7, One(&OneOf(&[(Otherwise, 1, &REQUEST)]))),
+    M("responses", 8, One(&Members(&[M("*", 2, One(&OneOf(&[(Otherwise, 1, &RESPONSE)])))]))),
     M("x-", 13, Any),
 ]);
 
-static REQUEST: Message = Members(&[M("content", 2, One(&CONTENT)), M("required", 3, Flag)]);
+static REQUEST: Message = Members(&[M("content", 2, One(&CONTENT)), M("required", 3, Bool)]);
 
 static RESPONSE: Message = Members(&[M("description", 1, Text), M("content", 3, One(&CONTENT))]);
 
 static CONTENT: Message = Members(&[M("*", 1, One(&Members(&[M("schema", 1, One(&SCHEMA))])))]);
 
-static PARAMETER: Message = Choice(&[(
+static PARAMETER: Message = OneOf(&[(
     Otherwise,
     1,
     &Members(&[
         M("name", 1, Text),
         M("in", 2, Text),
         M("description", 3, Text),
-        M("required", 4, Flag),
+        M("required", 4, Bool),
         M("schema", 10, One(&SCHEMA)),
     ]),
 )]);
@@ -64,28 +64,28 @@ static PARAMETER: Message = Choice(&[(
 /// Schemas by name. A property's name may begin with `x-` too.
 static SCHEMAS: Message = Members(&[M("x-", 1, One(&SCHEMA)), M("*", 1, One(&SCHEMA))]);
 
-static SCHEMA: Message = Choice(&[(Has("$ref"), 2, &REFERENCE), (Otherwise, 1, &OWN_SCHEMA)]);
+static SCHEMA: Message = OneOf(&[(Has("$ref"), 2, &REFERENCE), (Otherwise, 1, &OWN_SCHEMA)]);
 
 static REFERENCE: Message = Members(&[M("$ref", 1, Text)]);
 
 static OWN_SCHEMA: Message = Members(&[
-    M("nullable", 1, Flag),
+    M("nullable", 1, Bool),
     M("externalDocs", 6, One(&Members(&[M("description", 1, Text), M("url", 2, Text)]))),
     M("example", 7, Any),
     M("title", 9, Text),
     M("multipleOf", 10, Number),
     M("maximum", 11, Number),
-    M("exclusiveMaximum", 12, Flag),
+    M("exclusiveMaximum", 12, Bool),
     M("minimum", 13, Number),
-    M("exclusiveMinimum", 14, Flag),
-    M("maxLength", 15, Whole),
-    M("minLength", 16, Whole),
+    M("exclusiveMinimum", 14, Bool),
+    M("maxLength", 15, Integer),
+    M("minLength", 16, Integer),
     M("pattern", 17, Text),
-    M("maxItems", 18, Whole),
-    M("minItems", 19, Whole),
-    M("uniqueItems", 20, Flag),
-    M("maxProperties", 21, Whole),
-    M("minProperties", 22, Whole),
+    M("maxItems", 18, Integer),
+    M("minItems", 19, Integer),
+    M("uniqueItems", 20, Bool),
+    M("maxProperties", 21, Integer),
+    M("minProperties", 22, Integer),
     M("required", 23, Text),
     M("enum", 24, Any),
     M("type", 25, Text),
@@ -95,7 +95,7 @@ static OWN_SCHEMA: Message = Members(&[
     M("not", 29, One(&OWN_SCHEMA)),
     M("items", 30, One(&List(One(&SCHEMA)))),
     M("properties", 31, One(&SCHEMAS)),
-    M("additionalProperties", 32, One(&OrFlag(&SCHEMA))),
+    M("additionalProperties", 32, One(&OrBool(&SCHEMA))),
     M("default", 33, Scalar),
     M("description", 34, Text),
     M("format", 35, Text),

@@ -16,7 +16,7 @@ use flate2::read::DeflateDecoder;
 use key::key;
 
 /// The concatenated blocks.
-const PACKED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/texts.bin"));
+const COMPRESSED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/texts.bin"));
 
 /// Each block's first type, offset and uncompressed size.
 const BLOCKS: &[(&str, usize, usize)] = include!(concat!(env!("OUT_DIR"), "/blocks.rs"));
@@ -62,18 +62,18 @@ impl Reader {
     fn find(&mut self, model: &str) -> Option<Range<usize>> {
         let wanted = BLOCKS.partition_point(|(first, ..)| *first <= model).checked_sub(1)?;
         if self.block != Some(wanted) {
-            self.unpack(wanted);
+            self.decompress(wanted);
         }
         let from = self.text.find(&format!("\x1e{model}\x1f"))? + model.len() + 2;
         let length = self.text[from..].find('\x1e').unwrap_or(self.text.len() - from);
         Some(from..from + length)
     }
 
-    fn unpack(&mut self, block: usize) {
+    fn decompress(&mut self, block: usize) {
         let (_, from, length) = BLOCKS[block];
         self.block = Some(block);
         self.text = String::with_capacity(length);
-        let read = DeflateDecoder::new(&PACKED[from..]).read_to_string(&mut self.text);
+        let read = DeflateDecoder::new(&COMPRESSED[from..]).read_to_string(&mut self.text);
         debug_assert_eq!(read.ok(), Some(length), "the build script wrote it");
     }
 }
@@ -97,7 +97,7 @@ mod tests {
     fn a_block_is_found_by_each_of_its_types() {
         let mut reader = Reader::default();
         for (at, (first, ..)) in BLOCKS.iter().enumerate() {
-            reader.unpack(at);
+            reader.decompress(at);
             let models: Vec<String> = reader
                 .text
                 .split('\x1e')

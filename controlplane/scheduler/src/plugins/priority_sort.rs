@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 /// Priority, time of the last attempt or arrival, and a sequence number for ties.
-pub(crate) type Turn = (Reverse<i32>, Duration, u64);
+pub(crate) type SortKey = (Reverse<i32>, Duration, u64);
 
-pub(crate) fn turn(priority: i32, since: Duration, number: u64) -> Turn {
+pub(crate) fn sort_key(priority: i32, since: Duration, number: u64) -> SortKey {
     (Reverse(priority), since, number)
 }
 
@@ -17,8 +17,12 @@ mod tests {
     #[test]
     fn priority_goes_before_time() {
         let second = Duration::from_secs(1);
-        let mut turns =
-            [turn(0, Duration::ZERO, 1), turn(5, second, 3), turn(5, second, 2), turn(-1, Duration::ZERO, 0)];
+        let mut turns = [
+            sort_key(0, Duration::ZERO, 1),
+            sort_key(5, second, 3),
+            sort_key(5, second, 2),
+            sort_key(-1, Duration::ZERO, 0),
+        ];
         turns.sort();
         assert_eq!(turns.map(|(_, _, number)| number), [2, 3, 1, 0]);
     }

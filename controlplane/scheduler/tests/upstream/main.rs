@@ -153,7 +153,7 @@ fn decide(cluster: &Value) -> Vec<Decision> {
 fn text(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Ineligible => " -".to_owned(),
-        Verdict::Refused { plugin, reasons } => {
+        Verdict::Rejected { plugin, reasons } => {
             let mut reasons = reasons.clone();
             reasons.sort();
             format!(" {plugin}: {}", reasons.join(", "))

@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use super::decode::{Decoder, Fault, Step};
+use super::decode::{Decoder, PathElement, UnmarshalError};
 use super::{Decoded, compact, syntax, write_bytes, write_float, write_int, write_string};
 use crate::table::Schema;
 use crate::{Object, Text, Value};
@@ -20,9 +20,9 @@ use crate::{Object, Text, Value};
 pub fn decode_any(data: &Bytes) -> Result<Value, String> {
     syntax::check(data)?;
     let mut decoder = Decoder::new(Schema::current(), data, false);
-    let value = decoder.any().map_err(|fault| fault.to_string())?;
-    match decoder.saved {
-        Some(fault) => Err(fault.to_string()),
+    let value = decoder.any().map_err(|error| error.to_string())?;
+    match decoder.saved_error {
+        Some(error) => Err(error.to_string()),
         None => Ok(value.unwrap_or_default()),
     }
 }
@@ -34,9 +34,9 @@ pub fn decode_any(data: &Bytes) -> Result<Value, String> {
 pub fn decode_any_strict(data: &Bytes) -> Result<(Value, Vec<String>), String> {
     syntax::check(data)?;
     let mut decoder = Decoder::new(Schema::current(), data, true);
-    let value = decoder.any().map_err(|fault| fault.to_string())?;
-    match decoder.saved.take() {
-        Some(fault) => Err(fault.to_string()),
+    let value = decoder.any().map_err(|error| error.to_string())?;
+    match decoder.saved_error.take() {
+        Some(error) => Err(error.to_string()),
         None => Ok((value.unwrap_or_default(), decoder.take_strict())),
     }
 }
@@ -49,14 +49,14 @@ pub fn decode_untyped(data: &Bytes, strict: bool) -> Result<Decoded, String> {
     syntax::check(data)?;
     let mut decoder = Decoder::new(Schema::current(), data, strict);
     if !matches!(decoder.scan.peek(), b'{' | b'n') {
-        let value = decoder.scan.word(false);
+        let value = decoder.scan.describe_value(false);
         return Err(format!(
             "json: cannot unmarshal {value} into Go value of type map[string]interface {{}}"
         ));
     }
-    let value = decoder.any().map_err(|fault| fault.to_string())?;
-    if let Some(fault) = decoder.saved.take() {
-        return Err(fault.to_string());
+    let value = decoder.any().map_err(|error| error.to_string())?;
+    if let Some(error) = decoder.saved_error.take() {
+        return Err(error.to_string());
     }
     let object = match value {
         Some(Value::Object(object)) => object,
@@ -112,7 +112,7 @@ pub(crate) fn write_any(value: &Value, out: &mut Vec<u8>) {
 }
 
 impl Decoder<'_> {
-    pub(super) fn any(&mut self) -> Result<Option<Value>, Fault> {
+    pub(super) fn any(&mut self) -> Result<Option<Value>, UnmarshalError> {
         let value = match self.scan.peek() {
             b'{' => {
                 self.scan.at += 1;
@@ -126,14 +126,14 @@ impl Decoder<'_> {
                 self.enter()?;
                 let mut items = Vec::new();
                 while self.scan.element() {
-                    self.path.push(Step::Index(items.len()));
+                    self.path.push(PathElement::Index(items.len()));
                     items.push(self.any()?.unwrap_or_default());
                     self.path.pop();
                 }
                 self.depth -= 1;
                 Value::List(items)
             }
-            b'"' => Value::String(self.text()),
+            b'"' => Value::String(self.string()),
             byte @ (b't' | b'f') => {
                 self.scan.skip();
                 Value::Bool(byte == b't')
@@ -150,7 +150,7 @@ impl Decoder<'_> {
                     _ => {
                         let value = format!("number {digits}");
                         let go_type = "float64".to_owned();
-                        self.save(Fault::Type {
+                        self.save(UnmarshalError::Type {
                             value,
                             go_type,
                             structure: String::new(),
@@ -164,7 +164,7 @@ impl Decoder<'_> {
         Ok(Some(value))
     }
 
-    fn any_object(&mut self) -> Result<Object, Fault> {
+    fn any_object(&mut self) -> Result<Object, UnmarshalError> {
         let mut map = Object::new();
         let mut seen = hashbrown::HashSet::new();
         while let Some(key) = self.scan.key() {
@@ -172,7 +172,7 @@ impl Decoder<'_> {
             if self.strict && !seen.insert(name.clone()) {
                 self.strict_error("duplicate", &name);
             }
-            self.path.push(Step::Key(key));
+            self.path.push(PathElement::Key(key));
             let value = self.any()?.unwrap_or_default();
             self.path.pop();
             map.entries.push((name, value));

@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::quote::unquote;
-use super::scan::Scan;
+use super::scan::Scanner;
 use super::{TREE_DEPTH_MAX, syntax};
 use crate::go::quoted;
 use crate::table::{Schema, Shape, ShapeId, TypeId};
@@ -47,7 +47,7 @@ pub(crate) fn decode_checked(
     let at_top = Top { shape: Shape::Struct(id), id };
     match decoder.top(at_top) {
         Ok(value) => {
-            if let Some(error) = decoder.saved {
+            if let Some(error) = decoder.saved_error {
                 return Err(error.to_string());
             }
             let mut object = match value {
@@ -70,26 +70,28 @@ struct Top {
 
 /// A decoding error, either returned at once or saved until the end.
 #[derive(Debug, Clone)]
-pub(crate) enum Fault {
+pub(crate) enum UnmarshalError {
     /// A value of the wrong type.
     Type { value: String, go_type: String, structure: String, field: String },
     /// Any other message.
     Other(String),
 }
 
-impl std::fmt::Display for Fault {
+impl std::fmt::Display for UnmarshalError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Fault::Type { value, go_type, structure, field } if structure.is_empty() && field.is_empty() => {
+            UnmarshalError::Type { value, go_type, structure, field }
+                if structure.is_empty() && field.is_empty() =>
+            {
                 write!(out, "json: cannot unmarshal {value} into Go value of type {go_type}")
             }
-            Fault::Type { value, go_type, structure, field } => {
+            UnmarshalError::Type { value, go_type, structure, field } => {
                 write!(
                     out,
                     "json: cannot unmarshal {value} into Go struct field {structure}.{field} of type {go_type}"
                 )
             }
-            Fault::Other(text) => out.write_str(text),
+            UnmarshalError::Other(text) => out.write_str(text),
         }
     }
 }
@@ -98,7 +100,7 @@ impl std::fmt::Display for Fault {
 const STRICT_BYTES_MAX: usize = 1 << 20;
 
 /// One element of the field path in a strict error.
-pub(crate) enum Step<'a> {
+pub(crate) enum PathElement<'a> {
     Key(Cow<'a, str>),
     Index(usize),
 }
@@ -107,14 +109,14 @@ pub(crate) enum Step<'a> {
 pub(crate) struct Decoder<'a> {
     pub(crate) schema: Schema,
     pub(crate) shared: &'a Bytes,
-    pub(crate) scan: Scan<'a>,
+    pub(crate) scan: Scanner<'a>,
     pub(crate) strict: bool,
-    pub(crate) saved: Option<Fault>,
+    pub(crate) saved_error: Option<UnmarshalError>,
     strict_errors: Vec<String>,
     strict_bytes: usize,
     /// Whether a map field was duplicated, so that its entries are still to be sorted.
     pub(crate) unsorted: bool,
-    pub(crate) path: Vec<Step<'a>>,
+    pub(crate) path: Vec<PathElement<'a>>,
     structure: Option<TypeId>,
     fields: Vec<&'static str>,
     pub(crate) depth: usize,
@@ -125,9 +127,9 @@ impl<'a> Decoder<'a> {
         Decoder {
             schema,
             shared,
-            scan: Scan { data: shared, at: 0 },
+            scan: Scanner { data: shared, at: 0 },
             strict,
-            saved: None,
+            saved_error: None,
             strict_errors: Vec::new(),
             strict_bytes: 0,
             unsorted: false,
@@ -138,22 +140,22 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn top(&mut self, top: Top) -> Result<Option<Value>, Fault> {
+    fn top(&mut self, top: Top) -> Result<Option<Value>, UnmarshalError> {
         match self.scan.peek() {
             b'{' => self.object(top.id, None),
             b'n' => Ok(None),
             _ => {
                 let table = self.schema.table;
                 debug_assert!(matches!(top.shape, Shape::Struct(_)));
-                let value = self.scan.word(false);
+                let value = self.scan.describe_value(false);
                 let go_type = table.go_name(top.id);
-                Err(Fault::Type { value, go_type, structure: String::new(), field: String::new() })
+                Err(UnmarshalError::Type { value, go_type, structure: String::new(), field: String::new() })
             }
         }
     }
 
     /// Decodes a value of a shape into `old`; none is Go's zero value.
-    pub(crate) fn value(&mut self, id: ShapeId, old: Option<Value>) -> Result<Option<Value>, Fault> {
+    pub(crate) fn value(&mut self, id: ShapeId, old: Option<Value>) -> Result<Option<Value>, UnmarshalError> {
         let table = self.schema.table;
         let shape = table.shape(id);
         let byte = self.scan.peek();
@@ -185,7 +187,7 @@ impl<'a> Decoder<'a> {
             Shape::Any => self.any(),
             Shape::String => match byte {
                 b'"' => {
-                    let text = self.text();
+                    let text = self.string();
                     Ok((!text.is_empty()).then_some(Value::String(text)))
                 }
                 b'n' => self.keep(old),
@@ -209,32 +211,36 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn keep(&mut self, old: Option<Value>) -> Result<Option<Value>, Fault> {
+    fn keep(&mut self, old: Option<Value>) -> Result<Option<Value>, UnmarshalError> {
         self.scan.skip();
         Ok(old)
     }
 
     /// Records a type error and skips the value.
-    pub(crate) fn mismatch(&mut self, id: ShapeId, number_wanted: bool) -> Result<Option<Value>, Fault> {
-        let value = self.scan.word(number_wanted);
+    pub(crate) fn mismatch(
+        &mut self,
+        id: ShapeId,
+        number_wanted: bool,
+    ) -> Result<Option<Value>, UnmarshalError> {
+        let value = self.scan.describe_value(number_wanted);
         let go_type = self.schema.table.go_type(id);
-        self.save(Fault::Type { value, go_type, structure: String::new(), field: String::new() });
+        self.save(UnmarshalError::Type { value, go_type, structure: String::new(), field: String::new() });
         self.scan.skip();
         Ok(None)
     }
 
-    pub(crate) fn save(&mut self, fault: Fault) {
-        if self.saved.is_none() {
-            self.saved = Some(self.in_context(fault));
+    pub(crate) fn save(&mut self, error: UnmarshalError) {
+        if self.saved_error.is_none() {
+            self.saved_error = Some(self.in_context(error));
         }
     }
 
     /// Adds the current field path to an error, replacing the struct that a nested decoding named.
-    pub(crate) fn in_context(&self, fault: Fault) -> Fault {
-        match fault {
-            Fault::Type { value, go_type, field, structure } => {
+    pub(crate) fn in_context(&self, error: UnmarshalError) -> UnmarshalError {
+        match error {
+            UnmarshalError::Type { value, go_type, field, structure } => {
                 let Some(id) = self.structure else {
-                    return Fault::Type { value, go_type, structure, field };
+                    return UnmarshalError::Type { value, go_type, structure, field };
                 };
                 let structure = self.schema.table.type_of(id).name.to_owned();
                 let mut path = self.fields.join(".");
@@ -242,7 +248,7 @@ impl<'a> Decoder<'a> {
                     path.push('.');
                     path.push_str(&field);
                 }
-                Fault::Type { value, go_type, structure, field: path }
+                UnmarshalError::Type { value, go_type, structure, field: path }
             }
             other => other,
         }
@@ -256,13 +262,13 @@ impl<'a> Decoder<'a> {
         let mut path = String::new();
         for step in &self.path {
             match step {
-                Step::Key(key) => {
+                PathElement::Key(key) => {
                     if !path.is_empty() {
                         path.push('.');
                     }
                     path.push_str(key);
                 }
-                Step::Index(at) => path.push_str(&format!("[{at}]")),
+                PathElement::Index(at) => path.push_str(&format!("[{at}]")),
             }
         }
         if !self.path.is_empty() {
@@ -281,7 +287,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// The string that begins here, as a slice of the shared buffer where it has no escapes.
-    pub(crate) fn text(&mut self) -> Text {
+    pub(crate) fn string(&mut self) -> Text {
         let quoted = self.scan.quoted();
         self.share(quoted)
     }
@@ -293,23 +299,23 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    pub(crate) fn enter(&mut self) -> Result<(), Fault> {
+    pub(crate) fn enter(&mut self) -> Result<(), UnmarshalError> {
         self.depth += 1;
         if self.depth > TREE_DEPTH_MAX {
-            return Err(Fault::Other("json: exceeded max depth".to_owned()));
+            return Err(UnmarshalError::Other("json: exceeded max depth".to_owned()));
         }
         Ok(())
     }
 
-    fn object(&mut self, id: TypeId, old: Option<Value>) -> Result<Option<Value>, Fault> {
+    fn object(&mut self, id: TypeId, old: Option<Value>) -> Result<Option<Value>, UnmarshalError> {
         let table = self.schema.table;
         if table.type_of(id).is_open {
-            return self.open(id);
+            return self.custom_resource(id);
         }
         self.enter()?;
         let members = table.members(id);
         let mut found = match old {
-            Some(Value::Object(old)) => self.schema.placed(id, old),
+            Some(Value::Object(old)) => self.schema.indexed_fields(id, old),
             _ => Vec::new(),
         };
         let mut seen = [0u64; 2];
@@ -319,7 +325,7 @@ impl<'a> Decoder<'a> {
         while let Some(key) = self.scan.key() {
             let holds = |at: &usize| {
                 let field = table.field(members[*at]);
-                field.name == key && field.since.holds(self.schema.minor)
+                field.name == key && field.since.contains(self.schema.minor)
             };
             let Some(at) = (hint..members.len()).chain(0..hint).find(holds) else {
                 if self.strict {
@@ -337,12 +343,12 @@ impl<'a> Decoder<'a> {
                 }
                 seen[word] |= bit;
             }
-            if members[at].through.is_some() || field.number == 0 {
+            if members[at].embedded_in.is_some() || field.number == 0 {
                 self.fields.extend(table.embedded(id, members[at]));
             }
             self.structure = Some(id);
             self.fields.push(field.name);
-            self.path.push(Step::Key(Cow::Borrowed(field.name)));
+            self.path.push(PathElement::Key(Cow::Borrowed(field.name)));
             let old = found
                 .iter()
                 .position(|(known, _)| usize::from(*known) == at)

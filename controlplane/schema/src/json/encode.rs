@@ -32,7 +32,7 @@ struct Encoder<'a> {
 impl Encoder<'_> {
     fn structure(&mut self, id: TypeId, object: &Object) {
         if self.schema.table.type_of(id).is_open {
-            return super::open::write(self.schema, id, object, self.out);
+            return super::custom_resource::write(self.schema, id, object, self.out);
         }
         self.out.push(b'{');
         let from = self.out.len();
@@ -113,7 +113,7 @@ impl Encoder<'_> {
     }
 
     fn special(&mut self, id: ShapeId, special: Special, value: &Value) {
-        let (one, many) = self.schema.table.schemas_beside(id);
+        let (one, many) = self.schema.table.json_schema_shapes(id);
         match (special, value) {
             (Special::SchemaOrArray | Special::SchemaOrBool | Special::SchemaOrStrings, Value::Object(_)) => {
                 self.value(one, Some(value));

@@ -6,7 +6,7 @@
 //!
 //! Source: apimachinery, pkg/runtime/serializer/json/meta.go.
 
-use super::scan::Scan;
+use super::scan::Scanner;
 use super::syntax;
 
 /// Group, version and kind of a body.
@@ -60,7 +60,7 @@ const TARGET: &str =
     r#"struct { APIVersion string "json:\"apiVersion,omitempty\""; Kind string "json:\"kind,omitempty\"" }"#;
 
 fn top(data: &[u8]) -> Result<(String, String), String> {
-    let mut scan = Scan { data, at: 0 };
+    let mut scan = Scanner { data, at: 0 };
     let (mut kind, mut api_version) = (String::new(), String::new());
     match scan.peek() {
         b'{' => scan.at += 1,
@@ -68,7 +68,7 @@ fn top(data: &[u8]) -> Result<(String, String), String> {
         _ => {
             return Err(format!(
                 "json: cannot unmarshal {} into Go value of type {TARGET}",
-                scan.word(false)
+                scan.describe_value(false)
             ));
         }
     }
@@ -86,7 +86,7 @@ fn top(data: &[u8]) -> Result<(String, String), String> {
             b'"' => *target = scan.string().into_owned(),
             b'n' => scan.skip(),
             _ => {
-                let word = scan.word(false);
+                let word = scan.describe_value(false);
                 scan.skip();
                 let error =
                     format!("json: cannot unmarshal {word} into Go struct field .{name} of type string");

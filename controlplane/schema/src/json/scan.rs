@@ -9,12 +9,12 @@ use std::borrow::Cow;
 use super::quote::unquote;
 
 /// A position in JSON whose syntax was checked.
-pub(crate) struct Scan<'a> {
+pub(crate) struct Scanner<'a> {
     pub(crate) data: &'a [u8],
     pub(crate) at: usize,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> Scanner<'a> {
     /// The first byte of the next token.
     pub(crate) fn peek(&mut self) -> u8 {
         while let Some(byte) = self.data.get(self.at) {
@@ -131,7 +131,7 @@ impl<'a> Scan<'a> {
     }
 
     /// The next value's description in Go's errors; it includes the digits if a number was expected.
-    pub(crate) fn word(&mut self, number_wanted: bool) -> String {
+    pub(crate) fn describe_value(&mut self, number_wanted: bool) -> String {
         match self.peek() {
             b'"' => "string".to_owned(),
             b'{' => "object".to_owned(),

@@ -11,7 +11,7 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 
-use super::decode::{Decoder, Fault, Step};
+use super::decode::{Decoder, PathElement, UnmarshalError};
 use crate::special::time::{Instant, Precision};
 use crate::special::{Special, duration, quantity, time};
 use crate::table::{Shape, ShapeId, Table};
@@ -47,7 +47,7 @@ impl Table {
 impl<'a> Decoder<'a> {
     /// Consumes the opening bracket of a list or a map. Otherwise skips the value and returns false; anything but null is
     /// recorded as a type error.
-    fn opens(&mut self, id: ShapeId, bracket: u8) -> Result<bool, Fault> {
+    fn begin_collection(&mut self, id: ShapeId, bracket: u8) -> Result<bool, UnmarshalError> {
         match self.scan.peek() {
             found if found == bracket => {
                 self.scan.at += 1;
@@ -65,8 +65,8 @@ impl<'a> Decoder<'a> {
         id: ShapeId,
         inner: ShapeId,
         old: Option<Value>,
-    ) -> Result<Option<Value>, Fault> {
-        if !self.opens(id, b'[')? {
+    ) -> Result<Option<Value>, UnmarshalError> {
+        if !self.begin_collection(id, b'[')? {
             return Ok(None);
         }
         let table = self.schema.table;
@@ -76,7 +76,7 @@ impl<'a> Decoder<'a> {
         };
         let mut at = 0;
         while self.scan.element() {
-            self.path.push(Step::Index(at));
+            self.path.push(PathElement::Index(at));
             let old = items.get_mut(at).map(std::mem::take).filter(|old| *old != Value::Null);
             let value = self.value(inner, old)?.unwrap_or_else(|| table.zero(inner));
             self.path.pop();
@@ -96,8 +96,8 @@ impl<'a> Decoder<'a> {
         id: ShapeId,
         inner: ShapeId,
         old: Option<Value>,
-    ) -> Result<Option<Value>, Fault> {
-        if !self.opens(id, b'{')? {
+    ) -> Result<Option<Value>, UnmarshalError> {
+        if !self.begin_collection(id, b'{')? {
             return Ok(None);
         }
         let table = self.schema.table;
@@ -115,7 +115,7 @@ impl<'a> Decoder<'a> {
             if self.strict && !seen.insert(name.clone()) {
                 self.strict_error("duplicate", &name);
             }
-            self.path.push(Step::Key(key));
+            self.path.push(PathElement::Key(key));
             let value = self.value(inner, None)?.unwrap_or_else(|| table.zero(inner));
             self.path.pop();
             map.entries.push((name, value));
@@ -130,18 +130,18 @@ impl<'a> Decoder<'a> {
         Ok(Some(Value::Object(map)))
     }
 
-    pub(super) fn bytes(&mut self, id: ShapeId) -> Result<Option<Value>, Fault> {
+    pub(super) fn bytes(&mut self, id: ShapeId) -> Result<Option<Value>, UnmarshalError> {
         match self.scan.peek() {
             b'n' => {
                 self.scan.skip();
                 Ok(None)
             }
             b'"' => {
-                let text = self.text();
+                let text = self.string();
                 match base64(&text) {
                     Ok(bytes) => Ok(Some(Value::Bytes(bytes))),
                     Err(error) => {
-                        self.save(Fault::Other(error));
+                        self.save(UnmarshalError::Other(error));
                         Ok(None)
                     }
                 }
@@ -158,7 +158,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    pub(super) fn number(&mut self, id: ShapeId, shape: Shape) -> Result<Option<Value>, Fault> {
+    pub(super) fn number(&mut self, id: ShapeId, shape: Shape) -> Result<Option<Value>, UnmarshalError> {
         let at = self.scan.at;
         let digits = self.scan.literal();
         let text = std::str::from_utf8(digits).unwrap_or_default();
@@ -197,7 +197,7 @@ impl<'a> Decoder<'a> {
         id: ShapeId,
         special: Special,
         old: Option<Value>,
-    ) -> Result<Option<Value>, Fault> {
+    ) -> Result<Option<Value>, UnmarshalError> {
         let byte = self.scan.peek();
         match special {
             Special::Time | Special::MicroTime => {
@@ -207,7 +207,7 @@ impl<'a> Decoder<'a> {
                 }
                 let text = self.plain_string()?;
                 let precision = if special == Special::Time { Precision::Second } else { Precision::Micro };
-                let instant = time::parse(&text, precision).map_err(Fault::Other)?;
+                let instant = time::parse(&text, precision).map_err(UnmarshalError::Other)?;
                 Ok((instant != Instant::ZERO)
                     .then(|| Value::String(canonical(text, &time::format(instant, precision)))))
             }
@@ -216,7 +216,7 @@ impl<'a> Decoder<'a> {
                 if byte == b'n' {
                     self.scan.skip();
                 }
-                let nanoseconds = duration::parse(&text).map_err(Fault::Other)?;
+                let nanoseconds = duration::parse(&text).map_err(UnmarshalError::Other)?;
                 Ok((nanoseconds != 0).then(|| Value::String(canonical(text, &duration::format(nanoseconds)))))
             }
             Special::Quantity => {
@@ -227,20 +227,20 @@ impl<'a> Decoder<'a> {
                 self.quantity()
             }
             Special::IntOrString => match byte {
-                b'"' => Ok(Some(Value::String(self.text()))),
+                b'"' => Ok(Some(Value::String(self.string()))),
                 b'n' => {
                     self.scan.skip();
                     Ok(old.filter(|old| matches!(old, Value::Int(_))))
                 }
                 b'-' | b'0'..=b'9' => {
-                    let word = self.scan.word(true);
+                    let word = self.scan.describe_value(true);
                     let digits = self.scan.literal();
                     let number =
                         std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<i32>().ok());
-                    let number = number.ok_or_else(|| wrong(word, "int32"))?;
+                    let number = number.ok_or_else(|| type_error(word, "int32"))?;
                     Ok((number != 0).then_some(Value::Int(i64::from(number))))
                 }
-                _ => Err(wrong(self.scan.word(false), "int32")),
+                _ => Err(type_error(self.scan.describe_value(false), "int32")),
             },
             Special::FieldsV1 | Special::RawExtension | Special::Json => {
                 let (from, to) = self.scan.raw();
@@ -256,21 +256,21 @@ impl<'a> Decoder<'a> {
     }
 
     /// A string, or the error of Go's own decoder.
-    fn plain_string(&mut self) -> Result<Text, Fault> {
+    fn plain_string(&mut self) -> Result<Text, UnmarshalError> {
         match self.scan.peek() {
-            b'"' => Ok(self.text()),
-            _ => Err(wrong(self.scan.word(false), "string")),
+            b'"' => Ok(self.string()),
+            _ => Err(type_error(self.scan.describe_value(false), "string")),
         }
     }
 
-    fn quantity(&mut self) -> Result<Option<Value>, Fault> {
+    fn quantity(&mut self) -> Result<Option<Value>, UnmarshalError> {
         let (from, to) = self.scan.raw();
         let whole = &self.shared[from..to];
         // The escapes of a quoted quantity are not undone: none of them could belong to one.
         let inside = whole.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
         let text = Text::lossy(self.shared.slice_ref(inside.unwrap_or(whole)));
         let trimmed = text.trim();
-        let found = quantity::canonical(trimmed).map_err(|error| Fault::Other(error.to_string()))?;
+        let found = quantity::canonical(trimmed).map_err(|error| UnmarshalError::Other(error.to_string()))?;
         Ok((found != "0").then(|| {
             let kept = found == text.as_str();
             Value::String(if kept { text.clone() } else { Text::from(&*found) })
@@ -278,8 +278,8 @@ impl<'a> Decoder<'a> {
     }
 
     /// A `JSONSchemaPropsOr…` union, decoded on its own and without strict checks.
-    fn schema_or(&mut self, id: ShapeId, special: Special) -> Result<Option<Value>, Fault> {
-        let (one, many) = self.schema.table.schemas_beside(id);
+    fn schema_or(&mut self, id: ShapeId, special: Special) -> Result<Option<Value>, UnmarshalError> {
+        let (one, many) = self.schema.table.json_schema_shapes(id);
         let names = self.schema.table.strings;
         let value = match (self.scan.peek(), special) {
             (b'{', _) => self.nested(one)?,
@@ -290,7 +290,7 @@ impl<'a> Decoder<'a> {
                 return Ok(Some(Value::Bool(true)));
             }
             (byte, Special::SchemaOrBool) if byte != b'f' => {
-                return Err(Fault::Other("boolean or JSON schema expected".to_owned()));
+                return Err(UnmarshalError::Other("boolean or JSON schema expected".to_owned()));
             }
             _ => {
                 self.scan.skip();
@@ -306,15 +306,15 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    fn nested(&mut self, id: ShapeId) -> Result<Option<Value>, Fault> {
+    fn nested(&mut self, id: ShapeId) -> Result<Option<Value>, UnmarshalError> {
         let mut inner = Decoder::new(self.schema, self.shared, false);
         inner.scan.at = self.scan.at;
         inner.depth = self.depth + 1;
-        let value = inner.value(id, None).map_err(|fault| inner.in_context(fault))?;
+        let value = inner.value(id, None).map_err(|error| inner.in_context(error))?;
         self.scan.at = inner.scan.at;
         self.unsorted |= inner.unsorted;
-        match inner.saved {
-            Some(fault) => Err(fault),
+        match inner.saved_error {
+            Some(error) => Err(error),
             None => Ok(value),
         }
     }
@@ -325,8 +325,13 @@ fn canonical(text: Text, wanted: &str) -> Text {
     if text == wanted { text } else { Text::from(wanted) }
 }
 
-fn wrong(value: String, go_type: &str) -> Fault {
-    Fault::Type { value, go_type: go_type.to_owned(), structure: String::new(), field: String::new() }
+fn type_error(value: String, go_type: &str) -> UnmarshalError {
+    UnmarshalError::Type {
+        value,
+        go_type: go_type.to_owned(),
+        structure: String::new(),
+        field: String::new(),
+    }
 }
 
 /// Decodes base64 as Go does: line ends inside are ignored, and the error names the offset of the first bad byte.
@@ -335,12 +340,12 @@ fn base64(text: &str) -> Result<Bytes, String> {
     BASE64
         .decode(&kept)
         .map(Bytes::from)
-        .map_err(|_| format!("illegal base64 data at input byte {}", bad_byte(text, b"+/")))
+        .map_err(|_| format!("illegal base64 data at input byte {}", base64_error_offset(text, b"+/")))
 }
 
 /// The offset at which Go's base64 decoder fails; `last` are the last two characters of the alphabet.
 /// Source: Go, encoding/base64, `decodeQuantum`.
-pub fn bad_byte(text: &str, last: &[u8; 2]) -> usize {
+pub fn base64_error_offset(text: &str, last: &[u8; 2]) -> usize {
     let bytes = text.as_bytes();
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || last.contains(&byte);
     let mut at = 0;

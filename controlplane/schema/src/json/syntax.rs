@@ -196,28 +196,31 @@ fn literal(data: &[u8], at: usize, word: &str) -> Result<usize, String> {
 mod tests {
     use super::*;
 
-    fn refused(text: &str) -> String {
+    fn error_of(text: &str) -> String {
         check(text.as_bytes()).expect_err(text)
     }
 
     #[test]
-    fn takes_json() {
+    fn accepts_valid_json() {
         for text in ["{}", " [1, -0.5e+3, \"a\\u00e9\", null, true, {\"a\":{}}] ", "12", "\"x\""] {
             assert_eq!(check(text.as_bytes()), Ok(()), "{text}");
         }
     }
 
     #[test]
-    fn refuses_with_the_words_of_go() {
-        assert_eq!(refused(""), "unexpected end of JSON input");
-        assert_eq!(refused("{\"a\" 1}"), "invalid character '1' after object key");
-        assert_eq!(refused("[1,]"), "invalid character ']' looking for beginning of value");
-        assert_eq!(refused("{\"a\":1,}"), "invalid character '}' looking for beginning of object key string");
-        assert_eq!(refused("nul\u{e9}"), "invalid character 'Ã' in literal null (expecting 'l')");
-        assert_eq!(refused("tru"), "invalid character ' ' in literal true (expecting 'e')");
-        assert_eq!(refused("\"a"), "unexpected end of JSON input");
-        assert_eq!(refused("01"), "invalid character '1' after top-level value");
-        assert_eq!(refused("\"\n\""), "invalid character '\\n' in string literal");
-        assert_eq!(refused(&"[".repeat(10_001)), "invalid character '[' exceeded max depth");
+    fn errors_match_go() {
+        assert_eq!(error_of(""), "unexpected end of JSON input");
+        assert_eq!(error_of("{\"a\" 1}"), "invalid character '1' after object key");
+        assert_eq!(error_of("[1,]"), "invalid character ']' looking for beginning of value");
+        assert_eq!(
+            error_of("{\"a\":1,}"),
+            "invalid character '}' looking for beginning of object key string"
+        );
+        assert_eq!(error_of("nul\u{e9}"), "invalid character 'Ã' in literal null (expecting 'l')");
+        assert_eq!(error_of("tru"), "invalid character ' ' in literal true (expecting 'e')");
+        assert_eq!(error_of("\"a"), "unexpected end of JSON input");
+        assert_eq!(error_of("01"), "invalid character '1' after top-level value");
+        assert_eq!(error_of("\"\n\""), "invalid character '\\n' in string literal");
+        assert_eq!(error_of(&"[".repeat(10_001)), "invalid character '[' exceeded max depth");
     }
 }

@@ -8,10 +8,10 @@
 
 use bytes::Bytes;
 
-use super::wire::{ProtoError, Tag, Wire};
+use super::wire::{ProtoError, Tag, WireReader};
 use crate::json::TREE_DEPTH_MAX;
 use crate::special::Special;
-use crate::table::{Field, Numbered, Schema, Shape, ShapeId, Table, TypeId};
+use crate::table::{Field, ProtoField, Schema, Shape, ShapeId, Table, TypeId};
 use crate::{Object, Text, Value};
 
 /// Decodes the message of an object of type `id`, which has no envelope. Strings share `data`.
@@ -48,17 +48,17 @@ impl Table {
         schema: Schema,
         id: TypeId,
         number: u32,
-    ) -> Option<(&Field, Numbered)> {
-        let all = self.numbered(id);
+    ) -> Option<(&Field, ProtoField)> {
+        let all = self.proto_fields(id);
         if let Some(&known) = all.get(number as usize - 1) {
             let field = &self.fields[known.field as usize];
-            if field.number == number && field.since.holds(schema.minor) {
+            if field.number == number && field.since.contains(schema.minor) {
                 return Some((field, known));
             }
         }
         let known = all.iter().find(|known| {
             let field = &self.fields[known.field as usize];
-            field.number == number && field.since.holds(schema.minor)
+            field.number == number && field.since.contains(schema.minor)
         })?;
         Some((&self.fields[known.field as usize], *known))
     }
@@ -84,7 +84,7 @@ impl Decoder<'_> {
         let table = self.schema.table;
         let members = table.members(id);
         let name = |at: u16| table.field(members[usize::from(at)]).name;
-        let mut found: Found = old.map(|old| self.schema.placed(id, old)).unwrap_or_default();
+        let mut found: Found = old.map(|old| self.schema.indexed_fields(id, old)).unwrap_or_default();
         self.structure(id, data, 0, &mut found)?;
         found.sort_by_key(|(at, _)| *at);
         Ok(Object { entries: found.into_iter().map(|(at, value)| (Text::fixed(name(at)), value)).collect() })
@@ -98,7 +98,7 @@ impl Decoder<'_> {
         }
         let table = self.schema.table;
         let message = table.type_of(id).name;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag(message)?;
             let Some((field, known)) = table.numbered_field(self.schema, id, tag.number) else {
@@ -135,7 +135,7 @@ impl Decoder<'_> {
         &mut self,
         id: ShapeId,
         tag: Tag,
-        wire: &mut Wire<'_>,
+        wire: &mut WireReader<'_>,
         old: Option<Value>,
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<Option<Value>, ProtoError> {
@@ -146,10 +146,10 @@ impl Decoder<'_> {
                     Some(Value::List(items)) => items,
                     _ => Vec::new(),
                 };
-                let packed = tag.wire == 2 && wire_of(table.shape(inner)) != 2;
+                let packed = tag.wire == 2 && wire_type(table.shape(inner)) != 2;
                 if packed {
-                    let mut numbers = Wire::new(wire.bytes()?);
-                    let tag = Tag { wire: wire_of(table.shape(inner)), ..tag };
+                    let mut numbers = WireReader::new(wire.bytes()?);
+                    let tag = Tag { wire: wire_type(table.shape(inner)), ..tag };
                     while !numbers.is_done() {
                         let value = self.value(inner, tag, &mut numbers, None, wrong)?;
                         items.push(value.unwrap_or_else(|| table.zero(inner)));
@@ -169,7 +169,7 @@ impl Decoder<'_> {
                     _ => Object::new(),
                 };
                 let (from, to) = wire.range()?;
-                let entry = self.entry(inner, &Wire { data: wire.data, at: from }, to, wrong)?;
+                let entry = self.entry(inner, &WireReader { data: wire.data, at: from }, to, wrong)?;
                 self.unsorted |= map.entries.last().is_some_and(|last| last.0 >= entry.0);
                 map.entries.push(entry);
                 Ok(Some(Value::Object(map)))
@@ -188,7 +188,7 @@ impl Decoder<'_> {
     fn entry(
         &mut self,
         inner: ShapeId,
-        begin: &Wire<'_>,
+        begin: &WireReader<'_>,
         to: usize,
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<(Text, Value), ProtoError> {
@@ -201,7 +201,7 @@ impl Decoder<'_> {
                 1 => name = self.text(wire.bytes()?),
                 2 => {
                     // The generated code ignores the wire type here.
-                    let form = wire_of(self.schema.table.shape(inner));
+                    let form = wire_type(self.schema.table.shape(inner));
                     value = self.value(inner, Tag { number: 2, wire: form }, &mut wire, None, wrong)?;
                 }
                 _ => {
@@ -232,21 +232,21 @@ impl Decoder<'_> {
         &mut self,
         id: ShapeId,
         tag: Tag,
-        wire: &mut Wire<'_>,
+        wire: &mut WireReader<'_>,
         old: Option<Value>,
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<Option<Value>, ProtoError> {
         let table = self.schema.table;
         let shape = table.shape(id);
-        if tag.wire != wire_of(shape) {
+        if tag.wire != wire_type(shape) {
             return Err(wrong());
         }
         Ok(match shape {
             Shape::Bool => (wire.varint()? != 0).then_some(Value::Bool(true)),
-            Shape::Int32 => whole(i64::from(wire.varint()? as i32)),
-            Shape::Int64 => whole(wire.varint()? as i64),
-            Shape::Uint8 => whole(i64::from(wire.varint()? as u8)),
-            Shape::Uint32 => whole(i64::from(wire.varint()? as u32)),
+            Shape::Int32 => nonzero_int(i64::from(wire.varint()? as i32)),
+            Shape::Int64 => nonzero_int(wire.varint()? as i64),
+            Shape::Uint8 => nonzero_int(i64::from(wire.varint()? as u8)),
+            Shape::Uint32 => nonzero_int(i64::from(wire.varint()? as u32)),
             Shape::Uint64 => Some(wire.varint()?).filter(|&number| number != 0).map(Value::Uint),
             Shape::Float64 => {
                 let number = f64::from_bits(wire.fixed64()?);
@@ -290,7 +290,7 @@ impl Decoder<'_> {
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<Option<Value>, ProtoError> {
         let mut found = None;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag(message)?;
             if tag.number == 1 {
@@ -304,7 +304,7 @@ impl Decoder<'_> {
 
     fn special(&mut self, id: ShapeId, special: Special, data: &[u8]) -> Result<Option<Value>, ProtoError> {
         let table = self.schema.table;
-        let (one, many) = table.schemas_beside(id);
+        let (one, many) = table.json_schema_shapes(id);
         let (schema_number, list) = match special {
             Special::FieldsV1 | Special::RawExtension | Special::Json => return self.raw(special, data),
             Special::SchemaOrArray => (1, many),
@@ -313,7 +313,7 @@ impl Decoder<'_> {
             _ => return super::special::read(special, self.shared, data),
         };
         let mut found = None;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag("JSONSchemaProps")?;
             let wrong = || ProtoError::WrongWireType { wire: tag.wire, field: "Schema".to_owned() };
@@ -344,7 +344,7 @@ impl Decoder<'_> {
             _ => ("JSON", "v1.JSON"),
         };
         let mut found = None;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag(message)?;
             match (tag.number, tag.wire) {
@@ -368,12 +368,12 @@ impl Decoder<'_> {
     }
 }
 
-fn whole(number: i64) -> Option<Value> {
+fn nonzero_int(number: i64) -> Option<Value> {
     (number != 0).then_some(Value::Int(number))
 }
 
 /// The protobuf wire type of a shape.
-pub(crate) fn wire_of(shape: Shape) -> u8 {
+pub(crate) fn wire_type(shape: Shape) -> u8 {
     match shape {
         Shape::Bool | Shape::Int32 | Shape::Int64 | Shape::Uint8 | Shape::Uint32 | Shape::Uint64 => 0,
         Shape::Float64 => 1,

@@ -6,29 +6,29 @@
 //!
 //! Source: k8s.io/api, generated.pb.go, `MarshalToSizedBuffer`.
 
-use super::reverse::Reverse;
+use super::reverse::ReverseBuffer;
 use crate::special::Special;
 use crate::table::{Schema, Shape, ShapeId, TypeId};
 use crate::{Object, Text, Value};
 
 /// The message of an object of type `id`, without an envelope.
 pub fn encode_message(schema: Schema, id: TypeId, object: &Object) -> Vec<u8> {
-    let mut encoder = Encoder { schema, out: Reverse::new() };
+    let mut encoder = Encoder { schema, out: ReverseBuffer::new() };
     encoder.structure(id, Some(object));
     encoder.out.finish()
 }
 
 pub(super) struct Encoder {
     pub(super) schema: Schema,
-    pub(super) out: Reverse,
+    pub(super) out: ReverseBuffer,
 }
 
 impl Encoder {
     pub(super) fn structure(&mut self, id: TypeId, object: Option<&Object>) {
         let table = self.schema.table;
-        for known in table.numbered(id).iter().rev() {
+        for known in table.proto_fields(id).iter().rev() {
             let field = &table.fields[known.field as usize];
-            if !field.since.holds(self.schema.minor) {
+            if !field.since.contains(self.schema.minor) {
                 continue;
             }
             match table.shape(field.shape) {
@@ -146,7 +146,7 @@ impl Encoder {
                 }
             }
             Special::SchemaOrArray | Special::SchemaOrStrings => {
-                let (one, many) = self.schema.table.schemas_beside(id);
+                let (one, many) = self.schema.table.json_schema_shapes(id);
                 let list = if special == Special::SchemaOrArray { many } else { self.schema.table.strings };
                 match value {
                     Some(Value::Object(_)) => self.one(1, one, value),
@@ -154,7 +154,7 @@ impl Encoder {
                 }
             }
             Special::SchemaOrBool => {
-                let (one, _) = self.schema.table.schemas_beside(id);
+                let (one, _) = self.schema.table.json_schema_shapes(id);
                 if let Some(Value::Object(_)) = value {
                     self.one(2, one, value);
                 }

@@ -7,8 +7,8 @@
 
 use bytes::Bytes;
 
-use super::reverse::Reverse;
-use super::wire::{ProtoError, Wire};
+use super::reverse::ReverseBuffer;
+use super::wire::{ProtoError, WireReader};
 use super::{decode_message, encode_message};
 use crate::table::{Schema, TypeId};
 use crate::{Object, Text, Value};
@@ -35,7 +35,7 @@ pub struct Envelope {
 ///
 /// # Errors
 /// Go's error.
-pub fn open(data: &Bytes) -> Result<Envelope, ProtoError> {
+pub fn parse_envelope(data: &Bytes) -> Result<Envelope, ProtoError> {
     if data.is_empty() {
         return Err(ProtoError::Empty);
     }
@@ -70,7 +70,7 @@ fn fields<'a, const N: usize>(
     data: &'a [u8],
     mut found: impl FnMut(usize, &'a [u8]) -> Result<(), ProtoError>,
 ) -> Result<(), ProtoError> {
-    let mut wire = Wire::new(data);
+    let mut wire = WireReader::new(data);
     while !wire.is_done() {
         let tag = wire.tag(message)?;
         match names.get(tag.number as usize - 1) {
@@ -85,13 +85,13 @@ fn fields<'a, const N: usize>(
 }
 
 /// Puts an envelope around a message.
-pub fn seal(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
+pub fn wrap_envelope(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
     [&head(api_version, kind, raw.len()), raw, TAIL].concat()
 }
 
 /// The envelope's bytes before a message of this length.
 pub(crate) fn head(api_version: &str, kind: &str, length: usize) -> Vec<u8> {
-    let mut out = Reverse::new();
+    let mut out = ReverseBuffer::new();
     out.varint(length as u64);
     out.tag(2, 2);
     let from = out.len();
@@ -107,7 +107,7 @@ pub(crate) const TAIL: &[u8] = &[3 << 3 | 2, 0, 4 << 3 | 2, 0];
 
 /// The message of a watch event around an encoded object; it has no envelope itself.
 pub fn watch_event(verb: &str, object: &[u8]) -> Vec<u8> {
-    let mut out = Reverse::new();
+    let mut out = ReverseBuffer::new();
     let from = out.len();
     out.field(1, object);
     out.close(2, from);
@@ -117,7 +117,7 @@ pub fn watch_event(verb: &str, object: &[u8]) -> Vec<u8> {
 
 /// Encodes an object of type `id` in an envelope with the object's `kind` and `apiVersion`.
 pub fn encode(schema: Schema, id: TypeId, object: &Object) -> Vec<u8> {
-    seal(object.api_version(), object.kind(), &encode_message(schema, id, object))
+    wrap_envelope(object.api_version(), object.kind(), &encode_message(schema, id, object))
 }
 
 /// Decodes an envelope's message as an object of type `id`, and sets its `kind` and `apiVersion`.
@@ -128,10 +128,10 @@ pub fn decode(schema: Schema, id: TypeId, envelope: &Envelope) -> Result<Object,
     let mut object = decode_message(schema, id, &envelope.raw)?;
     if schema.table.type_of(id).is_kind {
         let meta = [("kind", &envelope.kind), ("apiVersion", &envelope.api_version)];
-        let said = meta.into_iter().filter(|(_, text)| !text.is_empty());
-        let said: Vec<_> =
-            said.map(|(name, text)| (Text::fixed(name), Value::String(text.clone()))).collect();
-        object.entries.splice(0..0, said);
+        let type_meta = meta.into_iter().filter(|(_, text)| !text.is_empty());
+        let type_meta: Vec<_> =
+            type_meta.map(|(name, text)| (Text::fixed(name), Value::String(text.clone()))).collect();
+        object.entries.splice(0..0, type_meta);
     }
     Ok(object)
 }

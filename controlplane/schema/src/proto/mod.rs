@@ -14,10 +14,10 @@ mod special;
 mod wire;
 
 pub use decode::decode_message;
-pub(crate) use decode::wire_of;
+pub(crate) use decode::wire_type;
 pub use encode::encode_message;
-pub use envelope::{Envelope, PREFIX, decode, encode, open, seal, watch_event};
+pub use envelope::{Envelope, PREFIX, decode, encode, parse_envelope, watch_event, wrap_envelope};
 pub(crate) use envelope::{TAIL, head};
 pub(crate) use special::{read_duration, read_int_or_string, read_time};
 pub use wire::ProtoError;
-pub(crate) use wire::Wire;
+pub(crate) use wire::WireReader;

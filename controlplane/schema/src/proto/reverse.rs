@@ -6,15 +6,15 @@
 //!
 //! Source: the idea of gogo protobuf's `MarshalToSizedBuffer`.
 
-pub(super) struct Reverse {
+pub(super) struct ReverseBuffer {
     buffer: Vec<u8>,
     at: usize,
 }
 
-impl Reverse {
-    pub(super) fn new() -> Reverse {
+impl ReverseBuffer {
+    pub(super) fn new() -> ReverseBuffer {
         let room = 1024;
-        Reverse { buffer: vec![0; room], at: room }
+        ReverseBuffer { buffer: vec![0; room], at: room }
     }
 
     /// How many bytes were written.
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn fields_stand_before_what_was_written() {
-        let mut out = Reverse::new();
+        let mut out = ReverseBuffer::new();
         let from = out.len();
         out.number(2, 300);
         out.field(1, &[7; 2000]);

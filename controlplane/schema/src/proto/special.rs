@@ -7,19 +7,20 @@
 
 use bytes::Bytes;
 
-use super::reverse::Reverse;
-use super::wire::{ProtoError, Wire};
+use super::reverse::ReverseBuffer;
+use super::wire::{ProtoError, WireReader};
 use crate::special::time::{self, Instant, Precision};
 use crate::special::{Special, duration, quantity};
 use crate::{Text, Value};
 
 /// Writes the message of a value.
-pub(super) fn write(special: Special, value: Option<&Value>, out: &mut Reverse) {
+pub(super) fn write(special: Special, value: Option<&Value>, out: &mut ReverseBuffer) {
     let text = value.and_then(Value::as_str);
     match special {
         Special::Time | Special::MicroTime => {
             let precision = if special == Special::Time { Precision::Second } else { Precision::Micro };
-            let instant = text.and_then(|text| time::read_back(text, precision)).unwrap_or(Instant::ZERO);
+            let instant =
+                text.and_then(|text| time::parse_canonical(text, precision)).unwrap_or(Instant::ZERO);
             if instant != Instant::ZERO {
                 let nanos = if precision == Precision::Micro { instant.nanos / 1000 * 1000 } else { 0 };
                 out.number(2, u64::from(nanos));
@@ -55,7 +56,7 @@ pub(super) fn read(special: Special, shared: &Bytes, data: &[u8]) -> Result<Opti
         }
         Special::Quantity => {
             let mut found = None;
-            let mut wire = Wire::new(data);
+            let mut wire = WireReader::new(data);
             while !wire.is_done() {
                 let tag = wire.tag("Quantity")?;
                 if tag.number != 1 {
@@ -113,7 +114,7 @@ const IMPOSSIBLE: &str =
 /// The integer, and the string if the type is String.
 pub(crate) fn read_int_or_string(data: &[u8]) -> Result<(i32, Option<&[u8]>), ProtoError> {
     let (mut is_text, mut number, mut text): (_, _, &[u8]) = (false, 0, &[]);
-    let mut wire = Wire::new(data);
+    let mut wire = WireReader::new(data);
     while !wire.is_done() {
         let tag = wire.tag("IntOrString")?;
         let wrong = |field: &str| Err(ProtoError::WrongWireType { wire: tag.wire, field: field.to_owned() });
@@ -144,7 +145,7 @@ fn numbers<const N: usize>(
     data: &[u8],
     mut found: impl FnMut(usize, u64),
 ) -> Result<(), ProtoError> {
-    let mut wire = Wire::new(data);
+    let mut wire = WireReader::new(data);
     while !wire.is_done() {
         let tag = wire.tag(message)?;
         match fields.get(tag.number as usize - 1) {

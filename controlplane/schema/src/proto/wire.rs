@@ -70,14 +70,14 @@ pub(crate) struct Tag {
 
 /// A position in a message.
 #[derive(Clone)]
-pub(crate) struct Wire<'a> {
+pub(crate) struct WireReader<'a> {
     pub(crate) data: &'a [u8],
     pub(crate) at: usize,
 }
 
-impl<'a> Wire<'a> {
-    pub(crate) fn new(data: &'a [u8]) -> Wire<'a> {
-        Wire { data, at: 0 }
+impl<'a> WireReader<'a> {
+    pub(crate) fn new(data: &'a [u8]) -> WireReader<'a> {
+        WireReader { data, at: 0 }
     }
 
     pub(crate) fn is_done(&self) -> bool {

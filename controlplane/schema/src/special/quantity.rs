@@ -38,7 +38,7 @@ pub enum Format {
 ///
 /// # Errors
 /// The string is not a quantity.
-pub fn held(text: &str) -> Result<(Format, Option<(i64, i32)>), QuantityError> {
+pub fn int64_amount(text: &str) -> Result<(Format, Option<(i64, i32)>), QuantityError> {
     canonical(text)?;
     if text == "0" {
         return Ok((Format::Decimal, Some((0, 0))));
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_upstream_refuses() {
+    fn rejects_what_upstream_rejects() {
         assert_eq!(canonical(""), Err(QuantityError::Format));
         assert_eq!(canonical("1 Gi"), Err(QuantityError::Format));
         assert_eq!(canonical("1gi"), Err(QuantityError::Format));

@@ -37,7 +37,7 @@ const SECOND: &str = "2006-01-02T15:04:05Z07:00";
 const MICRO: &str = "2006-01-02T15:04:05.000000Z07:00";
 
 /// A parse error at one element of the layout.
-enum Fault {
+enum LayoutError {
     Bad,
     Range(&'static str),
 }
@@ -68,7 +68,7 @@ pub fn parse_local(text: &str, has_clock: bool) -> Result<Instant, String> {
 }
 
 /// Parses a canonical string, including years without four digits, which [`parse`] rejects as Go does.
-pub(crate) fn read_back(text: &str, precision: Precision) -> Option<Instant> {
+pub(crate) fn parse_canonical(text: &str, precision: Precision) -> Option<Instant> {
     if let Ok(instant) = parse(text, precision) {
         return Some(instant);
     }
@@ -98,10 +98,10 @@ impl<'a> Reader<'a> {
     fn day(&mut self) -> Result<[i64; 3], String> {
         let year = self.element("", "2006", |value| {
             if value.len() < 4 || !value.as_bytes()[0].is_ascii_digit() || !value.is_char_boundary(4) {
-                return Err(Fault::Bad);
+                return Err(LayoutError::Bad);
             }
             let (digits, rest) = value.split_at(4);
-            Ok((digits.parse::<i64>().map_err(|_| Fault::Bad)?, rest))
+            Ok((digits.parse::<i64>().map_err(|_| LayoutError::Bad)?, rest))
         })?;
         let month = self.element("-", "01", |value| number(value, true, 1..=12, "month"))?;
         let day = self.element("-", "02", |value| number(value, true, 0..=99, "day"))?;
@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
         if precision == Precision::Micro {
             nanos = self.element("", ".000000", |value| {
                 if value.len() < 7 || !value.is_char_boundary(7) {
-                    return Err(Fault::Bad);
+                    return Err(LayoutError::Bad);
                 }
                 let (digits, rest) = value.split_at(7);
                 Ok((fraction(digits)?, rest))
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
         &mut self,
         prefix: &str,
         name: &str,
-        read: impl FnOnce(&'a str) -> Result<(T, &'a str), Fault>,
+        read: impl FnOnce(&'a str) -> Result<(T, &'a str), LayoutError>,
     ) -> Result<T, String> {
         match self.value.strip_prefix(prefix) {
             Some(rest) => self.value = rest,
@@ -160,8 +160,8 @@ impl<'a> Reader<'a> {
                 self.value = rest;
                 Ok(found)
             }
-            Err(Fault::Bad) => Err(self.cannot(self.value, name)),
-            Err(Fault::Range(what)) => Err(self.message(&format!(": {what} out of range"))),
+            Err(LayoutError::Bad) => Err(self.cannot(self.value, name)),
+            Err(LayoutError::Range(what)) => Err(self.message(&format!(": {what} out of range"))),
         }
     }
 
@@ -181,40 +181,40 @@ fn number<'a>(
     two: bool,
     allowed: std::ops::RangeInclusive<i64>,
     name: &'static str,
-) -> Result<(i64, &'a str), Fault> {
+) -> Result<(i64, &'a str), LayoutError> {
     let bytes = value.as_bytes();
     let digit =
         |at: usize| bytes.get(at).filter(|byte| byte.is_ascii_digit()).map(|byte| i64::from(byte - b'0'));
     let (found, length) = match (digit(0), digit(1)) {
         (Some(tens), Some(ones)) => (tens * 10 + ones, 2),
         (Some(ones), None) if !two => (ones, 1),
-        _ => return Err(Fault::Bad),
+        _ => return Err(LayoutError::Bad),
     };
     if !allowed.contains(&found) {
-        return Err(Fault::Range(name));
+        return Err(LayoutError::Range(name));
     }
     Ok((found, &value[length..]))
 }
 
 /// Nanoseconds of a point or comma and digits; Go takes a sign after the point, so this does.
-fn fraction(text: &str) -> Result<u32, Fault> {
-    let digits = text.strip_prefix(['.', ',']).ok_or(Fault::Bad)?;
+fn fraction(text: &str) -> Result<u32, LayoutError> {
+    let digits = text.strip_prefix(['.', ',']).ok_or(LayoutError::Bad)?;
     let digits = &digits[..digits.len().min(9)];
-    let found: i64 = digits.parse().map_err(|_| Fault::Bad)?;
+    let found: i64 = digits.parse().map_err(|_| LayoutError::Bad)?;
     if found < 0 {
-        return Err(Fault::Range("fractional second"));
+        return Err(LayoutError::Range("fractional second"));
     }
     Ok(found as u32 * 10u32.pow(9 - digits.len() as u32))
 }
 
 /// The seconds east of UTC.
-fn zone(value: &str) -> Result<(i64, &str), Fault> {
+fn zone(value: &str) -> Result<(i64, &str), LayoutError> {
     if let Some(rest) = value.strip_prefix('Z') {
         return Ok((0, rest));
     }
     let bytes = value.as_bytes();
     if bytes.len() < 6 || bytes[3] != b':' || !value.is_char_boundary(6) {
-        return Err(Fault::Bad);
+        return Err(LayoutError::Bad);
     }
     let two = |at: usize| {
         let digits = &bytes[at..at + 2];
@@ -227,17 +227,17 @@ fn zone(value: &str) -> Result<(i64, &str), Fault> {
     let hours = two(1);
     let minutes = hours.and(two(4));
     if hours.is_some_and(|hours| hours > 24) {
-        return Err(Fault::Range("time zone offset hour"));
+        return Err(LayoutError::Range("time zone offset hour"));
     }
     if minutes.is_some_and(|minutes| minutes > 60) {
-        return Err(Fault::Range("time zone offset minute"));
+        return Err(LayoutError::Range("time zone offset minute"));
     }
-    let (Some(hours), Some(minutes)) = (hours, minutes) else { return Err(Fault::Bad) };
+    let (Some(hours), Some(minutes)) = (hours, minutes) else { return Err(LayoutError::Bad) };
     let offset = (hours * 60 + minutes) * 60;
     match bytes[0] {
         b'+' => Ok((offset, &value[6..])),
         b'-' => Ok((-offset, &value[6..])),
-        _ => Err(Fault::Bad),
+        _ => Err(LayoutError::Bad),
     }
 }
 
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_with_the_words_of_go() {
+    fn errors_match_go() {
         check("x", r#"parsing time "x" as "2006-01-02T15:04:05Z07:00": cannot parse "x" as "2006""#);
         check("2008-13-01T01:01:01Z", r#"parsing time "2008-13-01T01:01:01Z": month out of range"#);
         check("2008-02-30T01:01:01Z", r#"parsing time "2008-02-30T01:01:01Z": day out of range"#);
@@ -361,7 +361,7 @@ mod tests {
         #[test]
         fn years_of_any_length_are_read_back(seconds in -1i64 << 56..1i64 << 56) {
             let instant = Instant { seconds, nanos: 0 };
-            prop_assert_eq!(read_back(&format(instant, Precision::Second), Precision::Second), Some(instant));
+            prop_assert_eq!(parse_canonical(&format(instant, Precision::Second), Precision::Second), Some(instant));
         }
 
         #[test]

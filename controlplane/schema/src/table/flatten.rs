@@ -6,9 +6,9 @@
 //!
 //! Source: Go, encoding/json, `typeFields`.
 
-use super::{Field, Member, Numbered, Shape, Table, TypeId};
+use super::{Field, Member, ProtoField, Shape, Table, TypeId};
 
-/// Fills [`Table::members`] and [`Table::numbered`].
+/// Fills [`Table::members`] and [`Table::proto_fields`].
 pub(super) fn all(table: &mut Table) {
     for at in 0..table.types.len() {
         let id = TypeId(at as u16);
@@ -30,7 +30,7 @@ pub(super) fn all(table: &mut Table) {
     for at in 0..table.types.len() {
         let id = TypeId(at as u16);
         number(table, id);
-        table.types[at].always = always(table, id);
+        table.types[at].always_emitted = always(table, id);
     }
 }
 
@@ -53,7 +53,7 @@ fn always(table: &Table, id: TypeId) -> u64 {
 fn number(table: &mut Table, id: TypeId) {
     let (first, end) = table.type_of(id).fields;
     let members = table.members(id);
-    let mut numbered: Vec<Numbered> = (first..end)
+    let mut numbered: Vec<ProtoField> = (first..end)
         .filter(|&at| table.fields[at as usize].number != 0)
         .map(|at| {
             let field = &table.fields[at as usize];
@@ -64,13 +64,13 @@ fn number(table: &mut Table, id: TypeId) {
                 _ => Some(at),
             };
             let member = members.iter().position(|member| Some(member.field) == leads);
-            Numbered { field: at, member: member.unwrap_or_default() as u16 }
+            ProtoField { field: at, member: member.unwrap_or_default() as u16 }
         })
         .collect();
     numbered.sort_by_key(|known| table.fields[known.field as usize].number);
-    let from = table.numbered.len() as u32;
-    table.numbered.extend(numbered);
-    table.types[id.0 as usize].numbered = (from, table.numbered.len() as u32);
+    let from = table.proto_fields.len() as u32;
+    table.proto_fields.extend(numbered);
+    table.types[id.0 as usize].numbered = (from, table.proto_fields.len() as u32);
 }
 
 fn collect(
@@ -84,7 +84,7 @@ fn collect(
     for at in from..to {
         let field = &table.fields[at as usize];
         if !field.is_inline() {
-            found.push((depth, id, Member { field: at, through }));
+            found.push((depth, id, Member { field: at, embedded_in: through }));
             continue;
         }
         let mut shape = table.shape(field.shape);

@@ -5,12 +5,12 @@
 //!
 //! Source: Go, reflect, `Type.String`.
 
-use super::{Named, ShapeId, Table, TypeId};
+use super::{NamedShape, ShapeId, Table, TypeId};
 
 impl Table {
     /// The Go name of a shape, as `reflect.Type.String` prints it.
     pub fn go_type(&self, id: ShapeId) -> String {
-        let Named { written, package, .. } = self.shapes[id.0 as usize];
+        let NamedShape { written, package, .. } = self.shapes[id.0 as usize];
         let mut out = String::new();
         self.print(written, package, &mut out);
         out

@@ -4,7 +4,7 @@
 //! - Resources keep the file's order: by group, version and name.
 
 use super::parse::{ParseError, since};
-use super::{Since, Table};
+use super::{MinorRange, Table};
 
 /// A resource (`pods`) or a subresource (`pods/status`).
 #[derive(Debug)]
@@ -20,9 +20,9 @@ pub struct Resource {
     /// Whether its objects live in a namespace.
     pub namespaced: bool,
     /// The minors that know it.
-    pub since: Since,
+    pub since: MinorRange,
     /// The rest of the line: `short=po verbs=get,list storage=v1 ...`.
-    pub words: &'static str,
+    pub attributes: &'static str,
 }
 
 impl Resource {
@@ -32,14 +32,14 @@ impl Resource {
         name: &'static str,
         kind: &'static str,
         namespaced: bool,
-        words: &'static str,
+        attributes: &'static str,
     ) -> Resource {
-        Resource { group, version, name, kind, namespaced, since: Since::ALWAYS, words }
+        Resource { group, version, name, kind, namespaced, since: MinorRange::ALWAYS, attributes }
     }
 
     /// The value of `key=` in the line, such as `singular`, `short`, `verbs`, `storage` or `path`.
-    pub fn word(&self, key: &str) -> Option<&'static str> {
-        self.words.split_ascii_whitespace().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
+    pub fn attribute(&self, key: &str) -> Option<&'static str> {
+        self.attributes.split_ascii_whitespace().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
     }
 }
 
@@ -48,23 +48,23 @@ pub(super) fn read(text: &'static str) -> Result<Vec<Resource>, ParseError> {
     let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     let mut resources = Vec::with_capacity(text.len() / 100);
     for line in lines {
-        let refuse = |problem| ParseError { problem, line: line.to_owned() };
+        let parse_error = |problem| ParseError { problem, line: line.to_owned() };
         let mut parts = line.splitn(4, ' ');
         let mut next = || parts.next();
         let (Some(group_version), Some(name), Some(kind)) = (next(), next(), next()) else {
-            return Err(refuse("a resource cannot be read"));
+            return Err(parse_error("a resource cannot be read"));
         };
-        let (group, version) = group_version.split_once('/').ok_or_else(|| refuse("no version"))?;
-        let words = next().unwrap_or_default();
-        let rest: Vec<&str> = words.split_ascii_whitespace().collect();
+        let (group, version) = group_version.split_once('/').ok_or_else(|| parse_error("no version"))?;
+        let attributes = next().unwrap_or_default();
+        let rest: Vec<&str> = attributes.split_ascii_whitespace().collect();
         resources.push(Resource {
             group: if group == "core" { "" } else { group },
             version,
             name,
             kind,
             namespaced: rest.contains(&"namespaced"),
-            since: since(&rest).ok_or_else(|| refuse("a minor cannot be read"))?,
-            words,
+            since: since(&rest).ok_or_else(|| parse_error("a minor cannot be read"))?,
+            attributes,
         });
     }
     resources.shrink_to_fit();

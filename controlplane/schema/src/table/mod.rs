@@ -12,7 +12,7 @@ mod flatten;
 mod go_type;
 pub mod groups;
 mod kinds;
-mod named;
+mod openapi;
 mod parse;
 mod view;
 
@@ -47,16 +47,16 @@ impl Minor {
 
 /// The minors in which an entry exists, both ends inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Since {
+pub struct MinorRange {
     pub(crate) first: u8,
     pub(crate) last: u8,
 }
 
-impl Since {
-    pub(crate) const ALWAYS: Since = Since { first: 0, last: u8::MAX };
+impl MinorRange {
+    pub(crate) const ALWAYS: MinorRange = MinorRange { first: 0, last: u8::MAX };
 
     /// Whether `minor` is in the range.
-    pub fn holds(self, minor: Minor) -> bool {
+    pub fn contains(self, minor: Minor) -> bool {
         (self.first..=self.last).contains(&minor.0)
     }
 }
@@ -100,7 +100,7 @@ pub enum Shape {
 
 /// A shape with its names: error texts print them.
 #[derive(Debug)]
-pub struct Named {
+pub struct NamedShape {
     /// The shape.
     pub shape: Shape,
     /// How the table writes it.
@@ -136,10 +136,10 @@ pub struct Type {
     pub(crate) members: (u32, u32),
     pub(crate) numbered: (u32, u32),
     /// Bit set of the members that JSON emits even if unset; all bits for more than 64 members.
-    pub(crate) always: u64,
-    pub(crate) since: Since,
+    pub(crate) always_emitted: u64,
+    pub(crate) since: MinorRange,
     /// The rest of its line: `union`, `struct=atomic`.
-    pub words: &'static str,
+    pub markers: &'static str,
 }
 
 /// A field of a struct, as declared.
@@ -155,7 +155,7 @@ pub struct Field {
     pub shape: ShapeId,
     pub(crate) flags: u16,
     /// The minors that have it.
-    pub since: Since,
+    pub since: MinorRange,
     /// The markers that codecs do not need: patch strategy, list and map type, default.
     pub rules: &'static str,
 }
@@ -231,12 +231,12 @@ impl Field {
 pub struct Member {
     pub(crate) field: u32,
     /// The embedded field it came through, as a position in `Table::fields`; none for the struct's own.
-    pub(crate) through: Option<u32>,
+    pub(crate) embedded_in: Option<u32>,
 }
 
 /// A field that is in protobuf.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Numbered {
+pub(crate) struct ProtoField {
     pub(crate) field: u32,
     /// Its position in the members of its struct; of an embedded struct that of its first member.
     pub(crate) member: u16,
@@ -250,8 +250,8 @@ pub struct Table {
     pub(crate) fields: Vec<Field>,
     pub(crate) members: Vec<Member>,
     /// The fields of a type that are in protobuf, by ascending number.
-    pub(crate) numbered: Vec<Numbered>,
-    pub(crate) shapes: Vec<Named>,
+    pub(crate) proto_fields: Vec<ProtoField>,
+    pub(crate) shapes: Vec<NamedShape>,
     pub(crate) by_name: HashMap<(u16, &'static str), TypeId>,
     pub(crate) by_group_version: HashMap<(&'static str, &'static str), u16>,
     pub(crate) enums: Vec<(u16, &'static str, &'static str)>,
@@ -346,20 +346,20 @@ impl Table {
         &self.fields[member.field as usize]
     }
 
-    pub(crate) fn numbered(&self, id: TypeId) -> &[Numbered] {
+    pub(crate) fn proto_fields(&self, id: TypeId) -> &[ProtoField] {
         let (from, to) = self.type_of(id).numbered;
-        &self.numbered[from as usize..to as usize]
+        &self.proto_fields[from as usize..to as usize]
     }
 
     /// The shapes of `JSONSchemaProps` and of a list of them, of the package in which a shape is written.
-    pub fn schemas_beside(&self, id: ShapeId) -> (ShapeId, ShapeId) {
+    pub fn json_schema_shapes(&self, id: ShapeId) -> (ShapeId, ShapeId) {
         let package = self.shapes[id.0 as usize].package;
         let found = self.schemas.iter().find(|known| known.0 == package).or(self.schemas.first());
         found.map_or((self.strings, self.strings), |&(_, one, many)| (one, many))
     }
 
     /// A type by package (`core.v1`) and name.
-    pub fn named(&self, package: &str, name: &str) -> Option<TypeId> {
+    pub fn type_by_name(&self, package: &str, name: &str) -> Option<TypeId> {
         let package = self.packages.iter().position(|known| known.name == package)?;
         self.by_name.get(&(package as u16, name)).copied()
     }

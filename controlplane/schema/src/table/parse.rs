@@ -7,7 +7,7 @@
 
 use hashbrown::HashMap;
 
-use super::{Field, Named, Package, Shape, ShapeId, Since, Table, Type, TypeId, flatten, kinds};
+use super::{Field, MinorRange, NamedShape, Package, Shape, ShapeId, Table, Type, TypeId, flatten, kinds};
 use crate::special::Special;
 
 /// A line of the schema that cannot be read.
@@ -20,7 +20,7 @@ pub struct ParseError {
     pub line: String,
 }
 
-fn refuse(problem: &'static str, line: &str) -> ParseError {
+fn parse_error(problem: &'static str, line: &str) -> ParseError {
     ParseError { problem, line: line.to_owned() }
 }
 
@@ -51,7 +51,7 @@ pub(super) fn table(packages: &[&'static str], resources: &'static str) -> Resul
         types: Vec::new(),
         fields: Vec::new(),
         members: Vec::new(),
-        numbered: Vec::new(),
+        proto_fields: Vec::new(),
         shapes: Vec::new(),
         by_name: HashMap::new(),
         by_group_version: HashMap::new(),
@@ -91,7 +91,7 @@ pub(super) fn table(packages: &[&'static str], resources: &'static str) -> Resul
     table.types.shrink_to_fit();
     table.fields.shrink_to_fit();
     table.members.shrink_to_fit();
-    table.numbered.shrink_to_fit();
+    table.proto_fields.shrink_to_fit();
     table.shapes.shrink_to_fit();
     Ok(table)
 }
@@ -120,7 +120,7 @@ impl Reader {
         for line in text.lines().filter(|line| !line.starts_with(['#', ' ']) && !line.is_empty()) {
             let mut words = line.split_ascii_whitespace();
             let word = words.next().unwrap_or_default();
-            let name = words.next().ok_or_else(|| refuse("a name is missing", line))?;
+            let name = words.next().ok_or_else(|| parse_error("a name is missing", line))?;
             match word {
                 "package" => {
                     let model = words.next().unwrap_or_default();
@@ -147,25 +147,25 @@ impl Reader {
                         fields: (0, 0),
                         members: (0, 0),
                         numbered: (0, 0),
-                        always: u64::MAX,
-                        since: since(&rest).ok_or_else(|| refuse("a minor cannot be read", line))?,
-                        words: line.split_once(name).map_or("", |(_, words)| words.trim()),
+                        always_emitted: u64::MAX,
+                        since: since(&rest).ok_or_else(|| parse_error("a minor cannot be read", line))?,
+                        markers: line.split_once(name).map_or("", |(_, words)| words.trim()),
                     });
                 }
                 "wrapped" => {
-                    let shape = words.next().ok_or_else(|| refuse("a type is missing", line))?;
+                    let shape = words.next().ok_or_else(|| parse_error("a type is missing", line))?;
                     self.declared.insert((package, name), Declared::Wrapped(shape));
                 }
                 "special" => {
                     let known =
-                        Special::named(name).ok_or_else(|| refuse("an unknown special type", line))?;
+                        Special::named(name).ok_or_else(|| parse_error("an unknown special type", line))?;
                     self.declared.insert((package, name), Declared::Special(known));
                 }
                 "enum" => {
                     let values = line.split_once(name).map_or("", |(_, values)| values.trim());
                     self.table.enums.push((package, name, values));
                 }
-                _ => return Err(refuse("an unknown word", line)),
+                _ => return Err(parse_error("an unknown word", line)),
             }
         }
         Ok(())
@@ -177,7 +177,7 @@ impl Reader {
         let mut current: Option<TypeId> = None;
         for line in text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
             if let Some(field) = line.strip_prefix("  ") {
-                let id = current.ok_or_else(|| refuse("a field outside a type", line))?;
+                let id = current.ok_or_else(|| parse_error("a field outside a type", line))?;
                 let field = self.field(field, package)?;
                 self.table.fields.push(field);
                 self.table.types[id.0 as usize].fields.1 = self.table.fields.len() as u32;
@@ -212,7 +212,7 @@ impl Reader {
                 number: 0,
                 shape,
                 flags: Field::OMIT_EMPTY | Field::OPTIONAL,
-                since: Since::ALWAYS,
+                since: MinorRange::ALWAYS,
                 rules: "",
             });
         }
@@ -226,9 +226,9 @@ impl Reader {
         let number = if number == "-" {
             0
         } else {
-            number.parse().map_err(|_| refuse("a number cannot be read", line))?
+            number.parse().map_err(|_| parse_error("a number cannot be read", line))?
         };
-        let written = words.next().ok_or_else(|| refuse("a type is missing", line))?;
+        let written = words.next().ok_or_else(|| parse_error("a type is missing", line))?;
         let mut shape = self.shape(written, package, line)?;
         let at = written.as_ptr() as usize - line.as_ptr() as usize + written.len();
         let rules = &line[at..];
@@ -251,10 +251,10 @@ impl Reader {
         let go = rest.iter().find_map(|word| word.strip_prefix("go="));
         if let Some(name) = rest.iter().find_map(|word| word.strip_prefix("named=")) {
             // A named slice or map: the same shape under its own name.
-            self.table.shapes.push(Named { shape: self.table.shape(shape), written: name, package });
+            self.table.shapes.push(NamedShape { shape: self.table.shape(shape), written: name, package });
             shape = ShapeId(self.table.shapes.len() as u16 - 1);
         }
-        let since = since(&rest).ok_or_else(|| refuse("a minor cannot be read", line))?;
+        let since = since(&rest).ok_or_else(|| parse_error("a minor cannot be read", line))?;
         Ok(Field { name, go, number, shape, flags, since, rules })
     }
 
@@ -269,7 +269,7 @@ impl Reader {
         } else if let Some(inner) = written.strip_prefix("[]") {
             Shape::List(self.shape(inner, package, line)?)
         } else if let Some(rest) = written.strip_prefix("map[") {
-            let (_, inner) = rest.split_once(']').ok_or_else(|| refuse("a map cannot be read", line))?;
+            let (_, inner) = rest.split_once(']').ok_or_else(|| parse_error("a map cannot be read", line))?;
             Shape::Map(self.shape(inner, package, line)?)
         } else if let Some((base, _)) = written.split_once('(') {
             let base = self.shape(base, package, line)?;
@@ -278,7 +278,7 @@ impl Reader {
             self.named(written, package, line)?
         };
         let id = ShapeId(self.table.shapes.len() as u16);
-        self.table.shapes.push(Named { shape, written, package });
+        self.table.shapes.push(NamedShape { shape, written, package });
         self.shapes.insert((package, written), id);
         Ok(id)
     }
@@ -286,7 +286,8 @@ impl Reader {
     fn named(&mut self, written: &'static str, package: u16, line: &str) -> Result<Shape, ParseError> {
         let (package, name) = match written.rsplit_once('.') {
             Some((other, name)) => {
-                let other = self.packages.get(other).ok_or_else(|| refuse("an unknown package", line))?;
+                let other =
+                    self.packages.get(other).ok_or_else(|| parse_error("an unknown package", line))?;
                 (*other, name)
             }
             None => (package, written),
@@ -295,16 +296,16 @@ impl Reader {
             Some(Declared::Struct(id)) => Ok(Shape::Struct(id)),
             Some(Declared::Special(special)) => Ok(Shape::Special(special)),
             Some(Declared::Wrapped(shape)) => Ok(Shape::Wrapped(self.shape(shape, package, line)?)),
-            None => Err(refuse("an unknown type", line)),
+            None => Err(parse_error("an unknown type", line)),
         }
     }
 }
 
 /// The minors of a line from its `since=1.36` and `until=1.36`.
-pub(super) fn since(words: &[&str]) -> Option<Since> {
+pub(super) fn since(words: &[&str]) -> Option<MinorRange> {
     let minor = |key: &str, otherwise: u8| match words.iter().find_map(|word| word.strip_prefix(key)) {
         Some(version) => version.strip_prefix("1.")?.parse().ok(),
         None => Some(otherwise),
     };
-    Some(Since { first: minor("since=", 0)?, last: minor("until=", u8::MAX)? })
+    Some(MinorRange { first: minor("since=", 0)?, last: minor("until=", u8::MAX)? })
 }

@@ -13,10 +13,10 @@ fn every_number_and_every_name_of_a_minor_is_there_once() {
         let (schema, id) = (Schema::of(minor), TypeId(at as u16));
         let name = table.go_name(id);
         let numbers: Vec<u32> = table
-            .numbered(id)
+            .proto_fields(id)
             .iter()
             .map(|known| &table.fields[known.field as usize])
-            .filter(|field| field.since.holds(minor))
+            .filter(|field| field.since.contains(minor))
             .map(|field| field.number)
             .collect();
         assert!(numbers.is_sorted_by(|one, next| one < next), "{name} in 1.{}: {numbers:?}", minor.0);
@@ -33,7 +33,7 @@ fn the_members_of_an_embedded_struct_stand_together() {
     for at in 0..table.types.len() {
         let id = TypeId(at as u16);
         let members = table.members(id);
-        for known in table.numbered(id) {
+        for known in table.proto_fields(id) {
             let field = &table.fields[known.field as usize];
             let (true, Shape::Struct(inner)) = (field.is_inline(), table.shape(field.shape)) else {
                 assert_eq!(members[usize::from(known.member)].field, known.field, "{}", table.go_name(id));
@@ -83,7 +83,7 @@ fn options_belong_to_the_groups_that_exist_and_to_the_custom_one() {
 fn resources_are_found_and_have_kinds_the_table_knows() {
     for schema in MINORS.map(Schema::of) {
         let pods = schema.resource("", "v1", "pods").expect("pods");
-        assert_eq!((pods.kind, pods.namespaced, pods.word("short")), ("Pod", true, Some("po")));
+        assert_eq!((pods.kind, pods.namespaced, pods.attribute("short")), ("Pod", true, Some("po")));
         assert!(schema.resource("", "v1", "pods/status").is_some());
         for resource in schema.resources() {
             let (group, version, kind) = match resource.kind.rsplit_once('.') {

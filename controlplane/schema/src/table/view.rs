@@ -46,13 +46,13 @@ impl Schema {
     /// The type of a kind; kinds that every group serves (`DeleteOptions`, `WatchEvent`, ...) are found too.
     pub fn kind(self, group: &str, version: &str, kind: &str) -> Option<TypeId> {
         let table = self.table;
-        if self.is_custom(group) && !EVERYWHERE.contains(&kind) {
+        if self.is_custom(group) && !COMMON_KINDS.contains(&kind) {
             return Some(table.unstructured);
         }
         let own =
             table.by_group_version.get(&(group, version)).and_then(|&package| table.kind_in(package, kind));
         let id = own.or_else(|| self.shared_kind(group, version, kind))?;
-        table.type_of(id).since.holds(self.minor).then_some(id)
+        table.type_of(id).since.contains(self.minor).then_some(id)
     }
 
     /// Whether this is the CRD's group; the core group, whose name is empty, never is.
@@ -63,15 +63,15 @@ impl Schema {
     /// A kind of meta/v1 that a group and version has besides its own.
     fn shared_kind(self, group: &str, version: &str, kind: &str) -> Option<TypeId> {
         let table = self.table;
-        let meta = |package| table.named(package, kind);
+        let meta = |package| table.type_by_name(package, kind);
         let known = || table.by_group_version.contains_key(&(group, version));
         match (group, version) {
             ("meta.k8s.io", "v1beta1") if META.contains(&kind) => {
                 meta("meta.v1beta1").or_else(|| meta("meta.v1"))
             }
-            ("meta.k8s.io", "v1") if META.contains(&kind) || EVERYWHERE.contains(&kind) => meta("meta.v1"),
+            ("meta.k8s.io", "v1") if META.contains(&kind) || COMMON_KINDS.contains(&kind) => meta("meta.v1"),
             _ if UNVERSIONED.contains(&kind) => meta("meta.v1"),
-            _ if EVERYWHERE.contains(&kind) && (known() || self.is_custom(group)) => meta("meta.v1"),
+            _ if COMMON_KINDS.contains(&kind) && (known() || self.is_custom(group)) => meta("meta.v1"),
             _ => None,
         }
     }
@@ -81,19 +81,19 @@ impl Schema {
         let table = self.table;
         let known =
             |held: &&Resource| held.group == group && held.version == version && held.name == resource;
-        table.resources.iter().filter(|held| held.since.holds(self.minor)).find(known)
+        table.resources.iter().filter(|held| held.since.contains(self.minor)).find(known)
     }
 
     /// All resources this minor knows.
     pub fn resources(self) -> impl Iterator<Item = &'static Resource> {
-        self.table.resources.iter().filter(move |held| held.since.holds(self.minor))
+        self.table.resources.iter().filter(move |held| held.since.contains(self.minor))
     }
 
     /// The position of a field among the members of a type, as this minor has it.
     pub(crate) fn position(self, id: TypeId, name: &str) -> Option<u16> {
         let holds = |&member: &Member| {
             let field = self.table.field(member);
-            field.name == name && field.since.holds(self.minor)
+            field.name == name && field.since.contains(self.minor)
         };
         self.table.members(id).iter().position(holds).map(|at| at as u16)
     }
@@ -119,14 +119,14 @@ impl Schema {
 
     /// Whether this minor has a member, and the embedded field it came through.
     pub(crate) fn has(self, field: &Field, member: Member) -> bool {
-        field.since.holds(self.minor)
-            && member.through.is_none_or(|at| self.table.fields[at as usize].since.holds(self.minor))
+        field.since.contains(self.minor)
+            && member.embedded_in.is_none_or(|at| self.table.fields[at as usize].since.contains(self.minor))
     }
 }
 
 /// Kinds of meta/v1 that are registered in every group and version.
 /// Source: apimachinery, pkg/apis/meta/v1/register.go, `AddToGroupVersion`.
-const EVERYWHERE: [&str; 7] = [
+const COMMON_KINDS: [&str; 7] = [
     "WatchEvent",
     "ListOptions",
     "GetOptions",

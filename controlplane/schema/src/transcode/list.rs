@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 
-use super::version::{METADATA, Versioned, metadata, varint, write_field};
-use super::{Shown, to_json};
+use super::resource_version::{METADATA, Versioned, metadata, varint, write_field};
+use super::{Projection, to_json};
 use crate::proto::{self, ProtoError};
 use crate::table::{Schema, TypeId};
 use crate::{Object, Text, Value, json};
@@ -46,41 +46,47 @@ pub struct JsonList {
     schema: Schema,
     /// The bytes after the items.
     tail: Vec<u8>,
-    shown: Shown,
+    projection: Projection,
     out: Vec<u8>,
     is_empty: bool,
 }
 
 impl JsonList {
     /// Begins a list. `kind` is that of the list: `PodList`, `PartialObjectMetadataList`.
-    pub fn new(schema: Schema, api_version: &str, kind: &str, meta: &ListMeta, shown: Shown) -> JsonList {
+    pub fn new(
+        schema: Schema,
+        api_version: &str,
+        kind: &str,
+        meta: &ListMeta,
+        projection: Projection,
+    ) -> JsonList {
         let mut out = b"{\"kind\":".to_vec();
         json::write_string(kind, &mut out);
         out.extend_from_slice(b",\"apiVersion\":");
         json::write_string(api_version, &mut out);
         out.extend_from_slice(b",\"metadata\":");
-        match schema.table().named("meta.v1", "ListMeta") {
+        match schema.table().type_by_name("meta.v1", "ListMeta") {
             Some(id) => json::write_object(schema, id, &meta.object(), &mut out),
             None => out.extend_from_slice(b"{}"),
         }
         out.extend_from_slice(b",\"items\":[");
-        JsonList { schema, tail: b"]}\n".to_vec(), shown, out, is_empty: true }
+        JsonList { schema, tail: b"]}\n".to_vec(), projection, out, is_empty: true }
     }
 
     /// Begins a list of custom resources, which has its fields in the order of their names.
-    pub fn of_custom(schema: Schema, api_version: &str, kind: &str, meta: &ListMeta) -> JsonList {
+    pub fn for_custom_resources(schema: Schema, api_version: &str, kind: &str, meta: &ListMeta) -> JsonList {
         let mut out = b"{\"apiVersion\":".to_vec();
         json::write_string(api_version, &mut out);
         out.extend_from_slice(b",\"items\":[");
         let mut tail = b"],\"kind\":".to_vec();
         json::write_string(kind, &mut tail);
         tail.extend_from_slice(b",\"metadata\":");
-        let mut said = meta.object();
+        let mut metadata = meta.object();
         // To Go this is a map, so the empty token is not omitted.
-        said.set(Text::fixed("continue"), Value::from(meta.continue_token.as_str()));
-        json::write_any(&Value::Object(said), &mut tail);
+        metadata.set(Text::fixed("continue"), Value::from(meta.continue_token.as_str()));
+        json::write_any(&Value::Object(metadata), &mut tail);
         tail.extend_from_slice(b"}\n");
-        JsonList { schema, tail, shown: Shown::Whole, out, is_empty: true }
+        JsonList { schema, tail, projection: Projection::Object, out, is_empty: true }
     }
 
     /// Adds a stored object of type `id`.
@@ -92,7 +98,7 @@ impl JsonList {
         if !self.is_empty {
             self.out.push(b',');
         }
-        let pushed = to_json(self.schema, id, stored, resource_version, self.shown, &mut self.out);
+        let pushed = to_json(self.schema, id, stored, resource_version, self.projection, &mut self.out);
         match pushed {
             Ok(()) => self.is_empty = false,
             Err(_) => self.out.truncate(before),
@@ -110,13 +116,13 @@ impl JsonList {
     }
 
     /// Drops the list's header, to continue after items that were written elsewhere.
-    pub fn go_on(&mut self) {
+    pub fn skip_header(&mut self) {
         self.out.clear();
         self.is_empty = false;
     }
 
     /// The pending output. A large list is sent in chunks, and this buffer can be reused for each.
-    pub fn written(&mut self) -> &mut Vec<u8> {
+    pub fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.out
     }
 
@@ -132,23 +138,29 @@ pub struct ProtobufList {
     schema: Schema,
     api_version: String,
     kind: String,
-    shown: Shown,
+    projection: Projection,
     out: Vec<u8>,
     has_begun: bool,
 }
 
 impl ProtobufList {
     /// Begins a list.
-    pub fn new(schema: Schema, api_version: &str, kind: &str, meta: &ListMeta, shown: Shown) -> ProtobufList {
+    pub fn new(
+        schema: Schema,
+        api_version: &str,
+        kind: &str,
+        meta: &ListMeta,
+        projection: Projection,
+    ) -> ProtobufList {
         let mut out = Vec::new();
-        if let Some(id) = schema.table().named("meta.v1", "ListMeta") {
+        if let Some(id) = schema.table().type_by_name("meta.v1", "ListMeta") {
             let meta = proto::encode_message(schema, id, &meta.object());
             varint(1 << 3 | 2, &mut out);
             varint(meta.len() as u64, &mut out);
             out.extend_from_slice(&meta);
         }
         let (api_version, kind) = (api_version.to_owned(), kind.to_owned());
-        ProtobufList { schema, api_version, kind, shown, out, has_begun: false }
+        ProtobufList { schema, api_version, kind, projection, out, has_begun: false }
     }
 
     /// Prepends the envelope's header, before any item is added. `length` is the total that passed through
@@ -159,7 +171,7 @@ impl ProtobufList {
     }
 
     /// The pending output.
-    pub fn written(&mut self) -> &mut Vec<u8> {
+    pub fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.out
     }
 
@@ -168,13 +180,13 @@ impl ProtobufList {
     /// # Errors
     /// The stored bytes are corrupt; the list is unchanged.
     pub fn push(&mut self, id: TypeId, stored: &Bytes, resource_version: &str) -> Result<(), ProtoError> {
-        let held = proto::open(stored)?.raw;
+        let message = proto::parse_envelope(stored)?.raw;
         let held_metadata;
-        let item = if self.shown.is_metadata() {
-            held_metadata = metadata(self.schema, id, &held)?;
+        let item = if self.projection.is_metadata() {
+            held_metadata = metadata(self.schema, id, &message)?;
             Versioned::at(&held_metadata, METADATA, resource_version)?
         } else {
-            Versioned::new(self.schema, id, &held, resource_version)?
+            Versioned::new(self.schema, id, &message, resource_version)?
         };
         write_field(ITEMS, &item, &mut self.out);
         Ok(())
@@ -191,7 +203,7 @@ impl ProtobufList {
     /// The list in its envelope, or what is left of it.
     pub fn finish(mut self) -> Vec<u8> {
         if !self.has_begun {
-            return proto::seal(&self.api_version, &self.kind, &self.out);
+            return proto::wrap_envelope(&self.api_version, &self.kind, &self.out);
         }
         self.out.extend_from_slice(proto::TAIL);
         self.out

@@ -7,27 +7,27 @@
 //! - Protobuf in a form that our encoder never writes takes the slow path.
 
 mod list;
-mod part;
+mod resource_version;
 mod special;
-mod version;
+mod view;
 mod walk;
 
 use bytes::Bytes;
 
 pub use list::{JsonList, ListMeta, ProtobufList};
-pub use part::{NotSimple, Part};
-pub use version::{metadata_to_protobuf, with_resource_version};
+pub use resource_version::{metadata_to_protobuf, with_resource_version};
+pub use view::{MessageView, NeedsFullDecode};
 
 use crate::proto::{self, ProtoError};
 use crate::table::{Schema, TypeId};
 use crate::{Object, Text, Value, json};
-use walk::{Top, Walk};
+use walk::{TopLevel, Walk};
 
 /// The representation of a stored object in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum Projection {
     /// The whole object, as a GET returns it.
-    Whole,
+    Object,
     /// A list item, without `kind` and `apiVersion`.
     Item,
     /// Its metadata, as a `PartialObjectMetadata`.
@@ -36,9 +36,9 @@ pub enum Shown {
     MetadataItem,
 }
 
-impl Shown {
+impl Projection {
     pub(crate) fn is_metadata(self) -> bool {
-        matches!(self, Shown::Metadata | Shown::MetadataItem)
+        matches!(self, Projection::Metadata | Projection::MetadataItem)
     }
 }
 
@@ -51,29 +51,29 @@ pub fn to_json(
     id: TypeId,
     stored: &Bytes,
     resource_version: &str,
-    shown: Shown,
+    shown: Projection,
     out: &mut Vec<u8>,
 ) -> Result<(), ProtoError> {
-    let envelope = proto::open(stored)?;
+    let envelope = proto::parse_envelope(stored)?;
     let (kind, api_version) = match shown {
-        Shown::Whole => (envelope.kind.as_str(), envelope.api_version.as_str()),
-        Shown::Item => ("", ""),
-        Shown::Metadata | Shown::MetadataItem => ("PartialObjectMetadata", "meta.k8s.io/v1"),
+        Projection::Object => (envelope.kind.as_str(), envelope.api_version.as_str()),
+        Projection::Item => ("", ""),
+        Projection::Metadata | Projection::MetadataItem => ("PartialObjectMetadata", "meta.k8s.io/v1"),
     };
     let metadata_only = shown.is_metadata();
-    let top = Top { kind, api_version, resource_version, metadata_only };
+    let top = TopLevel { kind, api_version, resource_version, metadata_only };
     let from = out.len();
     if (Walk { schema, data: &envelope.raw, out, depth: 0, slots: Vec::new() }).top(id, &top).is_ok() {
         return Ok(());
     }
     out.truncate(from);
     let mut object = proto::decode_message(schema, id, &envelope.raw)?;
-    by_tree(schema, id, &mut object, &top, out);
+    slow_path(schema, id, &mut object, &top, out);
     Ok(())
 }
 
 /// Writes the JSON from a decoded tree.
-fn by_tree(schema: Schema, id: TypeId, object: &mut Object, top: &Top<'_>, out: &mut Vec<u8>) {
+fn slow_path(schema: Schema, id: TypeId, object: &mut Object, top: &TopLevel<'_>, out: &mut Vec<u8>) {
     if !top.resource_version.is_empty() {
         object.child("metadata").set(Text::fixed("resourceVersion"), Value::from(top.resource_version));
     }

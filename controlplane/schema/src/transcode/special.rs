@@ -3,14 +3,14 @@
 //! # Invariants
 //! - The output equals that of the slow path.
 
-use super::walk::{Done, Unusual, Walk};
+use super::walk::{NeedsSlowPath, Walk, WalkResult};
 use crate::json::{compact, write_int, write_string};
-use crate::proto::{Wire, read_duration, read_int_or_string, read_time};
+use crate::proto::{WireReader, read_duration, read_int_or_string, read_time};
 use crate::special::time::{self, Instant, Precision};
 use crate::special::{Special, duration, quantity};
 
 impl Walk<'_, '_> {
-    pub(super) fn special(&mut self, special: Special, data: &[u8]) -> Done {
+    pub(super) fn special(&mut self, special: Special, data: &[u8]) -> WalkResult {
         match special {
             Special::Time | Special::MicroTime => {
                 let precision = if special == Special::Time { Precision::Second } else { Precision::Micro };
@@ -39,19 +39,21 @@ impl Walk<'_, '_> {
                     raw => compact(raw, self.out),
                 },
             },
-            Special::SchemaOrArray | Special::SchemaOrBool | Special::SchemaOrStrings => return Err(Unusual),
+            Special::SchemaOrArray | Special::SchemaOrBool | Special::SchemaOrStrings => {
+                return Err(NeedsSlowPath);
+            }
         }
         Ok(())
     }
 }
 
 /// The bytes of a message that has one field.
-fn first_field(data: &[u8]) -> Result<&[u8], Unusual> {
-    let mut wire = Wire::new(data);
+fn first_field(data: &[u8]) -> Result<&[u8], NeedsSlowPath> {
+    let mut wire = WireReader::new(data);
     let tag = wire.tag("")?;
     if tag.number != 1 || tag.wire != 2 {
-        return Err(Unusual);
+        return Err(NeedsSlowPath);
     }
     let found = wire.bytes()?;
-    if wire.is_done() { Ok(found) } else { Err(Unusual) }
+    if wire.is_done() { Ok(found) } else { Err(NeedsSlowPath) }
 }

@@ -18,17 +18,17 @@ fn with_version(object: &Object, version: &str) -> Object {
 }
 
 #[test]
-fn a_stored_pod_is_shown_as_its_tree_is() {
+fn transcoded_pod_matches_the_slow_path() {
     let (schema, id, pod) = pod();
     let stored = Bytes::from(codec::encode(schema, Format::Protobuf, id, &pod));
     let mut out = Vec::new();
-    to_json(schema, id, &stored, "42", Shown::Whole, &mut out).expect("JSON");
+    to_json(schema, id, &stored, "42", Projection::Object, &mut out).expect("JSON");
     out.push(b'\n');
     let expected = codec::encode(schema, Format::Json, id, &with_version(&pod, "42"));
     assert_eq!(String::from_utf8_lossy(&out), String::from_utf8_lossy(&expected));
     // No fallback, or benchmarks of this path would measure the slow one.
-    let envelope = proto::open(&stored).expect("an envelope");
-    let top = Top { kind: "Pod", api_version: "v1", resource_version: "42", metadata_only: false };
+    let envelope = proto::parse_envelope(&stored).expect("an envelope");
+    let top = TopLevel { kind: "Pod", api_version: "v1", resource_version: "42", metadata_only: false };
     assert!(
         (Walk { schema, data: &envelope.raw, out: &mut Vec::new(), depth: 0, slots: Vec::new() })
             .top(id, &top)
@@ -47,7 +47,7 @@ fn the_resource_version_is_put_into_stored_bytes() {
     }
     let mut bare = Object::new();
     bare.set(Text::fixed("kind"), Value::from("Pod"));
-    let bare = proto::seal("v1", "Pod", b"");
+    let bare = proto::wrap_envelope("v1", "Pod", b"");
     let found = with_resource_version(schema, id, &bare, "9").expect("an object");
     let decoded = codec::decode(schema, Format::Protobuf, &found.into(), None, true).expect("a pod");
     assert_eq!(decoded.object.at(&["metadata", "resourceVersion"]).and_then(Value::as_str), Some("9"));
@@ -58,15 +58,15 @@ fn metadata_alone_is_a_partial_object() {
     let (schema, id, pod) = pod();
     let stored = Bytes::from(codec::encode(schema, Format::Protobuf, id, &pod));
     let mut out = Vec::new();
-    to_json(schema, id, &stored, "42", Shown::Metadata, &mut out).expect("JSON");
+    to_json(schema, id, &stored, "42", Projection::Metadata, &mut out).expect("JSON");
     let mut expected = Vec::new();
-    let top = Top {
+    let top = TopLevel {
         kind: "PartialObjectMetadata",
         api_version: "meta.k8s.io/v1",
         resource_version: "42",
         metadata_only: true,
     };
-    by_tree(schema, id, &mut pod.clone(), &top, &mut expected);
+    slow_path(schema, id, &mut pod.clone(), &top, &mut expected);
     assert_eq!(String::from_utf8_lossy(&out), String::from_utf8_lossy(&expected));
     assert!(
         out.starts_with(
@@ -80,8 +80,8 @@ fn lists_are_those_of_the_tree() {
     let (schema, id, pod) = pod();
     let stored = Bytes::from(codec::encode(schema, Format::Protobuf, id, &pod));
     let meta = ListMeta { resource_version: "50".into(), continue_token: "next".into(), remaining: Some(3) };
-    let mut json = JsonList::new(schema, "v1", "PodList", &meta, Shown::Item);
-    let mut protobuf = ProtobufList::new(schema, "v1", "PodList", &meta, Shown::Item);
+    let mut json = JsonList::new(schema, "v1", "PodList", &meta, Projection::Item);
+    let mut protobuf = ProtobufList::new(schema, "v1", "PodList", &meta, Projection::Item);
     for version in ["41", "42"] {
         json.push(id, &stored, version).expect("an item");
         protobuf.push(id, &stored, version).expect("an item");
@@ -103,16 +103,16 @@ fn lists_are_those_of_the_tree() {
 }
 
 #[test]
-fn what_our_encoder_never_writes_takes_the_longer_way() {
+fn non_canonical_protobuf_takes_the_slow_path() {
     let (schema, id, _) = pod();
     // metadata twice: the labels of the second join the name of the first.
     let twice = [b"\x0a\x06\x0a\x04name".as_slice(), b"\x0a\x08\x5a\x06\x0a\x01b\x12\x01c"].concat();
-    let stored = Bytes::from(proto::seal("v1", "Pod", &twice));
+    let stored = Bytes::from(proto::wrap_envelope("v1", "Pod", &twice));
     let mut out = Vec::new();
-    to_json(schema, id, &stored, "", Shown::Item, &mut out).expect("JSON");
+    to_json(schema, id, &stored, "", Projection::Item, &mut out).expect("JSON");
     assert!(out.starts_with(br#"{"metadata":{"name":"name","labels":{"b":"c"}}"#), "{}", out.escape_ascii());
-    let broken = Bytes::from(proto::seal("v1", "Pod", b"\x0a\x06"));
-    assert_eq!(to_json(schema, id, &broken, "", Shown::Item, &mut out), Err(ProtoError::UnexpectedEof));
+    let broken = Bytes::from(proto::wrap_envelope("v1", "Pod", b"\x0a\x06"));
+    assert_eq!(to_json(schema, id, &broken, "", Projection::Item, &mut out), Err(ProtoError::UnexpectedEof));
 }
 
 #[test]
@@ -123,14 +123,19 @@ fn metadata_alone_in_protobuf_is_a_partial_object() {
     let decoded =
         codec::decode(schema, Format::Protobuf, &found.clone().into(), None, true).expect("metadata");
     let mut shown = Vec::new();
-    to_json(schema, id, &stored, "42", Shown::Metadata, &mut shown).expect("JSON");
+    to_json(schema, id, &stored, "42", Projection::Metadata, &mut shown).expect("JSON");
     shown.push(b'\n');
     let expected = codec::encode(schema, Format::Json, decoded.id, &decoded.object);
     assert_eq!(String::from_utf8_lossy(&shown), String::from_utf8_lossy(&expected));
     assert_eq!(codec::encode(schema, Format::Protobuf, decoded.id, &decoded.object), found);
     let meta = ListMeta::default();
-    let mut list =
-        ProtobufList::new(schema, "meta.k8s.io/v1", "PartialObjectMetadataList", &meta, Shown::MetadataItem);
+    let mut list = ProtobufList::new(
+        schema,
+        "meta.k8s.io/v1",
+        "PartialObjectMetadataList",
+        &meta,
+        Projection::MetadataItem,
+    );
     list.push(id, &stored, "42").expect("an item");
     let list = codec::decode(schema, Format::Protobuf, &list.finish().into(), None, true).expect("a list");
     let name =
@@ -150,7 +155,7 @@ fn events_are_those_of_the_tree() {
 }
 
 #[test]
-fn json_kept_as_written_may_be_deep_and_a_tree_may_not() {
+fn raw_json_is_exempt_from_the_depth_limit() {
     let schema = Schema::current();
     let deep = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
     let body = |raw: &str| {

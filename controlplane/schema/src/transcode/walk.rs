@@ -8,23 +8,23 @@
 //!   walk, and the caller takes the slow path.
 
 use crate::json::{TREE_DEPTH_MAX, is_empty, write_bytes, write_float, write_int, write_string, zero};
-use crate::proto::{Wire, read_time, wire_of};
+use crate::proto::{WireReader, read_time, wire_type};
 use crate::special::Special;
 use crate::special::time::{Instant, Precision};
 use crate::table::{Field, Schema, Shape, ShapeId, TypeId};
 use crate::text::replaced;
 
 /// The walk met something it does not know how to write.
-pub(super) struct Unusual;
+pub(super) struct NeedsSlowPath;
 
-impl<E: std::error::Error> From<E> for Unusual {
-    fn from(_: E) -> Unusual {
-        Unusual
+impl<E: std::error::Error> From<E> for NeedsSlowPath {
+    fn from(_: E) -> NeedsSlowPath {
+        NeedsSlowPath
     }
 }
 
 /// The fields of the top-level object that are not in its message.
-pub(super) struct Top<'a> {
+pub(super) struct TopLevel<'a> {
     pub(super) kind: &'a str,
     pub(super) api_version: &'a str,
     pub(super) resource_version: &'a str,
@@ -56,15 +56,15 @@ pub(super) struct Walk<'a, 'b> {
     pub(super) slots: Vec<Slot>,
 }
 
-pub(super) type Done = Result<(), Unusual>;
+pub(super) type WalkResult = Result<(), NeedsSlowPath>;
 
 const RESOURCE_VERSION: &str = "resourceVersion";
 
 impl<'a> Walk<'a, '_> {
     /// Writes the whole object, or its metadata.
-    pub(super) fn top(&mut self, id: TypeId, top: &Top<'_>) -> Done {
+    pub(super) fn top(&mut self, id: TypeId, top: &TopLevel<'_>) -> WalkResult {
         if u32::try_from(self.data.len()).is_err() {
-            return Err(Unusual);
+            return Err(NeedsSlowPath);
         }
         let schema = self.schema;
         let found = self.begin(id, 0, self.data.len())?;
@@ -81,10 +81,13 @@ impl<'a> Walk<'a, '_> {
                     }
                 }
                 "metadata" => {
-                    let Shape::Struct(inner) = schema.table.shape(field.shape) else { return Err(Unusual) };
+                    let Shape::Struct(inner) = schema.table.shape(field.shape) else {
+                        return Err(NeedsSlowPath);
+                    };
                     let (from, to) = match slot {
                         Some(slot) => {
-                            Wire { data: &self.data[..slot.to as usize], at: slot.from as usize }.range()?
+                            WireReader { data: &self.data[..slot.to as usize], at: slot.from as usize }
+                                .range()?
                         }
                         None => (0, 0),
                     };
@@ -100,11 +103,11 @@ impl<'a> Walk<'a, '_> {
     }
 
     /// Finds the fields of a message.
-    fn begin(&mut self, id: TypeId, from: usize, to: usize) -> Result<Found, Unusual> {
+    fn begin(&mut self, id: TypeId, from: usize, to: usize) -> Result<Found, NeedsSlowPath> {
         let members = self.schema.table.members(id).len();
         self.depth += 1;
         if members > MEMBERS_MAX || self.depth > TREE_DEPTH_MAX {
-            return Err(Unusual);
+            return Err(NeedsSlowPath);
         }
         let mut found = Found { seen: 0, slots: self.slots.len() };
         self.slots.resize(found.slots + members, Slot::default());
@@ -117,10 +120,10 @@ impl<'a> Walk<'a, '_> {
     }
 
     /// Notes where the fields of a message are; those of embedded structs too.
-    fn scan(&mut self, id: TypeId, from: usize, to: usize, base: usize, found: &mut Found) -> Done {
+    fn scan(&mut self, id: TypeId, from: usize, to: usize, base: usize, found: &mut Found) -> WalkResult {
         let schema = self.schema;
         let table = schema.table;
-        let mut wire = Wire { data: &self.data[..to], at: from };
+        let mut wire = WireReader { data: &self.data[..to], at: from };
         while !wire.is_done() {
             let begin = wire.at;
             let tag = wire.tag("")?;
@@ -131,7 +134,7 @@ impl<'a> Walk<'a, '_> {
             let shape = table.shape(field.shape);
             let at = base + usize::from(known.member);
             if let (true, Shape::Struct(inner)) = (field.is_inline(), shape) {
-                let (from, to) = if tag.wire == 2 { wire.range()? } else { return Err(Unusual) };
+                let (from, to) = if tag.wire == 2 { wire.range()? } else { return Err(NeedsSlowPath) };
                 self.scan(inner, from, to, at, found)?;
                 continue;
             }
@@ -142,8 +145,8 @@ impl<'a> Walk<'a, '_> {
                 _ => (false, shape),
             };
             let value = wire.at;
-            if tag.wire != wire_of(inner) {
-                return Err(Unusual);
+            if tag.wire != wire_type(inner) {
+                return Err(NeedsSlowPath);
             }
             wire.skip(tag.wire)?;
             let slot = &mut self.slots[found.slots + at];
@@ -151,7 +154,7 @@ impl<'a> Walk<'a, '_> {
                 (true, true) => *slot = Slot { from: begin as u32, to: wire.at as u32 },
                 (true, false) => *slot = Slot { from: value as u32, to: wire.at as u32 },
                 (false, true) if slot.to as usize == begin => slot.to = wire.at as u32,
-                _ => return Err(Unusual),
+                _ => return Err(NeedsSlowPath),
             }
             found.seen |= 1 << at;
         }
@@ -167,7 +170,7 @@ impl<'a> Walk<'a, '_> {
         self.out.extend_from_slice(b"\":");
     }
 
-    fn structure(&mut self, id: TypeId, from: usize, to: usize, resource_version: &str) -> Done {
+    fn structure(&mut self, id: TypeId, from: usize, to: usize, resource_version: &str) -> WalkResult {
         let mut found = self.begin(id, from, to)?;
         let schema = self.schema;
         let table = schema.table;
@@ -175,11 +178,11 @@ impl<'a> Walk<'a, '_> {
         self.out.push(b'{');
         let begin = self.out.len();
         if !resource_version.is_empty() {
-            let at = schema.position(id, RESOURCE_VERSION).ok_or(Unusual)?;
+            let at = schema.position(id, RESOURCE_VERSION).ok_or(NeedsSlowPath)?;
             found.seen |= 1 << at;
         }
         // Only members that are present or always emitted.
-        let mut rest = found.seen | table.type_of(id).always;
+        let mut rest = found.seen | table.type_of(id).always_emitted;
         while rest != 0 {
             let at = rest.trailing_zeros() as usize;
             rest &= rest - 1;
@@ -204,7 +207,7 @@ impl<'a> Walk<'a, '_> {
 
     /// Writes one member with its name, unless its tag omits it.
     #[inline]
-    fn member(&mut self, field: &Field, slot: Option<Slot>, begin: usize) -> Done {
+    fn member(&mut self, field: &Field, slot: Option<Slot>, begin: usize) -> WalkResult {
         let table = self.schema.table;
         let shape = table.shape(field.shape);
         let Some(slot) = slot else {
@@ -220,10 +223,8 @@ impl<'a> Walk<'a, '_> {
                 }
             };
         };
-        let mut wire = Wire { data: &self.data[..slot.to as usize], at: slot.from as usize };
-        if (field.omits_empty() || field.omits_zero())
-            && self.is_left_out(shape, field.omits_zero(), &wire)?
-        {
+        let mut wire = WireReader { data: &self.data[..slot.to as usize], at: slot.from as usize };
+        if (field.omits_empty() || field.omits_zero()) && self.is_omitted(shape, field.omits_zero(), &wire)? {
             return Ok(());
         }
         self.name(field.name, begin);
@@ -247,7 +248,12 @@ impl<'a> Walk<'a, '_> {
     }
 
     /// Whether `omitempty` or `omitzero` drops a value that is present.
-    fn is_left_out(&self, shape: Shape, omits_zero: bool, wire: &Wire<'a>) -> Result<bool, Unusual> {
+    fn is_omitted(
+        &self,
+        shape: Shape,
+        omits_zero: bool,
+        wire: &WireReader<'a>,
+    ) -> Result<bool, NeedsSlowPath> {
         let mut wire = wire.clone();
         Ok(match shape {
             Shape::Bool | Shape::Int32 | Shape::Int64 | Shape::Uint8 | Shape::Uint32 | Shape::Uint64 => {
@@ -259,23 +265,23 @@ impl<'a> Walk<'a, '_> {
                 read_time(wire.bytes()?, Precision::Micro)? == Instant::ZERO
             }
             Shape::Wrapped(_) => wire.bytes()?.is_empty(),
-            _ if omits_zero => return Err(Unusual),
+            _ if omits_zero => return Err(NeedsSlowPath),
             _ => false,
         })
     }
 
-    fn map(&mut self, inner: ShapeId, wire: &mut Wire<'a>) -> Done {
+    fn map(&mut self, inner: ShapeId, wire: &mut WireReader<'a>) -> WalkResult {
         self.out.push(b'{');
         let mut before: Option<&[u8]> = None;
         while !wire.is_done() {
             wire.tag("")?;
-            let mut entry = Wire::new(wire.bytes()?);
+            let mut entry = WireReader::new(wire.bytes()?);
             if entry.tag("")?.number != 1 {
-                return Err(Unusual);
+                return Err(NeedsSlowPath);
             }
             let name = entry.bytes()?;
             if before.is_some_and(|before| before >= name) {
-                return Err(Unusual);
+                return Err(NeedsSlowPath);
             }
             if before.is_some() {
                 self.out.push(b',');
@@ -284,16 +290,16 @@ impl<'a> Walk<'a, '_> {
             self.text(name);
             self.out.push(b':');
             let tag = entry.tag("")?;
-            if tag.number != 2 || tag.wire != wire_of(self.schema.table.shape(inner)) {
-                return Err(Unusual);
+            if tag.number != 2 || tag.wire != wire_type(self.schema.table.shape(inner)) {
+                return Err(NeedsSlowPath);
             }
             // Offsets count from the beginning of all data.
             let end = wire.at;
             let at = end - (entry.data.len() - entry.at);
-            let mut value = Wire { data: &self.data[..end], at };
+            let mut value = WireReader { data: &self.data[..end], at };
             self.one(inner, &mut value)?;
             if !value.is_done() {
-                return Err(Unusual);
+                return Err(NeedsSlowPath);
             }
         }
         self.out.push(b'}');
@@ -308,7 +314,7 @@ impl<'a> Walk<'a, '_> {
     }
 
     /// Writes the value the cursor is at, which lies in `self.data`.
-    fn one(&mut self, id: ShapeId, wire: &mut Wire<'a>) -> Done {
+    fn one(&mut self, id: ShapeId, wire: &mut WireReader<'a>) -> WalkResult {
         let table = self.schema.table;
         match table.shape(id) {
             Shape::Bool => {
@@ -335,14 +341,14 @@ impl<'a> Walk<'a, '_> {
                 self.special(special, data)?;
             }
             Shape::Wrapped(list) => {
-                let Shape::List(inner) = table.shape(list) else { return Err(Unusual) };
+                let Shape::List(inner) = table.shape(list) else { return Err(NeedsSlowPath) };
                 let (from, to) = wire.range()?;
-                let mut items = Wire { data: &self.data[..to], at: from };
+                let mut items = WireReader { data: &self.data[..to], at: from };
                 self.out.push(b'[');
                 let first = self.out.len();
                 while !items.is_done() {
                     if items.tag("")?.number != 1 {
-                        return Err(Unusual);
+                        return Err(NeedsSlowPath);
                     }
                     if self.out.len() > first {
                         self.out.push(b',');
@@ -352,7 +358,7 @@ impl<'a> Walk<'a, '_> {
                 self.out.push(b']');
             }
             Shape::Pointer(inner) => self.one(inner, wire)?,
-            Shape::List(_) | Shape::Map(_) | Shape::Any => return Err(Unusual),
+            Shape::List(_) | Shape::Map(_) | Shape::Any => return Err(NeedsSlowPath),
         }
         Ok(())
     }

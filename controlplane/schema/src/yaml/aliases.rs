@@ -17,7 +17,7 @@ pub(super) struct Weight {
     nodes: u64,
     text_bytes: u64,
     /// It may contain other errors, which the conversion must report in order.
-    doubtful: bool,
+    may_fail: bool,
 }
 
 impl Weight {
@@ -25,15 +25,15 @@ impl Weight {
         let one = Weight { nodes: 1, ..Weight::default() };
         match kind {
             Kind::Scalar { text, tag, .. } => {
-                Weight { text_bytes: text.len() as u64, doubtful: tag.is_some(), ..one }
+                Weight { text_bytes: text.len() as u64, may_fail: tag.is_some(), ..one }
             }
             Kind::List(items) => items.iter().fold(one, |sum, item| sum.and(item.weight)),
             Kind::Map(entries) => {
                 let all = entries.iter().fold(one, |sum, (key, value)| sum.and(key.weight).and(value.weight));
-                Weight { doubtful: all.doubtful || entries.iter().any(|(key, _)| is_unusual(key)), ..all }
+                Weight { may_fail: all.may_fail || entries.iter().any(|(key, _)| is_unusual(key)), ..all }
             }
             Kind::Alias { target: Some(target), .. } => one.and(target.weight),
-            Kind::Alias { target: None, .. } => Weight { doubtful: true, ..one },
+            Kind::Alias { target: None, .. } => Weight { may_fail: true, ..one },
         }
     }
 
@@ -41,7 +41,7 @@ impl Weight {
         Weight {
             nodes: self.nodes.saturating_add(other.nodes),
             text_bytes: self.text_bytes.saturating_add(other.text_bytes),
-            doubtful: self.doubtful || other.doubtful,
+            may_fail: self.may_fail || other.may_fail,
         }
     }
 }
@@ -53,13 +53,13 @@ fn is_unusual(key: &Node) -> bool {
 
 /// The nodes built so far, and how many of them only because of aliases.
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct AliasCounter {
     built: u64,
     aliased: u64,
     repeated_bytes: u64,
 }
 
-impl Tally {
+impl AliasCounter {
     /// Counts a node; `text_bytes` are those of a scalar.
     pub(super) fn count(&mut self, is_aliased: bool, text_bytes: usize) {
         self.built += 1;
@@ -83,12 +83,12 @@ impl Tally {
 
 /// The precheck: whether converting a document would certainly exceed the alias limit.
 pub(super) fn are_excessive(root: &Node) -> bool {
-    let mut tally = Tally::default();
+    let mut tally = AliasCounter::default();
     let mut left = vec![root];
     while let Some(node) = left.pop() {
         match &node.kind {
             // Within an alias the share of aliased nodes only grows, so its end shows whether it went too far.
-            Kind::Alias { target: Some(target), .. } if !target.weight.doubtful => {
+            Kind::Alias { target: Some(target), .. } if !target.weight.may_fail => {
                 let Weight { nodes, text_bytes, .. } = target.weight;
                 tally.built = tally.built.saturating_add(nodes).saturating_add(1);
                 tally.aliased = tally.aliased.saturating_add(nodes);

@@ -7,7 +7,7 @@
 //! Source: sigs.k8s.io/yaml over go.yaml.in/yaml/v2.
 
 mod aliases;
-mod layout;
+mod emitter;
 mod node;
 mod read;
 mod resolve;

@@ -16,7 +16,7 @@ use std::collections::btree_map::Entry;
 use base64::Engine;
 use bytes::Bytes;
 
-use super::aliases::{Tally, are_excessive};
+use super::aliases::{AliasCounter, are_excessive};
 use super::node::{Kind, Node, Reader};
 use super::resolve::{Plain, resolve};
 use crate::go::{float, quoted};
@@ -84,8 +84,8 @@ fn convert(data: &[u8]) -> Result<(Value, Vec<String>), String> {
     }
     let mut converter = Converter::default();
     let value = converter.value(&root).map_err(|problem| match problem {
-        Problem::Yaml(problem) => format!("yaml: {problem}"),
-        Problem::Json(problem) => problem,
+        ConvertError::Yaml(problem) => format!("yaml: {problem}"),
+        ConvertError::Json(problem) => problem,
     })?;
     Ok((value, converter.duplicates))
 }
@@ -93,7 +93,7 @@ fn convert(data: &[u8]) -> Result<(Value, Vec<String>), String> {
 const EXCESSIVE: &str = "document contains excessive aliasing";
 
 /// A conversion error, by its origin upstream.
-enum Problem {
+enum ConvertError {
     /// From Go's YAML library.
     Yaml(String),
     /// From the conversion to JSON.
@@ -116,33 +116,33 @@ type Entries = BTreeMap<Key, Value>;
 #[derive(Default)]
 struct Converter {
     duplicates: Vec<String>,
-    tally: Tally,
+    tally: AliasCounter,
     alias_depth: usize,
     depth: usize,
 }
 
 impl Converter {
-    fn count(&mut self, node: &Node) -> Result<(), Problem> {
+    fn count(&mut self, node: &Node) -> Result<(), ConvertError> {
         let text_bytes = if let Kind::Scalar { text, .. } = &node.kind { text.len() } else { 0 };
         self.tally.count(self.alias_depth > 0, text_bytes);
         if self.tally.is_excessive() {
-            return Err(Problem::Yaml(EXCESSIVE.to_owned()));
+            return Err(ConvertError::Yaml(EXCESSIVE.to_owned()));
         }
         Ok(())
     }
 
-    fn value(&mut self, node: &Node) -> Result<Value, Problem> {
+    fn value(&mut self, node: &Node) -> Result<Value, ConvertError> {
         self.count(node)?;
         self.depth += 1;
         if self.depth > TREE_DEPTH_MAX {
-            return Err(Problem::Yaml("exceeded max depth".to_owned()));
+            return Err(ConvertError::Yaml("exceeded max depth".to_owned()));
         }
         let value = match &node.kind {
             Kind::Alias { name, target } => {
                 // An alias inside its own anchor is met before the anchor is complete.
                 let target = target
                     .as_ref()
-                    .ok_or_else(|| Problem::Yaml(format!("anchor '{name}' value contains itself")))?;
+                    .ok_or_else(|| ConvertError::Yaml(format!("anchor '{name}' value contains itself")))?;
                 self.alias_depth += 1;
                 let value = self.value(target)?;
                 self.alias_depth -= 1;
@@ -155,7 +155,7 @@ impl Converter {
                 Plain::Uint(number) => Value::Uint(number),
                 Plain::Float(number) if !number.is_finite() => {
                     let shown = float(number);
-                    return Err(Problem::Json(format!("json: unsupported value: {shown}")));
+                    return Err(ConvertError::Json(format!("json: unsupported value: {shown}")));
                 }
                 Plain::Float(number) => Value::Float(number),
                 Plain::Timestamp | Plain::String => Value::String(string(text, tag.as_deref())?),
@@ -179,7 +179,7 @@ impl Converter {
     }
 
     /// Puts the entries of a mapping into `held`, merged mappings first where they stand.
-    fn entries(&mut self, node: &Node, held: &mut Entries) -> Result<(), Problem> {
+    fn entries(&mut self, node: &Node, held: &mut Entries) -> Result<(), ConvertError> {
         let Kind::Map(entries) = &node.kind else { return Ok(()) };
         for (key, value) in entries {
             if is_merge(key) {
@@ -190,7 +190,7 @@ impl Converter {
             let found = self.value(value)?;
             match held.entry(name) {
                 Entry::Occupied(mut known) => {
-                    let name = shown(known.key());
+                    let name = format_key(known.key());
                     self.duplicates.push(format!("line {}: key {name} already set in map", value.line));
                     known.insert(found);
                 }
@@ -200,8 +200,9 @@ impl Converter {
         Ok(())
     }
 
-    fn merge(&mut self, node: &Node, held: &mut Entries) -> Result<(), Problem> {
-        let wrong = || Problem::Yaml("map merge requires map or sequence of maps as the value".to_owned());
+    fn merge(&mut self, node: &Node, held: &mut Entries) -> Result<(), ConvertError> {
+        let wrong =
+            || ConvertError::Yaml("map merge requires map or sequence of maps as the value".to_owned());
         match &node.kind {
             Kind::Map(_) => {
                 self.count(node)?;
@@ -229,7 +230,7 @@ impl Converter {
         }
     }
 
-    fn key(&mut self, node: &Node) -> Result<Key, Problem> {
+    fn key(&mut self, node: &Node) -> Result<Key, ConvertError> {
         self.count(node)?;
         match &node.kind {
             Kind::Scalar { text, plain, tag } => Ok(match scalar(text, *plain, tag.as_deref())? {
@@ -249,10 +250,12 @@ impl Converter {
                 Ok(key)
             }
             Kind::Alias { name, target: None } => {
-                Err(Problem::Yaml(format!("anchor '{name}' value contains itself")))
+                Err(ConvertError::Yaml(format!("anchor '{name}' value contains itself")))
             }
-            Kind::List(_) => Err(Problem::Yaml("invalid map key: []interface {}".to_owned())),
-            Kind::Map(_) => Err(Problem::Yaml("invalid map key: map[interface {}]interface {}".to_owned())),
+            Kind::List(_) => Err(ConvertError::Yaml("invalid map key: []interface {}".to_owned())),
+            Kind::Map(_) => {
+                Err(ConvertError::Yaml("invalid map key: map[interface {}]interface {}".to_owned()))
+            }
         }
     }
 }
@@ -266,7 +269,7 @@ fn is_merge(node: &Node) -> bool {
     }
 }
 
-fn scalar(text: &str, plain: bool, tag: Option<&str>) -> Result<Plain, Problem> {
+fn scalar(text: &str, plain: bool, tag: Option<&str>) -> Result<Plain, ConvertError> {
     let found = match tag {
         None if plain => return Ok(resolve(text, true)),
         None => return Ok(Plain::String),
@@ -286,23 +289,26 @@ fn scalar(text: &str, plain: bool, tag: Option<&str>) -> Result<Plain, Problem> 
         },
     };
     match tag {
-        Some(tag) if tag != name => Err(Problem::Yaml(format!("cannot decode {name} `{text}` as a {tag}"))),
+        Some(tag) if tag != name => {
+            Err(ConvertError::Yaml(format!("cannot decode {name} `{text}` as a {tag}")))
+        }
         _ => Ok(found),
     }
 }
 
-fn string(text: &str, tag: Option<&str>) -> Result<Text, Problem> {
+fn string(text: &str, tag: Option<&str>) -> Result<Text, ConvertError> {
     if tag != Some("!!binary") {
         return Ok(Text::from(text));
     }
     let kept: Vec<u8> = text.bytes().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect();
     let bytes = base64::engine::general_purpose::STANDARD.decode(kept);
-    let bytes = bytes.map_err(|_| Problem::Yaml("!!binary value contains invalid base64 data".to_owned()))?;
+    let bytes =
+        bytes.map_err(|_| ConvertError::Yaml("!!binary value contains invalid base64 data".to_owned()))?;
     Ok(Text::from(replaced(&bytes)))
 }
 
 /// The string JSON has for a key.
-fn key_text(key: &Key, value: &Value) -> Result<String, Problem> {
+fn key_text(key: &Key, value: &Value) -> Result<String, ConvertError> {
     Ok(match key {
         Key::String(text) => text.clone(),
         Key::Int(number) => number.to_string(),
@@ -323,7 +329,7 @@ fn key_text(key: &Key, value: &Value) -> Result<String, Problem> {
                 Value::Null => "<nil>".to_owned(),
                 other => String::from_utf8(encode_any(other)).unwrap_or_default(),
             };
-            return Err(Problem::Json(format!(
+            return Err(ConvertError::Json(format!(
                 "unsupported map key of type: {go_type}, key: {shown}, value: {value}"
             )));
         }
@@ -337,7 +343,7 @@ fn narrow(number: f64) -> String {
 }
 
 /// How Go's `%#v` shows a key.
-fn shown(key: &Key) -> String {
+fn format_key(key: &Key) -> String {
     match key {
         Key::String(text) => quoted(text),
         Key::Int(number) => number.to_string(),
@@ -376,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn duplicate_keys_are_told_with_their_lines() {
+    fn duplicate_keys_are_reported_with_their_lines() {
         assert_eq!(
             to_json(b"a: 1\nb: 2\na: 3\n").expect("JSON").duplicates.as_deref(),
             Some("yaml: unmarshal errors:\n  line 3: key \"a\" already set in map")
@@ -436,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn looking_ahead_refuses_what_building_refuses_and_nothing_else() {
+    fn alias_precheck_agrees_with_conversion() {
         // About a thousand nodes and a share of aliased ones about 0.99, on both sides of each.
         for items in (1..30).step_by(7) {
             for aliases in (0..260).step_by(50) {

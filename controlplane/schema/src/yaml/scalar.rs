@@ -5,11 +5,11 @@
 //!
 //! Source: go.yaml.in/yaml/v2, encode.go (`stringv`) and emitterc.go (`yaml_emitter_analyze_scalar` and the writers).
 
-use super::layout::Layout;
+use super::emitter::Emitter;
 use super::resolve::is_plain_string;
 
 /// The styles that a string allows.
-struct Facts {
+struct ScalarAnalysis {
     multiline: bool,
     plain: bool,
     single: bool,
@@ -18,24 +18,24 @@ struct Facts {
 
 /// Whether a key can stand before its colon on one line.
 pub(super) fn is_simple_key(text: &str) -> bool {
-    !facts(text).multiline && text.len() <= 128
+    !analyze(text).multiline && text.len() <= 128
 }
 
 /// Writes a string. `indent` is that of its continuation lines.
-pub(super) fn write(layout: &mut Layout, text: &str, indent: usize, simple_key: bool) {
-    let facts = facts(text);
+pub(super) fn write(emitter: &mut Emitter, text: &str, indent: usize, simple_key: bool) {
+    let facts = analyze(text);
     let plain_wanted = is_plain_string(text);
     let folds = !simple_key;
     if text.contains('\n') && facts.literal && !simple_key {
-        literal(layout, text, indent);
+        literal(emitter, text, indent);
     } else if text.contains('\n') || !plain_wanted {
-        double_quoted(layout, text, indent, folds);
+        double_quoted(emitter, text, indent, folds);
     } else if facts.plain && !(simple_key && facts.multiline) {
-        plain(layout, text, indent, folds);
+        plain(emitter, text, indent, folds);
     } else if facts.single && !(simple_key && facts.multiline) {
-        single_quoted(layout, text, indent, folds);
+        single_quoted(emitter, text, indent, folds);
     } else {
-        double_quoted(layout, text, indent, folds);
+        double_quoted(emitter, text, indent, folds);
     }
 }
 
@@ -47,11 +47,11 @@ fn is_printable(c: char) -> bool {
     matches!(c, '\n' | ' '..='~' | '\u{a0}'..='\u{d7ff}' | '\u{e000}'..='\u{fffd}') && c != '\u{feff}'
 }
 
-fn facts(text: &str) -> Facts {
+fn analyze(text: &str) -> ScalarAnalysis {
     let (mut indicators, mut special, mut multiline) = (false, false, false);
     let (mut break_space, mut space_break) = (false, false);
     if text.is_empty() {
-        return Facts { multiline, plain: true, single: true, literal: false };
+        return ScalarAnalysis { multiline, plain: true, single: true, literal: false };
     }
     indicators |= text.starts_with("---") || text.starts_with("...");
     let mut before = None;
@@ -78,7 +78,7 @@ fn facts(text: &str) -> Facts {
     }
     let edge = |c: char| c == ' ' || is_break(c);
     let padded = text.starts_with(edge) || text.ends_with(edge);
-    Facts {
+    ScalarAnalysis {
         multiline,
         plain: !(padded || break_space || space_break || special || multiline || indicators),
         single: !(break_space || space_break || special),
@@ -86,89 +86,89 @@ fn facts(text: &str) -> Facts {
     }
 }
 
-fn plain(layout: &mut Layout, text: &str, indent: usize, folds: bool) {
-    if !layout.whitespace {
-        layout.put(' ');
+fn plain(emitter: &mut Emitter, text: &str, indent: usize, folds: bool) {
+    if !emitter.whitespace {
+        emitter.put(' ');
     }
-    folded(layout, text, indent, folds, false);
+    folded(emitter, text, indent, folds, false);
 }
 
-fn single_quoted(layout: &mut Layout, text: &str, indent: usize, folds: bool) {
-    layout.indicator("'", true, false);
-    folded(layout, text, indent, folds, true);
-    layout.indicator("'", false, false);
-    layout.whitespace = false;
-    layout.indention = false;
+fn single_quoted(emitter: &mut Emitter, text: &str, indent: usize, folds: bool) {
+    emitter.indicator("'", true, false);
+    folded(emitter, text, indent, folds, true);
+    emitter.indicator("'", false, false);
+    emitter.whitespace = false;
+    emitter.indention = false;
 }
 
 /// Text whose long lines are folded at single spaces.
-fn folded(layout: &mut Layout, text: &str, indent: usize, folds: bool, quoted: bool) {
+fn folded(emitter: &mut Emitter, text: &str, indent: usize, folds: bool, quoted: bool) {
     let (mut spaces, mut breaks) = (false, false);
     let mut chars = text.char_indices();
     while let Some((at, c)) = chars.next() {
         let next = chars.as_str().chars().next();
         if c == ' ' {
             let inside = !quoted || (at > 0 && next.is_some());
-            if folds && !spaces && layout.is_full() && inside && next != Some(' ') {
-                layout.indent(indent);
+            if folds && !spaces && emitter.is_full() && inside && next != Some(' ') {
+                emitter.indent(indent);
             } else {
-                layout.put(c);
+                emitter.put(c);
             }
             spaces = true;
         } else if is_break(c) {
             if !breaks && c == '\n' {
-                layout.line_end();
+                emitter.line_end();
             }
-            layout.line_end_of(c);
-            layout.indention = true;
+            emitter.line_end_of(c);
+            emitter.indention = true;
             breaks = true;
         } else {
             if breaks {
-                layout.indent(indent);
+                emitter.indent(indent);
             }
             if quoted && c == '\'' {
-                layout.put(c);
+                emitter.put(c);
             }
-            layout.put(c);
-            layout.indention = false;
+            emitter.put(c);
+            emitter.indention = false;
             (spaces, breaks) = (false, false);
         }
     }
-    layout.whitespace = false;
-    layout.indention = false;
+    emitter.whitespace = false;
+    emitter.indention = false;
 }
 
-fn double_quoted(layout: &mut Layout, text: &str, indent: usize, folds: bool) {
-    layout.indicator("\"", true, false);
+fn double_quoted(emitter: &mut Emitter, text: &str, indent: usize, folds: bool) {
+    emitter.indicator("\"", true, false);
     let mut spaces = false;
     let mut chars = text.char_indices();
     while let Some((at, c)) = chars.next() {
         let next = chars.as_str().chars().next();
         if !is_printable(c) || is_break(c) || matches!(c, '"' | '\\') {
-            escape(layout, c);
+            escape(emitter, c);
             spaces = false;
         } else if c == ' ' {
-            if folds && !spaces && layout.is_full() && at > 0 && next.is_some() {
-                layout.indent(indent);
+            if folds && !spaces && emitter.is_full() && at > 0 && next.is_some() {
+                emitter.indent(indent);
                 if next == Some(' ') {
-                    layout.put('\\');
+                    emitter.put('\\');
                 }
             } else {
-                layout.put(c);
+                emitter.put(c);
             }
             spaces = true;
         } else {
-            layout.put(c);
+            emitter.put(c);
             spaces = false;
         }
     }
-    layout.indicator("\"", false, false);
-    layout.whitespace = false;
-    layout.indention = false;
+    emitter.indicator("\"", false, false);
+    emitter.whitespace = false;
+    emitter.indention = false;
 }
 
-fn escape(layout: &mut Layout, c: char) {
-    layout.put('\\');
+fn escape(emitter: &mut Emitter, c: char) {
+    emitter.put('\\');
     let short = match c {
         '\0' => '0',
         '\u{7}' => 'a',
@@ -191,38 +191,38 @@ fn escape(layout: &mut Layout, c: char) {
                 0x100..=0xffff => format!("u{code:04X}"),
                 _ => format!("U{code:08X}"),
             };
-            return layout.text(&written);
+            return emitter.text(&written);
         }
     };
-    layout.put(short);
+    emitter.put(short);
 }
 
-fn literal(layout: &mut Layout, text: &str, indent: usize) {
-    layout.indicator("|", true, false);
+fn literal(emitter: &mut Emitter, text: &str, indent: usize) {
+    emitter.indicator("|", true, false);
     if text.starts_with(|c| c == ' ' || is_break(c)) {
-        layout.indicator("2", false, false);
+        emitter.indicator("2", false, false);
     }
     let mut ends = text.chars().rev();
     match (ends.next().is_some_and(is_break), ends.next().map(is_break)) {
-        (false, _) => layout.indicator("-", false, false),
-        (true, None | Some(true)) => layout.indicator("+", false, false),
+        (false, _) => emitter.indicator("-", false, false),
+        (true, None | Some(true)) => emitter.indicator("+", false, false),
         (true, Some(false)) => {}
     }
-    layout.line_end();
-    layout.indention = true;
-    layout.whitespace = true;
+    emitter.line_end();
+    emitter.indention = true;
+    emitter.whitespace = true;
     let mut breaks = true;
     for c in text.chars() {
         if is_break(c) {
-            layout.line_end_of(c);
-            layout.indention = true;
+            emitter.line_end_of(c);
+            emitter.indention = true;
             breaks = true;
         } else {
             if breaks {
-                layout.indent(indent);
+                emitter.indent(indent);
             }
-            layout.put(c);
-            layout.indention = false;
+            emitter.put(c);
+            emitter.indention = false;
             breaks = false;
         }
     }

@@ -9,25 +9,25 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::layout::Layout;
+use super::emitter::Emitter;
 use super::resolve::{Plain, resolve};
 use super::scalar;
 use crate::go::float;
-use crate::json::{Scan, TREE_DEPTH_MAX};
+use crate::json::{Scanner, TREE_DEPTH_MAX};
 
 /// How much longer than its JSON a text may become by indentation alone.
 const INDENTATION_MAX: usize = 16;
 
 /// The YAML of JSON that an encoder of this crate wrote.
 pub fn from_json(data: &[u8]) -> Vec<u8> {
-    let mut scan = Scan { data, at: 0 };
+    let mut scan = Scanner { data, at: 0 };
     let mut indentation = 0;
     let tree = read(&mut scan, 0, &mut indentation);
     if indentation > INDENTATION_MAX * data.len() + (1 << 20) {
         // Thousands of elements hundreds of levels deep. JSON is YAML too.
         return data.to_vec();
     }
-    let mut writer = Writer { layout: Layout::new() };
+    let mut writer = Writer { layout: Emitter::new() };
     writer.node(&tree, 0, Place::Root);
     writer.layout.indent(0);
     writer.layout.out
@@ -44,7 +44,7 @@ enum Node<'a> {
 
 /// Values beyond the depth limit, which only raw JSON can reach, stay JSON: that is YAML too.
 /// `indentation` sums the indentation of all lines.
-fn read<'a>(scan: &mut Scan<'a>, depth: usize, indentation: &mut usize) -> Node<'a> {
+fn read<'a>(scan: &mut Scanner<'a>, depth: usize, indentation: &mut usize) -> Node<'a> {
     *indentation += 2 * depth;
     match scan.peek() {
         b'{' | b'[' if depth > TREE_DEPTH_MAX => {
@@ -84,7 +84,7 @@ enum Place {
 }
 
 struct Writer {
-    layout: Layout,
+    layout: Emitter,
 }
 
 impl Writer {

@@ -328,7 +328,7 @@ impl Maker<'_> {
                 self.out.push_str(text);
             }
             Special::SchemaOrArray | Special::SchemaOrBool | Special::SchemaOrStrings => {
-                let (one, many) = self.schema.table().schemas_beside(id);
+                let (one, many) = self.schema.table().json_schema_shapes(id);
                 match (special, self.random.below(4)) {
                     (Special::SchemaOrBool, 0) => self.out.push_str("true"),
                     (Special::SchemaOrBool, 1) => self.out.push_str("false"),

@@ -43,14 +43,14 @@ struct State {
     /// Partitioned processes and users, and until when.
     cut_off: BTreeMap<String, Duration>,
     /// Requests by user agent, method and resource.
-    asked: BTreeMap<String, u64>,
+    requests: BTreeMap<String, u64>,
     /// Writes that only a leader may do and that were done since they were taken last.
-    led: Vec<Led>,
+    leader_writes: Vec<LeaderWrite>,
 }
 
 /// A write that only the holder of a Lease may do.
 #[derive(Clone, Debug)]
-pub(crate) struct Led {
+pub(crate) struct LeaderWrite {
     pub(crate) lease: &'static str,
     pub(crate) by: String,
     pub(crate) revision: u64,
@@ -64,9 +64,9 @@ enum Fate {
     /// It never arrives.
     Lost,
     /// It is executed, and the response is lost.
-    Unanswered,
+    ResponseLost,
     /// An overloaded or stopping server rejects it.
-    Refused(u16),
+    Rejected(u16),
     /// It is done later.
     Late(Duration),
 }
@@ -105,13 +105,13 @@ impl Faults {
     }
 
     /// Requests by user agent, method and resource since they were taken last.
-    pub(crate) fn take_asked(&self) -> BTreeMap<String, u64> {
-        std::mem::take(&mut self.state.lock().asked)
+    pub(crate) fn take_requests(&self) -> BTreeMap<String, u64> {
+        std::mem::take(&mut self.state.lock().requests)
     }
 
     /// Writes of leaders up to a revision that were not taken yet.
-    pub(crate) fn take_led(&self, revision: u64) -> Vec<Led> {
-        self.state.lock().led.extract_if(.., |led| led.revision <= revision).collect()
+    pub(crate) fn take_leader_writes(&self, revision: u64) -> Vec<LeaderWrite> {
+        self.state.lock().leader_writes.extract_if(.., |led| led.revision <= revision).collect()
     }
 
     fn fate(&self, is_write: bool) -> Fate {
@@ -123,8 +123,8 @@ impl Faults {
         }
         match self.random.below(1000) {
             0..10 => Fate::Lost,
-            10..20 if is_write => Fate::Unanswered,
-            20..25 => Fate::Refused(*self.random.one_of(&[429, 500, 503]).expect("there are some")),
+            10..20 if is_write => Fate::ResponseLost,
+            20..25 => Fate::Rejected(*self.random.one_of(&[429, 500, 503]).expect("there are some")),
             25..45 => Fate::Late(self.random.seconds(0, 2)),
             45..48 => Fate::Late(self.random.seconds(2, LATE_MAX.as_secs())),
             _ => Fate::Arrives,
@@ -154,46 +154,46 @@ pub(crate) struct Network {
 
 #[async_trait]
 impl Api for Network {
-    async fn answer(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let faults = &self.faults;
         let user = request.extensions().get::<User>().map(|user| user.name.to_string()).unwrap_or_default();
         let is_write = request.method() != Method::GET;
         let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=1"));
-        *faults.state.lock().asked.entry(resource(&request)).or_default() += 1;
+        *faults.state.lock().requests.entry(resource(&request)).or_default() += 1;
         if faults.silence(&self.process, &user).await {
             return Err(lost());
         }
         if let Some(bug) = faults.bug {
             bug.on_request(&mut request);
             if bug.doubles(&request) {
-                drop(self.api.answer(copy(&request)).await);
+                drop(self.api.round_trip(copy(&request)).await);
             }
         }
         let fate = faults.fate(is_write);
         match fate {
             Fate::Lost => return Err(lost()),
-            Fate::Refused(code) => return Ok(refusal(code)),
+            Fate::Rejected(code) => return Ok(error_response(code)),
             _ => {}
         }
-        let answer = match fate {
+        let response = match fate {
             Fate::Late(time) => self.send(request, time).await?,
             _ => arrive(&self.api, faults, &self.process, request).await?,
         };
-        if fate == Fate::Unanswered {
+        if fate == Fate::ResponseLost {
             return Err(lost());
         }
-        Ok(if is_watch { answer.map(|body| self.watched(body, user)) } else { answer })
+        Ok(if is_watch { response.map(|body| self.watched(body, user)) } else { response })
     }
 }
 
 impl Network {
     /// Sends a request that takes its time, and arrives even if nobody waits for it any more.
     async fn send(&self, request: Request<Bytes>, time: Duration) -> Result<Response<Body>, ApiError> {
-        let (answer, answered) = oneshot::channel();
+        let (response, answered) = oneshot::channel();
         let (api, faults, process) = (Arc::clone(&self.api), Arc::clone(&self.faults), self.process.clone());
         let sent = async move {
             faults.world.sleep(time).await;
-            drop(answer.send(arrive(&api, &faults, &process, request).await));
+            drop(response.send(arrive(&api, &faults, &process, request).await));
         };
         self.faults.wire.unbounded_send(Box::pin(sent)).expect("the network is there as long as its users");
         answered.await.unwrap_or_else(|_| Err(lost()))
@@ -202,7 +202,7 @@ impl Network {
     /// A watch that is late at times, and breaks at some.
     fn watched(&self, body: Body, user: String) -> Body {
         let pieces: BoxStream<'static, Bytes> = match body {
-            Body::Whole(bytes) => stream::once(std::future::ready(bytes)).boxed(),
+            Body::Full(bytes) => stream::once(std::future::ready(bytes)).boxed(),
             Body::Stream(pieces) => pieces,
         };
         let begin = (pieces, Arc::clone(&self.faults), self.process.clone(), user, false);
@@ -243,21 +243,21 @@ async fn arrive(
     process: &str,
     request: Request<Bytes>,
 ) -> Result<Response<Body>, ApiError> {
-    let Some(lease) = led(&request) else { return api.answer(request).await };
+    let Some(lease) = required_lease(&request) else { return api.round_trip(request).await };
     let (known, what) = (faults.state.lock().revision, format!("{} {}", request.method(), request.uri()));
-    let (parts, body) = api.answer(request).await?.into_parts();
-    let body = body.collected().await;
+    let (parts, body) = api.round_trip(request).await?.into_parts();
+    let body = body.into_bytes().await;
     let object: Value = serde_json::from_slice(&body).unwrap_or_default();
     let revision = object["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
     // What changed nothing has the revision of an earlier write.
     if let Some(revision) = revision.filter(|revision| parts.status.is_success() && *revision > known) {
-        faults.state.lock().led.push(Led { lease, by: process.to_owned(), revision, what });
+        faults.state.lock().leader_writes.push(LeaderWrite { lease, by: process.to_owned(), revision, what });
     }
-    Ok(Response::from_parts(parts, Body::Whole(body)))
+    Ok(Response::from_parts(parts, Body::Full(body)))
 }
 
 /// The Lease that a write needs; none for reads, Leases and Events.
-fn led(request: &Request<Bytes>) -> Option<&'static str> {
+fn required_lease(request: &Request<Bytes>) -> Option<&'static str> {
     let path = request.uri().path();
     if request.method() == Method::GET || path.contains("/leases") || path.contains("/events") {
         return None;
@@ -298,9 +298,9 @@ fn lost() -> ApiError {
     ApiError::new("connection reset by peer")
 }
 
-fn refusal(code: u16) -> Response<Body> {
+fn error_response(code: u16) -> Response<Body> {
     let status = json!({ "kind": "Status", "apiVersion": "v1", "status": "Failure", "message": "overloaded", "code": code });
-    let mut answer = Response::new(Body::Whole(status.to_string().into()));
-    *answer.status_mut() = StatusCode::from_u16(code).expect("it is a status");
-    answer
+    let mut response = Response::new(Body::Full(status.to_string().into()));
+    *response.status_mut() = StatusCode::from_u16(code).expect("it is a status");
+    response
 }

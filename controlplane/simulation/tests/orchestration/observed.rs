@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use keelson_apiserver::store::{Change as Stored, Kept};
-use keelson_schema::transcode::{Shown, to_json};
+use keelson_apiserver::store::{Change as Stored, StoredObject};
+use keelson_schema::transcode::{Projection, to_json};
 use keelson_schema::{Schema, proto};
 use serde_json::Value;
 
@@ -184,17 +184,17 @@ impl Observed {
 
 /// The JSON of a stored object.
 pub(crate) fn json(value: &Bytes) -> Value {
-    let envelope = proto::open(value).expect("objects are stored in envelopes");
+    let envelope = proto::parse_envelope(value).expect("objects are stored in envelopes");
     let (group, version) =
         envelope.api_version.as_str().rsplit_once('/').unwrap_or(("", envelope.api_version.as_str()));
     let schema = Schema::current();
     let id = schema.kind(group, version, envelope.kind.as_str()).expect("what is stored has a known kind");
     let mut text = Vec::new();
-    to_json(schema, id, value, "", Shown::Whole, &mut text).expect("what is stored can be read");
+    to_json(schema, id, value, "", Projection::Object, &mut text).expect("what is stored can be read");
     serde_json::from_slice(&text).expect("it is JSON")
 }
 
-fn read(key: &str, kept: &Kept) -> Option<Object> {
+fn read(key: &str, kept: &StoredObject) -> Option<Object> {
     let object = json(&kept.value);
     let (metadata, spec, status) = (&object["metadata"], &object["spec"], &object["status"]);
     let (name, uid) = (text(&metadata["name"]), text(&metadata["uid"]));

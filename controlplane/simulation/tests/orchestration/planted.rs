@@ -95,7 +95,7 @@ impl Bug {
             if self == Bug::Restless {
                 let annotations = json!({ "count": count.to_string() });
                 let path = "/api/v1/namespaces/default";
-                cluster.change(path, json!({ "metadata": { "annotations": annotations } })).await;
+                cluster.patch(path, json!({ "metadata": { "annotations": annotations } })).await;
             }
         }
     }
@@ -161,8 +161,8 @@ fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
 
 /// Puts a changed object in the place of the first that `change` accepts.
 async fn rewrite(cluster: &Cluster, kind: &str, mut change: impl FnMut(&mut Value) -> bool) -> bool {
-    let all = Range::of(Keys::Under(format!("/registry/{kind}/default/")));
-    for kept in cluster.store.list(all).await.expect("it is in memory").found.kept {
+    let all = Range::of(Keys::Prefix(format!("/registry/{kind}/default/")));
+    for kept in cluster.store.list(all).await.expect("it is in memory").found.items {
         let mut object = crate::observed::json(&kept.value);
         if !change(&mut object) {
             continue;

@@ -11,7 +11,7 @@ use futures::future::{self, BoxFuture};
 use keelson_apiserver::admission::Settings;
 use keelson_apiserver::server::{Options as ServerOptions, Server};
 use keelson_client::{Api, Clock, Informers};
-use keelson_controllers::authority::{Authority, Wanted};
+use keelson_controllers::signing::{ClusterSigner, SigningRequest};
 use keelson_controllers::{Controllers, Options as ControllerOptions};
 use keelson_inprocess::InProcess;
 use keelson_node::{Options as NodeOptions, SimulatedNodes};
@@ -29,19 +29,19 @@ const LEFT_OUT: [&str; 5] =
     ["-csrsigning", "-serviceaccount-token", "-root-ca-cert-publisher", "-clusterrole-aggregation", "*"];
 
 /// Nobody signs anything here.
-struct NoAuthority;
+struct NoSigner;
 
 #[async_trait]
-impl Authority for NoAuthority {
-    fn known_by(&self) -> &str {
+impl ClusterSigner for NoSigner {
+    fn ca_bundle(&self) -> &str {
         ""
     }
 
-    async fn token(&self, _: &Value) -> Result<String, String> {
+    async fn sign_token(&self, _: &Value) -> Result<String, String> {
         Err("there is no key".to_owned())
     }
 
-    fn certificate(&self, _: &Wanted<'_>) -> Result<String, String> {
+    fn sign_certificate(&self, _: &SigningRequest<'_>) -> Result<String, String> {
         Err("there is no key".to_owned())
     }
 }
@@ -50,7 +50,7 @@ impl Authority for NoAuthority {
 fn server(cluster: &Cluster) -> Arc<Server> {
     let settings = Settings { enabled: vec!["NodeRestriction".to_owned()], ..Settings::default() };
     let options = ServerOptions {
-        offer: Default::default(),
+        served_versions: Default::default(),
         address: "192.0.2.1:6443".to_owned(),
         version: bytes::Bytes::from_static(b"{}"),
     };
@@ -77,7 +77,7 @@ pub(crate) fn run_server(
             let informers = Informers::new(client.clone(), Arc::clone(&clock));
             let options = ControllerOptions {
                 identity: name.to_owned(),
-                authority: Arc::new(NoAuthority),
+                signer: Arc::new(NoSigner),
                 enabled: LEFT_OUT.map(str::to_owned).into(),
                 cluster_cidrs: vec!["10.244.0.0/16".to_owned()],
             };
@@ -87,7 +87,7 @@ pub(crate) fn run_server(
             let work = future::join(controllers.run(), scheduler.run());
             future::select(Box::pin(work), Box::pin(life(&cluster, &faults, 20, 200))).await;
             if faults.random.permille(500) {
-                future::join(controllers.resign(), scheduler.resign()).await;
+                future::join(controllers.release_lease(), scheduler.release_lease()).await;
             }
             cluster.world.sleep(faults.random.seconds(0, 30)).await;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::{self, BoxFuture, Either};
 use futures::stream::FuturesUnordered;
-use keelson_apiserver::store::{Keys, Store, Told};
+use keelson_apiserver::store::{Keys, Store, StoreEvent};
 use keelson_client::Clock;
 use keelson_simulation::{Cluster, World, object};
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ use crate::planted::Bug;
 use crate::processes::{run_nodes, run_server};
 use crate::random::Random;
 use crate::settled::unsettled;
-use crate::user::{User, Wishes};
+use crate::user::{DesiredState, User};
 
 /// How many nodes there are, and how many where a bug is to be found.
 const NODES: [u32; 2] = [100, 20];
@@ -54,7 +54,7 @@ pub(crate) struct Planted {
 pub(crate) fn run(seed: u64, planted: Option<Planted>) -> Result<(), String> {
     let result = Arc::new(Mutex::new(Ok(())));
     let told = Arc::clone(&result);
-    Cluster::tell_in(World::of(seed), |cluster| async move {
+    Cluster::run_in(World::with_seed(seed), |cluster| async move {
         let world = Arc::clone(&cluster.world);
         let done = story(cluster, seed, planted).await;
         *told.lock() = done.map_err(|error| format!("after {:?}: {error}", world.uptime()));
@@ -63,13 +63,13 @@ pub(crate) fn run(seed: u64, planted: Option<Planted>) -> Result<(), String> {
 }
 
 async fn story(cluster: Cluster, seed: u64, planted: Option<Planted>) -> Result<(), String> {
-    cluster.make("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
+    cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
     let mut range = object("networking.k8s.io/v1", "ServiceCIDR", "kubernetes");
     range["spec"] = json!({ "cidrs": ["10.96.0.0/24"] });
-    cluster.make("/apis/networking.k8s.io/v1/servicecidrs", range).await;
+    cluster.create("/apis/networking.k8s.io/v1/servicecidrs", range).await;
     let (faults, wire) = Faults::new(&cluster.world, Random::new(seed), planted.map(|planted| planted.bug));
     let observed = Arc::new(Mutex::new(Observed::default()));
-    let judge = judge(cluster.clone(), Arc::clone(&faults), Arc::clone(&observed), planted);
+    let judge = check_invariants(cluster.clone(), Arc::clone(&faults), Arc::clone(&observed), planted);
     let processes: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     processes.push(wire);
     for name in ["one", "two"] {
@@ -80,8 +80,8 @@ async fn story(cluster: Cluster, seed: u64, planted: Option<Planted>) -> Result<
     }
     let nodes = NODES[usize::from(planted.is_some())];
     processes.push(run_nodes(cluster.clone(), Arc::clone(&faults), nodes));
-    let user = User { cluster, faults, observed, wishes: Wishes { nodes, ..Wishes::default() } };
-    let asked = future::select(Box::pin(ask(user, planted)), Box::pin(processes.collect::<()>()));
+    let user = User { cluster, faults, observed, desired: DesiredState { nodes, ..DesiredState::default() } };
+    let asked = future::select(Box::pin(drive_user(user, planted)), Box::pin(processes.collect::<()>()));
     match future::select(Box::pin(judge), Box::pin(asked)).await {
         Either::Left((found, _)) => Err(found),
         Either::Right((Either::Left((done, _)), _)) => done,
@@ -90,7 +90,7 @@ async fn story(cluster: Cluster, seed: u64, planted: Option<Planted>) -> Result<
 }
 
 /// Checks the invariants at each revision; returns at the first violation.
-async fn judge(
+async fn check_invariants(
     cluster: Cluster,
     faults: Arc<Faults>,
     observed: Arc<Mutex<Observed>>,
@@ -98,10 +98,11 @@ async fn judge(
 ) -> String {
     let mut invariants = invariants::all(&faults);
     invariants.retain(|one| planted.is_none_or(|planted| planted.invariant == one.name()));
-    let mut watch = cluster.store.watch(Keys::Under("/registry/".to_owned()), 0).await.expect("all is there");
+    let mut watch =
+        cluster.store.watch(Keys::Prefix("/registry/".to_owned()), 0).await.expect("all is there");
     let (mut moment, mut count) = (Duration::ZERO, 0);
     while let Some(told) = watch.changes.next().await {
-        let Ok(Told::Change(change)) = told else { continue };
+        let Ok(StoreEvent::Change(change)) = told else { continue };
         // No time passes while something goes on.
         if moment != cluster.world.uptime() {
             (moment, count) = (cluster.world.uptime(), 0);
@@ -123,7 +124,7 @@ async fn judge(
 }
 
 /// Performs the user's actions, then stops.
-async fn ask(mut user: User, planted: Option<Planted>) -> Result<(), String> {
+async fn drive_user(mut user: User, planted: Option<Planted>) -> Result<(), String> {
     let world = Arc::clone(&user.cluster.world);
     world.sleep(Duration::from_secs(5)).await;
     user.begin().await;
@@ -138,7 +139,7 @@ async fn ask(mut user: User, planted: Option<Planted>) -> Result<(), String> {
     user.faults.end();
     user.relent().await;
     let until = world.uptime() + if planted.is_some() { SETTLED_BY / 20 } else { SETTLED_BY };
-    while let Some(why) = { unsettled(&user.observed.lock(), &user.wishes) } {
+    while let Some(why) = { unsettled(&user.observed.lock(), &user.desired) } {
         if world.uptime() > until {
             return Err(format!("settles: {why}"));
         }
@@ -152,9 +153,9 @@ async fn quiet(user: &User) -> Result<(), String> {
     // The last Events and statuses are written.
     user.cluster.world.sleep(Duration::from_secs(30)).await;
     let before = user.observed.lock().writes;
-    user.faults.take_asked();
+    user.faults.take_requests();
     user.cluster.world.sleep(QUIET).await;
-    let asked = user.faults.take_asked();
+    let asked = user.faults.take_requests();
     let observed = user.observed.lock();
     if observed.writes > before {
         return Err(format!(
@@ -163,11 +164,11 @@ async fn quiet(user: &User) -> Result<(), String> {
             observed.last
         ));
     }
-    let most = requests_max(user.wishes.nodes);
+    let most = requests_max(user.desired.nodes);
     if asked.values().sum::<u64>() > most {
         return Err(format!("is quiet: more than {most} requests: {asked:?}"));
     }
-    match unsettled(&observed, &user.wishes) {
+    match unsettled(&observed, &user.desired) {
         Some(why) => Err(format!("is quiet: {why}")),
         None => Ok(()),
     }

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::observed::{Observed, Pod, Set};
-use crate::user::{Wish, Wishes};
+use crate::user::{DesiredState, DesiredWorkload};
 
 /// What is not as it should be; none if all is.
-pub(crate) fn unsettled(observed: &Observed, wishes: &Wishes) -> Option<String> {
-    nodes(observed, wishes.nodes)
+pub(crate) fn unsettled(observed: &Observed, desired: &DesiredState) -> Option<String> {
+    nodes(observed, desired.nodes)
         .or_else(|| owners(observed))
-        .or_else(|| deployments(observed, wishes))
-        .or_else(|| sets(observed, wishes))
-        .or_else(|| endpoints(observed, wishes))
+        .or_else(|| deployments(observed, desired))
+        .or_else(|| sets(observed, desired))
+        .or_else(|| endpoints(observed, desired))
 }
 
 /// All nodes are there and ready, and nothing is where it may not be.
@@ -44,14 +44,14 @@ fn owners(observed: &Observed) -> Option<String> {
     observed.sets.values().find(is_gone).map(|set| format!("the owner of {} is gone", set.name))
 }
 
-fn deployments(observed: &Observed, wishes: &Wishes) -> Option<String> {
-    let found: BTreeMap<&String, Wish> = observed
+fn deployments(observed: &Observed, desired: &DesiredState) -> Option<String> {
+    let found: BTreeMap<&String, DesiredWorkload> = observed
         .deployments
         .values()
-        .map(|one| (&one.name, Wish { replicas: one.replicas, image: one.image.clone() }))
+        .map(|one| (&one.name, DesiredWorkload { replicas: one.replicas, image: one.image.clone() }))
         .collect();
-    if !found.iter().map(|(name, wish)| (*name, wish)).eq(&wishes.deployments) {
-        return Some(format!("{:?} are wanted, and there are {found:?}", wishes.deployments));
+    if !found.iter().map(|(name, desired_workload)| (*name, desired_workload)).eq(&desired.deployments) {
+        return Some(format!("{:?} are wanted, and there are {found:?}", desired.deployments));
     }
     for deployment in observed.deployments.values() {
         for set in observed.sets_of(&deployment.uid) {
@@ -74,12 +74,13 @@ fn deployments(observed: &Observed, wishes: &Wishes) -> Option<String> {
     None
 }
 
-fn sets(observed: &Observed, wishes: &Wishes) -> Option<String> {
+fn sets(observed: &Observed, desired: &DesiredState) -> Option<String> {
     let own = || observed.sets.values().filter(|set| set.owner.is_none());
-    let found: BTreeMap<&String, Wish> =
-        own().map(|one| (&one.name, Wish { replicas: one.replicas, image: one.image.clone() })).collect();
-    if !found.iter().map(|(name, wish)| (*name, wish)).eq(&wishes.sets) {
-        return Some(format!("{:?} are wanted, and there are {found:?}", wishes.sets));
+    let found: BTreeMap<&String, DesiredWorkload> = own()
+        .map(|one| (&one.name, DesiredWorkload { replicas: one.replicas, image: one.image.clone() }))
+        .collect();
+    if !found.iter().map(|(name, desired_workload)| (*name, desired_workload)).eq(&desired.sets) {
+        return Some(format!("{:?} are wanted, and there are {found:?}", desired.sets));
     }
     own().find_map(|set| pods(observed, set))
 }
@@ -101,8 +102,8 @@ fn pods(observed: &Observed, set: &Set) -> Option<String> {
 }
 
 /// Each Service has the pods that it selects, and no others.
-fn endpoints(observed: &Observed, wishes: &Wishes) -> Option<String> {
-    wishes.services.iter().find_map(|(service, app)| {
+fn endpoints(observed: &Observed, desired: &DesiredState) -> Option<String> {
+    desired.services.iter().find_map(|(service, app)| {
         let slices = observed.slices.values().filter(|slice| slice.service == *service);
         let found: BTreeSet<_> = slices.flat_map(|slice| slice.endpoints.iter().cloned()).collect();
         let selected =

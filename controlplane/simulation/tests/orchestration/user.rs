@@ -18,17 +18,17 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const IMAGES: [&str; 4] = ["one", "two", "three", "four"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct DesiredWorkload {
     pub(crate) replicas: u64,
     pub(crate) image: String,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wishes {
+pub(crate) struct DesiredState {
     /// How many nodes there are.
     pub(crate) nodes: u32,
-    pub(crate) deployments: BTreeMap<String, Wish>,
-    pub(crate) sets: BTreeMap<String, Wish>,
+    pub(crate) deployments: BTreeMap<String, DesiredWorkload>,
+    pub(crate) sets: BTreeMap<String, DesiredWorkload>,
     /// The label `app` of the pods behind each.
     pub(crate) services: BTreeMap<String, String>,
 }
@@ -37,21 +37,21 @@ pub(crate) struct User {
     pub(crate) cluster: Cluster,
     pub(crate) faults: Arc<Faults>,
     pub(crate) observed: Arc<Mutex<Observed>>,
-    pub(crate) wishes: Wishes,
+    pub(crate) desired: DesiredState,
 }
 
 impl User {
     /// Asks for what is there in every run.
     pub(crate) async fn begin(&mut self) {
         for (name, replicas) in [("d0", 10), ("d1", 3)] {
-            let wish = Wish { replicas, image: IMAGES[0].to_owned() };
-            self.cluster.make(DEPLOYMENTS, workload("Deployment", name, &wish)).await;
-            self.wishes.deployments.insert(name.to_owned(), wish);
+            let desired_workload = DesiredWorkload { replicas, image: IMAGES[0].to_owned() };
+            self.cluster.create(DEPLOYMENTS, workload("Deployment", name, &desired_workload)).await;
+            self.desired.deployments.insert(name.to_owned(), desired_workload);
         }
         let mut service = object("v1", "Service", "s0");
         service["spec"] = json!({ "selector": { "app": "d0" }, "ports": [{ "port": 80 }] });
-        self.cluster.make(SERVICES, service).await;
-        self.wishes.services.insert("s0".to_owned(), "d0".to_owned());
+        self.cluster.create(SERVICES, service).await;
+        self.desired.services.insert("s0".to_owned(), "d0".to_owned());
     }
 
     /// Asks for something, and waits a little.
@@ -78,15 +78,13 @@ impl User {
 
     /// Takes back what holds everything up.
     pub(crate) async fn relent(&mut self) {
-        for name in self.wishes.deployments.keys() {
-            self.cluster
-                .change(&format!("{DEPLOYMENTS}/{name}"), json!({ "spec": { "paused": null } }))
-                .await;
+        for name in self.desired.deployments.keys() {
+            self.cluster.patch(&format!("{DEPLOYMENTS}/{name}"), json!({ "spec": { "paused": null } })).await;
         }
         // Half of what was cordoned or tainted stays so.
-        for number in 1..=self.wishes.nodes / 2 {
+        for number in 1..=self.desired.nodes / 2 {
             let path = format!("/api/v1/nodes/simulated-{number}");
-            if self.cluster.has(&path).await {
+            if self.cluster.exists(&path).await {
                 self.uncordon(&path).await;
             }
         }
@@ -95,13 +93,13 @@ impl User {
     async fn create_deployment(&mut self) {
         let random = &self.faults.random;
         let name = format!("d{}", random.below(8));
-        if self.wishes.deployments.contains_key(&name)
-            || self.cluster.has(&format!("{DEPLOYMENTS}/{name}")).await
+        if self.desired.deployments.contains_key(&name)
+            || self.cluster.exists(&format!("{DEPLOYMENTS}/{name}")).await
         {
             return;
         }
-        let wish = self.wish(16);
-        let mut deployment = workload("Deployment", &name, &wish);
+        let desired_workload = self.desired_workload(16);
+        let mut deployment = workload("Deployment", &name, &desired_workload);
         let limits = [json!(0), json!(1), json!(3), json!("25%"), json!("50%")];
         let (surge, unavailable) = (random.one_of(&limits).unwrap(), random.one_of(&limits).unwrap());
         let is_nothing = |limit: &Value| *limit == json!(0);
@@ -117,15 +115,15 @@ impl User {
             deployment["spec"]["template"]["spec"]["containers"][0]["ports"] =
                 json!([{ "containerPort": 80, "hostPort": 8080 + random.below(2) }]);
         }
-        self.cluster.make(DEPLOYMENTS, deployment).await;
-        self.wishes.deployments.insert(name, wish);
+        self.cluster.create(DEPLOYMENTS, deployment).await;
+        self.desired.deployments.insert(name, desired_workload);
     }
 
     async fn scale_deployment(&mut self) {
         let Some(name) = self.some_deployment() else { return };
         let replicas = self.faults.random.below(20);
         self.change_deployment(&name, json!({ "replicas": replicas })).await;
-        self.wishes.deployments.get_mut(&name).unwrap().replicas = replicas;
+        self.desired.deployments.get_mut(&name).unwrap().replicas = replicas;
     }
 
     /// Another image, or that of an earlier ReplicaSet: a rollback.
@@ -138,7 +136,7 @@ impl User {
         let mut template = self.cluster.get(&path).await["spec"]["template"].clone();
         template["spec"]["containers"][0]["image"] = containers[0]["image"].clone();
         self.change_deployment(&name, json!({ "template": template })).await;
-        self.wishes.deployments.get_mut(&name).unwrap().image = image;
+        self.desired.deployments.get_mut(&name).unwrap().image = image;
     }
 
     async fn pause(&mut self) {
@@ -151,30 +149,30 @@ impl User {
         let Some(name) = self.some_deployment() else { return };
         let policy = self.faults.random.one_of(&["Background", "Foreground"]).unwrap();
         self.cluster.delete(&format!("{DEPLOYMENTS}/{name}"), policy).await;
-        self.wishes.deployments.remove(&name);
+        self.desired.deployments.remove(&name);
     }
 
     async fn create_or_scale_set(&mut self) {
         let name = format!("r{}", self.faults.random.below(3));
-        let mut wish = self.wish(8);
+        let mut desired_workload = self.desired_workload(8);
         let path = format!("{SETS}/{name}");
-        if let Some(held) = self.wishes.sets.get(&name) {
-            wish.image.clone_from(&held.image);
-            self.cluster.change(&path, json!({ "spec": { "replicas": wish.replicas } })).await;
-        } else if self.cluster.has(&path).await {
+        if let Some(held) = self.desired.sets.get(&name) {
+            desired_workload.image.clone_from(&held.image);
+            self.cluster.patch(&path, json!({ "spec": { "replicas": desired_workload.replicas } })).await;
+        } else if self.cluster.exists(&path).await {
             return;
         } else {
-            self.cluster.make(SETS, workload("ReplicaSet", &name, &wish)).await;
+            self.cluster.create(SETS, workload("ReplicaSet", &name, &desired_workload)).await;
         }
-        self.wishes.sets.insert(name, wish);
+        self.desired.sets.insert(name, desired_workload);
     }
 
     async fn delete_set(&mut self) {
-        let names: Vec<String> = self.wishes.sets.keys().cloned().collect();
+        let names: Vec<String> = self.desired.sets.keys().cloned().collect();
         let Some(name) = self.faults.random.one_of(&names) else { return };
         let policy = self.faults.random.one_of(&["Background", "Foreground", "Orphan"]).unwrap();
         self.cluster.delete(&format!("{SETS}/{name}"), policy).await;
-        self.wishes.sets.remove(name);
+        self.desired.sets.remove(name);
     }
 
     async fn change_service(&mut self) {
@@ -182,21 +180,21 @@ impl User {
         let name = format!("s{}", random.below(4));
         let path = format!("{SERVICES}/{name}");
         let app = format!("d{}", random.below(8));
-        if !self.wishes.services.contains_key(&name) {
+        if !self.desired.services.contains_key(&name) {
             let mut service = object("v1", "Service", &name);
             service["spec"] = json!({
                 "selector": { "app": app }, "ports": [{ "port": 80 }],
                 "type": random.one_of(&["ClusterIP", "NodePort"]),
             });
-            self.cluster.make(SERVICES, service).await;
+            self.cluster.create(SERVICES, service).await;
         } else if random.permille(300) {
             self.cluster.delete(&path, "Background").await;
-            self.wishes.services.remove(&name);
+            self.desired.services.remove(&name);
             return;
         } else {
-            self.cluster.change(&path, json!({ "spec": { "selector": { "app": app } } })).await;
+            self.cluster.patch(&path, json!({ "spec": { "selector": { "app": app } } })).await;
         }
-        self.wishes.services.insert(name, app);
+        self.desired.services.insert(name, app);
     }
 
     async fn cordon(&self) {
@@ -204,12 +202,12 @@ impl User {
         if self.faults.random.permille(300) {
             self.uncordon(&node).await;
         } else {
-            self.cluster.change(&node, json!({ "spec": { "unschedulable": true } })).await;
+            self.cluster.patch(&node, json!({ "spec": { "unschedulable": true } })).await;
         }
     }
 
     async fn uncordon(&self, node: &str) {
-        self.cluster.change(node, json!({ "spec": { "unschedulable": null } })).await;
+        self.cluster.patch(node, json!({ "spec": { "unschedulable": null } })).await;
         self.change_taints(node, None).await;
     }
 
@@ -237,7 +235,7 @@ impl User {
 
     async fn drain(&self) {
         let Some(node) = self.some_node().await else { return };
-        self.cluster.change(&node, json!({ "spec": { "unschedulable": true } })).await;
+        self.cluster.patch(&node, json!({ "spec": { "unschedulable": true } })).await;
         let name = node.rsplit('/').next().unwrap();
         let pods: Vec<String> = {
             let observed = self.observed.lock();
@@ -247,16 +245,16 @@ impl User {
         for pod in pods {
             let mut eviction = object("policy/v1", "Eviction", &pod);
             eviction["metadata"]["namespace"] = "default".into();
-            let (status, answer) =
+            let (status, response) =
                 self.cluster.send("POST", &format!("{PODS}/{pod}/eviction"), eviction).await;
-            assert!([201, 404].contains(&status), "{answer}");
+            assert!([201, 404].contains(&status), "{response}");
         }
     }
 
     /// Partitions a running node.
     fn silence_node(&self) {
         let random = &self.faults.random;
-        let node = format!("system:node:simulated-{}", random.below(self.wishes.nodes.into()) + 1);
+        let node = format!("system:node:simulated-{}", random.below(self.desired.nodes.into()) + 1);
         self.faults.cut_off(&node, random.seconds(5, 400));
     }
 
@@ -271,18 +269,18 @@ impl User {
         self.cluster.store.compact(self.observed.lock().revision);
     }
 
-    fn wish(&self, most: u64) -> Wish {
+    fn desired_workload(&self, most: u64) -> DesiredWorkload {
         let random = &self.faults.random;
-        Wish { replicas: random.below(most), image: (*random.one_of(&IMAGES).unwrap()).to_owned() }
+        DesiredWorkload { replicas: random.below(most), image: (*random.one_of(&IMAGES).unwrap()).to_owned() }
     }
 
     fn some_deployment(&self) -> Option<String> {
-        let names: Vec<String> = self.wishes.deployments.keys().cloned().collect();
+        let names: Vec<String> = self.desired.deployments.keys().cloned().collect();
         self.faults.random.one_of(&names).cloned()
     }
 
     async fn change_deployment(&self, name: &str, spec: Value) {
-        self.cluster.change(&format!("{DEPLOYMENTS}/{name}"), json!({ "spec": spec })).await;
+        self.cluster.patch(&format!("{DEPLOYMENTS}/{name}"), json!({ "spec": spec })).await;
     }
 
     /// Mostly one that has pods.
@@ -290,17 +288,17 @@ impl User {
         let random = &self.faults.random;
         let used: Vec<String> =
             self.observed.lock().pods.values().filter_map(|pod| pod.node.clone()).collect();
-        let any = format!("simulated-{}", random.below(self.wishes.nodes.into()) + 1);
+        let any = format!("simulated-{}", random.below(self.desired.nodes.into()) + 1);
         let name = random.one_of(&used).filter(|_| random.permille(800)).unwrap_or(&any);
         let path = format!("/api/v1/nodes/{name}");
-        self.cluster.has(&path).await.then_some(path)
+        self.cluster.exists(&path).await.then_some(path)
     }
 }
 
-fn workload(kind: &str, name: &str, wish: &Wish) -> Value {
+fn workload(kind: &str, name: &str, desired_workload: &DesiredWorkload) -> Value {
     let labels = json!({ "app": name });
     let container = json!({
-        "name": "c", "image": wish.image,
+        "name": "c", "image": desired_workload.image,
         "resources": { "requests": { "cpu": "900m", "memory": "64Mi" } },
     });
     let annotations = json!({
@@ -308,7 +306,7 @@ fn workload(kind: &str, name: &str, wish: &Wish) -> Value {
     });
     let mut workload = object("apps/v1", kind, name);
     workload["spec"] = json!({
-        "replicas": wish.replicas,
+        "replicas": desired_workload.replicas,
         "selector": { "matchLabels": labels },
         "template": {
             "metadata": { "labels": labels, "annotations": annotations },

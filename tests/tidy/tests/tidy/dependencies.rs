@@ -92,6 +92,9 @@ fn the_control_plane_does_not_link_the_store() {
     let found = linked(&packages, "keelson-controlplane");
     assert!(found.contains("keelson-edge"), "dependencies are read wrongly: {found:?}");
     for name in ["keelson-api", "keelson-raftstore", "keelson-mvcc", "keelson-wal", "openraft", "rocksdb"] {
-        assert!(!found.contains(name), "it links {name}: code that needs the store belongs in controlplane/local");
+        assert!(
+            !found.contains(name),
+            "it links {name}: code that needs the store belongs in controlplane/local"
+        );
     }
 }

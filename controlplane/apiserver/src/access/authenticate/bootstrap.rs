@@ -21,7 +21,7 @@ const GROUP: &str = "system:bootstrappers";
 ///
 /// # Errors
 /// An unavailable store.
-pub(super) async fn check(server: &Server, token: &str) -> Result<Option<Identity>, String> {
+pub(super) async fn authenticate(server: &Server, token: &str) -> Result<Option<Identity>, String> {
     let of = |text: &str, bytes: usize| {
         text.len() == bytes && text.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase())
     };
@@ -31,10 +31,10 @@ pub(super) async fn check(server: &Server, token: &str) -> Result<Option<Identit
     let name = format!("bootstrap-token-{id}");
     let found = lookup::object(server, "secrets", "kube-system", &name).await;
     let found = found.map_err(|refusal| refusal.message)?;
-    Ok(found.and_then(|found| holder(&found, id, secret, super::now(server))))
+    Ok(found.and_then(|found| validate_secret(&found, id, secret, super::now(server))))
 }
 
-fn holder(held: &Object, id: &str, secret: &str, now: i64) -> Option<Identity> {
+fn validate_secret(held: &Object, id: &str, secret: &str, now: i64) -> Option<Identity> {
     let data = |name: &str| match held.at(&["data", name]) {
         Some(Value::Bytes(bytes)) => std::str::from_utf8(bytes).unwrap_or_default(),
         _ => "",
@@ -49,14 +49,14 @@ fn holder(held: &Object, id: &str, secret: &str, now: i64) -> Option<Identity> {
         && (end.is_empty() || !is_over(end));
     let mut groups = BTreeSet::from([GROUP]);
     groups.extend(data("auth-extra-groups").split(',').filter(|group| !group.is_empty()));
-    (is_good && groups.iter().all(|group| *group == GROUP || is_extra(group))).then(|| Identity {
+    (is_good && groups.iter().all(|group| *group == GROUP || is_valid_extra_group(group))).then(|| Identity {
         user: format!("system:bootstrap:{id}"),
         groups: groups.into_iter().map(str::to_owned).collect(),
         ..Identity::default()
     })
 }
 
-fn is_extra(group: &str) -> bool {
+fn is_valid_extra_group(group: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
     let rest =
         group.strip_prefix(GROUP).and_then(|rest| rest.strip_prefix(':')).unwrap_or_default().as_bytes();

@@ -21,7 +21,7 @@ const BOUND: [(&str, &str); 3] = [("secret", "secrets"), ("pod", "pods"), ("node
 
 /// An object by name and uid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Named {
+pub(crate) struct NameAndUid {
     pub(crate) name: String,
     pub(crate) uid: String,
 }
@@ -32,9 +32,9 @@ pub(crate) struct Claims {
     pub(crate) issuer: String,
     pub(crate) audiences: Vec<String>,
     pub(crate) namespace: String,
-    pub(crate) account: Named,
+    pub(crate) account: NameAndUid,
     /// Bound objects, by claim name.
-    pub(crate) bound: BTreeMap<&'static str, Named>,
+    pub(crate) bound: BTreeMap<&'static str, NameAndUid>,
     /// The token's own id.
     pub(crate) id: String,
     /// Seconds since 1970.
@@ -46,8 +46,8 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    pub(crate) fn written(&self) -> Value {
-        let named = |named: &Named| json!({ "name": named.name, "uid": named.uid });
+    pub(crate) fn to_json(&self) -> Value {
+        let named = |named: &NameAndUid| json!({ "name": named.name, "uid": named.uid });
         let mut own = json!({ "namespace": self.namespace, "serviceaccount": named(&self.account) });
         for (claim, object) in &self.bound {
             // The node of a pod may be gone already; then there is only its name.
@@ -73,12 +73,12 @@ impl Claims {
 ///
 /// # Errors
 /// The token is no longer valid; the message is upstream's.
-pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, String> {
+pub(super) async fn validate(server: &Server, claims: &Value) -> Result<Identity, String> {
     let now = super::now(server);
     check_times(claims, now)?;
     let own = &claims["kubernetes.io"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let named = |value: &Value| Named { name: text(&value["name"]), uid: text(&value["uid"]) };
+    let named = |value: &Value| NameAndUid { name: text(&value["name"]), uid: text(&value["uid"]) };
     let (namespace, account) = (text(&own["namespace"]), named(&own["serviceaccount"]));
     check_account(server, &namespace, &account, now).await?;
     for (claim, resource) in BOUND {
@@ -87,10 +87,10 @@ pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, 
             check_bound(server, (claim, resource), &namespace, &named(&own[claim]), now).await?;
         }
     }
-    let mut who = account_identity(&namespace, &account);
+    let mut user_info = account_identity(&namespace, &account);
     let mut tell = |key: &str, value: String| {
         if !value.is_empty() {
-            who.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value]);
+            user_info.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value]);
         }
     };
     for claim in ["pod", "node"] {
@@ -100,11 +100,11 @@ pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, 
     }
     let id = text(&claims["jti"]);
     tell("credential-id", if id.is_empty() { id } else { format!("JTI={id}") });
-    Ok(who)
+    Ok(user_info)
 }
 
 /// The identity of a service account.
-pub(super) fn account_identity(namespace: &str, account: &Named) -> Identity {
+pub(super) fn account_identity(namespace: &str, account: &NameAndUid) -> Identity {
     Identity {
         user: format!("system:serviceaccount:{namespace}:{}", account.name),
         uid: account.uid.clone(),
@@ -123,8 +123,13 @@ fn check_times(claims: &Value, now: i64) -> Result<(), String> {
     Err(why.to_owned())
 }
 
-async fn check_account(server: &Server, namespace: &str, account: &Named, now: i64) -> Result<(), String> {
-    let Named { name, uid } = account;
+async fn check_account(
+    server: &Server,
+    namespace: &str,
+    account: &NameAndUid,
+    now: i64,
+) -> Result<(), String> {
+    let NameAndUid { name, uid } = account;
     let found = lookup::object(server, "serviceaccounts", namespace, name).await;
     let found = found.map_err(|refusal| refusal.message)?;
     let found = found.ok_or_else(|| format!("serviceaccounts {name:?} not found"))?;
@@ -142,7 +147,7 @@ async fn check_bound(
     server: &Server,
     (claim, resource): (&str, &str),
     namespace: &str,
-    bound: &Named,
+    bound: &NameAndUid,
     now: i64,
 ) -> Result<(), String> {
     let namespace = if claim == "node" { "" } else { namespace };

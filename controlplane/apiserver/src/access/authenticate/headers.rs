@@ -13,7 +13,7 @@ use http::{HeaderMap, header};
 use percent_encoding::percent_decode_str;
 
 use crate::access::Identity;
-use crate::answer::word;
+use crate::response::header_value;
 
 /// Prefix of the subprotocol that carries a token.
 const PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
@@ -23,13 +23,13 @@ const PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 /// # Errors
 /// A malformed token subprotocol.
 pub(super) fn token(headers: &HeaderMap) -> Result<Option<String>, &'static str> {
-    let mut words = word(headers, header::AUTHORIZATION.as_str()).trim().splitn(3, ' ');
+    let mut words = header_value(headers, header::AUTHORIZATION.as_str()).trim().splitn(3, ' ');
     if words.next().is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer"))
         && let Some(token) = words.next().filter(|token| !token.is_empty())
     {
         return Ok(Some(token.to_owned()));
     }
-    let asks_upgrade = word(headers, header::UPGRADE.as_str()).eq_ignore_ascii_case("websocket");
+    let asks_upgrade = header_value(headers, header::UPGRADE.as_str()).eq_ignore_ascii_case("websocket");
     if asks_upgrade { protocol_token(headers) } else { Ok(None) }
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn without_token(headers: &HeaderMap) -> String {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProxyHeaders {
     /// Allowed common names of proxies; if empty, any certificate of the front proxy CA.
-    pub names: Vec<String>,
+    pub allowed_names: Vec<String>,
     /// Username headers; the first one present wins.
     pub users: Vec<String>,
     /// UID headers; the first one present wins.
@@ -85,41 +85,46 @@ impl ProxyHeaders {
     ///
     /// # Errors
     /// The proxy's common name is not allowed.
-    pub(super) fn vouched(&self, proxy: &str, headers: &HeaderMap) -> Result<Option<Identity>, String> {
-        if !self.names.is_empty() && !self.names.iter().any(|name| name == proxy) {
+    pub(super) fn authenticate(&self, proxy: &str, headers: &HeaderMap) -> Result<Option<Identity>, String> {
+        if !self.allowed_names.is_empty() && !self.allowed_names.iter().any(|name| name == proxy) {
             return Err(format!("x509: subject with cn={proxy} is not in the allowed list"));
         }
         let first = |names: &[String]| {
-            let found = names.iter().map(|name| word(headers, name)).find(|value| !value.is_empty());
+            let found = names.iter().map(|name| header_value(headers, name)).find(|value| !value.is_empty());
             found.unwrap_or_default().to_owned()
         };
         let user = first(&self.users);
         if user.is_empty() {
             return Ok(None);
         }
-        let groups =
-            self.groups.iter().flat_map(|name| texts(headers, name)).filter(|group| !group.is_empty());
-        let mut who =
+        let groups = self
+            .groups
+            .iter()
+            .flat_map(|name| header_values(headers, name))
+            .filter(|group| !group.is_empty());
+        let mut user_info =
             Identity { user, uid: first(&self.uids), groups: groups.collect(), ..Identity::default() };
         for prefix in &self.extra_prefixes {
             for (key, values) in extra(headers, prefix) {
-                who.extra.entry(key).or_default().extend(values);
+                user_info.extra.entry(key).or_default().extend(values);
             }
         }
-        Ok(Some(who.known()))
+        Ok(Some(user_info.with_authenticated_group()))
     }
 }
 
 /// All values of a header.
-pub(crate) fn texts(headers: &HeaderMap, name: &str) -> Vec<String> {
+pub(crate) fn header_values(headers: &HeaderMap, name: &str) -> Vec<String> {
     headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).map(str::to_owned).collect()
 }
 
 /// The values of all headers that begin with `prefix`, by the rest of their names.
 pub(crate) fn extra(headers: &HeaderMap, prefix: &str) -> std::collections::BTreeMap<String, Vec<String>> {
     let keys = headers.keys().filter_map(|name| Some((name.as_str(), name.as_str().strip_prefix(prefix)?)));
-    keys.map(|(name, key)| (percent_decode_str(key).decode_utf8_lossy().into_owned(), texts(headers, name)))
-        .collect()
+    keys.map(|(name, key)| {
+        (percent_decode_str(key).decode_utf8_lossy().into_owned(), header_values(headers, name))
+    })
+    .collect()
 }
 
 #[cfg(test)]
@@ -142,17 +147,17 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_says_in_headers_for_whom_it_asks() {
+    fn a_front_proxy_names_the_user_in_headers() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let settings = ProxyHeaders {
-            names: names(&["front"]),
+            allowed_names: names(&["front"]),
             users: names(&["x-remote-user", "x-user"]),
             groups: names(&["x-remote-group"]),
             extra_prefixes: names(&["x-remote-extra-"]),
             ..ProxyHeaders::default()
         };
         let mut headers = HeaderMap::new();
-        assert_eq!(settings.vouched("front", &headers), Ok(None));
+        assert_eq!(settings.authenticate("front", &headers), Ok(None));
         for (name, value) in [
             ("x-user", "jane"),
             ("x-remote-group", "a"),
@@ -161,14 +166,14 @@ mod tests {
         ] {
             headers.append(name, value.parse().unwrap());
         }
-        let found = settings.vouched("front", &headers).unwrap().unwrap();
+        let found = settings.authenticate("front", &headers).unwrap().unwrap();
         assert_eq!(
             (found.user.as_str(), found.groups.join(" ").as_str()),
             ("jane", "a b system:authenticated")
         );
         assert_eq!(found.extra["k/1"], ["v"]);
         assert!(headers.keys().all(|name| settings.has(name.as_str())) && !settings.has("x-remote-uid"));
-        let refused = settings.vouched("other", &headers).unwrap_err();
+        let refused = settings.authenticate("other", &headers).unwrap_err();
         assert_eq!(refused, "x509: subject with cn=other is not in the allowed list");
     }
 

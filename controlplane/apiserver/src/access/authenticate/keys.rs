@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey as Parts;
 
-use super::proven::Proven;
+use super::signature_cache::SignatureCache;
 
 /// A file or a stored value that holds no key that could be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,7 +31,7 @@ pub struct KeyError(String);
 pub struct Keys {
     signer: Option<Signer>,
     public: Vec<PublicKey>,
-    proven: Proven,
+    verified: SignatureCache,
 }
 
 enum Signer {
@@ -44,7 +44,7 @@ struct PublicKey {
     algorithm: &'static str,
     key: UnparsedPublicKey<Vec<u8>>,
     /// The key as a JSON Web Key.
-    published: String,
+    jwk: String,
 }
 
 impl fmt::Debug for Keys {
@@ -77,7 +77,7 @@ impl Keys {
     ///
     /// # Errors
     /// No randomness.
-    pub(crate) fn made() -> Result<Vec<u8>, KeyError> {
+    pub(crate) fn generate() -> Result<Vec<u8>, KeyError> {
         let made =
             EcdsaKeyPair::generate_pkcs8(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new());
         let made = made.map_err(|_| KeyError("key generation failed".to_owned()))?;
@@ -89,7 +89,7 @@ impl Keys {
     ///
     /// # Errors
     /// The value is malformed.
-    pub(crate) fn kept(value: &[u8]) -> Result<Keys, KeyError> {
+    pub(crate) fn from_stored(value: &[u8]) -> Result<Keys, KeyError> {
         let value: Value = serde_json::from_slice(value).map_err(|error| KeyError(error.to_string()))?;
         let mut keys = Keys::default();
         for key in value["keys"].as_array().into_iter().flatten().filter_map(Value::as_str) {
@@ -108,7 +108,8 @@ impl Keys {
                 certificate.tbs_certificate.subject_pki.raw.to_vec()
             }
             SectionKind::PrivateKey | SectionKind::EcPrivateKey | SectionKind::RsaPrivateKey => {
-                let signer = Signer::read(der).ok_or_else(|| unfit(&"unsupported private key: use RSA or ECDSA"))?;
+                let signer =
+                    Signer::read(der).ok_or_else(|| unfit(&"unsupported private key: use RSA or ECDSA"))?;
                 let public = signer.public().ok_or_else(|| unfit(&"cannot derive the public key"))?;
                 self.signer.get_or_insert(signer);
                 public
@@ -147,7 +148,7 @@ impl Keys {
         let mut fitting = named.filter(|key| header["alg"].as_str() == Some(key.algorithm)).peekable();
         let has_key = fitting.peek().is_some();
         let is_signed = || fitting.any(|key| key.key.verify(message.as_bytes(), signature).is_ok());
-        if has_key && self.proven.or(message, signature, is_signed) {
+        if has_key && self.verified.verify_with(message, signature, is_signed) {
             Ok(())
         } else {
             Err("go-jose/go-jose: error in cryptographic primitive")
@@ -155,8 +156,8 @@ impl Keys {
     }
 
     /// The public keys as a JSON Web Key Set.
-    pub(crate) fn published(&self) -> String {
-        let keys: Vec<_> = self.public.iter().map(|key| key.published.as_str()).collect();
+    pub(crate) fn jwks(&self) -> String {
+        let keys: Vec<_> = self.public.iter().map(|key| key.jwk.as_str()).collect();
         format!(r#"{{"keys":[{}]}}"#, keys.join(","))
     }
 
@@ -246,7 +247,7 @@ impl PublicKey {
             _ => return Err(unfit("unsupported public key: use RSA or ECDSA")),
         };
         let key = UnparsedPublicKey::new(method, info.subject_public_key.data.to_vec());
-        Ok(PublicKey { id, algorithm, key, published })
+        Ok(PublicKey { id, algorithm, key, jwk: published })
     }
 }
 
@@ -256,8 +257,10 @@ mod tests {
 
     #[test]
     fn tokens_are_verified_by_the_key_they_name() {
-        let (keys, others) =
-            (Keys::kept(&Keys::made().unwrap()).unwrap(), Keys::kept(&Keys::made().unwrap()).unwrap());
+        let (keys, others) = (
+            Keys::from_stored(&Keys::generate().unwrap()).unwrap(),
+            Keys::from_stored(&Keys::generate().unwrap()).unwrap(),
+        );
         let token = keys.sign(&json!({ "sub": "a" })).unwrap();
         let (message, signature) = token.rsplit_once('.').unwrap();
         let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).unwrap();

@@ -10,7 +10,7 @@
 use keelson_schema::{Object, Value as Field};
 use serde_json::Value;
 
-use super::claims::{Named, account_identity};
+use super::claims::{NameAndUid, account_identity};
 use super::{is_equal, lookup};
 use crate::access::Identity;
 use crate::server::Server;
@@ -24,13 +24,15 @@ const INVALID: &str = "kubernetes.io/legacy-token-invalid-since";
 ///
 /// # Errors
 /// The token is no longer valid; the message is upstream's.
-pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Result<Identity, String> {
+pub(super) async fn validate(server: &Server, claims: &Value, token: &str) -> Result<Identity, String> {
     let text =
         |name: &str| claims[format!("kubernetes.io/serviceaccount/{name}")].as_str().unwrap_or_default();
     let (namespace, secret) = (text("namespace"), text("secret.name"));
-    let account =
-        Named { name: text("service-account.name").to_owned(), uid: text("service-account.uid").to_owned() };
-    let Named { name, uid } = &account;
+    let account = NameAndUid {
+        name: text("service-account.name").to_owned(),
+        uid: text("service-account.uid").to_owned(),
+    };
+    let NameAndUid { name, uid } = &account;
     let subject = claims["sub"].as_str().unwrap_or_default();
     let parts = [
         ("sub", subject),
@@ -47,7 +49,7 @@ pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Resu
     }
     let held =
         lookup::object(server, "secrets", namespace, secret).await.map_err(|refusal| refusal.message)?;
-    let held = held.filter(stays).ok_or("Token has been invalidated")?;
+    let held = held.filter(is_live).ok_or("Token has been invalidated")?;
     let own =
         matches!(held.at(&["data", "token"]), Some(Field::Bytes(own)) if is_equal(own, token.as_bytes()));
     if !own {
@@ -56,7 +58,7 @@ pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Resu
     let found = lookup::object(server, "serviceaccounts", namespace, name).await;
     let found = found.map_err(|refusal| refusal.message)?;
     let found = found.ok_or_else(|| format!("serviceaccounts {name:?} not found"))?;
-    if !stays(&found) {
+    if !is_live(&found) {
         return Err(format!("ServiceAccount {namespace}/{name} has been deleted"));
     }
     let held_uid = lookup::metadata(&found, "uid");
@@ -70,6 +72,6 @@ pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Resu
     Ok(account_identity(namespace, &account))
 }
 
-fn stays(object: &Object) -> bool {
+fn is_live(object: &Object) -> bool {
     lookup::metadata(object, "deletionTimestamp").is_empty()
 }

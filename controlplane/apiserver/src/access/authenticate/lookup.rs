@@ -5,9 +5,9 @@
 
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
-use crate::kept;
+use crate::StatusError;
 use crate::server::Server;
+use crate::storage_codec;
 
 /// An object of the core group; none if there is none.
 ///
@@ -18,7 +18,7 @@ pub(crate) async fn object(
     resource: &str,
     namespace: &str,
     name: &str,
-) -> Result<Option<Object>, Refusal> {
+) -> Result<Option<Object>, StatusError> {
     let served = server.catalog.find("", "v1", resource);
     let Some((served, stored)) = served.and_then(|served| Some((served, served.stored?))) else {
         return Ok(None);
@@ -28,8 +28,8 @@ pub(crate) async fn object(
         return Ok(None);
     }
     let found = server.store.get(&stored.key(namespace, name)).await;
-    let found = found.map_err(|error| Refusal::internal(&error.to_string()))?.found;
-    found.map(|kept| kept::open(server.catalog.schema(), &kept, served.kind)).transpose()
+    let found = found.map_err(|error| StatusError::internal(&error.to_string()))?.found;
+    found.map(|kept| storage_codec::decode(server.catalog.schema(), &kept, served.kind)).transpose()
 }
 
 /// A string field of an object's metadata.

@@ -6,7 +6,6 @@
 //!
 //! Source: k8s.io/apiserver `authentication/request`; k8s.io/kubernetes `pkg/kubeapiserver/authenticator/config.go`.
 
-mod accounts;
 mod bootstrap;
 mod claims;
 mod headers;
@@ -14,20 +13,21 @@ mod keys;
 mod legacy;
 pub(crate) mod lookup;
 mod oidc;
-mod proven;
-mod published;
-mod table;
+mod openid_metadata;
+mod service_account;
+mod signature_cache;
+mod token_file;
 mod webhook;
 
-pub(crate) use accounts::ACCOUNT_KEYS;
-pub(crate) use claims::{Claims, Named};
+pub(crate) use claims::{Claims, NameAndUid};
 pub use headers::ProxyHeaders;
-pub(crate) use headers::{extra, texts, without_token};
+pub(crate) use headers::{extra, header_values, without_token};
 pub use keys::{KeyError, Keys};
 pub(super) use oidc::Expressions;
 pub use oidc::{ClaimMappings, Issuer, IssuerSettings, Mapping};
-pub(crate) use published::answer;
-pub use table::{TableError, table};
+pub(crate) use openid_metadata::serve_openid_metadata;
+pub(crate) use service_account::ACCOUNT_KEYS;
+pub use token_file::{TokenFileError, parse_token_file};
 pub use webhook::{TokenWebhook, TokenWebhookSettings};
 
 use std::collections::HashMap;
@@ -38,7 +38,7 @@ use http::{Extensions, HeaderMap};
 use keelson_schema::special::time::{self, Precision};
 use parking_lot::{Mutex, RwLock};
 
-use super::{ANONYMOUS, FrontProxy, Identity, Stranger};
+use super::{ANONYMOUS, FrontProxy, Identity, UntrustedCertificate};
 use crate::server::Server;
 
 /// The key in `extra` that identifies the credential used.
@@ -50,9 +50,9 @@ pub struct Settings {
     /// Issuer of service account tokens: the base URL for OIDC discovery.
     pub issuer: String,
     /// Previous issuers, whose tokens are still accepted.
-    pub issuers_before: Vec<String>,
+    pub previous_issuers: Vec<String>,
     /// URL of the issuer's key set, if it is not this server's.
-    pub keys_uri: String,
+    pub jwks_uri: String,
     /// Audiences that this server accepts; defaults to the issuers.
     pub audiences: Vec<String>,
     /// Keys of service account tokens; without them the servers generate one and share it through the store.
@@ -76,7 +76,7 @@ pub struct Settings {
     /// Maximum lifetime of service account tokens in seconds; `None` for no limit.
     pub lifetime_max: Option<i64>,
     /// Whether injected pod tokens are extended to a year, for clients that do not reload them.
-    pub extends: bool,
+    pub extend_expiration: bool,
 }
 
 /// Omits the tokens.
@@ -91,8 +91,8 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             issuer: "https://kubernetes.default.svc.cluster.local".to_owned(),
-            issuers_before: Vec::new(),
-            keys_uri: String::new(),
+            previous_issuers: Vec::new(),
+            jwks_uri: String::new(),
             audiences: Vec::new(),
             keys: None,
             tokens: HashMap::new(),
@@ -104,7 +104,7 @@ impl Default for Settings {
             anonymous_by_file: None,
             proxy_headers: ProxyHeaders::default(),
             lifetime_max: None,
-            extends: true,
+            extend_expiration: true,
         }
     }
 }
@@ -112,20 +112,20 @@ impl Default for Settings {
 impl Settings {
     /// All names of the issuer of service account tokens, the present one first.
     fn names(&self) -> impl Iterator<Item = &str> {
-        std::iter::once(&self.issuer).chain(&self.issuers_before).map(String::as_str)
+        std::iter::once(&self.issuer).chain(&self.previous_issuers).map(String::as_str)
     }
 }
 
 /// Authenticates requests and tokens.
-pub(crate) struct Tokens {
+pub(crate) struct Authenticator {
     pub(crate) settings: Settings,
     /// OIDC issuers from the settings, or from the reloaded configuration file.
     issuers: RwLock<Arc<[Arc<Issuer>]>>,
     /// The stored key set, cached with its revision.
-    kept: Mutex<(u64, Arc<Keys>)>,
+    stored_keys: Mutex<(u64, Arc<Keys>)>,
 }
 
-impl fmt::Debug for Tokens {
+impl fmt::Debug for Authenticator {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Tokens").field("issuer", &self.settings.issuer).finish_non_exhaustive()
     }
@@ -133,35 +133,35 @@ impl fmt::Debug for Tokens {
 
 /// An authenticated token: its user, and the requested audiences for which it is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Shown {
-    pub(crate) who: Identity,
+pub(crate) struct TokenInfo {
+    pub(crate) user: Identity,
     pub(crate) audiences: Vec<String>,
 }
 
-impl Tokens {
-    pub(crate) fn new(mut settings: Settings) -> Tokens {
+impl Authenticator {
+    pub(crate) fn new(mut settings: Settings) -> Authenticator {
         if settings.audiences.is_empty() {
             settings.audiences = settings.names().map(str::to_owned).collect();
         }
         let issuers = RwLock::new(settings.issuers.as_slice().into());
-        Tokens { settings, issuers, kept: Mutex::default() }
+        Authenticator { settings, issuers, stored_keys: Mutex::default() }
     }
 
     /// Replaces the OIDC issuers.
-    pub(crate) fn accept(&self, issuers: Vec<Arc<Issuer>>) {
+    pub(crate) fn set_issuers(&self, issuers: Vec<Arc<Issuer>>) {
         *self.issuers.write() = issuers.into();
     }
 
     /// The caller's identity; `None` if authentication fails. The extensions hold the result of the TLS handshake.
-    pub(super) async fn identity(
+    pub(super) async fn authenticate_request(
         &self,
         server: &Server,
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Option<Identity> {
         let known = extensions.get::<Identity>();
-        match self.shown(server, headers, extensions).await {
-            Ok(Some(who)) => Some(who),
+        match self.authenticate_credentials(server, headers, extensions).await {
+            Ok(Some(user_info)) => Some(user_info),
             Ok(None) => known.cloned().or_else(|| self.settings.anonymous.then(Identity::anonymous)),
             Err(why) => {
                 tracing::debug!(why, "unable to authenticate the request");
@@ -171,17 +171,18 @@ impl Tokens {
     }
 
     /// The caller's identity; `None` if the request has no credentials.
-    async fn shown(
+    async fn authenticate_credentials(
         &self,
         server: &Server,
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Result<Option<Identity>, String> {
-        let mut refused =
-            extensions.get::<Stranger>().map(|_| "x509: certificate signed by unknown authority".to_owned());
+        let mut refused = extensions
+            .get::<UntrustedCertificate>()
+            .map(|_| "x509: certificate signed by unknown authority".to_owned());
         if let Some(FrontProxy(name)) = extensions.get() {
-            match self.settings.proxy_headers.vouched(name, headers) {
-                Ok(Some(who)) => return Ok(Some(who)),
+            match self.settings.proxy_headers.authenticate(name, headers) {
+                Ok(Some(user_info)) => return Ok(Some(user_info)),
                 Ok(None) => {}
                 Err(why) => refused = Some(why),
             }
@@ -190,8 +191,8 @@ impl Tokens {
             return Ok(Some(known.clone()));
         }
         if let Some(token) = headers::token(headers)? {
-            let shown = self.check(server, &token, &self.settings.audiences).await?;
-            return shown.map(|shown| Some(shown.who)).ok_or_else(|| "invalid bearer token".to_owned());
+            let shown = self.authenticate_token(server, &token, &self.settings.audiences).await?;
+            return shown.map(|shown| Some(shown.user)).ok_or_else(|| "invalid bearer token".to_owned());
         }
         refused.map_or(Ok(None), Err)
     }
@@ -200,16 +201,18 @@ impl Tokens {
     ///
     /// # Errors
     /// A recognized but invalid token, with upstream's message.
-    pub(crate) async fn check(
+    pub(crate) async fn authenticate_token(
         &self,
         server: &Server,
         token: &str,
         audiences: &[String],
-    ) -> Result<Option<Shown>, String> {
+    ) -> Result<Option<TokenInfo>, String> {
         let mut errors: Vec<String> = Vec::new();
-        for way in Way::ALL {
-            match self.check_by(way, server, token, audiences).await {
-                Ok(Some(Shown { who, audiences })) => return Ok(Some(Shown { who: who.known(), audiences })),
+        for source in TokenSource::ALL {
+            match self.authenticate_token_with(source, server, token, audiences).await {
+                Ok(Some(TokenInfo { user: user_info, audiences })) => {
+                    return Ok(Some(TokenInfo { user: user_info.with_authenticated_group(), audiences }));
+                }
                 Ok(None) => {}
                 Err(why) if errors.contains(&why) => {}
                 Err(why) => errors.push(why),
@@ -218,33 +221,39 @@ impl Tokens {
         if errors.is_empty() { Ok(None) } else { Err(errors.join(", ")) }
     }
 
-    async fn check_by(
+    async fn authenticate_token_with(
         &self,
-        way: Way,
+        source: TokenSource,
         server: &Server,
         token: &str,
         audiences: &[String],
-    ) -> Result<Option<Shown>, String> {
+    ) -> Result<Option<TokenInfo>, String> {
         // Most tokens have no audience; they are valid for this server's audiences.
-        let implied = || common(&self.settings.audiences, audiences);
-        let to_implied = |who: Option<Identity>| who.map(|who| Shown { who, audiences: implied() });
-        match way {
-            Way::Accounts => accounts::check(self, server, token, audiences).await,
-            Way::Webhook => match &self.settings.webhook {
-                Some(webhook) => webhook.check(server, token, audiences, &self.settings.audiences).await,
+        let implied = || intersect(&self.settings.audiences, audiences);
+        let to_implied = |user_info: Option<Identity>| {
+            user_info.map(|user_info| TokenInfo { user: user_info, audiences: implied() })
+        };
+        match source {
+            TokenSource::ServiceAccount => {
+                service_account::authenticate(self, server, token, audiences).await
+            }
+            TokenSource::Webhook => match &self.settings.webhook {
+                Some(webhook) => {
+                    webhook.authenticate(server, token, audiences, &self.settings.audiences).await
+                }
                 None => Ok(None),
             },
             _ if implied().is_empty() => Ok(None),
-            Way::File => Ok(to_implied(self.settings.tokens.get(token).cloned())),
-            Way::Bootstrap if self.settings.bootstrap => {
-                bootstrap::check(server, token).await.map(to_implied)
+            TokenSource::File => Ok(to_implied(self.settings.tokens.get(token).cloned())),
+            TokenSource::Bootstrap if self.settings.bootstrap => {
+                bootstrap::authenticate(server, token).await.map(to_implied)
             }
-            Way::Bootstrap => Ok(None),
-            Way::Issuers => {
+            TokenSource::Bootstrap => Ok(None),
+            TokenSource::Oidc => {
                 let issuers = Arc::clone(&self.issuers.read());
                 for issuer in &*issuers {
-                    if let Some(who) = issuer.check(server, token).await? {
-                        return Ok(to_implied(Some(who)));
+                    if let Some(user_info) = issuer.authenticate(server, token).await? {
+                        return Ok(to_implied(Some(user_info)));
                     }
                 }
                 Ok(None)
@@ -255,21 +264,27 @@ impl Tokens {
 
 /// The token authenticators.
 #[derive(Clone, Copy, Debug)]
-enum Way {
+enum TokenSource {
     File,
-    Accounts,
+    ServiceAccount,
     Bootstrap,
-    Issuers,
+    Oidc,
     Webhook,
 }
 
-impl Way {
+impl TokenSource {
     /// In upstream's order.
-    const ALL: [Way; 5] = [Way::File, Way::Accounts, Way::Bootstrap, Way::Issuers, Way::Webhook];
+    const ALL: [TokenSource; 5] = [
+        TokenSource::File,
+        TokenSource::ServiceAccount,
+        TokenSource::Bootstrap,
+        TokenSource::Oidc,
+        TokenSource::Webhook,
+    ];
 }
 
 /// The intersection of two lists, in the order of the first.
-fn common(one: &[String], other: &[String]) -> Vec<String> {
+fn intersect(one: &[String], other: &[String]) -> Vec<String> {
     one.iter().filter(|text| other.contains(text)).cloned().collect()
 }
 

@@ -12,12 +12,12 @@ use std::time::Duration;
 use keelson_schema::{Object, Text, Value};
 use parking_lot::Mutex;
 
-use super::{Shown, common};
+use super::{TokenInfo, intersect};
 use crate::access::Identity;
-use crate::access::remembered::{Remembered, digest};
-use crate::access::review::{listed, texts, who as read_user};
+use crate::access::review::{listed, read_user, texts};
+use crate::access::ttl_cache::{TtlCache, digest};
 use crate::metadata;
-use crate::outgoing::{Form, PAUSE, Peer};
+use crate::outgoing::{INITIAL_BACKOFF, Peer, ReviewKind};
 use crate::server::Server;
 
 /// The configuration of a token webhook.
@@ -28,17 +28,17 @@ pub struct TokenWebhookSettings {
     /// TLS settings and credentials.
     pub peer: Peer,
     /// Whether reviews are sent as v1 rather than v1beta1.
-    pub is_stable: bool,
+    pub is_v1: bool,
     /// How long a response is cached.
-    pub known_for: Duration,
+    pub cache_ttl: Duration,
 }
 
 /// Timeout of one call.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct TokenWebhook {
     settings: TokenWebhookSettings,
-    known: Remembered<Option<Shown>>,
+    cache: TtlCache<Option<TokenInfo>>,
     /// Salts the cache keys; generated on first use.
     secret: Mutex<Option<[u8; 32]>>,
 }
@@ -52,26 +52,26 @@ impl fmt::Debug for TokenWebhook {
 impl TokenWebhook {
     /// Creates the authenticator with an empty cache.
     pub fn new(settings: TokenWebhookSettings) -> TokenWebhook {
-        TokenWebhook { settings, known: Remembered::default(), secret: Mutex::default() }
+        TokenWebhook { settings, cache: TtlCache::default(), secret: Mutex::default() }
     }
 
     /// Authenticates a token for one of `audiences`; `implied` applies if the response names no audience.
-    pub(super) async fn check(
+    pub(super) async fn authenticate(
         &self,
         server: &Server,
         token: &str,
         audiences: &[String],
         implied: &[String],
-    ) -> Result<Option<Shown>, String> {
+    ) -> Result<Option<TokenInfo>, String> {
         let secret = self.secret(server);
         let parts = [&secret[..], token.as_bytes()].into_iter();
-        let question = digest(parts.chain(audiences.iter().map(String::as_bytes)));
+        let key = digest(parts.chain(audiences.iter().map(String::as_bytes)));
         let now = server.ambient.uptime();
-        if let Some(known) = self.known.get(&question, now) {
+        if let Some(known) = self.cache.get(&key, now) {
             return Ok(known);
         }
-        let shown = self.ask(server, token, audiences, implied).await?;
-        self.known.keep(question, shown.clone(), now, self.settings.known_for);
+        let shown = self.review(server, token, audiences, implied).await?;
+        self.cache.insert(key, shown.clone(), now, self.settings.cache_ttl);
         Ok(shown)
     }
 
@@ -83,29 +83,32 @@ impl TokenWebhook {
         })
     }
 
-    async fn ask(
+    async fn review(
         &self,
         server: &Server,
         token: &str,
         audiences: &[String],
         implied: &[String],
-    ) -> Result<Option<Shown>, String> {
-        let TokenWebhookSettings { url, peer, is_stable, .. } = &self.settings;
+    ) -> Result<Option<TokenInfo>, String> {
+        let TokenWebhookSettings { url, peer, is_v1: is_stable, .. } = &self.settings;
         let version = if *is_stable { "v1" } else { "v1beta1" };
-        let form = Form { group: "authentication.k8s.io", version, kind: "TokenReview" };
+        let form = ReviewKind { group: "authentication.k8s.io", version, kind: "TokenReview" };
         let mut review = Object::new();
         let spec = review.child("spec");
         metadata::set(spec, "token", token);
         spec.set(Text::fixed("audiences"), texts(audiences));
-        let answer =
-            server.outgoing.insist(&*server.ambient, peer, url, (form, &review), ANSWER_TIME, PAUSE).await;
-        let answer = answer.map_err(|error| {
+        let response = server
+            .outgoing
+            .review_with_retries(&*server.ambient, peer, url, (form, &review), TIMEOUT, INITIAL_BACKOFF)
+            .await;
+        let response = response.map_err(|error| {
             tracing::warn!(%error, "failed to call the authentication webhook");
             error.to_string()
         })?;
-        let status = answer.object("status").cloned().unwrap_or_default();
-        let meant = listed(&status, "audiences");
-        let shared = common(audiences, if meant.is_empty() { implied } else { &meant });
+        let status = response.object("status").cloned().unwrap_or_default();
+        let token_audiences = listed(&status, "audiences");
+        let shared =
+            intersect(audiences, if token_audiences.is_empty() { implied } else { &token_audiences });
         if shared.is_empty() {
             return Ok(None);
         }
@@ -116,7 +119,7 @@ impl TokenWebhook {
             };
         }
         let user = status.object("user").cloned().unwrap_or_default();
-        let who: Identity = read_user(&user, "username");
-        Ok(Some(Shown { who, audiences: shared }))
+        let user_info: Identity = read_user(&user, "username");
+        Ok(Some(TokenInfo { user: user_info, audiences: shared }))
     }
 }

@@ -15,7 +15,7 @@ use super::{Attributes, Rule};
 use crate::access::{AUTHENTICATED, Identity};
 
 const VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
-const FIRST_FORM: &str = "abac.authorization.kubernetes.io/v0";
+const V0: &str = "abac.authorization.kubernetes.io/v0";
 const READ_ONLY: [&str; 3] = ["get", "list", "watch"];
 
 /// A line that is no policy.
@@ -74,14 +74,19 @@ impl Policies {
     }
 
     /// Whether a line allows something.
-    pub(super) fn allow(&self, who: &Identity, asked: &Attributes) -> bool {
-        self.0.iter().any(|policy| policy.is_about(who) && policy.allows(asked))
+    pub(super) fn allow(&self, caller: &Identity, attributes: &Attributes) -> bool {
+        self.0.iter().any(|policy| policy.subject_matches(caller) && policy.allows(attributes))
     }
 
     /// A user's rules in a namespace.
-    pub(super) fn rules(&self, who: &Identity, namespace: &str) -> Vec<Rule> {
+    pub(super) fn rules(&self, caller: &Identity, namespace: &str) -> Vec<Rule> {
         let here = |policy: &&Policy| policy.namespace == ALL || policy.namespace == namespace;
-        self.0.iter().filter(|policy| policy.is_about(who)).filter(here).flat_map(Policy::rules).collect()
+        self.0
+            .iter()
+            .filter(|policy| policy.subject_matches(caller))
+            .filter(here)
+            .flat_map(Policy::rules)
+            .collect()
     }
 }
 
@@ -90,17 +95,17 @@ impl Policy {
         json::check(&Bytes::copy_from_slice(text.as_bytes()))?;
         let line: Line = serde_json::from_str(text).map_err(|error| error.to_string())?;
         match (line.api_version.as_str(), line.kind.as_str()) {
-            (VERSION, "Policy") => Ok(line.spec.with_known_for_star()),
-            ("" | FIRST_FORM, "" | "Policy") => {
+            (VERSION, "Policy") => Ok(line.spec.with_wildcard_as_authenticated()),
+            ("" | V0, "" | "Policy") => {
                 tracing::warn!(text, "unversioned ABAC policy; migrate it to {VERSION}");
-                serde_json::from_str(text).map(Policy::of_first_form).map_err(|error| error.to_string())
+                serde_json::from_str(text).map(Policy::convert_v0).map_err(|error| error.to_string())
             }
             (version, kind) => Err(format!("no kind {kind:?} is registered for version {version:?}")),
         }
     }
 
     /// `*` as user or group matches authenticated users, not anonymous ones.
-    fn with_known_for_star(mut self) -> Policy {
+    fn with_wildcard_as_authenticated(mut self) -> Policy {
         if self.user == ALL || self.group == ALL {
             (self.user, self.group) = (String::new(), AUTHENTICATED.to_owned());
         }
@@ -108,8 +113,8 @@ impl Policy {
     }
 
     /// v0 has no API groups, and an omitted field matches everything.
-    fn of_first_form(self) -> Policy {
-        let mut policy = self.with_known_for_star();
+    fn convert_v0(self) -> Policy {
+        let mut policy = self.with_wildcard_as_authenticated();
         if policy.user.is_empty() && policy.group.is_empty() {
             AUTHENTICATED.clone_into(&mut policy.group);
         }
@@ -125,22 +130,22 @@ impl Policy {
         policy
     }
 
-    fn is_about(&self, who: &Identity) -> bool {
-        let is_user = self.user.is_empty() || self.user == who.user;
-        let is_of = self.group.is_empty() || who.is_of(&self.group);
+    fn subject_matches(&self, caller: &Identity) -> bool {
+        let is_user = self.user.is_empty() || self.user == caller.user;
+        let is_of = self.group.is_empty() || caller.is_in_group(&self.group);
         is_user && is_of && !(self.user.is_empty() && self.group.is_empty())
     }
 
-    fn allows(&self, asked: &Attributes) -> bool {
+    fn allows(&self, attributes: &Attributes) -> bool {
         let is = |held: &str, wanted: &str| held == ALL || held == wanted;
-        let covers = if asked.is_resource {
-            is(&self.namespace, &asked.namespace)
-                && is(&self.resource, &asked.resource)
-                && is(&self.api_group, &asked.group)
+        let covers = if attributes.is_resource {
+            is(&self.namespace, &attributes.namespace)
+                && is(&self.resource, &attributes.resource)
+                && is(&self.api_group, &attributes.group)
         } else {
-            url_covers(&self.non_resource_path, &asked.path)
+            url_covers(&self.non_resource_path, &attributes.path)
         };
-        covers && (!self.readonly || READ_ONLY.contains(&asked.verb.as_str()))
+        covers && (!self.readonly || READ_ONLY.contains(&attributes.verb.as_str()))
     }
 
     /// The policy as RBAC rules: one for resources, one for non-resource URLs.
@@ -166,18 +171,18 @@ mod tests {
     use super::*;
 
     fn asks(user: &str, verb: &str, namespace: &str, resource: &str) -> (Identity, Attributes) {
-        let asked = Attributes {
+        let attributes = Attributes {
             is_resource: true,
             verb: verb.to_owned(),
             namespace: namespace.to_owned(),
             resource: resource.to_owned(),
             ..Attributes::default()
         };
-        (Identity::new(user, []), asked)
+        (Identity::new(user, []), attributes)
     }
 
-    fn may(policies: &Policies, (who, asked): (Identity, Attributes)) -> bool {
-        policies.allow(&who, &asked)
+    fn may(policies: &Policies, (caller, attributes): (Identity, Attributes)) -> bool {
+        policies.allow(&caller, &attributes)
     }
 
     #[test]
@@ -197,7 +202,7 @@ mod tests {
 
     /// In v0 an omitted field matches everything, and `*` matches authenticated users.
     #[test]
-    fn the_first_form_leaves_out_what_may_be_anything() {
+    fn omitted_fields_match_everything_in_v0() {
         let found = Policies::new("f", r#"{"user":"*","resource":"pods"}"#).unwrap();
         assert!(may(&found, asks("eve", "delete", "b", "pods")));
         assert!(!may(&found, asks("eve", "delete", "b", "secrets")));
@@ -223,14 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_whoever_is_known() {
-        for who in ["user", "group"] {
-            let spec = format!(r#"{{"{who}":"*","namespace":"*","resource":"*"}}"#);
+    fn a_wildcard_matches_authenticated_users() {
+        for caller in ["user", "group"] {
+            let spec = format!(r#"{{"{caller}":"*","namespace":"*","resource":"*"}}"#);
             let found =
                 Policies::new("f", &format!(r#"{{"apiVersion":"{VERSION}","kind":"Policy","spec":{spec}}}"#))
                     .unwrap();
-            assert!(may(&found, asks("eve", "get", "a", "pods")), "{who}");
-            assert!(!found.allow(&Identity::anonymous(), &asks("", "get", "a", "pods").1), "{who}");
+            assert!(may(&found, asks("eve", "get", "a", "pods")), "{caller}");
+            assert!(!found.allow(&Identity::anonymous(), &asks("", "get", "a", "pods").1), "{caller}");
         }
     }
 

@@ -28,7 +28,7 @@ pub(crate) fn missing(held: &[&Rule], wanted: &[Rule]) -> Option<Vec<Rule>> {
 }
 
 /// Formats missing rules for an error: verbs grouped by resource, lines sorted and deduplicated.
-pub(crate) fn told(missing: Vec<Rule>) -> String {
+pub(crate) fn describe_missing(missing: Vec<Rule>) -> String {
     let mut verbs_on: BTreeMap<_, Vec<String>> = BTreeMap::new();
     let mut lines = BTreeSet::new();
     for rule in missing {

@@ -8,40 +8,40 @@
 //! `plugin/pkg/auth/authorizer/rbac`.
 
 mod abac;
-mod conditions;
 mod covers;
-mod grant;
-mod held;
+mod escalation;
+mod match_conditions;
 mod mode;
 mod node;
+mod rbac;
 mod rule;
 mod webhook;
 
 pub use abac::{Policies, PolicyError};
-pub use conditions::Conditions;
-pub(crate) use covers::{missing, told};
-pub use grant::excess;
-pub(crate) use grant::{Given, changes_owners_alone, check_given};
-pub use held::{Held, Missing, Roles};
+pub(crate) use covers::{describe_missing, missing};
+pub use escalation::escalation_error;
+pub(crate) use escalation::{RbacWrite, changes_only_gc_fields, confirm_no_escalation};
+pub use match_conditions::MatchConditions;
 pub use mode::{Authorizer, Mode};
 use mode::{Decision, Opinion};
-pub use node::{Relations, judge as judge_node};
+pub use node::{NodeGraph, authorize as authorize_node};
+pub use rbac::{BoundRole, MissingRole, Roles};
 pub use rule::Rule;
-pub(crate) use rule::{holds, listed, url_covers};
+pub(crate) use rule::{contains_or_wildcard, listed, url_covers};
 pub use webhook::{Webhook, WebhookSettings};
 
 use http::uri::PathAndQuery;
 use keelson_schema::go::quoted;
 
 use super::{Identity, MASTERS};
-use crate::Refusal;
-use crate::asked::Asked;
-use crate::audit::Trail;
+use crate::StatusError;
+use crate::audit::AuditContext;
 use crate::field::aggregate;
-use crate::refusal::Qualified;
 use crate::request::RequestInfo;
+use crate::request_head::RequestHead;
 use crate::selector::{fields, labels};
 use crate::server::Server;
+use crate::status_error::Qualified;
 use crate::store::StoreError;
 
 /// The attributes of a request that authorizers decide on.
@@ -73,7 +73,7 @@ pub struct Attributes {
 
 /// The decision of the authorizer chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub struct AuthzResult {
     /// Whether the request is allowed.
     pub allowed: bool,
     /// Whether an authorizer denied it explicitly, as opposed to having no opinion.
@@ -102,7 +102,7 @@ impl Attributes {
     }
 
     /// The attributes of a verb on a cluster-scoped resource.
-    pub(crate) fn to(verb: &str, group: &str, resource: &str, name: &str) -> Attributes {
+    pub(crate) fn for_resource(verb: &str, group: &str, resource: &str, name: &str) -> Attributes {
         Attributes {
             is_resource: true,
             verb: verb.to_owned(),
@@ -119,22 +119,23 @@ impl Roles {
     ///
     /// # Errors
     /// The store cannot be read.
-    pub async fn judge(&self, who: &Identity, asked: &Attributes) -> Result<Judgement, StoreError> {
-        let allows =
-            |held: &Held| held.rules.as_ref().is_ok_and(|rules| rules.iter().any(|rule| rule.allows(asked)));
-        let held = self.held(who, &asked.namespace, allows).await?;
+    pub async fn authorize(&self, caller: &Identity, asked: &Attributes) -> Result<AuthzResult, StoreError> {
+        let allows = |held: &BoundRole| {
+            held.rules.as_ref().is_ok_and(|rules| rules.iter().any(|rule| rule.allows(asked)))
+        };
+        let held = self.bound_roles(caller, &asked.namespace, allows).await?;
         if let Some(last) = held.last().filter(|last| allows(last)) {
             let reason = format!("RBAC: allowed by {last}");
-            return Ok(Judgement { allowed: true, reason, ..Judgement::default() });
+            return Ok(AuthzResult { allowed: true, reason, ..AuthzResult::default() });
         }
-        let errors = errors(&held, Missing::found_by_itself);
+        let errors = errors(&held, MissingRole::not_found_message);
         let reason = if errors.is_empty() { errors } else { format!("RBAC: {errors}") };
-        Ok(Judgement { reason, ..Judgement::default() })
+        Ok(AuthzResult { reason, ..AuthzResult::default() })
     }
 }
 
 /// The aggregated errors for missing roles; often empty.
-fn errors(held: &[Held], text: impl Fn(&Missing) -> String) -> String {
+fn errors(held: &[BoundRole], text: impl Fn(&MissingRole) -> String) -> String {
     let missing = held.iter().filter_map(|held| held.rules.as_ref().err());
     aggregated(missing.map(text))
 }
@@ -143,17 +144,21 @@ fn errors(held: &[Held], text: impl Fn(&Missing) -> String) -> String {
 ///
 /// # Errors
 /// The store cannot be read.
-pub(crate) async fn judge(server: &Server, who: &Identity, asked: &Attributes) -> Result<Judgement, Refusal> {
-    if who.is_of(MASTERS) {
-        return Ok(Judgement { allowed: true, ..Judgement::default() });
+pub(crate) async fn authorize(
+    server: &Server,
+    caller: &Identity,
+    asked: &Attributes,
+) -> Result<AuthzResult, StatusError> {
+    if caller.is_in_group(MASTERS) {
+        return Ok(AuthzResult { allowed: true, ..AuthzResult::default() });
     }
     let (mut reasons, mut errors) = (Vec::new(), Vec::new());
     let authorizers = server.access.authorizers();
     for authorizer in &*authorizers {
-        let Opinion { decision, reason, error } = authorizer.opinion(server, who, asked).await?;
-        if decision != Decision::None {
-            let (allowed, denied) = (decision == Decision::Yes, decision == Decision::No);
-            return Ok(Judgement { allowed, denied, reason, error });
+        let Opinion { decision, reason, error } = authorizer.authorize(server, caller, asked).await?;
+        if decision != Decision::NoOpinion {
+            let (allowed, denied) = (decision == Decision::Allow, decision == Decision::Deny);
+            return Ok(AuthzResult { allowed, denied, reason, error });
         }
         // Several authorizers may give a reason, so each is named.
         if !reason.is_empty() {
@@ -161,7 +166,7 @@ pub(crate) async fn judge(server: &Server, who: &Identity, asked: &Attributes) -
         }
         errors.push(error);
     }
-    Ok(Judgement { reason: reasons.join("\n"), error: aggregated(errors), ..Judgement::default() })
+    Ok(AuthzResult { reason: reasons.join("\n"), error: aggregated(errors), ..AuthzResult::default() })
 }
 
 /// Several errors as one; empty if there is none.
@@ -172,7 +177,7 @@ fn aggregated(errors: impl IntoIterator<Item = String>) -> String {
 
 /// A user's rules in a namespace, as far as the authorizers can list them.
 #[derive(Debug, Default)]
-pub(crate) struct Rights {
+pub(crate) struct ResolvedRules {
     pub(crate) rules: Vec<Rule>,
     /// Whether they may have more.
     pub(crate) is_incomplete: bool,
@@ -182,10 +187,14 @@ pub(crate) struct Rights {
 
 impl Roles {
     /// A user's RBAC rules in a namespace, with errors for missing roles.
-    async fn rights(&self, who: &Identity, namespace: &str) -> Result<Rights, StoreError> {
-        let held = self.held(who, namespace, |_: &Held| false).await?;
+    async fn rules_for(&self, caller: &Identity, namespace: &str) -> Result<ResolvedRules, StoreError> {
+        let held = self.bound_roles(caller, namespace, |_: &BoundRole| false).await?;
         let rules = held.iter().filter_map(|held| held.rules.as_deref().ok()).flatten().cloned().collect();
-        Ok(Rights { rules, is_incomplete: false, error: errors(&held, Missing::found_by_itself) })
+        Ok(ResolvedRules {
+            rules,
+            is_incomplete: false,
+            error: errors(&held, MissingRole::not_found_message),
+        })
     }
 }
 
@@ -193,20 +202,24 @@ impl Roles {
 ///
 /// # Errors
 /// The store cannot be read.
-pub(crate) async fn rights(server: &Server, who: &Identity, namespace: &str) -> Result<Rights, Refusal> {
-    let (mut all, mut errors) = (Rights::default(), Vec::new());
+pub(crate) async fn rules_for(
+    server: &Server,
+    caller: &Identity,
+    namespace: &str,
+) -> Result<ResolvedRules, StatusError> {
+    let (mut all, mut errors) = (ResolvedRules::default(), Vec::new());
     for authorizer in &*server.access.authorizers() {
-        let rights = authorizer.rights(server, who, namespace).await?;
+        let rights = authorizer.rules_for(server, caller, namespace).await?;
         all.rules.extend(rights.rules);
         all.is_incomplete |= rights.is_incomplete;
         errors.push(rights.error);
     }
-    Ok(Rights { error: aggregated(errors), ..all })
+    Ok(ResolvedRules { error: aggregated(errors), ..all })
 }
 
 /// Authorization fails closed when the store cannot be read.
-pub(crate) fn unjudged(error: &StoreError) -> Refusal {
-    Refusal::internal(&format!("authorization failed to read the store: {error}"))
+pub(crate) fn store_error(error: &StoreError) -> StatusError {
+    StatusError::internal(&format!("authorization failed to read the store: {error}"))
 }
 
 /// Authorizes a request and records the decision for the audit log.
@@ -215,34 +228,35 @@ pub(crate) fn unjudged(error: &StoreError) -> Refusal {
 /// The request is forbidden, or authorization failed.
 pub(crate) async fn check(
     server: &Server,
-    who: &Identity,
-    asked: &Asked,
-    trail: Option<&Trail>,
-) -> Result<(), Refusal> {
+    caller: &Identity,
+    asked: &RequestHead,
+    trail: Option<&AuditContext>,
+) -> Result<(), StatusError> {
     // Fast path: most requests of the cluster's own components need no attributes.
-    if who.is_of(MASTERS) {
+    if caller.is_in_group(MASTERS) {
         if let Some(trail) = trail {
-            trail.judged(&Judgement { allowed: true, ..Judgement::default() });
+            trail.log_decision(&AuthzResult { allowed: true, ..AuthzResult::default() });
         }
         return Ok(());
     }
     let attributes = attributes(asked);
-    let judged = judge(server, who, &attributes).await?;
+    let result = authorize(server, caller, &attributes).await?;
     if let Some(trail) = trail {
-        trail.judged(&judged);
+        trail.log_decision(&result);
     }
-    let Judgement { allowed, reason, error, .. } = judged;
+    let AuthzResult { allowed, reason, error, .. } = result;
     match error.as_str() {
         _ if allowed => Ok(()),
-        "" => Err(refusal(who, &attributes, &reason)),
-        error => {
-            Err(Refusal::unjudged(asked.target.path_and_query().map_or("", PathAndQuery::as_str), error))
-        }
+        "" => Err(forbidden(caller, &attributes, &reason)),
+        error => Err(StatusError::authorization_failed(
+            asked.target.path_and_query().map_or("", PathAndQuery::as_str),
+            error,
+        )),
     }
 }
 
 /// The attributes of a request, with selectors for verbs on collections.
-fn attributes(asked: &Asked) -> Attributes {
+fn attributes(asked: &RequestHead) -> Attributes {
     let mut attributes = Attributes::of(&asked.info, &asked.path);
     if matches!(asked.info.verb.as_str(), "list" | "watch" | "deletecollection") {
         let text = |name: &str| asked.query().first(name).unwrap_or_default();
@@ -257,18 +271,22 @@ fn attributes(asked: &Asked) -> Attributes {
 ///
 /// # Errors
 /// Forbidden, or a store error.
-pub(crate) async fn demand(server: &Server, who: &Identity, asked: &Attributes) -> Result<(), Refusal> {
-    let Judgement { allowed, reason, .. } = judge(server, who, asked).await?;
-    if allowed { Ok(()) } else { Err(refusal(who, asked, &reason)) }
+pub(crate) async fn require(
+    server: &Server,
+    caller: &Identity,
+    asked: &Attributes,
+) -> Result<(), StatusError> {
+    let AuthzResult { allowed, reason, .. } = authorize(server, caller, asked).await?;
+    if allowed { Ok(()) } else { Err(forbidden(caller, asked, &reason)) }
 }
 
 /// The Forbidden error, with the reason if there is one.
-pub(crate) fn refusal(who: &Identity, asked: &Attributes, reason: &str) -> Refusal {
-    let (user, verb) = (quoted(&who.user), &asked.verb);
+pub(crate) fn forbidden(caller: &Identity, asked: &Attributes, reason: &str) -> StatusError {
+    let (user, verb) = (quoted(&caller.user), &asked.verb);
     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     if !asked.is_resource {
         let why = format!("User {user} cannot {verb} path {}{reason}", quoted(&asked.path));
-        return Refusal::forbidden(Qualified::default(), "", &why);
+        return StatusError::forbidden(Qualified::default(), "", &why);
     }
     let resource = match asked.subresource.as_str() {
         "" => asked.resource.clone(),
@@ -280,5 +298,5 @@ pub(crate) fn refusal(who: &Identity, asked: &Attributes, reason: &str) -> Refus
     };
     let (resource, group) = (quoted(&resource), quoted(&asked.group));
     let why = format!("User {user} cannot {verb} resource {resource} in API group {group} {place}{reason}");
-    Refusal::forbidden(Qualified { group: &asked.group, name: &asked.resource }, &asked.name, &why)
+    StatusError::forbidden(Qualified { group: &asked.group, name: &asked.resource }, &asked.name, &why)
 }

@@ -10,8 +10,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::webhook::Webhook;
-use super::{Attributes, Policies, Relations, Rights, Rule, node};
-use crate::Refusal;
+use super::{Attributes, NodeGraph, Policies, ResolvedRules, Rule, node};
+use crate::StatusError;
 use crate::access::Identity;
 use crate::server::Server;
 use crate::store::StoreError;
@@ -19,12 +19,12 @@ use crate::store::StoreError;
 /// One authorizer's decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Decision {
-    Yes,
+    Allow,
     /// Later authorizers are not consulted.
-    No,
+    Deny,
     /// The next authorizer decides.
     #[default]
-    None,
+    NoOpinion,
 }
 
 /// A decision with its reason and error.
@@ -94,7 +94,7 @@ impl Mode {
     }
 
     /// The default name of an authorizer of this mode.
-    pub fn usual_name(&self) -> String {
+    pub fn default_name(&self) -> String {
         self.name().to_ascii_lowercase()
     }
 }
@@ -107,13 +107,13 @@ impl fmt::Debug for Mode {
 
 impl From<Mode> for Authorizer {
     fn from(mode: Mode) -> Authorizer {
-        Authorizer { name: mode.usual_name(), mode }
+        Authorizer { name: mode.default_name(), mode }
     }
 }
 
 impl Authorizer {
     /// The default chain: Node, then RBAC.
-    pub fn usual() -> Vec<Authorizer> {
+    pub fn defaults() -> Vec<Authorizer> {
         vec![Mode::Node.into(), Mode::Rbac.into()]
     }
 
@@ -121,30 +121,33 @@ impl Authorizer {
     ///
     /// # Errors
     /// A store error: authorization fails closed.
-    pub(super) async fn opinion(
+    pub(super) async fn authorize(
         &self,
         server: &Server,
-        who: &Identity,
-        asked: &Attributes,
-    ) -> Result<Opinion, Refusal> {
-        let unjudged = |error: StoreError| super::unjudged(&error);
+        caller: &Identity,
+        attributes: &Attributes,
+    ) -> Result<Opinion, StatusError> {
+        let unjudged = |error: StoreError| super::store_error(&error);
         Ok(match &self.mode {
-            Mode::AlwaysAllow => Opinion::new(Decision::Yes, ""),
-            Mode::AlwaysDeny => Opinion::new(Decision::None, "Everything is forbidden."),
+            Mode::AlwaysAllow => Opinion::new(Decision::Allow, ""),
+            Mode::AlwaysDeny => Opinion::new(Decision::NoOpinion, "Everything is forbidden."),
             Mode::Node => {
-                let relations = Relations::new(server.catalog.schema(), &*server.store);
-                match node::judge(&relations, who, asked).await.map_err(unjudged)? {
-                    Ok(()) => Opinion::new(Decision::Yes, ""),
-                    Err(why) => Opinion::new(Decision::None, why),
+                let relations = NodeGraph::new(server.catalog.schema(), &*server.store);
+                match node::authorize(&relations, caller, attributes).await.map_err(unjudged)? {
+                    Ok(()) => Opinion::new(Decision::Allow, ""),
+                    Err(why) => Opinion::new(Decision::NoOpinion, why),
                 }
             }
             Mode::Rbac => {
-                let judged = server.access.roles.judge(who, asked).await.map_err(unjudged)?;
-                Opinion::new(if judged.allowed { Decision::Yes } else { Decision::None }, judged.reason)
+                let judged = server.access.roles.authorize(caller, attributes).await.map_err(unjudged)?;
+                Opinion::new(
+                    if judged.allowed { Decision::Allow } else { Decision::NoOpinion },
+                    judged.reason,
+                )
             }
-            Mode::Abac(policies) if policies.allow(who, asked) => Opinion::new(Decision::Yes, ""),
-            Mode::Abac(_) => Opinion::new(Decision::None, "No policy matched."),
-            Mode::Webhook(webhook) => webhook.opinion(server, who, asked).await,
+            Mode::Abac(policies) if policies.allow(caller, attributes) => Opinion::new(Decision::Allow, ""),
+            Mode::Abac(_) => Opinion::new(Decision::NoOpinion, "No policy matched."),
+            Mode::Webhook(webhook) => webhook.authorize(server, caller, attributes).await,
         })
     }
 
@@ -152,25 +155,32 @@ impl Authorizer {
     ///
     /// # Errors
     /// The store cannot be read.
-    pub(super) async fn rights(
+    pub(super) async fn rules_for(
         &self,
         server: &Server,
-        who: &Identity,
+        caller: &Identity,
         namespace: &str,
-    ) -> Result<Rights, Refusal> {
+    ) -> Result<ResolvedRules, StatusError> {
         let unlisted =
-            |error: &str| Rights { rules: Vec::new(), is_incomplete: true, error: error.to_owned() };
+            |error: &str| ResolvedRules { rules: Vec::new(), is_incomplete: true, error: error.to_owned() };
         Ok(match &self.mode {
-            Mode::AlwaysAllow => Rights { rules: Rule::everything().into(), ..Rights::default() },
-            Mode::AlwaysDeny => Rights::default(),
-            Mode::Node if node::is_node(who) => {
+            Mode::AlwaysAllow => {
+                ResolvedRules { rules: Rule::everything().into(), ..ResolvedRules::default() }
+            }
+            Mode::AlwaysDeny => ResolvedRules::default(),
+            Mode::Node if node::is_node(caller) => {
                 unlisted("node authorizer does not support user rule resolution")
             }
-            Mode::Node => Rights::default(),
-            Mode::Rbac => {
-                server.access.roles.rights(who, namespace).await.map_err(|error| super::unjudged(&error))?
+            Mode::Node => ResolvedRules::default(),
+            Mode::Rbac => server
+                .access
+                .roles
+                .rules_for(caller, namespace)
+                .await
+                .map_err(|error| super::store_error(&error))?,
+            Mode::Abac(policies) => {
+                ResolvedRules { rules: policies.rules(caller, namespace), ..ResolvedRules::default() }
             }
-            Mode::Abac(policies) => Rights { rules: policies.rules(who, namespace), ..Rights::default() },
             Mode::Webhook(_) => unlisted("webhook authorizer does not support user rule resolution"),
         })
     }

@@ -72,20 +72,20 @@ impl Rule {
     }
 
     /// Whether the rule allows something.
-    pub fn allows(&self, asked: &Attributes) -> bool {
-        if !holds(&self.verbs, &asked.verb) {
+    pub fn allows(&self, attributes: &Attributes) -> bool {
+        if !contains_or_wildcard(&self.verbs, &attributes.verb) {
             return false;
         }
-        if !asked.is_resource {
-            return self.urls.iter().any(|held| url_covers(held, &asked.path));
+        if !attributes.is_resource {
+            return self.urls.iter().any(|held| url_covers(held, &attributes.path));
         }
-        holds(&self.groups, &asked.group)
-            && self.resources.iter().any(|held| resource_matches(held, asked))
-            && (self.names.is_empty() || self.names.contains(&asked.name))
+        contains_or_wildcard(&self.groups, &attributes.group)
+            && self.resources.iter().any(|held| resource_matches(held, attributes))
+            && (self.names.is_empty() || self.names.contains(&attributes.name))
     }
 }
 
-pub(crate) fn holds(list: &[String], wanted: &str) -> bool {
+pub(crate) fn contains_or_wildcard(list: &[String], wanted: &str) -> bool {
     list.iter().any(|held| held == ALL || held == wanted)
 }
 
@@ -94,13 +94,13 @@ pub(crate) fn url_covers(held: &str, path: &str) -> bool {
     held == ALL || held == path || (held.ends_with('*') && path.starts_with(held.trim_end_matches('*')))
 }
 
-fn resource_matches(held: &str, asked: &Attributes) -> bool {
-    let (resource, below) = (asked.resource.as_str(), asked.subresource.as_str());
-    if held == ALL || below.is_empty() {
+fn resource_matches(held: &str, attributes: &Attributes) -> bool {
+    let (resource, subresource) = (attributes.resource.as_str(), attributes.subresource.as_str());
+    if held == ALL || subresource.is_empty() {
         return held == ALL || held == resource;
     }
     // Names of subresources may have slashes of their own.
-    held.strip_suffix(below)
+    held.strip_suffix(subresource)
         .and_then(|rest| rest.strip_suffix('/'))
         .is_some_and(|rest| rest == ALL || rest == resource)
 }

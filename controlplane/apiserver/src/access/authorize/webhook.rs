@@ -12,12 +12,12 @@ use std::time::Duration;
 use keelson_schema::{Object, Text, Value};
 
 use super::mode::{Decision, Opinion};
-use super::{Attributes, Conditions};
+use super::{Attributes, MatchConditions};
 use crate::access::Identity;
-use crate::access::remembered::{Remembered, digest};
 use crate::access::review::{texts, user_fields};
+use crate::access::ttl_cache::{TtlCache, digest};
 use crate::metadata;
-use crate::outgoing::{Form, PAUSE, Peer};
+use crate::outgoing::{INITIAL_BACKOFF, Peer, ReviewKind};
 use crate::selector::labels::Operator;
 use crate::server::Server;
 
@@ -32,57 +32,59 @@ pub struct WebhookSettings {
     /// TLS settings and credentials.
     pub peer: Peer,
     /// Whether reviews are sent as v1 rather than v1beta1.
-    pub is_stable: bool,
+    pub is_v1: bool,
     /// Timeout of one call.
     pub timeout: Duration,
     /// How long an allowing response is cached.
-    pub allowed_for: Duration,
+    pub authorized_ttl: Duration,
     /// How long any other response is cached.
-    pub refused_for: Duration,
+    pub unauthorized_ttl: Duration,
     /// Whether a failure denies the request (`failurePolicy: Deny`).
-    pub must_answer: bool,
+    pub fails_closed: bool,
 }
 
 pub struct Webhook {
     settings: WebhookSettings,
-    conditions: Conditions,
-    known: Remembered<Opinion>,
+    conditions: MatchConditions,
+    cache: TtlCache<Opinion>,
 }
 
 impl Webhook {
     /// Creates the authorizer with an empty cache.
     pub fn new(settings: WebhookSettings) -> Webhook {
-        Webhook { settings, conditions: Conditions::default(), known: Remembered::default() }
+        Webhook { settings, conditions: MatchConditions::default(), cache: TtlCache::default() }
     }
 
     /// Restricts the webhook to requests that match `conditions`.
-    pub fn with_conditions(self, conditions: Conditions) -> Webhook {
+    pub fn with_conditions(self, conditions: MatchConditions) -> Webhook {
         Webhook { conditions, ..self }
     }
 
-    pub(super) async fn opinion(&self, server: &Server, who: &Identity, asked: &Attributes) -> Opinion {
-        let WebhookSettings { url, peer, timeout, must_answer, .. } = &self.settings;
+    pub(super) async fn authorize(&self, server: &Server, caller: &Identity, asked: &Attributes) -> Opinion {
+        let WebhookSettings { url, peer, timeout, fails_closed: must_answer, .. } = &self.settings;
         let unjudged = |error| {
-            let decision = if *must_answer { Decision::No } else { Decision::None };
+            let decision = if *must_answer { Decision::Deny } else { Decision::NoOpinion };
             Opinion { decision, reason: String::new(), error }
         };
-        match self.conditions.hold(who, asked) {
+        match self.conditions.matches(caller, asked) {
             Ok(true) => {}
-            Ok(false) => return Opinion::new(Decision::None, ""),
+            Ok(false) => return Opinion::new(Decision::NoOpinion, ""),
             Err(why) => return unjudged(why),
         }
-        let version = if self.settings.is_stable { "v1" } else { "v1beta1" };
-        let form = Form { group: "authorization.k8s.io", version, kind: "SubjectAccessReview" };
-        let question = question(who, asked, self.settings.is_stable);
+        let version = if self.settings.is_v1 { "v1" } else { "v1beta1" };
+        let form = ReviewKind { group: "authorization.k8s.io", version, kind: "SubjectAccessReview" };
+        let question = subject_access_review(caller, asked, self.settings.is_v1);
         let key = digest([&*keelson_schema::json::encode_any(&Value::Object(question.clone()))]);
         let now = server.ambient.uptime();
-        if let Some(known) = self.known.get(&key, now) {
+        if let Some(known) = self.cache.get(&key, now) {
             return known;
         }
-        let answer =
-            server.outgoing.insist(&*server.ambient, peer, url, (form, &question), *timeout, PAUSE).await;
-        let opinion = match answer {
-            Ok(answer) => read(&answer),
+        let response = server
+            .outgoing
+            .review_with_retries(&*server.ambient, peer, url, (form, &question), *timeout, INITIAL_BACKOFF)
+            .await;
+        let opinion = match response {
+            Ok(response) => read(&response),
             Err(error) => {
                 tracing::warn!(%error, "failed to call the authorization webhook");
                 return unjudged(error.to_string());
@@ -91,31 +93,31 @@ impl Webhook {
         let texts = [&asked.verb, &asked.group, &asked.resource, &asked.subresource, &asked.namespace];
         let length: usize = texts.into_iter().chain([&asked.name, &asked.path]).map(String::len).sum();
         if length < ATTRIBUTES_BYTES_MAX {
-            let time = if opinion.decision == Decision::Yes {
-                self.settings.allowed_for
+            let time = if opinion.decision == Decision::Allow {
+                self.settings.authorized_ttl
             } else {
-                self.settings.refused_for
+                self.settings.unauthorized_ttl
             };
-            self.known.keep(key, opinion.clone(), now, time);
+            self.cache.insert(key, opinion.clone(), now, time);
         }
         opinion
     }
 }
 
-fn read(answer: &Object) -> Opinion {
-    let status = answer.object("status").cloned().unwrap_or_default();
+fn read(response: &Object) -> Opinion {
+    let status = response.object("status").cloned().unwrap_or_default();
     let is = |name: &str| status.get(name).and_then(Value::as_bool) == Some(true);
     let reason = status.str("reason").unwrap_or_default().to_owned();
     let both = "webhook subject access review returned both allow and deny response";
     match (is("denied"), is("allowed")) {
-        (true, true) => Opinion { error: both.to_owned(), ..Opinion::new(Decision::No, reason) },
-        (true, false) => Opinion::new(Decision::No, reason),
-        (false, true) => Opinion::new(Decision::Yes, reason),
-        (false, false) => Opinion::new(Decision::None, reason),
+        (true, true) => Opinion { error: both.to_owned(), ..Opinion::new(Decision::Deny, reason) },
+        (true, false) => Opinion::new(Decision::Deny, reason),
+        (false, true) => Opinion::new(Decision::Allow, reason),
+        (false, false) => Opinion::new(Decision::NoOpinion, reason),
     }
 }
 
-fn question(who: &Identity, asked: &Attributes, is_stable: bool) -> Object {
+fn subject_access_review(caller: &Identity, asked: &Attributes, is_stable: bool) -> Object {
     let mut question = Object::new();
     let spec = question.child("spec");
     let attributes = if asked.is_resource { "resourceAttributes" } else { "nonResourceAttributes" };
@@ -139,7 +141,7 @@ fn question(who: &Identity, asked: &Attributes, is_stable: bool) -> Object {
         select(found, "labelSelector", labels(asked));
     }
     // v1beta1 calls the field `group`.
-    user_fields(who, spec, "user", if is_stable { "groups" } else { "group" });
+    user_fields(caller, spec, "user", if is_stable { "groups" } else { "group" });
     question
 }
 

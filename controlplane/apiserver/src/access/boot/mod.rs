@@ -33,7 +33,7 @@ const KINDS: [(&str, &str); 4] = [
     ("RoleBinding", "rolebindings"),
 ];
 /// Concurrent writes, so that all of them share a few commits of the store.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 /// Attempts per object when writes conflict.
 const ATTEMPTS: usize = 4;
 
@@ -56,30 +56,34 @@ pub struct BootError {
 /// # Errors
 /// The first rejected object; the others are still reconciled.
 pub async fn run(server: &Server) -> Result<usize, BootError> {
-    let mut held = HashMap::new();
+    let mut existing = HashMap::new();
     for (_, resource) in KINDS {
         let path = format!("/apis/rbac.authorization.k8s.io/v1/{resource}");
         let list = send(server, Method::GET, &path, Bytes::new()).await?;
         for item in list.list("items").iter().filter_map(keelson_schema::Value::as_object) {
             let place = format!("{resource}/{}/{}", metadata(item, "namespace"), metadata(item, "name"));
-            held.insert(place, item.clone());
+            existing.insert(place, item.clone());
         }
     }
-    let wanted = OBJECTS.lines().map(|line| settle(server, &held, line));
+    let wanted = OBJECTS.lines().map(|line| reconcile_object(server, &existing, line));
     let written: Vec<Result<bool, BootError>> =
-        stream::iter(wanted).buffer_unordered(AT_ONCE).collect().await;
+        stream::iter(wanted).buffer_unordered(CONCURRENCY).collect().await;
     stream::iter(written).try_fold(0, |sum, done| async move { Ok(sum + usize::from(done)) }).await
 }
 
 /// Reconciles one object; returns whether that took a write.
-async fn settle(server: &Server, held: &HashMap<String, Object>, line: &str) -> Result<bool, BootError> {
+async fn reconcile_object(
+    server: &Server,
+    existing: &HashMap<String, Object>,
+    line: &str,
+) -> Result<bool, BootError> {
     let wanted = read(Bytes::copy_from_slice(line.as_bytes()));
     let (namespace, name) = (metadata(&wanted, "namespace"), metadata(&wanted, "name"));
     let resource = KINDS.iter().find(|(kind, _)| *kind == wanted.kind()).map_or("", |(_, resource)| resource);
     let within = if namespace.is_empty() { String::new() } else { format!("namespaces/{namespace}/") };
     let all = format!("/apis/rbac.authorization.k8s.io/v1/{within}{resource}");
     let one = format!("{all}/{name}");
-    let mut found = held.get(&format!("{resource}/{namespace}/{name}")).cloned();
+    let mut found = existing.get(&format!("{resource}/{namespace}/{name}")).cloned();
     let mut attempt = 1;
     loop {
         let done = match step(found.as_ref(), &wanted) {
@@ -120,7 +124,7 @@ async fn send(server: &Server, method: Method, path: &str, body: Bytes) -> Resul
         .extension(Identity::new("system:apiserver", [MASTERS.to_owned()]))
         .body(body)
         .expect("paths are of names that were checked");
-    let answer = server.answer(&request).await;
+    let answer = server.handle(&request).await;
     let status = answer.status();
     let body = answer.into_body().collected().await;
     if status.is_success() {

@@ -20,35 +20,35 @@ pub(super) enum Step {
     Replace,
 }
 
-pub(super) fn step(held: Option<&Object>, wanted: &Object) -> Step {
-    let Some(held) = held else { return Step::Create(wanted.clone()) };
-    if held.at(&["metadata", "annotations", AUTOUPDATE]).and_then(Value::as_str) == Some("false") {
+pub(super) fn step(existing: Option<&Object>, wanted: &Object) -> Step {
+    let Some(existing) = existing else { return Step::Create(wanted.clone()) };
+    if existing.at(&["metadata", "annotations", AUTOUPDATE]).and_then(Value::as_str) == Some("false") {
         return Step::Keep;
     }
     let is_binding = wanted.get("roleRef").is_some();
-    if is_binding && !is_same_role(held, wanted) {
+    if is_binding && !is_same_role(existing, wanted) {
         return Step::Replace;
     }
-    let mut object = held.clone();
+    let mut object = existing.clone();
     for marks in ["labels", "annotations"] {
-        add_marks(&mut object, wanted, marks);
+        merge_metadata_map(&mut object, wanted, marks);
     }
     if is_binding {
         add(&mut object, wanted.list("subjects"), "subjects");
     } else {
         add_rules(&mut object, wanted);
-        collect(&mut object, wanted);
+        reconcile_aggregation_rule(&mut object, wanted);
     }
-    if object == *held { Step::Keep } else { Step::Update(object) }
+    if object == *existing { Step::Keep } else { Step::Update(object) }
 }
 
-fn is_same_role(held: &Object, wanted: &Object) -> bool {
+fn is_same_role(existing: &Object, wanted: &Object) -> bool {
     let role = |object: &Object, name: &str| object.at(&["roleRef", name]).cloned();
-    ["apiGroup", "kind", "name"].iter().all(|name| role(held, name) == role(wanted, name))
+    ["apiGroup", "kind", "name"].iter().all(|name| role(existing, name) == role(wanted, name))
 }
 
 /// Adds missing labels or annotations; changed values are preserved.
-fn add_marks(object: &mut Object, wanted: &Object, marks: &'static str) {
+fn merge_metadata_map(object: &mut Object, wanted: &Object, marks: &'static str) {
     let wanted =
         wanted.object("metadata").and_then(|metadata| metadata.object(marks)).cloned().unwrap_or_default();
     for (key, value) in wanted.iter() {
@@ -68,7 +68,7 @@ fn add(object: &mut Object, wanted: &[Value], list: &'static str) {
     let mut items = object.list(list).to_vec();
     let missing: Vec<Value> = wanted
         .iter()
-        .filter(|item| !items.iter().any(|held| fields(held) == fields(item)))
+        .filter(|item| !items.iter().any(|existing| fields(existing) == fields(item)))
         .cloned()
         .collect();
     if !missing.is_empty() {
@@ -79,9 +79,9 @@ fn add(object: &mut Object, wanted: &[Value], list: &'static str) {
 
 /// Adds the permissions that no rule gives.
 fn add_rules(object: &mut Object, wanted: &Object) {
-    let (held, wanted) = (Rule::all_of(object), Rule::all_of(wanted));
-    let held: Vec<&Rule> = held.iter().collect();
-    let missing = missing(&held, &wanted).unwrap_or(wanted);
+    let (existing, wanted) = (Rule::all_of(object), Rule::all_of(wanted));
+    let existing: Vec<&Rule> = existing.iter().collect();
+    let missing = missing(&existing, &wanted).unwrap_or(wanted);
     let missing: Vec<Value> = missing
         .iter()
         .map(|rule| {
@@ -93,12 +93,12 @@ fn add_rules(object: &mut Object, wanted: &Object) {
     add(object, &missing, "rules");
 }
 
-fn collect(object: &mut Object, wanted: &Object) {
+fn reconcile_aggregation_rule(object: &mut Object, wanted: &Object) {
     match wanted.object("aggregationRule") {
         Some(rule) => {
-            let mut held = object.object("aggregationRule").cloned().unwrap_or_default();
-            add(&mut held, rule.list("clusterRoleSelectors"), "clusterRoleSelectors");
-            object.set(Text::fixed("aggregationRule"), Value::Object(held));
+            let mut existing = object.object("aggregationRule").cloned().unwrap_or_default();
+            add(&mut existing, rule.list("clusterRoleSelectors"), "clusterRoleSelectors");
+            object.set(Text::fixed("aggregationRule"), Value::Object(existing));
         }
         None => drop(object.remove("aggregationRule")),
     }

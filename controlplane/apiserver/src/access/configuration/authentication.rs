@@ -11,7 +11,7 @@ use rustls_pki_types::pem::PemObject;
 use serde::Deserialize;
 
 use super::claims::{self, Mappings, Rule, UserRule};
-use super::{ConfigurationError, Faults, read};
+use super::{ConfigurationError, ErrorList, read};
 use crate::access::authenticate::{Issuer, IssuerSettings};
 
 /// How many issuers a file may name.
@@ -81,10 +81,10 @@ struct Whom {
 /// The file is invalid.
 pub fn authentication(text: &Bytes, own: &[String]) -> Result<Authentication, ConfigurationError> {
     let file: File = read(text, "AuthenticationConfiguration")?;
-    let mut faults = Faults::default();
+    let mut errors = ErrorList::default();
     if file.jwt.len() > ISSUERS_MAX {
-        faults.too_many("jwt", file.jwt.len(), ISSUERS_MAX);
-        faults.none()?;
+        errors.too_many("jwt", file.jwt.len(), ISSUERS_MAX);
+        errors.into_result()?;
         return Ok(Authentication::default());
     }
     let (mut urls, mut places, mut expressions) = (HashSet::new(), HashSet::new(), Vec::new());
@@ -92,19 +92,19 @@ pub fn authentication(text: &Bytes, own: &[String]) -> Result<Authentication, Co
         file.jwt.iter().enumerate()
     {
         let path = format!("jwt[{at}]");
-        check_issuer(&mut faults, &format!("{path}.issuer"), issuer, own);
+        check_issuer(&mut errors, &format!("{path}.issuer"), issuer, own);
         expressions.push(claims::compile(
-            &mut faults,
+            &mut errors,
             &path,
             claim_validation_rules,
             claim_mappings,
             user_validation_rules,
         ));
         if !urls.insert(&issuer.url) {
-            faults.duplicate(&format!("{path}.issuer.url"), &issuer.url);
+            errors.duplicate(&format!("{path}.issuer.url"), &issuer.url);
         }
         if !issuer.discovery_url.is_empty() && !places.insert(&issuer.discovery_url) {
-            faults.duplicate(&format!("{path}.issuer.discoveryURL"), &issuer.discovery_url);
+            errors.duplicate(&format!("{path}.issuer.discoveryURL"), &issuer.discovery_url);
         }
     }
     let anonymous = file.anonymous.map(|Anonymous { enabled, conditions }| {
@@ -114,54 +114,54 @@ pub fn authentication(text: &Bytes, own: &[String]) -> Result<Authentication, Co
         && !paths.is_empty()
     {
         let why = "enabled should be set to true when conditions are defined";
-        faults.invalid("anonymous.conditions", &paths.join(","), why);
+        errors.invalid("anonymous.conditions", &paths.join(","), why);
     }
-    faults.none()?;
+    errors.into_result()?;
     let issuers = file.jwt.into_iter().zip(expressions);
     let issuers = issuers.map(|(jwt, said)| Arc::new(Issuer::new(settings(jwt)).with_expressions(said)));
     Ok(Authentication { issuers: issuers.collect(), anonymous })
 }
 
-fn check_issuer(faults: &mut Faults, path: &str, issuer: &Whom, own: &[String]) {
+fn check_issuer(errors: &mut ErrorList, path: &str, issuer: &Whom, own: &[String]) {
     let (url, place) = (issuer.url.as_str(), issuer.discovery_url.as_str());
     if url.is_empty() {
-        faults.required(&format!("{path}.url"), "");
+        errors.required(&format!("{path}.url"), "");
     } else {
-        check_url(faults, &format!("{path}.url"), url, own);
+        check_url(errors, &format!("{path}.url"), url, own);
     }
     if !place.is_empty() {
         let path = format!("{path}.discoveryURL");
         if !url.is_empty() && url.trim_end_matches('/') == place.trim_end_matches('/') {
-            faults.invalid(&path, place, "discoveryURL must be different from URL");
+            errors.invalid(&path, place, "discoveryURL must be different from URL");
         }
-        check_url(faults, &path, place, &[]);
+        check_url(errors, &path, place, &[]);
     }
-    check_audiences(faults, path, issuer);
+    check_audiences(errors, path, issuer);
     let authority = issuer.certificate_authority.as_bytes();
     let is_one = |found: Result<CertificateDer<'_>, _>| found.is_ok();
     if !authority.is_empty() && !CertificateDer::pem_slice_iter(authority).next().is_some_and(is_one) {
         let why = "data does not contain any valid RSA or ECDSA certificates";
-        faults.invalid(&format!("{path}.certificateAuthority"), "<omitted>", why);
+        errors.invalid(&format!("{path}.certificateAuthority"), "<omitted>", why);
     }
     match issuer.egress_selector_type.as_str() {
         "" => {}
         kind @ ("controlplane" | "cluster") => {
             let why = "egress lookup required with egress selector type";
-            faults.invalid(&format!("{path}.egressSelectorType"), kind, why);
+            errors.invalid(&format!("{path}.egressSelectorType"), kind, why);
         }
         kind => {
             let why = "egress selector must be either controlplane or cluster";
-            faults.invalid(&format!("{path}.egressSelectorType"), kind, why);
+            errors.invalid(&format!("{path}.egressSelectorType"), kind, why);
         }
     }
 }
 
 /// Requires an https URL without credentials, query or fragment.
-fn check_url(faults: &mut Faults, path: &str, url: &str, own: &[String]) {
+fn check_url(errors: &mut ErrorList, path: &str, url: &str, own: &[String]) {
     if own.iter().any(|own| own == url) {
         let mut own = own.to_vec();
         own.sort_unstable();
-        faults.invalid(
+        errors.invalid(
             path,
             url,
             &format!("URL must not overlap with disallowed issuers: [{}]", own.join(" ")),
@@ -178,35 +178,35 @@ fn check_url(faults: &mut Faults, path: &str, url: &str, own: &[String]) {
         (!fragment.is_empty(), "URL must not contain a fragment"),
     ] {
         if is_wrong {
-            faults.invalid(path, url, why);
+            errors.invalid(path, url, why);
         }
     }
 }
 
-fn check_audiences(faults: &mut Faults, path: &str, issuer: &Whom) {
+fn check_audiences(errors: &mut ErrorList, path: &str, issuer: &Whom) {
     let (path, policy_path) = (format!("{path}.audiences"), format!("{path}.audienceMatchPolicy"));
     if issuer.audiences.is_empty() {
-        return faults.required(&path, &format!("at least one {path} is required"));
+        return errors.required(&path, &format!("at least one {path} is required"));
     }
     let mut seen = HashSet::new();
     for (at, audience) in issuer.audiences.iter().enumerate() {
         let path = format!("{path}[{at}]");
         if audience.is_empty() {
-            faults.required(&path, "");
+            errors.required(&path, "");
         }
         if !seen.insert(audience) {
-            faults.duplicate(&path, audience);
+            errors.duplicate(&path, audience);
         }
     }
     match (issuer.audiences.len(), issuer.audience_match_policy.as_str()) {
         (_, "MatchAny") | (1, "") => {}
         (1, policy) => {
             let why = "audienceMatchPolicy must be empty or MatchAny for single audience";
-            faults.invalid(&policy_path, policy, why);
+            errors.invalid(&policy_path, policy, why);
         }
         (_, policy) => {
             let why = "audienceMatchPolicy must be MatchAny for multiple audiences";
-            faults.invalid(&policy_path, policy, why);
+            errors.invalid(&policy_path, policy, why);
         }
     }
 }
@@ -217,7 +217,7 @@ fn settings(jwt: Jwt) -> IssuerSettings {
     IssuerSettings {
         url: issuer.url,
         discovery_url: issuer.discovery_url,
-        authorities: issuer.certificate_authority.into(),
+        ca_bundle: issuer.certificate_authority.into(),
         audiences: issuer.audiences,
         algorithms: Issuer::ALGORITHMS.map(str::to_owned).into(),
         claims: claims::plain(claim_validation_rules, claim_mappings),

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use keelson_cel::Type;
 use serde::Deserialize;
 
-use super::{ConfigurationError, Faults, Files, read};
-use crate::access::authorize::{Authorizer, Conditions, Mode, Policies, Webhook, WebhookSettings};
-use crate::field::{Fault, FieldError};
+use super::{ConfigurationError, ErrorList, Files, read};
+use crate::access::authorize::{Authorizer, MatchConditions, Mode, Policies, Webhook, WebhookSettings};
+use crate::field::{ErrorType, FieldError};
 use crate::names;
 use crate::outgoing::Credentials;
 
@@ -81,9 +81,9 @@ pub fn authorization(
     files: Files<'_>,
 ) -> Result<Vec<Authorizer>, ConfigurationError> {
     let file: File = read(text, "AuthorizationConfiguration")?;
-    let mut faults = Faults::default();
+    let mut errors = ErrorList::default();
     if file.authorizers.is_empty() {
-        faults.required("authorizers", "at least one authorization mode must be defined");
+        errors.required("authorizers", "at least one authorization mode must be defined");
     }
     let (mut modes, mut names) = (HashSet::new(), HashSet::new());
     let mut found = Vec::new();
@@ -92,48 +92,50 @@ pub fn authorization(
         let is_new = modes.insert(one.mode.as_str()) || one.mode == "Webhook";
         match one.mode.as_str() {
             "" => {
-                faults.required(&format!("{path}.type"), "");
+                errors.required(&format!("{path}.type"), "");
                 continue;
             }
             mode if !MODES.contains(&mode) => {
-                faults.not_supported(&format!("{path}.type"), mode, &MODES);
+                errors.not_supported(&format!("{path}.type"), mode, &MODES);
                 continue;
             }
             mode if !is_new => {
-                faults.duplicate(&format!("{path}.type"), mode);
+                errors.duplicate(&format!("{path}.type"), mode);
                 continue;
             }
             _ => {}
         }
-        check_name(&mut faults, &format!("{path}.name"), &one.name, names.insert(one.name.as_str()));
-        if let Some(mode) = mode(&mut faults, &path, one, policies, files) {
+        check_name(&mut errors, &format!("{path}.name"), &one.name, names.insert(one.name.as_str()));
+        if let Some(mode) = mode(&mut errors, &path, one, policies, files) {
             found.push(Authorizer { name: one.name.clone(), mode });
         }
     }
-    faults.none()?;
-    match found.iter().find(|one| !matches!(one.mode, Mode::Webhook(_)) && one.name != one.mode.usual_name())
+    errors.into_result()?;
+    match found
+        .iter()
+        .find(|one| !matches!(one.mode, Mode::Webhook(_)) && one.name != one.mode.default_name())
     {
         None => Ok(found),
         Some(Authorizer { name, mode }) => {
-            let (usual, mode) = (mode.usual_name(), mode.name());
+            let (usual, mode) = (mode.default_name(), mode.name());
             Err(ConfigurationError(format!("expected name {usual} for authorizer {mode} instead of {name}")))
         }
     }
 }
 
-fn check_name(faults: &mut Faults, path: &str, name: &str, is_new: bool) {
+fn check_name(errors: &mut ErrorList, path: &str, name: &str, is_new: bool) {
     let wrong = names::dns_subdomain(name);
     if name.is_empty() {
-        faults.required(path, "");
+        errors.required(path, "");
     } else if !is_new {
-        faults.duplicate(path, name);
+        errors.duplicate(path, name);
     } else if !wrong.is_empty() {
-        faults.invalid(path, name, &format!("authorizer name is invalid: {}", wrong.join(", ")));
+        errors.invalid(path, name, &format!("authorizer name is invalid: {}", wrong.join(", ")));
     }
 }
 
 fn mode(
-    faults: &mut Faults,
+    errors: &mut ErrorList,
     path: &str,
     one: &One,
     policies: Option<&Arc<Policies>>,
@@ -141,12 +143,12 @@ fn mode(
 ) -> Option<Mode> {
     let hook_path = format!("{path}.webhook");
     match (one.mode.as_str(), &one.webhook) {
-        ("Webhook", Some(hook)) => return webhook(faults, path, hook, files),
-        ("Webhook", None) => faults.required(&hook_path, "required when type=Webhook"),
-        (_, Some(_)) => faults.invalid(&hook_path, "non-null", "may only be specified when type=Webhook"),
+        ("Webhook", Some(hook)) => return webhook(errors, path, hook, files),
+        ("Webhook", None) => errors.required(&hook_path, "required when type=Webhook"),
+        (_, Some(_)) => errors.invalid(&hook_path, "non-null", "may only be specified when type=Webhook"),
         ("ABAC", None) => match policies {
             Some(policies) => return Some(Mode::Abac(Arc::clone(policies))),
-            None => faults.required(&format!("{path}.type"), "ABAC needs --authorization-policy-file"),
+            None => errors.required(&format!("{path}.type"), "ABAC needs --authorization-policy-file"),
         },
         (mode, None) => return Mode::named(mode),
     }
@@ -154,16 +156,16 @@ fn mode(
 }
 
 /// Field errors have the authorizer's path, without `.webhook`, as upstream's do.
-fn webhook(faults: &mut Faults, path: &str, hook: &Hook, files: Files<'_>) -> Option<Mode> {
-    let before = faults.0.len();
-    let timeout = time(faults, &format!("{path}.timeout"), &hook.timeout, None);
+fn webhook(errors: &mut ErrorList, path: &str, hook: &Hook, files: Files<'_>) -> Option<Mode> {
+    let before = errors.0.len();
+    let timeout = time(errors, &format!("{path}.timeout"), &hook.timeout, None);
     if timeout > TIMEOUT_MAX {
-        faults.invalid(&format!("{path}.timeout"), &hook.timeout, "must be > 0s and <= 30s");
+        errors.invalid(&format!("{path}.timeout"), &hook.timeout, "must be > 0s and <= 30s");
     }
-    let allowed_for = time(faults, &format!("{path}.authorizedTTL"), &hook.authorized_ttl, Some(300));
-    let refused_for = time(faults, &format!("{path}.unauthorizedTTL"), &hook.unauthorized_ttl, Some(30));
+    let allowed_for = time(errors, &format!("{path}.authorizedTTL"), &hook.authorized_ttl, Some(300));
+    let refused_for = time(errors, &format!("{path}.unauthorizedTTL"), &hook.unauthorized_ttl, Some(30));
     one_of(
-        faults,
+        errors,
         &format!("{path}.subjectAccessReviewVersion"),
         &hook.subject_access_review_version,
         &["v1", "v1beta1"],
@@ -172,99 +174,99 @@ fn webhook(faults: &mut Faults, path: &str, hook: &Hook, files: Files<'_>) -> Op
     let version_path = format!("{path}.matchConditionSubjectAccessReviewVersion");
     match version {
         "" if !hook.match_conditions.is_empty() => {
-            faults.required(&version_path, "required if match conditions are specified");
+            errors.required(&version_path, "required if match conditions are specified");
         }
         "" | "v1" => {}
-        version => faults.not_supported(&version_path, version, &["v1"]),
+        version => errors.not_supported(&version_path, version, &["v1"]),
     }
-    one_of(faults, &format!("{path}.failurePolicy"), &hook.failure_policy, &["NoOpinion", "Deny"]);
-    let target = connection(faults, &format!("{path}.connectionInfo"), &hook.connection_info, files);
-    let conditions = conditions(faults, &format!("{path}.matchConditions"), &hook.match_conditions);
-    let (url, peer) = target.filter(|_| faults.0.len() == before)?;
+    one_of(errors, &format!("{path}.failurePolicy"), &hook.failure_policy, &["NoOpinion", "Deny"]);
+    let target = connection(errors, &format!("{path}.connectionInfo"), &hook.connection_info, files);
+    let conditions = conditions(errors, &format!("{path}.matchConditions"), &hook.match_conditions);
+    let (url, peer) = target.filter(|_| errors.0.len() == before)?;
     let kept = |time, is_kept: Option<bool>| if is_kept.unwrap_or(true) { time } else { Duration::ZERO };
     let settings = WebhookSettings {
         url,
         peer,
-        is_stable: hook.subject_access_review_version == "v1",
+        is_v1: hook.subject_access_review_version == "v1",
         timeout,
-        allowed_for: kept(allowed_for, hook.cache_authorized_requests),
-        refused_for: kept(refused_for, hook.cache_unauthorized_requests),
-        must_answer: hook.failure_policy == "Deny",
+        authorized_ttl: kept(allowed_for, hook.cache_authorized_requests),
+        unauthorized_ttl: kept(refused_for, hook.cache_unauthorized_requests),
+        fails_closed: hook.failure_policy == "Deny",
     };
     Some(Mode::Webhook(Arc::new(Webhook::new(settings).with_conditions(conditions))))
 }
 
 /// Compiles a webhook's match conditions.
-fn conditions(faults: &mut Faults, path: &str, conditions: &[Condition]) -> Conditions {
+fn conditions(errors: &mut ErrorList, path: &str, conditions: &[Condition]) -> MatchConditions {
     if conditions.len() > CONDITIONS_MAX {
-        faults.too_many(path, conditions.len(), CONDITIONS_MAX);
-        return Conditions::default();
+        errors.too_many(path, conditions.len(), CONDITIONS_MAX);
+        return MatchConditions::default();
     }
-    let (request, mut seen) = (keelson_cel::access::request(), HashSet::new());
+    let (request, mut seen) = (keelson_cel::auth::request(), HashSet::new());
     let mut found = Vec::new();
     for (at, Condition { expression }) in conditions.iter().enumerate() {
         let path = format!("{path}[{at}].expression");
         if expression.trim().is_empty() {
-            faults.required(&path, "");
+            errors.required(&path, "");
         } else if !seen.insert(expression) {
-            faults.duplicate(&path, expression);
+            errors.duplicate(&path, expression);
         } else {
-            found.extend(faults.compiled(&path, &request, expression, &[Type::Bool]));
+            found.extend(errors.compiled(&path, &request, expression, &[Type::Bool]));
         }
     }
-    Conditions::new(found)
+    MatchConditions::new(found)
 }
 
 /// Parses a positive duration; `usual` is the default in seconds.
-fn time(faults: &mut Faults, path: &str, text: &str, usual: Option<u64>) -> Duration {
+fn time(errors: &mut ErrorList, path: &str, text: &str, usual: Option<u64>) -> Duration {
     let found = match (text, usual) {
         ("", Some(usual)) => return Duration::from_secs(usual),
         ("", None) => {
-            faults.required(path, "");
+            errors.required(path, "");
             return Duration::ZERO;
         }
         (text, _) => keelson_schema::go::duration::parse_clamped(text),
     };
     match found {
         Ok(time) if !time.is_zero() => return time,
-        Ok(_) if text.starts_with('-') => faults.invalid(path, text, "must be > 0s"),
-        Ok(_) => faults.required(path, ""),
-        Err(why) => faults.invalid(path, text, &why),
+        Ok(_) if text.starts_with('-') => errors.invalid(path, text, "must be > 0s"),
+        Ok(_) => errors.required(path, ""),
+        Err(why) => errors.invalid(path, text, &why),
     }
     Duration::ZERO
 }
 
-fn one_of(faults: &mut Faults, path: &str, value: &str, known: &[&str]) {
+fn one_of(errors: &mut ErrorList, path: &str, value: &str, known: &[&str]) {
     match value {
-        "" => faults.required(path, ""),
-        value if !known.contains(&value) => faults.not_supported(path, value, known),
+        "" => errors.required(path, ""),
+        value if !known.contains(&value) => errors.not_supported(path, value, known),
         _ => {}
     }
 }
 
 /// A webhook's URL and TLS settings.
 fn connection(
-    faults: &mut Faults,
+    errors: &mut ErrorList,
     path: &str,
     connection: &Connection,
     files: Files<'_>,
 ) -> Option<(String, crate::outgoing::Peer)> {
     let Connection { kind, kube_config_file: name } = connection;
-    one_of(faults, &format!("{path}.type"), kind, &["InClusterConfig", "KubeConfigFile"]);
+    one_of(errors, &format!("{path}.type"), kind, &["InClusterConfig", "KubeConfigFile"]);
     let path = format!("{path}.kubeConfigFile");
     match (kind.as_str(), name.as_str()) {
-        ("KubeConfigFile", "") => faults.required(&path, ""),
+        ("KubeConfigFile", "") => errors.required(&path, ""),
         ("KubeConfigFile", name) if !name.starts_with('/') => {
-            faults.invalid(&path, name, "must be an absolute path");
+            errors.invalid(&path, name, "must be an absolute path");
         }
         ("KubeConfigFile", name) => match Credentials::of_file(name, files) {
             Ok(credentials) => return credentials.server().map(|(url, peer)| (url.to_owned(), peer.clone())),
-            Err(error) => faults.invalid(&path, name, &format!("error loading file: {error}")),
+            Err(error) => errors.invalid(&path, name, &format!("error loading file: {error}")),
         },
         // This server does not run in a pod of its cluster.
         ("InClusterConfig", _) => {
             let why = "in-cluster configuration is for servers that run in a pod: use type KubeConfigFile";
-            faults.0.push(FieldError::new(Fault::Forbidden, path, why));
+            errors.0.push(FieldError::new(ErrorType::Forbidden, path, why));
         }
         _ => {}
     }
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_names_who_judges_in_order() {
+    fn a_file_lists_authorizers_in_order() {
         let found = read(GOOD).unwrap();
         let names: Vec<_> = found.iter().map(|one| (one.name.as_str(), one.mode.name())).collect();
         assert_eq!(names, [("node", "Node"), ("other", "Webhook"), ("rbac", "RBAC")]);

@@ -9,10 +9,10 @@
 
 use std::collections::HashSet;
 
-use keelson_cel::{Environment, Refusal, Type, access};
+use keelson_cel::{CompileError, Environment, Type, auth};
 use serde::Deserialize;
 
-use super::Faults;
+use super::ErrorList;
 use crate::access::authenticate::{ClaimMappings, Expressions, Mapping};
 use crate::access::expression::Expression;
 use crate::names;
@@ -71,16 +71,16 @@ const UNVERIFIED: &str = "claims.email_verified must be used in claimMappings.us
 
 /// Validates a JWT authenticator's claim settings and compiles its expressions. `path` is its field path.
 pub(super) fn compile(
-    faults: &mut Faults,
+    errors: &mut ErrorList,
     path: &str,
     rules: &[Rule],
     mappings: &Mappings,
     user_rules: &[UserRule],
 ) -> Expressions {
-    let claims = access::claims();
-    let claim_rules = check_rules(faults, &format!("{path}.claimValidationRules"), &claims, rules);
+    let claims = auth::claims();
+    let claim_rules = check_rules(errors, &format!("{path}.claimValidationRules"), &claims, rules);
     let path_of_mappings = format!("{path}.claimMappings");
-    let mut found = check_mappings(faults, &path_of_mappings, &claims, mappings);
+    let mut found = check_mappings(errors, &path_of_mappings, &claims, mappings);
     found.claim_rules = claim_rules;
     let asks = |expression: &Expression| expression.reads_claim("email_verified");
     let is_verified = found.username.as_ref().is_some_and(asks)
@@ -88,9 +88,9 @@ pub(super) fn compile(
         || found.claim_rules.iter().any(|(expression, _)| asks(expression));
     if found.username.as_ref().is_some_and(|name| name.reads_claim("email")) && !is_verified {
         let path = format!("{path_of_mappings}.username.expression");
-        faults.invalid(&path, &mappings.username.expression, UNVERIFIED);
+        errors.invalid(&path, &mappings.username.expression, UNVERIFIED);
     }
-    found.user_rules = check_user_rules(faults, &format!("{path}.userValidationRules"), user_rules);
+    found.user_rules = check_user_rules(errors, &format!("{path}.userValidationRules"), user_rules);
     found
 }
 
@@ -107,7 +107,7 @@ pub(super) fn plain(rules: Vec<Rule>, mappings: Mappings) -> ClaimMappings {
 }
 
 fn check_rules(
-    faults: &mut Faults,
+    errors: &mut ErrorList,
     path: &str,
     claims: &Environment,
     rules: &[Rule],
@@ -117,99 +117,104 @@ fn check_rules(
     for (at, rule) in rules.iter().enumerate() {
         let path = format!("{path}[{at}]");
         match (rule.claim.as_str(), rule.expression.as_str()) {
-            ("", "") => faults.required(&path, "claim or expression is required"),
+            ("", "") => errors.required(&path, "claim or expression is required"),
             ("", expression) => {
                 if !rule.required_value.is_empty() {
                     let why = "may not be specified when expression is set";
-                    faults.invalid(&format!("{path}.requiredValue"), &rule.required_value, why);
+                    errors.invalid(&format!("{path}.requiredValue"), &rule.required_value, why);
                 }
                 let path = format!("{path}.expression");
                 if !said.insert(expression) {
-                    faults.duplicate(&path, expression);
-                } else if let Some(made) = condition(faults, &path, claims, expression) {
+                    errors.duplicate(&path, expression);
+                } else if let Some(made) = condition(errors, &path, claims, expression) {
                     found.push((made, rule.message.clone()));
                 }
             }
             (claim, "") => {
                 if !rule.message.is_empty() {
                     let why = "may not be specified when claim is set";
-                    faults.invalid(&format!("{path}.message"), &rule.message, why);
+                    errors.invalid(&format!("{path}.message"), &rule.message, why);
                 }
                 if !seen.insert(claim) {
-                    faults.duplicate(&format!("{path}.claim"), claim);
+                    errors.duplicate(&format!("{path}.claim"), claim);
                 }
             }
-            (claim, _) => faults.invalid(&path, claim, BOTH),
+            (claim, _) => errors.invalid(&path, claim, BOTH),
         }
     }
     found
 }
 
-fn check_user_rules(faults: &mut Faults, path: &str, rules: &[UserRule]) -> Vec<(Expression, String)> {
-    let (user, mut said) = (access::user(), HashSet::new());
+fn check_user_rules(errors: &mut ErrorList, path: &str, rules: &[UserRule]) -> Vec<(Expression, String)> {
+    let (user, mut said) = (auth::user(), HashSet::new());
     let mut found = Vec::new();
     for (at, UserRule { expression, message }) in rules.iter().enumerate() {
         let path = format!("{path}[{at}].expression");
         if expression.is_empty() {
-            faults.required(&path, "");
+            errors.required(&path, "");
         } else if !said.insert(expression) {
-            faults.duplicate(&path, expression);
-        } else if let Some(made) = condition(faults, &path, &user, expression) {
+            errors.duplicate(&path, expression);
+        } else if let Some(made) = condition(errors, &path, &user, expression) {
             found.push((made, message.clone()));
         }
     }
     found
 }
 
-fn check_mappings(faults: &mut Faults, path: &str, claims: &Environment, mappings: &Mappings) -> Expressions {
+fn check_mappings(
+    errors: &mut ErrorList,
+    path: &str,
+    claims: &Environment,
+    mappings: &Mappings,
+) -> Expressions {
     let Mappings { username, groups, uid, extra } = mappings;
-    let username = check_claim(faults, &format!("{path}.username"), claims, username, true);
-    let groups = check_claim(faults, &format!("{path}.groups"), claims, groups, false);
+    let username = check_claim(errors, &format!("{path}.username"), claims, username, true);
+    let groups = check_claim(errors, &format!("{path}.groups"), claims, groups, false);
     let path_of_uid = format!("{path}.uid");
     let uid = match (uid.claim.as_str(), uid.expression.as_str()) {
         (_, "") => None,
-        ("", expression) => faults.compiled(&format!("{path_of_uid}.expression"), claims, expression, &[]),
+        ("", expression) => errors.compiled(&format!("{path_of_uid}.expression"), claims, expression, &[]),
         _ => {
-            faults.invalid(&path_of_uid, "", BOTH);
+            errors.invalid(&path_of_uid, "", BOTH);
             None
         }
     };
-    let extra = check_extra(faults, &format!("{path}.extra"), claims, extra);
+    let extra = check_extra(errors, &format!("{path}.extra"), claims, extra);
     Expressions { username, groups, uid, extra, ..Expressions::default() }
 }
 
 fn check_claim(
-    faults: &mut Faults,
+    errors: &mut ErrorList,
     path: &str,
     claims: &Environment,
     Claim { claim, prefix, expression }: &Claim,
     is_needed: bool,
 ) -> Option<Expression> {
     match (claim.as_str(), expression.as_str()) {
-        ("", "") if is_needed => faults.required(path, "claim or expression is required"),
+        ("", "") if is_needed => errors.required(path, "claim or expression is required"),
         ("", "") => {}
         ("", expression) => {
-            let before = faults.0.len();
+            let before = errors.0.len();
             if let Some(prefix) = prefix {
                 let why = "may not be specified when expression is set";
-                faults.invalid(&format!("{path}.prefix"), prefix, why);
+                errors.invalid(&format!("{path}.prefix"), prefix, why);
             }
-            let made = faults.compiled(&format!("{path}.expression"), claims, expression, &[]);
-            return made.filter(|_| faults.0.len() == before);
+            let made = errors.compiled(&format!("{path}.expression"), claims, expression, &[]);
+            return made.filter(|_| errors.0.len() == before);
         }
         (_, "") if prefix.is_none() => {
             let why =
                 "prefix is required when claim is set. It can be set to an empty string to disable prefixing";
-            faults.required(&format!("{path}.prefix"), why);
+            errors.required(&format!("{path}.prefix"), why);
         }
         (_, "") => {}
-        _ => faults.invalid(path, "", BOTH),
+        _ => errors.invalid(path, "", BOTH),
     }
     None
 }
 
 fn check_extra(
-    faults: &mut Faults,
+    errors: &mut ErrorList,
     path: &str,
     claims: &Environment,
     extra: &[Extra],
@@ -217,12 +222,12 @@ fn check_extra(
     let (mut keys, mut found) = (HashSet::new(), Vec::new());
     for (at, Extra { key, value_expression }) in extra.iter().enumerate() {
         let (path, path_of_key) = (format!("{path}[{at}].valueExpression"), format!("{path}[{at}].key"));
-        check_key(faults, &path_of_key, key);
+        check_key(errors, &path_of_key, key);
         if !keys.insert(key) {
-            faults.duplicate(&path_of_key, key);
+            errors.duplicate(&path_of_key, key);
         } else if value_expression.is_empty() {
-            faults.required(&path, "");
-        } else if let Some(made) = faults.compiled(&path, claims, value_expression, &[]) {
+            errors.required(&path, "");
+        } else if let Some(made) = errors.compiled(&path, claims, value_expression, &[]) {
             found.push((key.clone(), made));
         }
     }
@@ -230,33 +235,38 @@ fn check_extra(
 }
 
 /// An `extra` key is a lowercase, domain-prefixed path; the Kubernetes domains are reserved.
-fn check_key(faults: &mut Faults, path: &str, key: &str) {
+fn check_key(errors: &mut ErrorList, path: &str, key: &str) {
     let (domain, rest) = key.split_once('/').unwrap_or_default();
     if key.is_empty() {
-        faults.required(path, "");
+        errors.required(path, "");
     } else if domain.is_empty() || rest.is_empty() {
-        faults.invalid(path, key, "must be a domain-prefixed path (such as \"acme.io/foo\")");
+        errors.invalid(path, key, "must be a domain-prefixed path (such as \"acme.io/foo\")");
     } else {
-        names::dns_subdomain(domain).iter().for_each(|why| faults.invalid(path, domain, why));
-        names::http_path(rest).iter().for_each(|why| faults.invalid(path, rest, why));
+        names::dns_subdomain(domain).iter().for_each(|why| errors.invalid(path, domain, why));
+        names::http_path(rest).iter().for_each(|why| errors.invalid(path, rest, why));
     }
     if key.to_lowercase() != key {
-        faults.invalid(path, key, "must be lowercase");
+        errors.invalid(path, key, "must be lowercase");
     }
     let is_below =
         |own: &str| domain.strip_suffix(own).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     if is_below("kubernetes.io") || is_below("k8s.io") {
         let why = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use";
-        faults.invalid(path, key, why);
+        errors.invalid(path, key, why);
     }
 }
 
 /// Compiles a boolean expression. Unlike elsewhere, the error does not name the actual type.
-fn condition(faults: &mut Faults, path: &str, environment: &Environment, text: &str) -> Option<Expression> {
-    let made = faults.compiled(path, environment, text, &[])?;
+fn condition(
+    errors: &mut ErrorList,
+    path: &str,
+    environment: &Environment,
+    text: &str,
+) -> Option<Expression> {
+    let made = errors.compiled(path, environment, text, &[])?;
     if *made.output() == Type::Bool {
         return Some(made);
     }
-    faults.refused(path, text, Refusal::Invalid("must evaluate to bool".to_owned()));
+    errors.compile_error(path, text, CompileError::Invalid("must evaluate to bool".to_owned()));
     None
 }

@@ -15,12 +15,12 @@ pub use authentication::{Authentication, authentication};
 pub use authorization::authorization;
 
 use bytes::Bytes;
-use keelson_cel::{Environment, Refusal, Type};
+use keelson_cel::{CompileError, Environment, Type};
 use keelson_schema::yaml;
 use serde::de::DeserializeOwned;
 
 use super::expression::Expression;
-use crate::field::{Fault, FieldError, aggregate};
+use crate::field::{ErrorType, FieldError, aggregate};
 
 /// The group of these kinds, and its versions.
 const GROUP: &str = "apiserver.config.k8s.io";
@@ -64,19 +64,19 @@ fn read<T: DeserializeOwned>(text: &Bytes, kind: &str) -> Result<T, Configuratio
 
 /// The field errors of a file.
 #[derive(Default)]
-struct Faults(Vec<FieldError>);
+struct ErrorList(Vec<FieldError>);
 
-impl Faults {
+impl ErrorList {
     fn required(&mut self, path: &str, why: &str) {
-        self.0.push(FieldError::new(Fault::Required, path, why));
+        self.0.push(FieldError::new(ErrorType::Required, path, why));
     }
 
     fn invalid(&mut self, path: &str, value: &str, why: &str) {
-        self.0.push(FieldError::of_str(Fault::Invalid, path, value, why));
+        self.0.push(FieldError::of_str(ErrorType::Invalid, path, value, why));
     }
 
     fn duplicate(&mut self, path: &str, value: &str) {
-        self.0.push(FieldError::of_str(Fault::Duplicate, path, value, ""));
+        self.0.push(FieldError::of_str(ErrorType::Duplicate, path, value, ""));
     }
 
     fn not_supported(&mut self, path: &str, value: &str, known: &[&str]) {
@@ -85,7 +85,7 @@ impl Faults {
 
     fn too_many(&mut self, path: &str, count: usize, most: usize) {
         let why = format!("must have at most {most} items");
-        self.0.push(FieldError::of(Fault::TooMany, path, count, why));
+        self.0.push(FieldError::of(ErrorType::TooMany, path, count, why));
     }
 
     /// Compiles an expression; on failure records the error and returns `None`.
@@ -99,20 +99,20 @@ impl Faults {
         match Expression::new(environment, text, wanted) {
             Ok(made) => Some(made),
             Err(refusal) => {
-                self.refused(path, text, refusal);
+                self.compile_error(path, text, refusal);
                 None
             }
         }
     }
 
-    fn refused(&mut self, path: &str, text: &str, refusal: Refusal) {
+    fn compile_error(&mut self, path: &str, text: &str, refusal: CompileError) {
         match refusal {
-            Refusal::Invalid(why) => self.invalid(path, text, &why),
-            Refusal::Internal(why) => self.0.push(FieldError::new(Fault::Internal, path, why)),
+            CompileError::Invalid(why) => self.invalid(path, text, &why),
+            CompileError::Internal(why) => self.0.push(FieldError::new(ErrorType::Internal, path, why)),
         }
     }
 
-    fn none(self) -> Result<(), ConfigurationError> {
+    fn into_result(self) -> Result<(), ConfigurationError> {
         if self.0.is_empty() { Ok(()) } else { Err(ConfigurationError(aggregate(&self.0))) }
     }
 }

@@ -8,28 +8,28 @@
 
 mod rules;
 mod selectors;
-mod subject;
+mod subject_access;
 mod token;
 mod token_request;
 
 use keelson_schema::{Object, Text, Value};
 
 use super::Identity;
-use crate::Refusal;
-use crate::catalog::Served;
+use crate::StatusError;
+use crate::catalog::ServedResource;
 use crate::metadata;
 use crate::request::RequestInfo;
 use crate::server::Server;
 
 /// The request that creates a review.
-pub(crate) struct Asked<'a> {
+pub(crate) struct ReviewContext<'a> {
     pub(crate) server: &'a Server,
-    pub(crate) who: &'a Identity,
+    pub(crate) caller: &'a Identity,
     pub(crate) info: &'a RequestInfo,
 }
 
 /// Whether a resource is a review or TokenRequest.
-pub(crate) fn is_question(served: &Served) -> bool {
+pub(crate) fn is_review(served: &ServedResource) -> bool {
     served.stored.is_none() && matches!(served.kind.group, "authentication.k8s.io" | "authorization.k8s.io")
 }
 
@@ -37,29 +37,32 @@ pub(crate) fn is_question(served: &Served) -> bool {
 ///
 /// # Errors
 /// The review is invalid.
-pub(crate) async fn answered(asked: &Asked<'_>, object: Object) -> Result<(Object, Vec<String>), Refusal> {
+pub(crate) async fn create(
+    context: &ReviewContext<'_>,
+    object: Object,
+) -> Result<(Object, Vec<String>), StatusError> {
     let done = match object.kind() {
-        "TokenRequest" => return token_request::answered(asked, object).await,
-        "TokenReview" => token::answered(asked, object).await?,
-        "SelfSubjectReview" => who_asks(asked, &object),
-        "SelfSubjectRulesReview" => rules::answered(asked, &object).await?,
-        _ => subject::answered(asked, object).await?,
+        "TokenRequest" => return token_request::create(context, object).await,
+        "TokenReview" => token::create(context, object).await?,
+        "SelfSubjectReview" => self_subject_review(context, &object),
+        "SelfSubjectRulesReview" => rules::create(context, &object).await?,
+        _ => subject_access::create(context, object).await?,
     };
     Ok((done, Vec::new()))
 }
 
-fn who_asks(asked: &Asked<'_>, question: &Object) -> Object {
-    let mut answer = bare(question);
-    metadata::set(metadata::of(&mut answer), "creationTimestamp", &asked.server.ambient.now());
-    answer.child("status").set(Text::fixed("userInfo"), Value::Object(user(asked.who)));
+fn self_subject_review(context: &ReviewContext<'_>, review: &Object) -> Object {
+    let mut answer = bare(review);
+    metadata::set(metadata::of(&mut answer), "creationTimestamp", &context.server.ambient.now());
+    answer.child("status").set(Text::fixed("userInfo"), Value::Object(user(context.caller)));
     answer
 }
 
 /// An empty object of the same kind.
-fn bare(question: &Object) -> Object {
+fn bare(review: &Object) -> Object {
     let mut bare = Object::new();
     for name in ["kind", "apiVersion"] {
-        metadata::set(&mut bare, name, question.str(name).unwrap_or_default());
+        metadata::set(&mut bare, name, review.str(name).unwrap_or_default());
     }
     bare
 }
@@ -84,7 +87,7 @@ pub(crate) fn user_fields(who: &Identity, object: &mut Object, name: &'static st
 }
 
 /// Reads an identity from an object; `name` is the username field.
-pub(crate) fn who(object: &Object, name: &str) -> Identity {
+pub(crate) fn read_user(object: &Object, name: &str) -> Identity {
     let text = |name: &str| object.str(name).unwrap_or_default().to_owned();
     let extra = object.object("extra").into_iter().flat_map(Object::iter);
     let values = |value: &Value| match value {

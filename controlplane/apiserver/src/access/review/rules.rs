@@ -7,17 +7,18 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use super::{Asked, bare};
-use crate::Refusal;
-use crate::access::authorize::{Rights, Rule, rights};
+use super::{ReviewContext, bare};
+use crate::StatusError;
+use crate::access::authorize::{ResolvedRules, Rule, rules_for};
 use crate::metadata;
 
-pub(super) async fn answered(asked: &Asked<'_>, question: &Object) -> Result<Object, Refusal> {
-    let namespace = question.at(&["spec", "namespace"]).and_then(Value::as_str).unwrap_or_default();
+pub(super) async fn create(context: &ReviewContext<'_>, review: &Object) -> Result<Object, StatusError> {
+    let namespace = review.at(&["spec", "namespace"]).and_then(Value::as_str).unwrap_or_default();
     if namespace.is_empty() {
-        return Err(Refusal::bad_request("no namespace on request"));
+        return Err(StatusError::bad_request("no namespace on request"));
     }
-    let Rights { rules, is_incomplete, error } = rights(asked.server, asked.who, namespace).await?;
+    let ResolvedRules { rules, is_incomplete, error } =
+        rules_for(context.server, context.caller, namespace).await?;
     let list = |is_listed: fn(&Rule) -> bool| {
         let rules = rules.iter().filter(|rule| is_listed(rule)).map(|rule| {
             let mut listed = Object::new();
@@ -26,7 +27,7 @@ pub(super) async fn answered(asked: &Asked<'_>, question: &Object) -> Result<Obj
         });
         Value::List(rules.collect())
     };
-    let mut answer = bare(question);
+    let mut answer = bare(review);
     let status = answer.child("status");
     status.set(Text::fixed("resourceRules"), list(|rule| !rule.resources.is_empty()));
     status.set(Text::fixed("nonResourceRules"), list(|rule| !rule.urls.is_empty()));

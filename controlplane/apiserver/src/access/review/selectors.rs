@@ -7,72 +7,72 @@
 use keelson_schema::{Object, Text, Value};
 
 use super::listed;
-use crate::field::{Fault, FieldError};
+use crate::field::{ErrorType, FieldError};
 use crate::names;
-use crate::selector::{fields, labels, written};
+use crate::selector::{fields, label_selector, labels};
 
 /// Both selectors, with whether they are of labels.
 const SELECTORS: [(&str, bool); 2] = [("fieldSelector", false), ("labelSelector", true)];
 
 /// Validates the selectors of `spec.resourceAttributes`.
-pub(super) fn faults(attributes: &Object) -> Vec<FieldError> {
+pub(super) fn validate(attributes: &Object) -> Vec<FieldError> {
     let found = |(name, of_labels)| Some((name, of_labels, attributes.object(name)?));
     let found = SELECTORS.into_iter().filter_map(found);
-    found.flat_map(|(name, of_labels, selector)| selector_faults(name, of_labels, selector)).collect()
+    found.flat_map(|(name, of_labels, selector)| validate_selector(name, of_labels, selector)).collect()
 }
 
-fn selector_faults(name: &str, of_labels: bool, selector: &Object) -> Vec<FieldError> {
+fn validate_selector(name: &str, of_labels: bool, selector: &Object) -> Vec<FieldError> {
     let path = format!("spec.resourceAttributes.{name}");
     let (raw, requirements) =
         (selector.str("rawSelector").unwrap_or_default(), selector.list("requirements"));
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     match (raw.is_empty(), requirements.is_empty()) {
         (false, false) => {
             let why = "may not specified at the same time as requirements";
-            faults.push(FieldError::of_str(Fault::Invalid, format!("{path}.rawSelector"), raw, why));
+            errors.push(FieldError::of_str(ErrorType::Invalid, format!("{path}.rawSelector"), raw, why));
         }
         (true, true) => {
             let why = format!("when {path} is specified, requirements or rawSelector is required");
-            faults.push(FieldError::new(Fault::Required, format!("{path}.requirements"), why));
+            errors.push(FieldError::new(ErrorType::Required, format!("{path}.requirements"), why));
         }
         _ => {}
     }
     for (at, requirement) in requirements.iter().filter_map(Value::as_object).enumerate() {
-        faults.extend(requirement_faults(&format!("{path}.requirements[{at}]"), of_labels, requirement));
+        errors.extend(validate_requirement(&format!("{path}.requirements[{at}]"), of_labels, requirement));
     }
-    faults
+    errors
 }
 
-fn requirement_faults(path: &str, of_labels: bool, requirement: &Object) -> Vec<FieldError> {
+fn validate_requirement(path: &str, of_labels: bool, requirement: &Object) -> Vec<FieldError> {
     let (key, values) = (requirement.str("key").unwrap_or_default(), listed(requirement, "values"));
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if !of_labels && key.is_empty() {
-        faults.push(FieldError::new(Fault::Required, format!("{path}.key"), "must be specified"));
+        errors.push(FieldError::new(ErrorType::Required, format!("{path}.key"), "must be specified"));
     }
     match requirement.str("operator").unwrap_or_default() {
         "In" | "NotIn" if values.is_empty() => {
             let why = "must be specified when `operator` is 'In' or 'NotIn'";
-            faults.push(FieldError::new(Fault::Required, format!("{path}.values"), why));
+            errors.push(FieldError::new(ErrorType::Required, format!("{path}.values"), why));
         }
         "Exists" | "DoesNotExist" if !values.is_empty() => {
             let why = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-            faults.push(FieldError::new(Fault::Forbidden, format!("{path}.values"), why));
+            errors.push(FieldError::new(ErrorType::Forbidden, format!("{path}.values"), why));
         }
         _ => {}
     }
     if of_labels {
-        let invalid = |path: String, text: &str, why| FieldError::of_str(Fault::Invalid, path, text, why);
-        faults.extend(names::label_key(key).into_iter().map(|why| invalid(format!("{path}.key"), key, why)));
+        let invalid = |path: String, text: &str, why| FieldError::of_str(ErrorType::Invalid, path, text, why);
+        errors.extend(names::label_key(key).into_iter().map(|why| invalid(format!("{path}.key"), key, why)));
         for (at, value) in values.iter().enumerate() {
             let wrong = names::label_value(value).into_iter();
-            faults.extend(wrong.map(|why| invalid(format!("{path}.values[{at}]"), value, why)));
+            errors.extend(wrong.map(|why| invalid(format!("{path}.values[{at}]"), value, why)));
         }
     }
-    faults
+    errors
 }
 
 /// The `evaluationError` for selectors that are wholly or partly unparsable.
-pub(super) fn unread(attributes: &Object) -> String {
+pub(super) fn evaluation_error(attributes: &Object) -> String {
     let text = |(name, of_labels)| {
         let selector = attributes.object(name)?;
         let raw = selector.str("rawSelector").unwrap_or_default();
@@ -83,7 +83,7 @@ pub(super) fn unread(attributes: &Object) -> String {
         };
         let requirements: Vec<_> =
             selector.list("requirements").iter().filter_map(Value::as_object).collect();
-        let read = requirements.iter().filter(|requirement| is_read(of_labels, requirement)).count();
+        let read = requirements.iter().filter(|requirement| is_supported(of_labels, requirement)).count();
         let part = match (raw_is_read && read == requirements.len(), read) {
             (true, _) => return None,
             (false, 0) => "",
@@ -100,7 +100,7 @@ pub(super) fn fields(attributes: &Object) -> fields::Selector {
     let raw = selector.str("rawSelector").unwrap_or_default();
     let mut found = fields::Selector::parse(raw).unwrap_or_default();
     let requirements = selector.list("requirements").iter().filter_map(Value::as_object);
-    for requirement in requirements.filter(|requirement| is_read(false, requirement)) {
+    for requirement in requirements.filter(|requirement| is_supported(false, requirement)) {
         found.push(fields::Term {
             field: requirement.str("key").unwrap_or_default().to_owned(),
             value: listed(requirement, "values").swap_remove(0),
@@ -117,16 +117,16 @@ pub(super) fn labels(attributes: &Object) -> labels::Selector {
         Some(raw) => labels::Selector::parse(raw).unwrap_or_default(),
         None => {
             let requirements = selector.list("requirements").iter();
-            let is_read = |value: &&Value| value.as_object().is_some_and(|found| is_read(true, found));
+            let is_read = |value: &&Value| value.as_object().is_some_and(|found| is_supported(true, found));
             let mut conditions = Object::new();
             let read = requirements.filter(is_read).cloned().collect();
             conditions.set(Text::fixed("matchExpressions"), Value::List(read));
-            written::of_object(&conditions).unwrap_or_default()
+            label_selector::of_object(&conditions).unwrap_or_default()
         }
     }
 }
 
-fn is_read(of_labels: bool, requirement: &Object) -> bool {
+fn is_supported(of_labels: bool, requirement: &Object) -> bool {
     let operator = requirement.str("operator").unwrap_or_default();
     if of_labels {
         matches!(operator, "In" | "NotIn" | "Exists" | "DoesNotExist")

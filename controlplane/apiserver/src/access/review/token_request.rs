@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 use keelson_schema::special::time::{self, Instant, Precision};
 use keelson_schema::{Object, Text, Value, json};
 
-use super::{Asked, listed, texts};
-use crate::Refusal;
-use crate::access::authenticate::{Claims, Named, lookup, now};
-use crate::field::{Fault, FieldError};
+use super::{ReviewContext, listed, texts};
+use crate::StatusError;
+use crate::access::authenticate::{Claims, NameAndUid, lookup, now};
+use crate::field::{ErrorType, FieldError};
 use crate::metadata;
-use crate::refusal::Qualified;
+use crate::status_error::Qualified;
 
 const KIND: Qualified<'static> = Qualified { group: "authentication.k8s.io", name: "TokenRequest" };
 /// Default lifetime in seconds.
@@ -28,13 +28,13 @@ const LIFETIME_MAX: i64 = 1 << 32;
 const LIFETIME_OF_PODS: i64 = 3607;
 const YEAR: i64 = 365 * 24 * 3600;
 
-pub(super) async fn answered(
-    asked: &Asked<'_>,
+pub(super) async fn create(
+    context: &ReviewContext<'_>,
     mut request: Object,
-) -> Result<(Object, Vec<String>), Refusal> {
-    let Asked { server, info, .. } = asked;
-    let tokens = &server.access.tokens;
-    let account = account(asked, &request).await?;
+) -> Result<(Object, Vec<String>), StatusError> {
+    let ReviewContext { server, info, .. } = context;
+    let tokens = &server.access.authenticator;
+    let account = account(context, &request).await?;
     let mut spec = request.object("spec").cloned().unwrap_or_default();
     let mut audiences = listed(&spec, "audiences");
     if audiences.is_empty() {
@@ -43,7 +43,7 @@ pub(super) async fn answered(
     let mut lifetime = spec.get("expirationSeconds").and_then(Value::as_i64).unwrap_or(LIFETIME);
     check(&spec, lifetime)?;
     let bound = match spec.object("boundObjectRef") {
-        Some(reference) => bound(asked, reference).await?,
+        Some(reference) => bound(context, reference).await?,
         None => BTreeMap::new(),
     };
     let mut warnings = Vec::new();
@@ -51,7 +51,7 @@ pub(super) async fn answered(
         warnings.push(format!("requested expiration of {lifetime} seconds shortened to {most} seconds"));
         lifetime = most;
     }
-    let is_extended = tokens.settings.extends
+    let is_extended = tokens.settings.extend_expiration
         && bound.contains_key("pod")
         && lifetime == LIFETIME_OF_PODS
         && audiences.iter().all(|audience| tokens.settings.audiences.contains(audience));
@@ -68,9 +68,9 @@ pub(super) async fn answered(
         lifetime: if is_extended { YEAR } else { lifetime },
         warn_after: is_extended.then_some(lifetime),
     };
-    let token = tokens.keys(server).await?.sign(&claims.written());
-    let token =
-        token.ok_or_else(|| Refusal::internal("failed to generate token: there is no key to sign with"))?;
+    let token = tokens.keys(server).await?.sign(&claims.to_json());
+    let token = token
+        .ok_or_else(|| StatusError::internal("failed to generate token: there is no key to sign with"))?;
 
     let found = metadata::of(&mut request);
     metadata::set(found, "name", &account.name);
@@ -89,29 +89,29 @@ pub(super) async fn answered(
 }
 
 /// The account that the path names, which the request must not contradict.
-async fn account(asked: &Asked<'_>, request: &Object) -> Result<Named, Refusal> {
-    let name = &asked.info.name;
+async fn account(context: &ReviewContext<'_>, request: &Object) -> Result<NameAndUid, StatusError> {
+    let name = &context.info.name;
     let said = lookup::metadata(request, "name");
     if !said.is_empty() && said != name {
         let why = "must match the service account name if specified";
-        let fault = FieldError::of_str(Fault::Invalid, "metadata.name", said, why);
-        return Err(Refusal::invalid(KIND, name, &[fault]));
+        let fault = FieldError::of_str(ErrorType::Invalid, "metadata.name", said, why);
+        return Err(StatusError::invalid(KIND, name, &[fault]));
     }
     let resource = Qualified { group: "", name: "serviceaccounts" };
-    let found = lookup::object(asked.server, "serviceaccounts", &asked.info.namespace, name).await?;
-    let found = found.ok_or_else(|| Refusal::not_found(resource, name))?;
+    let found = lookup::object(context.server, "serviceaccounts", &context.info.namespace, name).await?;
+    let found = found.ok_or_else(|| StatusError::not_found(resource, name))?;
     let (said, uid) = (lookup::metadata(request, "uid"), lookup::metadata(&found, "uid"));
     if !said.is_empty() && said != uid {
         let why = format!(
             "the UID in the token request ({said}) does not match the UID of the service account ({uid})"
         );
-        return Err(Refusal::conflict(KIND, name, &why));
+        return Err(StatusError::conflict(KIND, name, &why));
     }
-    Ok(Named { name: name.clone(), uid: uid.to_owned() })
+    Ok(NameAndUid { name: name.clone(), uid: uid.to_owned() })
 }
 
-fn check(spec: &Object, lifetime: i64) -> Result<(), Refusal> {
-    let fault = |path: &str, shown: String, why: &str| FieldError::of(Fault::Invalid, path, shown, why);
+fn check(spec: &Object, lifetime: i64) -> Result<(), StatusError> {
+    let fault = |path: &str, shown: String, why: &str| FieldError::of(ErrorType::Invalid, path, shown, why);
     let path = "spec.expirationSeconds";
     let fault = match spec.object("attestations") {
         Some(said) if !said.is_empty() => {
@@ -127,40 +127,43 @@ fn check(spec: &Object, lifetime: i64) -> Result<(), Refusal> {
         }
         _ => return Ok(()),
     };
-    Err(Refusal::invalid(KIND, "", &[fault]))
+    Err(StatusError::invalid(KIND, "", &[fault]))
 }
 
 /// The bound objects by claim name: a pod with its node, a secret, or a node.
-async fn bound(asked: &Asked<'_>, reference: &Object) -> Result<BTreeMap<&'static str, Named>, Refusal> {
+async fn bound(
+    context: &ReviewContext<'_>,
+    reference: &Object,
+) -> Result<BTreeMap<&'static str, NameAndUid>, StatusError> {
     let text = |name: &str| reference.str(name).unwrap_or_default();
     let (kind, name) = (text("kind"), text("name"));
     let (group, version) = text("apiVersion").split_once('/').unwrap_or(("", text("apiVersion")));
-    let namespace = asked.info.namespace.as_str();
+    let namespace = context.info.namespace.as_str();
     let (claim, resource, namespace) = match (group, kind) {
         ("", "Pod") => ("pod", "pods", namespace),
         ("", "Secret") => ("secret", "secrets", namespace),
         ("", "Node") => ("node", "nodes", ""),
         _ => {
             let why = format!("cannot bind token to object of type {group}/{version}, Kind={kind}");
-            return Err(Refusal::bad_request(why));
+            return Err(StatusError::bad_request(why));
         }
     };
-    let found = lookup::object(asked.server, resource, namespace, name).await?;
-    let found = found.ok_or_else(|| Refusal::not_found(Qualified { group: "", name: resource }, name))?;
+    let found = lookup::object(context.server, resource, namespace, name).await?;
+    let found = found.ok_or_else(|| StatusError::not_found(Qualified { group: "", name: resource }, name))?;
     let spec = |name: &str| found.at(&["spec", name]).and_then(Value::as_str).unwrap_or_default();
-    if claim == "pod" && spec("serviceAccountName") != asked.info.name {
+    if claim == "pod" && spec("serviceAccountName") != context.info.name {
         let why = "to pod running with different serviceaccount name.";
-        return Err(Refusal::bad_request(format!(
+        return Err(StatusError::bad_request(format!(
             "cannot bind token for serviceaccount {:?} {why}",
-            asked.info.name
+            context.info.name
         )));
     }
     let uid = lookup::metadata(&found, "uid");
-    let mut bound = BTreeMap::from([(claim, Named { name: name.to_owned(), uid: uid.to_owned() })]);
+    let mut bound = BTreeMap::from([(claim, NameAndUid { name: name.to_owned(), uid: uid.to_owned() })]);
     if claim == "pod" && !spec("nodeName").is_empty() {
-        let node = lookup::object(asked.server, "nodes", "", spec("nodeName")).await?;
+        let node = lookup::object(context.server, "nodes", "", spec("nodeName")).await?;
         let uid = node.as_ref().map(|node| lookup::metadata(node, "uid")).unwrap_or_default().to_owned();
-        bound.insert("node", Named { name: spec("nodeName").to_owned(), uid });
+        bound.insert("node", NameAndUid { name: spec("nodeName").to_owned(), uid });
     }
     if !text("uid").is_empty() && text("uid") != uid {
         let why = format!(
@@ -168,7 +171,7 @@ async fn bound(asked: &Asked<'_>, reference: &Object) -> Result<BTreeMap<&'stati
              deleted and then recreated",
             text("uid")
         );
-        return Err(Refusal::conflict(Qualified { group, name: kind }, name, &why));
+        return Err(StatusError::conflict(Qualified { group, name: kind }, name, &why));
     }
     Ok(bound)
 }

@@ -10,99 +10,111 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use keelson_kinds::strategy::families;
+use keelson_kinds::strategy::ip_families;
 use keelson_schema::Object;
 use keelson_schema::special::time::{self, Precision};
 
-use super::super::{object, pools, wants};
-use super::{Finding, SERVICES, Seen, Step};
+use super::super::{alloc, cidr_allocator, ip_address};
+use super::{Finding, Listed, SERVICES, Step};
 use crate::admission::tree::text;
 use crate::server::Server;
-use crate::store::{Then, Write};
+use crate::store::{Write, WriteOp};
 
 const CONTROLLER: &str = "ipallocator-repair-controller";
 /// How long an unused reservation is left alone: the longest that the reserving request can last.
 const GRACE_SECONDS: i64 = 60;
 
 /// The repair steps for all Services and IPAddresses.
-pub(super) fn judge(server: &Server, services: &[Seen], held: &[Seen], ranges: &[Seen]) -> Vec<Step> {
-    let by_name: HashMap<(&str, &str), &Seen> =
-        services.iter().map(|service| (place(&service.object), service)).collect();
-    let addresses: HashMap<&str, &Seen> =
+pub(super) fn plan(server: &Server, services: &[Listed], held: &[Listed], ranges: &[Listed]) -> Vec<Step> {
+    let by_name: HashMap<(&str, &str), &Listed> =
+        services.iter().map(|service| (namespaced_name(&service.object), service)).collect();
+    let addresses: HashMap<&str, &Listed> =
         held.iter().map(|address| (text(&address.object, &["metadata", "name"]), address)).collect();
-    let look = Look { server, by_name, addresses, ranges };
+    let snapshot = Snapshot { server, by_name, addresses, ranges };
     let services = services.iter().flat_map(|service| {
-        let addresses = wants::held(&service.object);
-        addresses.into_iter().filter_map(|address| look.service(service, &address)).collect::<Vec<_>>()
+        let addresses = alloc::cluster_ips(&service.object);
+        addresses
+            .into_iter()
+            .filter_map(|address| snapshot.check_service(service, &address))
+            .collect::<Vec<_>>()
     });
-    services.chain(held.iter().filter_map(|address| look.address(address))).collect()
+    services.chain(held.iter().filter_map(|address| snapshot.check_address(address))).collect()
 }
 
-struct Look<'a> {
+struct Snapshot<'a> {
     server: &'a Server,
-    by_name: HashMap<(&'a str, &'a str), &'a Seen>,
-    addresses: HashMap<&'a str, &'a Seen>,
-    ranges: &'a [Seen],
+    by_name: HashMap<(&'a str, &'a str), &'a Listed>,
+    addresses: HashMap<&'a str, &'a Listed>,
+    ranges: &'a [Listed],
 }
 
-impl Look<'_> {
+impl Snapshot<'_> {
     /// Checks one cluster IP of a Service.
-    fn service(&self, service: &Seen, said: &str) -> Option<Step> {
-        let tell = |reason, action, note| Some(finding(&service.object, reason, action, note));
-        let Some(address) = families::address(said) else {
+    fn check_service(&self, service: &Listed, said: &str) -> Option<Step> {
+        let event = |reason, action, note| Some(finding(&service.object, reason, action, note));
+        let Some(address) = ip_families::address(said) else {
             let note = "Cluster IP <nil> is not a valid IP; please recreate Service".to_owned();
-            let finding = tell("ClusterIPNotValid", "ClusterIPValidation", note);
+            let finding = event("ClusterIPNotValid", "ClusterIPValidation", note);
             return Some(Step { finding, writes: Vec::new() });
         };
-        let family = families::family_of(address);
+        let family = ip_families::family_of(address);
         let action = "ClusterIPAllocation";
-        if !self.ranges.iter().any(|range| pools::ranges(&range.object).any(|range| range.has(address))) {
+        if !self
+            .ranges
+            .iter()
+            .any(|range| cidr_allocator::ranges(&range.object).any(|range| range.contains(address)))
+        {
             let why = "is not within any configured Service CIDR; please recreate service";
             let note = format!("Cluster IP [{family}]: {address} {why}");
-            return Some(Step { finding: tell("ClusterIPOutOfRange", action, note), writes: Vec::new() });
+            return Some(Step { finding: event("ClusterIPOutOfRange", action, note), writes: Vec::new() });
         }
         let Some(held) = self.addresses.get(address.to_string().as_str()) else {
             let note = format!("Cluster IP [{family}]: {address} is not allocated; repairing");
-            let writes = self.make(service, address, 0);
-            return Some(Step { finding: tell("ClusterIPNotAllocated", action, note), writes });
+            let writes = self.recreate(service, address, 0);
+            return Some(Step { finding: event("ClusterIPNotAllocated", action, note), writes });
         };
-        let (namespace, name) = place(&service.object);
+        let (namespace, name) = namespaced_name(&service.object);
         let parent = parent(&held.object);
         let other = parent.and_then(|parent| self.by_name.get(&parent));
         if parent != Some((namespace, name)) {
-            let is_others = other.is_some_and(|other| wants::has(&other.object, address));
+            let is_others = other.is_some_and(|other| alloc::has(&other.object, address));
             if is_others {
                 let why = "was assigned to multiple services; please recreate service";
                 let note = format!("Cluster IP [{family}]:{address} {why}");
-                let finding = tell("ClusterIPAlreadyAllocated", action, note);
+                let finding = event("ClusterIPAlreadyAllocated", action, note);
                 return Some(Step { finding, writes: Vec::new() });
             }
             let whose = format!("the ClusterIP [{family}]: {address} for Service {namespace}/{name}");
             let note = format!("{whose} has a wrong reference; repairing");
-            let writes = self.make(service, address, held.revision);
-            return Some(Step { finding: tell("ClusterIPNotAllocated", action, note), writes });
+            let writes = self.recreate(service, address, held.revision);
+            return Some(Step { finding: event("ClusterIPNotAllocated", action, note), writes });
         }
-        let is_marked = object::is_managed(&held.object)
-            && text(&held.object, &["metadata", "labels", object::FAMILY]) == family;
-        (!is_marked).then(|| Step { finding: None, writes: self.make(service, address, held.revision) })
+        let is_marked = ip_address::is_managed(&held.object)
+            && text(&held.object, &["metadata", "labels", ip_address::FAMILY_LABEL]) == family;
+        (!is_marked).then(|| Step { finding: None, writes: self.recreate(service, address, held.revision) })
     }
 
     /// Writes that create or replace an IPAddress, provided that the Service is unchanged.
-    fn make(&self, service: &Seen, address: IpAddr, after: u64) -> Vec<Write> {
-        let value = object::value(self.server, address, &service.object);
+    fn recreate(&self, service: &Listed, address: IpAddr, after: u64) -> Vec<Write> {
+        let value = ip_address::value(self.server, address, &service.object);
         vec![
-            Write { key: pools::key(address), after, then: Then::Put(value.into(), 0) },
-            Write { key: service.key.clone(), after: service.revision, then: Then::Keep },
+            Write {
+                key: cidr_allocator::key(address),
+                mod_revision: after,
+                op: WriteOp::Put(value.into(), 0),
+            },
+            Write { key: service.key.clone(), mod_revision: service.revision, op: WriteOp::Compare },
         ]
     }
 
     /// Checks one IPAddress.
-    fn address(&self, held: &Seen) -> Option<Step> {
-        if !object::is_managed(&held.object) {
+    fn check_address(&self, held: &Listed) -> Option<Step> {
+        if !ip_address::is_managed(&held.object) {
             return None;
         }
         let name = text(&held.object, &["metadata", "name"]);
-        let mut writes = vec![Write { key: held.key.clone(), after: held.revision, then: Then::Delete }];
+        let mut writes =
+            vec![Write { key: held.key.clone(), mod_revision: held.revision, op: WriteOp::Delete }];
         let (reason, note) = match parent(&held.object) {
             None => {
                 let reference = |field| text(&held.object, &["spec", "parentRef", field]);
@@ -118,15 +130,15 @@ impl Look<'_> {
                 let (namespace, service) = parent;
                 let whose = format!("IPAddress: {name} for Service {namespace}/{service}");
                 let found = self.by_name.get(&parent);
-                let address = families::address(name);
+                let address = ip_families::address(name);
                 let has =
-                    |service: &&Seen| address.is_some_and(|address| wants::has(&service.object, address));
+                    |service: &&Listed| address.is_some_and(|address| alloc::has(&service.object, address));
                 if found.is_some_and(has) || self.age(&held.object) <= GRACE_SECONDS {
                     return None;
                 }
                 let key = format!("{SERVICES}{namespace}/{service}");
                 let after = found.map_or(0, |service| service.revision);
-                writes.push(Write { key, after, then: Then::Keep });
+                writes.push(Write { key, mod_revision: after, op: WriteOp::Compare });
                 match found {
                     None => ("IPAddressNotAllocated", format!("{whose} appears to have leaked: cleaning up")),
                     Some(_) => {
@@ -146,7 +158,7 @@ impl Look<'_> {
     }
 }
 
-fn place(object: &Object) -> (&str, &str) {
+fn namespaced_name(object: &Object) -> (&str, &str) {
     (text(object, &["metadata", "namespace"]), text(object, &["metadata", "name"]))
 }
 
@@ -157,5 +169,5 @@ fn parent(address: &Object) -> Option<(&str, &str)> {
 }
 
 fn finding(about: &Object, reason: &'static str, action: &'static str, note: String) -> Finding {
-    Finding { controller: CONTROLLER, about: about.clone(), reason, action, note }
+    Finding { controller: CONTROLLER, regarding: about.clone(), reason, action, note }
 }

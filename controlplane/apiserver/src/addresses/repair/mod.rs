@@ -16,14 +16,14 @@ use std::collections::BTreeMap;
 
 use keelson_schema::Object;
 
-use super::object::ADDRESS;
-use super::pools::ADDRESSES;
-use super::ports::{KEY, Ports};
-use crate::Refusal;
+use super::cidr_allocator::ADDRESSES;
+use super::ip_address::ADDRESS;
+use super::port_allocator::{KEY, PortAllocator};
+use crate::StatusError;
 use crate::catalog::Kind;
-use crate::kept;
-use crate::rest::from_store;
+use crate::rest::from_store_error;
 use crate::server::Server;
+use crate::storage_codec;
 use crate::store::{At, Committed, Keys, Range, Write};
 
 const SERVICES: &str = "/registry/services/specs/";
@@ -36,7 +36,7 @@ pub struct Finding {
     /// The reporting controller.
     pub controller: &'static str,
     /// The object it is about.
-    pub about: Object,
+    pub regarding: Object,
     /// The Event's reason.
     pub reason: &'static str,
     /// The Event's action.
@@ -53,7 +53,7 @@ struct Step {
 }
 
 /// An object of the snapshot.
-struct Seen {
+struct Listed {
     key: String,
     revision: u64,
     object: Object,
@@ -70,26 +70,26 @@ impl Repair {
     ///
     /// # Errors
     /// The store cannot be read or written.
-    pub async fn run(&mut self, server: &Server) -> Result<Vec<Finding>, Refusal> {
-        let (services, revision) = look(server, SERVICES, SERVICE, At::Newest).await?;
+    pub async fn run(&mut self, server: &Server) -> Result<Vec<Finding>, StatusError> {
+        let (services, revision) = list_all(server, SERVICES, SERVICE, At::Newest).await?;
         let at = At::Exactly(revision);
-        let (held, _) = look(server, ADDRESSES, ADDRESS, at).await?;
-        let (ranges, _) = look(server, "/registry/servicecidrs/", RANGE, at).await?;
-        let given = server.store.read(KEY, at).await.map_err(|error| from_store(&error))?.found;
-        let (stored, after) = match &given {
+        let (held, _) = list_all(server, ADDRESSES, ADDRESS, at).await?;
+        let (ranges, _) = list_all(server, "/registry/servicecidrs/", RANGE, at).await?;
+        let allocation = server.store.read(KEY, at).await.map_err(|error| from_store_error(&error))?.found;
+        let (stored, after) = match &allocation {
             Some(kept) => {
-                let ports = Ports::read(server.catalog.schema(), &kept.value);
-                (ports.map_err(|why| Refusal::internal(&why))?, kept.revision)
+                let ports = PortAllocator::read(server.catalog.schema(), &kept.value);
+                (ports.map_err(|why| StatusError::internal(&why))?, kept.revision)
             }
-            None => (Ports::of(server.node_ports), 0),
+            None => (PortAllocator::of(server.node_ports), 0),
         };
-        let mut steps = addresses::judge(server, &services, &held, &ranges);
-        steps.extend(ports::judge(server, &services, &stored, after, &mut self.unused));
+        let mut steps = addresses::plan(server, &services, &held, &ranges);
+        steps.extend(ports::plan(server, &services, &stored, after, &mut self.unused));
         let mut findings = Vec::new();
         for Step { finding, writes } in steps {
             let done = writes.is_empty()
                 || matches!(
-                    server.store.commit(writes).await.map_err(|error| from_store(&error))?,
+                    server.store.commit(writes).await.map_err(|error| from_store_error(&error))?,
                     Committed::Done(_)
                 );
             findings.extend(finding.filter(|_| done));
@@ -98,13 +98,22 @@ impl Repair {
     }
 }
 
-async fn look(server: &Server, folder: &str, kind: Kind, at: At) -> Result<(Vec<Seen>, u64), Refusal> {
-    let range = Range { at, ..Range::of(Keys::Under(folder.to_owned())) };
-    let page = server.store.list(range).await.map_err(|error| from_store(&error))?;
+async fn list_all(
+    server: &Server,
+    folder: &str,
+    kind: Kind,
+    at: At,
+) -> Result<(Vec<Listed>, u64), StatusError> {
+    let range = Range { at, ..Range::of(Keys::Prefix(folder.to_owned())) };
+    let page = server.store.list(range).await.map_err(|error| from_store_error(&error))?;
     // Undecodable objects are reported to the clients that read them.
-    let seen = page.found.kept.iter().filter_map(|kept| {
-        let object = kept::open(server.catalog.schema(), kept, kind).ok()?;
-        Some(Seen { key: String::from_utf8_lossy(&kept.key).into_owned(), revision: kept.revision, object })
+    let seen = page.found.items.iter().filter_map(|stored| {
+        let object = storage_codec::decode(server.catalog.schema(), stored, kind).ok()?;
+        Some(Listed {
+            key: String::from_utf8_lossy(&stored.key).into_owned(),
+            revision: stored.revision,
+            object,
+        })
     });
     Ok((seen.collect(), page.revision))
 }

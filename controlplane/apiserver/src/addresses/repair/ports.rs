@@ -10,31 +10,31 @@ use std::collections::BTreeMap;
 
 use keelson_schema::Value;
 
-use super::super::ports::{KEY, NoPort, Ports};
-use super::{Finding, Seen, Step};
+use super::super::port_allocator::{KEY, PortAllocator, PortError};
+use super::{Finding, Listed, Step};
 use crate::server::Server;
-use crate::store::{Then, Write};
+use crate::store::{Write, WriteOp};
 
 const CONTROLLER: &str = "portallocator-repair-controller";
 /// A port without a Service is not released at once: its Service may be about to be written.
-const LOOKS: u32 = 3;
+const PASSES_BEFORE_RELEASE: u32 = 3;
 
 /// The repair steps for node ports. `stored` is the allocation at revision `after`; `unused` counts passes. The allocation is
 /// rebuilt with this server's range: only here are all Services known, and so which ports of a new range they use.
-pub(super) fn judge(
+pub(super) fn plan(
     server: &Server,
-    services: &[Seen],
-    stored: &Ports,
+    services: &[Listed],
+    stored: &PortAllocator,
     after: u64,
     unused: &mut BTreeMap<i64, u32>,
 ) -> Vec<Step> {
-    let (mut rebuilt, mut steps) = (Ports::of(server.node_ports), Vec::new());
+    let (mut rebuilt, mut steps) = (PortAllocator::of(server.node_ports), Vec::new());
     for service in services {
         for port in ports_of(service) {
-            let (reason, note) = match rebuilt.take(port) {
+            let (reason, note) = match rebuilt.allocate(port) {
                 Ok(()) if stored.has(port) => continue,
                 Ok(()) => ("PortNotAllocated", format!("Port {port} is not allocated; repairing")),
-                Err(NoPort::Outside(range)) => {
+                Err(PortError::NotInRange(range)) => {
                     let why = format!("is not within the port range {range}; please recreate service");
                     ("PortOutOfRange", format!("Port {port} {why}"))
                 }
@@ -43,32 +43,36 @@ pub(super) fn judge(
                     ("PortAlreadyAllocated", format!("Port {port} {why}"))
                 }
             };
-            let about = service.object.clone();
-            let finding = Finding { controller: CONTROLLER, about, reason, action: "PortAllocation", note };
+            let regarding = service.object.clone();
+            let finding =
+                Finding { controller: CONTROLLER, regarding, reason, action: "PortAllocation", note };
             steps.push(Step { finding: Some(finding), writes: Vec::new() });
         }
     }
     let idle: Vec<i64> = stored.all().filter(|port| !rebuilt.has(*port)).collect();
     unused.retain(|port, _| idle.contains(port));
     for port in idle {
-        let looks = unused.entry(port).or_default();
-        *looks += 1;
-        if *looks < LOOKS {
+        let passes = unused.entry(port).or_default();
+        *passes += 1;
+        if *passes < PASSES_BEFORE_RELEASE {
             // It may be outside of a new range.
-            let _ = rebuilt.take(port);
+            let _ = rebuilt.allocate(port);
         } else {
             unused.remove(&port);
         }
     }
     if after == 0 || rebuilt != *stored {
-        let then = Then::Put(rebuilt.write(server.catalog.schema()).into(), 0);
-        steps.push(Step { finding: None, writes: vec![Write { key: KEY.to_owned(), after, then }] });
+        let then = WriteOp::Put(rebuilt.write(server.catalog.schema()).into(), 0);
+        steps.push(Step {
+            finding: None,
+            writes: vec![Write { key: KEY.to_owned(), mod_revision: after, op: then }],
+        });
     }
     steps
 }
 
 /// The node ports of a Service. A port appears once for all its protocols, and again if one protocol uses it twice.
-fn ports_of(service: &Seen) -> Vec<i64> {
+fn ports_of(service: &Listed) -> Vec<i64> {
     let number = |value: Option<&Value>| value.and_then(Value::as_i64).unwrap_or_default();
     let spec = service.object.object("spec");
     let listed = spec.map(|spec| spec.list("ports")).unwrap_or_default().iter().filter_map(Value::as_object);

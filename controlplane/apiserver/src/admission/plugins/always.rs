@@ -5,14 +5,14 @@
 use async_trait::async_trait;
 use keelson_schema::Object;
 
-use crate::Refusal;
-use crate::admission::{Attempt, Companions, Plugin};
+use crate::StatusError;
+use crate::admission::{AdmissionAttributes, Plugin, TxnExtras};
 
 /// Admits every request.
 pub(super) struct Admit;
 
 impl Plugin for Admit {
-    fn concerns(&self, _: &Attempt<'_>) -> bool {
+    fn handles(&self, _: &AdmissionAttributes<'_>) -> bool {
         false
     }
 }
@@ -22,17 +22,17 @@ pub(super) struct Deny;
 
 #[async_trait]
 impl Plugin for Deny {
-    fn concerns(&self, _: &Attempt<'_>) -> bool {
+    fn handles(&self, _: &AdmissionAttributes<'_>) -> bool {
         true
     }
 
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&mut Object>,
         _: Option<&Object>,
-        _: &mut Companions,
-    ) -> Result<(), Refusal> {
-        Err(attempt.forbidden(object.as_deref(), "admission control is denying all modifications"))
+        _: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        Err(attributes.forbidden(object.as_deref(), "admission control is denying all modifications"))
     }
 }

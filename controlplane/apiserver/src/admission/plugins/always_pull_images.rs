@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use keelson_schema::{Object, Text, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{structs, structs_mut, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::field::{FieldError, aggregate};
 
 const ALWAYS: &str = "Always";
@@ -20,11 +20,16 @@ pub(super) struct AlwaysPullImages;
 
 #[async_trait]
 impl Plugin for AlwaysPullImages {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update) && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update) && attributes.is_for("", "pods")
     }
 
-    async fn change(&self, _: &Attempt<'_>, pod: &mut Object, old: Option<&Object>) -> Result<(), Refusal> {
+    async fn admit_object(
+        &self,
+        _: &AdmissionAttributes<'_>,
+        pod: &mut Object,
+        old: Option<&Object>,
+    ) -> Result<(), StatusError> {
         if !has_new_image(pod, old) {
             return Ok(());
         }
@@ -40,7 +45,12 @@ impl Plugin for AlwaysPullImages {
         Ok(())
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, pod: &Object, old: Option<&Object>) -> Result<(), Refusal> {
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        pod: &Object,
+        old: Option<&Object>,
+    ) -> Result<(), StatusError> {
         if !has_new_image(pod, old) {
             return Ok(());
         }
@@ -55,13 +65,13 @@ impl Plugin for AlwaysPullImages {
         });
         let wrong = containers.chain(volumes).filter(|(_, policy)| *policy != ALWAYS);
         let wrong = wrong.map(|(place, policy)| {
-            attempt
+            attributes
                 .forbidden(Some(pod), &FieldError::not_supported(place, policy, &[ALWAYS]).to_string())
                 .message
         });
         let wrong: Vec<String> = wrong.collect();
         // Upstream aggregates the errors, which drops their status reason.
-        if wrong.is_empty() { Ok(()) } else { Err(Refusal::unclassified(aggregate(&wrong))) }
+        if wrong.is_empty() { Ok(()) } else { Err(StatusError::unclassified(aggregate(&wrong))) }
     }
 }
 

@@ -5,9 +5,9 @@
 use async_trait::async_trait;
 use keelson_schema::Object;
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 const HOST: &str = "kubernetes.io/hostname";
 const TERMS: [&str; 4] =
@@ -17,16 +17,21 @@ pub(super) struct AntiAffinity;
 
 #[async_trait]
 impl Plugin for AntiAffinity {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update) && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update) && attributes.is_for("", "pods")
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, pod: &Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        pod: &Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         let mut keys = structs(pod, &TERMS).map(|term| text(term, &["topologyKey"]));
         let Some(key) = keys.find(|key| *key != HOST) else { return Ok(()) };
         let why = format!(
             "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key {HOST} is allowed"
         );
-        Err(Refusal::forbidden(attempt.resource(), text(pod, &["metadata", "name"]), &why))
+        Err(StatusError::forbidden(attributes.resource(), text(pod, &["metadata", "name"]), &why))
     }
 }

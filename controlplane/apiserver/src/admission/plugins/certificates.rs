@@ -4,15 +4,15 @@
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/certificates`.
 
 use async_trait::async_trait;
-use keelson_kinds::requests::Request;
+use keelson_kinds::csr::CertificateRequest;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::access::MASTERS;
-use crate::access::authorize::changes_owners_alone;
+use crate::access::authorize::changes_only_gc_fields;
 use crate::admission::tree::text;
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 const GROUP: &str = "certificates.k8s.io";
 const REQUESTS: &str = "certificatesigningrequests";
@@ -20,18 +20,18 @@ const REQUESTS: &str = "certificatesigningrequests";
 const CLIENTS: &str = "kubernetes.io/kube-apiserver-client";
 
 /// Requires `verb` on a signer. In the message, `what` stands between the verb and the signer.
-async fn demand(
-    attempt: &Attempt<'_>,
+async fn authorize_signer(
+    attributes: &AdmissionAttributes<'_>,
     object: &Object,
     verb: &str,
     what: &str,
     signer: &str,
-) -> Result<(), Refusal> {
-    if attempt.may_for_signer(verb, signer).await {
+) -> Result<(), StatusError> {
+    if attributes.is_authorized_for_signer(verb, signer).await {
         return Ok(());
     }
     let why = format!("user not permitted to {verb} {what} signerName {}", quoted(signer));
-    Err(attempt.forbidden(Some(object), &why))
+    Err(attributes.forbidden(Some(object), &why))
 }
 
 /// Approving a CSR requires `approve` on its signer.
@@ -39,18 +39,20 @@ pub(super) struct Approval;
 
 #[async_trait]
 impl Plugin for Approval {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Update && attempt.is_of(GROUP, "certificatesigningrequests/approval")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Update
+            && attributes.is_for(GROUP, "certificatesigningrequests/approval")
     }
 
-    async fn check(
+    async fn validate_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         let Some(old) = old else { return Ok(()) };
-        demand(attempt, object, "approve", "requests with", text(old, &["spec", "signerName"])).await
+        authorize_signer(attributes, object, "approve", "requests with", text(old, &["spec", "signerName"]))
+            .await
     }
 }
 
@@ -59,22 +61,24 @@ pub(super) struct Signing;
 
 #[async_trait]
 impl Plugin for Signing {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Update && attempt.is_of(GROUP, "certificatesigningrequests/status")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Update
+            && attributes.is_for(GROUP, "certificatesigningrequests/status")
     }
 
-    async fn check(
+    async fn validate_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         let Some(old) = old else { return Ok(()) };
         let is_same = |field| object.at(&["status", field]) == old.at(&["status", field]);
         if is_same("certificate") && is_same("conditions") {
             return Ok(());
         }
-        demand(attempt, object, "sign", "requests with", text(old, &["spec", "signerName"])).await
+        authorize_signer(attributes, object, "sign", "requests with", text(old, &["spec", "signerName"]))
+            .await
     }
 }
 
@@ -83,11 +87,16 @@ pub(super) struct SubjectRestriction;
 
 #[async_trait]
 impl Plugin for SubjectRestriction {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Create && attempt.is_of(GROUP, REQUESTS)
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Create && attributes.is_for(GROUP, REQUESTS)
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, object: &Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        object: &Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         if text(object, &["spec", "signerName"]) != CLIENTS {
             return Ok(());
         }
@@ -95,14 +104,14 @@ impl Plugin for SubjectRestriction {
             Some(Value::Bytes(pem)) => pem.as_ref(),
             _ => &[],
         };
-        let why = match Request::read(pem) {
+        let why = match CertificateRequest::read(pem) {
             Err(why) => format!("failed to parse CSR: {why}"),
-            Ok(request) if request.groups.iter().any(|group| group == MASTERS) => {
+            Ok(request) if request.organizations.iter().any(|group| group == MASTERS) => {
                 format!("use of {CLIENTS} signer with {MASTERS} group is not allowed")
             }
             Ok(_) => return Ok(()),
         };
-        Err(attempt.forbidden(Some(object), &why))
+        Err(attributes.forbidden(Some(object), &why))
     }
 }
 
@@ -111,21 +120,21 @@ pub(super) struct Attest;
 
 #[async_trait]
 impl Plugin for Attest {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update)
-            && attempt.is_of(GROUP, "clustertrustbundles")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update)
+            && attributes.is_for(GROUP, "clustertrustbundles")
     }
 
-    async fn check(
+    async fn validate_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         let signer = text(object, &["spec", "signerName"]);
-        if signer.is_empty() || old.is_some_and(|old| changes_owners_alone(object, old)) {
+        if signer.is_empty() || old.is_some_and(|old| changes_only_gc_fields(object, old)) {
             return Ok(());
         }
-        demand(attempt, object, "attest", "for", signer).await
+        authorize_signer(attributes, object, "attest", "for", signer).await
     }
 }

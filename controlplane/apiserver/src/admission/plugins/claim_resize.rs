@@ -3,13 +3,13 @@
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/persistentvolume/resize`.
 
 use async_trait::async_trait;
-use keelson_kinds::quota::Amount;
+use keelson_kinds::quota::Quantity;
 use keelson_schema::Object;
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{is_true, text};
-use crate::admission::{Attempt, Operation, Plugin};
-use crate::refusal::Qualified;
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
+use crate::status_error::Qualified;
 
 const CLASSES: Qualified<'_> = Qualified { group: "storage.k8s.io", name: "storageclasses" };
 
@@ -17,31 +17,31 @@ pub(super) struct ClaimResize;
 
 #[async_trait]
 impl Plugin for ClaimResize {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Update && attempt.is_of("", "persistentvolumeclaims")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Update && attributes.is_for("", "persistentvolumeclaims")
     }
 
-    async fn check(
+    async fn validate_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         claim: &Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         let Some(old) = old else { return Ok(()) };
-        let size = |claim: &Object| Amount::of(claim.at(&["spec", "resources", "requests", "storage"]));
+        let size = |claim: &Object| Quantity::of(claim.at(&["spec", "resources", "requests", "storage"]));
         if size(claim) <= size(old) {
             return Ok(());
         }
         if text(old, &["status", "phase"]) != "Bound" {
             let why = "Only bound persistent volume claims can be expanded";
-            return Err(attempt.forbidden(Some(claim), why));
+            return Err(attributes.forbidden(Some(claim), why));
         }
         let name = class(claim);
         let grows = match name {
             "" => false,
             name if name != class(old) => false,
             name => {
-                let found = attempt.get(CLASSES, "", name).await?;
+                let found = attributes.get(CLASSES, "", name).await?;
                 found.is_some_and(|found| is_true(&found.object, &["allowVolumeExpansion"]))
             }
         };
@@ -50,7 +50,7 @@ impl Plugin for ClaimResize {
         }
         let why = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must \
                    support resize";
-        Err(attempt.forbidden(Some(claim), why))
+        Err(attributes.forbidden(Some(claim), why))
     }
 }
 

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use keelson_schema::Object;
 
 use super::tolerations;
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{push, structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 pub(super) struct DefaultTolerationSeconds {
     /// On a node that is not ready.
@@ -19,11 +19,16 @@ pub(super) struct DefaultTolerationSeconds {
 
 #[async_trait]
 impl Plugin for DefaultTolerationSeconds {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update) && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update) && attributes.is_for("", "pods")
     }
 
-    async fn change(&self, _: &Attempt<'_>, pod: &mut Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn admit_object(
+        &self,
+        _: &AdmissionAttributes<'_>,
+        pod: &mut Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         let taints = [
             ("node.kubernetes.io/not-ready", self.not_ready),
             ("node.kubernetes.io/unreachable", self.unreachable),

@@ -12,12 +12,12 @@ use async_trait::async_trait;
 use keelson_schema::Object;
 use parking_lot::Mutex;
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::text;
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::field::aggregate;
 
-const KEPT: usize = 4096;
+const DEFAULT_CACHE_SIZE: usize = 4096;
 
 /// The limit's `type`: which events share a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,11 +38,11 @@ pub struct Limit {
     /// Which events share a bucket.
     pub scope: Scope,
     /// Events per second.
-    pub rate: u32,
+    pub qps: u32,
     /// Bucket size.
     pub burst: u32,
     /// Maximum number of buckets; 0 for upstream's default.
-    pub kept: usize,
+    pub cache_size: usize,
 }
 
 pub(super) struct EventRateLimit(Vec<(Limit, Mutex<Buckets>)>);
@@ -55,16 +55,21 @@ impl EventRateLimit {
 
 #[async_trait]
 impl Plugin for EventRateLimit {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update)
-            && attempt.served.kind.kind == "Event"
-            && !attempt.dry_run
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update)
+            && attributes.served.kind.kind == "Event"
+            && !attributes.dry_run
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, event: &Object, _: Option<&Object>) -> Result<(), Refusal> {
-        let now = attempt.server.ambient.uptime();
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        event: &Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
+        let now = attributes.server.ambient.uptime();
         let reached = self.0.iter().filter_map(|(limit, buckets)| {
-            let key = key(limit.scope, attempt, event);
+            let key = key(limit.scope, attributes, event);
             let takes = buckets.lock().take(&key, limit, now);
             (!takes).then(|| format!("limit reached on type {:?} for key {key}", limit.scope))
         });
@@ -72,15 +77,15 @@ impl Plugin for EventRateLimit {
         if reached.is_empty() {
             return Ok(());
         }
-        Err(Refusal::too_many_requests(aggregate(&reached), 0))
+        Err(StatusError::too_many_requests(aggregate(&reached), 0))
     }
 }
 
-fn key(scope: Scope, attempt: &Attempt<'_>, event: &Object) -> String {
+fn key(scope: Scope, attributes: &AdmissionAttributes<'_>, event: &Object) -> String {
     match scope {
         Scope::Server => String::new(),
-        Scope::Namespace => attempt.namespace().to_owned(),
-        Scope::User => attempt.who.user.clone(),
+        Scope::Namespace => attributes.namespace().to_owned(),
+        Scope::User => attributes.caller.user.clone(),
         Scope::SourceAndObject => {
             let about = if event.get("regarding").is_some() { "regarding" } else { "involvedObject" };
             let source = if event.get("deprecatedSource").is_some() { "deprecatedSource" } else { "source" };
@@ -116,14 +121,14 @@ struct Bucket {
 impl Buckets {
     fn take(&mut self, key: &str, limit: &Limit, now: Duration) -> bool {
         let burst = f64::from(limit.burst);
-        let most = if limit.kept == 0 { KEPT } else { limit.kept };
+        let most = if limit.cache_size == 0 { DEFAULT_CACHE_SIZE } else { limit.cache_size };
         if !self.by_key.contains_key(key) && self.by_key.len() >= most {
             let oldest = self.by_key.iter().min_by_key(|(_, bucket)| bucket.used).map(|(key, _)| key.clone());
             oldest.and_then(|oldest| self.by_key.remove(&oldest));
         }
         self.uses += 1;
         let bucket = self.by_key.entry(key.to_owned()).or_insert(Bucket { left: burst, at: now, used: 0 });
-        let gained = now.saturating_sub(bucket.at).as_secs_f64() * f64::from(limit.rate);
+        let gained = now.saturating_sub(bucket.at).as_secs_f64() * f64::from(limit.qps);
         *bucket = Bucket { left: (bucket.left + gained).min(burst), at: now, used: self.uses };
         let may = bucket.left >= 1.0;
         if may {
@@ -139,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_key_does_so_much_at_once_and_then_so_much_a_second() {
-        let limit = Limit { scope: Scope::User, rate: 2, burst: 3, kept: 2 };
+        let limit = Limit { scope: Scope::User, qps: 2, burst: 3, cache_size: 2 };
         let mut buckets = Buckets::default();
         let mut take = |key: &str, millis| buckets.take(key, &limit, Duration::from_millis(millis));
         assert_eq!([0, 0, 0, 0].map(|at| take("a", at)), [true, true, true, false]);

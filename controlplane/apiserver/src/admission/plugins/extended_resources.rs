@@ -9,19 +9,24 @@ use keelson_kinds::names;
 use keelson_schema::Object;
 
 use super::tolerations;
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{push, structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 pub(super) struct ExtendedResources;
 
 #[async_trait]
 impl Plugin for ExtendedResources {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update) && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update) && attributes.is_for("", "pods")
     }
 
-    async fn change(&self, _: &Attempt<'_>, pod: &mut Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn admit_object(
+        &self,
+        _: &AdmissionAttributes<'_>,
+        pod: &mut Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         let containers =
             ["containers", "initContainers"].into_iter().flat_map(|list| structs(pod, &["spec", list]));
         let requests =

@@ -12,16 +12,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use keelson_schema::{Object, Text, Value, json};
 
-use crate::Refusal;
-use crate::access::{Remembered, digest};
+use crate::StatusError;
+use crate::access::{TtlCache, digest};
 use crate::admission::tree::{structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
-use crate::outgoing::{Form, Peer};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
+use crate::outgoing::{Peer, ReviewKind};
 
-const REVIEW: Form = Form { group: "imagepolicy.k8s.io", version: "v1alpha1", kind: "ImageReview" };
+const REVIEW: ReviewKind =
+    ReviewKind { group: "imagepolicy.k8s.io", version: "v1alpha1", kind: "ImageReview" };
 /// Timeout of one call; upstream's client also sends it in the query.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
-const REMARK: &str = "imagepolicywebhook.image-policy.k8s.io/";
+const TIMEOUT: Duration = Duration::from_secs(30);
+const AUDIT_KEY_PREFIX: &str = "imagepolicywebhook.image-policy.k8s.io/";
 
 /// The plugin's section of `--admission-control-config-file`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,84 +32,101 @@ pub struct ImagePolicy {
     /// TLS settings and credentials.
     pub peer: Peer,
     /// How long an approval is cached.
-    pub allowed_for: Duration,
+    pub allow_ttl: Duration,
     /// How long a denial is cached.
-    pub refused_for: Duration,
+    pub deny_ttl: Duration,
     /// Delay before the first retry; later delays grow.
-    pub pause: Duration,
+    pub retry_backoff: Duration,
     /// Whether pods are admitted when the backend fails.
-    pub allows_unjudged: bool,
+    pub default_allow: bool,
 }
 
 pub(super) struct ImagePolicyWebhook {
     settings: ImagePolicy,
-    known: Remembered<Judgement>,
+    cache: TtlCache<ReviewStatus>,
 }
 
 #[derive(Clone)]
-struct Judgement {
+struct ReviewStatus {
     allowed: bool,
     reason: String,
-    remarks: Vec<(String, String)>,
+    audit_annotations: Vec<(String, String)>,
 }
 
 impl ImagePolicyWebhook {
     pub(super) fn new(settings: ImagePolicy) -> ImagePolicyWebhook {
-        ImagePolicyWebhook { settings, known: Remembered::default() }
+        ImagePolicyWebhook { settings, cache: TtlCache::default() }
     }
 
-    async fn judge(&self, attempt: &Attempt<'_>, question: &Object) -> Result<Judgement, String> {
-        let ImagePolicy { url, peer, allowed_for, refused_for, pause, .. } = &self.settings;
-        let server = attempt.server;
+    async fn review(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        question: &Object,
+    ) -> Result<ReviewStatus, String> {
+        let ImagePolicy {
+            url,
+            peer,
+            allow_ttl: allowed_for,
+            deny_ttl: refused_for,
+            retry_backoff: pause,
+            ..
+        } = &self.settings;
+        let server = attributes.server;
         let spec = question.get("spec").cloned().unwrap_or(Value::Null);
         let key = digest([&*json::encode_any(&spec)]);
         let now = server.ambient.uptime();
-        if let Some(known) = self.known.get(&key, now) {
+        if let Some(known) = self.cache.get(&key, now) {
             return Ok(known);
         }
         let url = format!("{url}{}timeout=30s", if url.contains('?') { '&' } else { '?' });
         let asked = (REVIEW, question);
-        let answer = server.outgoing.insist(&*server.ambient, peer, &url, asked, ANSWER_TIME, *pause).await;
-        let judgement = read(&answer.map_err(|error| error.to_string())?);
-        let time = if judgement.allowed { *allowed_for } else { *refused_for };
-        self.known.keep(key, judgement.clone(), now, time);
-        Ok(judgement)
+        let response =
+            server.outgoing.review_with_retries(&*server.ambient, peer, &url, asked, TIMEOUT, *pause).await;
+        let status = read(&response.map_err(|error| error.to_string())?);
+        let time = if status.allowed { *allowed_for } else { *refused_for };
+        self.cache.insert(key, status.clone(), now, time);
+        Ok(status)
     }
 }
 
 #[async_trait]
 impl Plugin for ImagePolicyWebhook {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update)
-            && attempt.resource().group.is_empty()
-            && attempt.resource().name == "pods"
-            && matches!(attempt.subresource(), "" | "ephemeralcontainers")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update)
+            && attributes.resource().group.is_empty()
+            && attributes.resource().name == "pods"
+            && matches!(attributes.subresource(), "" | "ephemeralcontainers")
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, pod: &Object, _: Option<&Object>) -> Result<(), Refusal> {
-        let judgement = match self.judge(attempt, &question(attempt, pod)).await {
-            Ok(judgement) => judgement,
-            Err(why) if self.settings.allows_unjudged => {
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        pod: &Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
+        let status = match self.review(attributes, &image_review(attributes, pod)).await {
+            Ok(status) => status,
+            Err(why) if self.settings.default_allow => {
                 tracing::warn!(why, "image policy webhook failed; admitting pod (defaultAllow)");
-                attempt.annotate(&format!("{REMARK}failed-open"), "true");
+                attributes.annotate(&format!("{AUDIT_KEY_PREFIX}failed-open"), "true");
                 return Ok(());
             }
-            Err(why) => return Err(attempt.forbidden(Some(pod), &why)),
+            Err(why) => return Err(attributes.forbidden(Some(pod), &why)),
         };
-        for (name, value) in &judgement.remarks {
-            attempt.annotate(&format!("{REMARK}{name}"), value.as_str());
+        for (name, value) in &status.audit_annotations {
+            attributes.annotate(&format!("{AUDIT_KEY_PREFIX}{name}"), value.as_str());
         }
-        let why = match judgement.reason.as_str() {
-            _ if judgement.allowed => return Ok(()),
+        let why = match status.reason.as_str() {
+            _ if status.allowed => return Ok(()),
             "" => "one or more images rejected by webhook backend".to_owned(),
             reason => format!("image policy webhook backend denied one or more images: {reason}"),
         };
-        Err(attempt.forbidden(Some(pod), &why))
+        Err(attributes.forbidden(Some(pod), &why))
     }
 }
 
-fn question(attempt: &Attempt<'_>, pod: &Object) -> Object {
-    let lists: &[&str] = if attempt.subresource().is_empty() {
+fn image_review(attributes: &AdmissionAttributes<'_>, pod: &Object) -> Object {
+    let lists: &[&str] = if attributes.subresource().is_empty() {
         &["containers", "initContainers"]
     } else {
         &["ephemeralContainers"]
@@ -129,22 +147,22 @@ fn question(attempt: &Attempt<'_>, pod: &Object) -> Object {
     if !annotations.is_empty() {
         spec.set(Text::fixed("annotations"), Value::Object(annotations));
     }
-    spec.set(Text::fixed("namespace"), Value::from(attempt.namespace()));
+    spec.set(Text::fixed("namespace"), Value::from(attributes.namespace()));
     question.child("status");
     question
 }
 
-fn read(answer: &Object) -> Judgement {
-    let remarks = match answer.at(&["status", "auditAnnotations"]) {
+fn read(response: &Object) -> ReviewStatus {
+    let remarks = match response.at(&["status", "auditAnnotations"]) {
         Some(Value::Object(all)) => all
             .iter()
             .map(|(name, value)| (name.as_str().to_owned(), value.as_str().unwrap_or_default().to_owned()))
             .collect(),
         _ => Vec::new(),
     };
-    Judgement {
-        allowed: answer.at(&["status", "allowed"]).and_then(Value::as_bool) == Some(true),
-        reason: text(answer, &["status", "reason"]).to_owned(),
-        remarks,
+    ReviewStatus {
+        allowed: response.at(&["status", "allowed"]).and_then(Value::as_bool) == Some(true),
+        reason: text(response, &["status", "reason"]).to_owned(),
+        audit_annotations: remarks,
     }
 }

@@ -8,12 +8,12 @@
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
-use crate::admission::{Attempt, Companions, Operation, Plugin};
+use crate::StatusError;
+use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
 use crate::catalog::Kind;
-use crate::kept;
-use crate::refusal::{Cause, Qualified};
-use crate::store::{Then, Write};
+use crate::status_error::{Qualified, StatusCause};
+use crate::storage_codec;
+use crate::store::{Write, WriteOp};
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 /// Every terminating namespace contains these bytes; without them there is no need to decode it.
@@ -23,13 +23,13 @@ pub(super) struct NamespaceLifecycle;
 
 #[async_trait]
 impl Plugin for NamespaceLifecycle {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        match attempt.operation {
-            Operation::Delete => attempt.is_of("", "namespaces"),
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        match attributes.operation {
+            Operation::Delete => attributes.is_for("", "namespaces"),
             // An access review must not reveal which namespaces exist.
             Operation::Create => {
-                attempt.served.resource.namespaced
-                    && !attempt.is_of("authorization.k8s.io", "localsubjectaccessreviews")
+                attributes.served.resource.namespaced
+                    && !attributes.is_for("authorization.k8s.io", "localsubjectaccessreviews")
             }
             Operation::Update | Operation::Connect => false,
         }
@@ -37,37 +37,37 @@ impl Plugin for NamespaceLifecycle {
 
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&mut Object>,
         _: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        if attempt.operation == Operation::Delete {
-            return match attempt.info.name.as_str() {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        if attributes.operation == Operation::Delete {
+            return match attributes.info.name.as_str() {
                 "default" | "kube-system" | "kube-public" => {
-                    Err(attempt.forbidden(None, "this namespace may not be deleted"))
+                    Err(attributes.forbidden(None, "this namespace may not be deleted"))
                 }
                 _ => Ok(()),
             };
         }
-        let namespace = attempt.namespace();
+        let namespace = attributes.namespace();
         let key = format!("/registry/namespaces/{namespace}");
-        let found = attempt.value(&key).await?;
-        let found = found.ok_or_else(|| Refusal::not_found(NAMESPACES, namespace))?;
-        along.add(Write { key, after: found.revision, then: Then::Keep });
+        let found = attributes.value(&key).await?;
+        let found = found.ok_or_else(|| StatusError::not_found(NAMESPACES, namespace))?;
+        extras.add(Write { key, mod_revision: found.revision, op: WriteOp::Compare });
         // Most namespaces are not terminating, which shows without decoding.
         if !found.value.windows(TERMINATING.len()).any(|bytes| bytes == TERMINATING.as_bytes()) {
             return Ok(());
         }
         let kind = Kind { group: "", version: "v1", kind: "Namespace" };
-        let found = kept::open(attempt.schema(), &found, kind)?;
+        let found = storage_codec::decode(attributes.schema(), &found, kind)?;
         if found.at(&["status", "phase"]).and_then(Value::as_str) != Some(TERMINATING) {
             return Ok(());
         }
         let why =
             format!("unable to create new content in namespace {namespace} because it is being terminated");
-        let mut refusal = attempt.forbidden(object.as_deref(), &why);
-        refusal.details.get_or_insert_default().causes.push(Cause {
+        let mut refusal = attributes.forbidden(object.as_deref(), &why);
+        refusal.details.get_or_insert_default().causes.push(StatusCause {
             reason: "NamespaceTerminating",
             message: format!("namespace {namespace} is being terminated"),
             field: "metadata.namespace".to_owned(),

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use keelson_schema::Object;
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::access::{Identity, MASTERS};
-use crate::admission::{Attempt, Companions, Operation, Plugin};
-use crate::refusal::Qualified;
+use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
+use crate::status_error::Qualified;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 
@@ -19,20 +19,20 @@ pub(super) struct Exists;
 
 #[async_trait]
 impl Plugin for Exists {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation != Operation::Connect && !attempt.namespace().is_empty()
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation != Operation::Connect && !attributes.namespace().is_empty()
     }
 
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         _: Option<&Object>,
         _: Option<&Object>,
-        _: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let name = attempt.namespace();
-        let found = attempt.value(&format!("/registry/namespaces/{name}")).await?;
-        found.map(drop).ok_or_else(|| Refusal::not_found(NAMESPACES, name))
+        _: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let name = attributes.namespace();
+        let found = attributes.value(&format!("/registry/namespaces/{name}")).await?;
+        found.map(drop).ok_or_else(|| StatusError::not_found(NAMESPACES, name))
     }
 }
 
@@ -41,19 +41,19 @@ pub(super) struct AutoProvision;
 
 #[async_trait]
 impl Plugin for AutoProvision {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Create && !attempt.dry_run && !attempt.namespace().is_empty()
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Create && !attributes.dry_run && !attributes.namespace().is_empty()
     }
 
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&mut Object>,
         _: Option<&Object>,
-        _: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let name = attempt.namespace();
-        if attempt.value(&format!("/registry/namespaces/{name}")).await?.is_some() {
+        _: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let name = attributes.namespace();
+        if attributes.value(&format!("/registry/namespaces/{name}")).await?.is_some() {
             return Ok(());
         }
         let body = serde_json::json!({
@@ -64,14 +64,14 @@ impl Plugin for AutoProvision {
             .header(header::USER_AGENT, "kube-apiserver")
             .extension(Identity::new("system:apiserver", [MASTERS.to_owned()]))
             .body(Bytes::from(body.to_string()));
-        let request = request.map_err(|error| Refusal::internal(&error.to_string()))?;
-        let answer = attempt.server.answer(&request).await;
+        let request = request.map_err(|error| StatusError::internal(&error.to_string()))?;
+        let answer = attributes.server.handle(&request).await;
         // The next read shows it.
-        attempt.look_again();
+        attributes.refresh();
         match answer.status() {
             StatusCode::CREATED | StatusCode::CONFLICT => Ok(()),
             status => {
-                Err(attempt.forbidden(object.as_deref(), &format!("could not create namespace: {status}")))
+                Err(attributes.forbidden(object.as_deref(), &format!("could not create namespace: {status}")))
             }
         }
     }

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use keelson_schema::{Object, Text, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{entries, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::names;
-use crate::refusal::Qualified;
+use crate::status_error::Qualified;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 /// The namespace annotation with its node selector.
@@ -27,20 +27,20 @@ pub(super) struct NodeSelector(pub(super) BTreeMap<String, String>);
 
 #[async_trait]
 impl Plugin for NodeSelector {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Create && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Create && attributes.is_for("", "pods")
     }
 
-    async fn change(
+    async fn admit_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         pod: &mut Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        let mut all = self.of_namespace(attempt).await?;
+    ) -> Result<(), StatusError> {
+        let mut all = self.of_namespace(attributes).await?;
         let own = chosen(pod);
         if conflict(&all, &own) {
-            return Err(refused(attempt, pod, CONFLICT));
+            return Err(refused(attributes, pod, CONFLICT));
         }
         all.extend(own);
         if !all.is_empty() {
@@ -48,36 +48,41 @@ impl Plugin for NodeSelector {
             let selector = Object::from_entries(entries.collect());
             pod.child("spec").set(Text::fixed("nodeSelector"), Value::Object(selector));
         }
-        self.check(attempt, pod, old).await
+        self.validate_object(attributes, pod, old).await
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, pod: &Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        pod: &Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         let own = chosen(pod);
-        if conflict(&self.of_namespace(attempt).await?, &own) {
-            return Err(refused(attempt, pod, CONFLICT));
+        if conflict(&self.of_namespace(attributes).await?, &own) {
+            return Err(refused(attributes, pod, CONFLICT));
         }
-        let allowed = read(self.0.get(attempt.namespace()).map_or("", String::as_str))?;
+        let allowed = read(self.0.get(attributes.namespace()).map_or("", String::as_str))?;
         if allowed.is_empty() || own.iter().all(|(key, value)| allowed.get(key) == Some(value)) {
             return Ok(());
         }
-        Err(refused(attempt, pod, "pod node label selector labels conflict with its namespace whitelist"))
+        Err(refused(attributes, pod, "pod node label selector labels conflict with its namespace whitelist"))
     }
 }
 
 impl NodeSelector {
     /// The node selector of the request's namespace.
-    async fn of_namespace(&self, attempt: &Attempt<'_>) -> Result<Labels, Refusal> {
-        let name = attempt.namespace();
-        let namespace = attempt.get(NAMESPACES, "", name).await?;
+    async fn of_namespace(&self, attributes: &AdmissionAttributes<'_>) -> Result<Labels, StatusError> {
+        let name = attributes.namespace();
+        let namespace = attributes.get(NAMESPACES, "", name).await?;
         let namespace =
-            namespace.ok_or_else(|| Refusal::internal(&format!("namespace {name} does not exist")))?;
+            namespace.ok_or_else(|| StatusError::internal(&format!("namespace {name} does not exist")))?;
         let said = namespace.object.at(&["metadata", "annotations", ANNOTATION]).and_then(Value::as_str);
         read(said.unwrap_or_else(|| self.0.get(DEFAULT).map_or("", String::as_str)))
     }
 }
 
-fn refused(attempt: &Attempt<'_>, pod: &Object, why: &str) -> Refusal {
-    Refusal::forbidden(attempt.resource(), text(pod, &["metadata", "name"]), why)
+fn refused(attributes: &AdmissionAttributes<'_>, pod: &Object, why: &str) -> StatusError {
+    StatusError::forbidden(attributes.resource(), text(pod, &["metadata", "name"]), why)
 }
 
 fn chosen(pod: &Object) -> Labels {
@@ -92,7 +97,7 @@ fn conflict(one: &Labels, other: &Labels) -> bool {
 ///
 /// # Errors
 /// The selector is malformed.
-fn read(text: &str) -> Result<Labels, Refusal> {
+fn read(text: &str) -> Result<Labels, StatusError> {
     let words = text.split(',').filter(|_| !text.is_empty());
     let labels = words.map(|word| {
         let parts: Vec<&str> = word.split('=').collect();
@@ -105,5 +110,5 @@ fn read(text: &str) -> Result<Labels, Refusal> {
             None => Ok((key.to_owned(), value.to_owned())),
         }
     });
-    labels.collect::<Result<_, _>>().map_err(Refusal::unclassified)
+    labels.collect::<Result<_, _>>().map_err(StatusError::unclassified)
 }

@@ -6,10 +6,10 @@
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
-use crate::access::authorize::{Attributes, Judgement, judge};
+use crate::StatusError;
+use crate::access::authorize::{Attributes, AuthzResult, authorize};
 use crate::admission::tree::{is_true, list, structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 const OWNERS: [&str; 2] = ["metadata", "ownerReferences"];
 
@@ -17,26 +17,26 @@ pub(super) struct OwnerReferences;
 
 #[async_trait]
 impl Plugin for OwnerReferences {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
         // The status of pods is written so often that upstream leaves it out.
-        matches!(attempt.operation, Operation::Create | Operation::Update)
-            && !attempt.is_of("", "pods/status")
+        matches!(attributes.operation, Operation::Create | Operation::Update)
+            && !attributes.is_for("", "pods/status")
     }
 
-    async fn check(
+    async fn validate_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         let held = old.map(|old| list(old, &OWNERS)).unwrap_or_default();
         if list(object, &OWNERS) == held {
             return Ok(());
         }
-        let forbidden = |why: String| Err(attempt.forbidden(Some(object), &why));
+        let forbidden = |why: String| Err(attributes.forbidden(Some(object), &why));
         if old.is_some() {
-            let asked = Attributes { verb: "delete".to_owned(), ..Attributes::of(attempt.info, "") };
-            if let Err(why) = may(attempt, &asked).await {
+            let asked = Attributes { verb: "delete".to_owned(), ..Attributes::of(attributes.info, "") };
+            if let Err(why) = may(attributes, &asked).await {
                 return forbidden(format!("cannot set an ownerRef on a resource you can't delete: {why}"));
             }
         }
@@ -46,12 +46,12 @@ impl Plugin for OwnerReferences {
             !before.any(|before| before.get("uid") == owner.get("uid"))
         };
         let blocking: Vec<&Object> = structs(object, &OWNERS).filter(blocks).filter(is_new).collect();
-        if blocking.is_empty() || may(attempt, &finalizers("*", "*", "*")).await.is_ok() {
+        if blocking.is_empty() || may(attributes, &finalizers("*", "*", "*")).await.is_ok() {
             return Ok(());
         }
         for owner in blocking {
             let (version, kind) = (text(owner, &["apiVersion"]), text(owner, &["kind"]));
-            let Some(served) = attempt.resource_of(version, kind).await? else {
+            let Some(served) = attributes.resource_of(version, kind).await? else {
                 return forbidden(format!(
                     "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion \
                      {version} Kind {kind}: no matches for kind \"{kind}\" in version \"{version}\""
@@ -60,9 +60,9 @@ impl Plugin for OwnerReferences {
             let resource = served.qualified();
             let mut asked = finalizers(resource.group, resource.name, text(owner, &["name"]));
             if served.resource.namespaced {
-                attempt.namespace().clone_into(&mut asked.namespace);
+                attributes.namespace().clone_into(&mut asked.namespace);
             }
-            if let Err(why) = may(attempt, &asked).await {
+            if let Err(why) = may(attributes, &asked).await {
                 return forbidden(format!(
                     "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers \
                      on: {why}"
@@ -75,16 +75,16 @@ impl Plugin for OwnerReferences {
 
 fn finalizers(group: &str, resource: &str, name: &str) -> Attributes {
     let subresource = "finalizers".to_owned();
-    Attributes { subresource, ..Attributes::to("update", group, resource, name) }
+    Attributes { subresource, ..Attributes::for_resource("update", group, resource, name) }
 }
 
 /// # Errors
 /// The reason and the error, as Go shows them.
-async fn may(attempt: &Attempt<'_>, asked: &Attributes) -> Result<(), String> {
-    match judge(attempt.server, attempt.who, asked).await {
-        Ok(Judgement { allowed: true, .. }) => Ok(()),
-        Ok(Judgement { reason, error, .. }) if error.is_empty() => Err(format!("{reason}, <nil>")),
-        Ok(Judgement { reason, error, .. }) => Err(format!("{reason}, {error}")),
+async fn may(attributes: &AdmissionAttributes<'_>, asked: &Attributes) -> Result<(), String> {
+    match authorize(attributes.server, attributes.caller, asked).await {
+        Ok(AuthzResult { allowed: true, .. }) => Ok(()),
+        Ok(AuthzResult { reason, error, .. }) if error.is_empty() => Err(format!("{reason}, <nil>")),
+        Ok(AuthzResult { reason, error, .. }) => Err(format!("{reason}, {error}")),
         Err(refusal) => Err(format!(", {}", refusal.message)),
     }
 }

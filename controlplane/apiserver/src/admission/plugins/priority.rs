@@ -11,10 +11,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use keelson_schema::{Object, Text, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{is_true, text};
-use crate::admission::{Attempt, Operation, Plugin};
-use crate::refusal::Qualified;
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
+use crate::status_error::Qualified;
 
 const CLASSES: Qualified<'_> = Qualified { group: "scheduling.k8s.io", name: "priorityclasses" };
 
@@ -22,18 +22,18 @@ pub(super) struct Priority;
 
 #[async_trait]
 impl Plugin for Priority {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update)
-            && (attempt.is_of("", "pods") || attempt.is_of(CLASSES.group, CLASSES.name))
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update)
+            && (attributes.is_for("", "pods") || attributes.is_for(CLASSES.group, CLASSES.name))
     }
 
-    async fn change(
+    async fn admit_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         pod: &mut Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        if !attempt.is_of("", "pods") {
+    ) -> Result<(), StatusError> {
+        if !attributes.is_for("", "pods") {
             return Ok(());
         }
         if let Some(old) = old {
@@ -45,7 +45,7 @@ impl Plugin for Priority {
             }
             return Ok(());
         }
-        let Class { name, value, policy } = class(attempt, pod).await?;
+        let Class { name, value, policy } = class(attributes, pod).await?;
         let spec = pod.child("spec");
         if !name.is_empty() {
             spec.set(Text::fixed("priorityClassName"), Value::from(name.as_str()));
@@ -55,7 +55,7 @@ impl Plugin for Priority {
                 "the integer value of priority ({said}) must not be provided in pod spec; priority admission \
                  controller computed {value} from the given PriorityClass name"
             );
-            return Err(attempt.forbidden(Some(pod), &why));
+            return Err(attributes.forbidden(Some(pod), &why));
         }
         spec.set(Text::fixed("priority"), Value::Int(value));
         let Some(policy) = policy else { return Ok(()) };
@@ -64,28 +64,28 @@ impl Plugin for Priority {
                 "the string value of PreemptionPolicy ({said}) must not be provided in pod spec; priority admission \
                  controller computed {policy} from the given PriorityClass name"
             );
-            return Err(attempt.forbidden(Some(pod), &why));
+            return Err(attributes.forbidden(Some(pod), &why));
         }
         spec.set(Text::fixed("preemptionPolicy"), Value::from(policy.as_str()));
         Ok(())
     }
 
-    async fn check(
+    async fn validate_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         class: &Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        if attempt.is_of("", "pods") || !is_true(class, &["globalDefault"]) {
+    ) -> Result<(), StatusError> {
+        if attributes.is_for("", "pods") || !is_true(class, &["globalDefault"]) {
             return Ok(());
         }
-        let Some(default) = default(attempt).await? else { return Ok(()) };
+        let Some(default) = default(attributes).await? else { return Ok(()) };
         let held = text(&default, &["metadata", "name"]);
         if old.is_some() && held == text(class, &["metadata", "name"]) {
             return Ok(());
         }
         let why = format!("PriorityClass {held} is already marked as default. Only one default can exist");
-        Err(attempt.forbidden(Some(class), &why))
+        Err(attributes.forbidden(Some(class), &why))
     }
 }
 
@@ -97,14 +97,14 @@ struct Class {
 }
 
 /// The class a pod names, or the default one.
-async fn class(attempt: &Attempt<'_>, pod: &Object) -> Result<Class, Refusal> {
+async fn class(attributes: &AdmissionAttributes<'_>, pod: &Object) -> Result<Class, StatusError> {
     let named = text(pod, &["spec", "priorityClassName"]);
     let found = if named.is_empty() {
-        default(attempt).await?
+        default(attributes).await?
     } else {
-        let found = attempt.get(CLASSES, "", named).await?.map(|held| held.object);
+        let found = attributes.get(CLASSES, "", named).await?.map(|held| held.object);
         let missing = || format!("no PriorityClass with name {named} was found");
-        Some(found.ok_or_else(|| attempt.forbidden(Some(pod), &missing()))?)
+        Some(found.ok_or_else(|| attributes.forbidden(Some(pod), &missing()))?)
     };
     let Some(found) = found else {
         return Ok(Class { name: String::new(), value: 0, policy: Some("PreemptLowerPriority".to_owned()) });
@@ -117,8 +117,8 @@ async fn class(attempt: &Attempt<'_>, pod: &Object) -> Result<Class, Refusal> {
 }
 
 /// The default class. If concurrent writes left several, the one with the lowest priority.
-async fn default(attempt: &Attempt<'_>) -> Result<Option<Arc<Object>>, Refusal> {
-    let classes = attempt.list(CLASSES, "").await?.into_iter().map(|held| held.object);
+async fn default(attributes: &AdmissionAttributes<'_>) -> Result<Option<Arc<Object>>, StatusError> {
+    let classes = attributes.list(CLASSES, "").await?.into_iter().map(|held| held.object);
     let value = |class: &Arc<Object>| class.get("value").and_then(Value::as_i64).unwrap_or_default();
     Ok(classes.filter(|class| is_true(class, &["globalDefault"])).min_by_key(value))
 }

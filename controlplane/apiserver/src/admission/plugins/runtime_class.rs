@@ -8,15 +8,15 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use keelson_kinds::quota::Amounts;
+use keelson_kinds::quota::ResourceList;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value};
 
 use super::tolerations;
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{entries, insert, list};
-use crate::admission::{Attempt, Operation, Plugin};
-use crate::refusal::Qualified;
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
+use crate::status_error::Qualified;
 
 const CLASSES: Qualified<'_> = Qualified { group: "node.k8s.io", name: "runtimeclasses" };
 const OTHER: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
@@ -25,22 +25,22 @@ pub(super) struct RuntimeClass;
 
 #[async_trait]
 impl Plugin for RuntimeClass {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Create && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Create && attributes.is_for("", "pods")
     }
 
-    async fn change(
+    async fn admit_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         pod: &mut Object,
         _: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        let Some(class) = class(attempt, pod).await? else { return Ok(()) };
+    ) -> Result<(), StatusError> {
+        let Some(class) = class(attributes, pod).await? else { return Ok(()) };
         if let Some(needed) = class.get("overhead") {
             let needed = needed.as_object().and_then(|needed| needed.get("podFixed"));
             let said = overhead(pod);
-            if !said.is_empty() && said != Amounts::read(needed) {
-                return Err(attempt.forbidden(Some(pod), OTHER));
+            if !said.is_empty() && said != ResourceList::read(needed) {
+                return Err(attributes.forbidden(Some(pod), OTHER));
             }
             match needed {
                 Some(needed) => pod.child("spec").set(Text::fixed("overhead"), needed.clone()),
@@ -48,36 +48,44 @@ impl Plugin for RuntimeClass {
             }
         }
         if class.get("scheduling").is_some() {
-            place(pod, &class).map_err(|why| attempt.forbidden(Some(pod), &why))?;
+            place(pod, &class).map_err(|why| attributes.forbidden(Some(pod), &why))?;
         }
         Ok(())
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, pod: &Object, _: Option<&Object>) -> Result<(), Refusal> {
-        let class = class(attempt, pod).await?;
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        pod: &Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
+        let class = class(attributes, pod).await?;
         let why = match class.as_ref().and_then(|class| class.object("overhead")) {
-            Some(needed) if overhead(pod) != Amounts::read(needed.get("podFixed")) => OTHER,
+            Some(needed) if overhead(pod) != ResourceList::read(needed.get("podFixed")) => OTHER,
             None if pod.at(&["spec", "overhead"]).is_some() => {
                 "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
             }
             _ => return Ok(()),
         };
-        Err(attempt.forbidden(Some(pod), why))
+        Err(attributes.forbidden(Some(pod), why))
     }
 }
 
-fn overhead(pod: &Object) -> Amounts {
-    Amounts::read(pod.at(&["spec", "overhead"]))
+fn overhead(pod: &Object) -> ResourceList {
+    ResourceList::read(pod.at(&["spec", "overhead"]))
 }
 
 /// The class a pod names; none if it names none.
-async fn class(attempt: &Attempt<'_>, pod: &Object) -> Result<Option<Arc<Object>>, Refusal> {
+async fn class(
+    attributes: &AdmissionAttributes<'_>,
+    pod: &Object,
+) -> Result<Option<Arc<Object>>, StatusError> {
     let Some(name) = pod.at(&["spec", "runtimeClassName"]).and_then(Value::as_str) else { return Ok(None) };
-    match attempt.get(CLASSES, "", name).await? {
+    match attributes.get(CLASSES, "", name).await? {
         Some(held) => Ok(Some(held.object)),
         None => {
             let why = format!("pod rejected: RuntimeClass {} not found", quoted(name));
-            Err(attempt.forbidden(Some(pod), &why))
+            Err(attributes.forbidden(Some(pod), &why))
         }
     }
 }

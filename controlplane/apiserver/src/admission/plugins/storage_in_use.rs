@@ -7,15 +7,15 @@
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{list, push};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::metadata;
 
 pub(super) struct StorageInUse;
 
-fn finalizer(attempt: &Attempt<'_>) -> Option<&'static str> {
-    Some(match (attempt.served.resource.group, attempt.served.resource.name) {
+fn finalizer(attributes: &AdmissionAttributes<'_>) -> Option<&'static str> {
+    Some(match (attributes.served.resource.group, attributes.served.resource.name) {
         ("", "persistentvolumes") => "kubernetes.io/pv-protection",
         ("", "persistentvolumeclaims") => "kubernetes.io/pvc-protection",
         ("storage.k8s.io", "volumeattributesclasses") => "kubernetes.io/vac-protection",
@@ -25,17 +25,17 @@ fn finalizer(attempt: &Attempt<'_>) -> Option<&'static str> {
 
 #[async_trait]
 impl Plugin for StorageInUse {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Create && finalizer(attempt).is_some()
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Create && finalizer(attributes).is_some()
     }
 
-    async fn change(
+    async fn admit_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
         _: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        let Some(finalizer) = finalizer(attempt) else { return Ok(()) };
+    ) -> Result<(), StatusError> {
+        let Some(finalizer) = finalizer(attributes) else { return Ok(()) };
         let held = list(object, &["metadata", "finalizers"]);
         if !held.iter().any(|held| held.as_str() == Some(finalizer)) {
             push(metadata::of(object), "finalizers", Value::from(finalizer));

@@ -5,9 +5,9 @@
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{fields, push, structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 const KEY: &str = "node.kubernetes.io/not-ready";
 const EFFECT: &str = "NoSchedule";
@@ -16,11 +16,16 @@ pub(super) struct TaintNodes;
 
 #[async_trait]
 impl Plugin for TaintNodes {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Create && attempt.is_of("", "nodes")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Create && attributes.is_for("", "nodes")
     }
 
-    async fn change(&self, _: &Attempt<'_>, node: &mut Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn admit_object(
+        &self,
+        _: &AdmissionAttributes<'_>,
+        node: &mut Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         let is_it = |taint: &Object| text(taint, &["key"]) == KEY && text(taint, &["effect"]) == EFFECT;
         if !structs(node, &["spec", "taints"]).any(is_it) {
             let taint = fields([("key", Value::from(KEY)), ("effect", Value::from(EFFECT))]);

@@ -5,11 +5,11 @@
 use async_trait::async_trait;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{entries, insert, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::metadata;
-use crate::refusal::Qualified;
+use crate::status_error::Qualified;
 
 const NODES: Qualified<'_> = Qualified { group: "", name: "nodes" };
 const LABELS: [&str; 2] = ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"];
@@ -18,18 +18,18 @@ pub(super) struct TopologyLabels;
 
 #[async_trait]
 impl Plugin for TopologyLabels {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation == Operation::Create
-            && (attempt.is_of("", "pods") || attempt.is_of("", "pods/binding"))
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation == Operation::Create
+            && (attributes.is_for("", "pods") || attributes.is_for("", "pods/binding"))
     }
 
-    async fn change(
+    async fn admit_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
         _: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        let node = match attempt.subresource() {
+    ) -> Result<(), StatusError> {
+        let node = match attributes.subresource() {
             "" => text(object, &["spec", "nodeName"]),
             _ if text(object, &["target", "kind"]) != "Node" => "",
             _ => text(object, &["target", "name"]),
@@ -37,7 +37,7 @@ impl Plugin for TopologyLabels {
         if node.is_empty() {
             return Ok(());
         }
-        let Some(node) = attempt.get(NODES, "", node).await? else { return Ok(()) };
+        let Some(node) = attributes.get(NODES, "", node).await? else { return Ok(()) };
         for (key, value) in entries(&node.object, &["metadata", "labels"]) {
             if LABELS.contains(&key) {
                 insert(metadata::of(object).child("labels"), key, Value::from(value));

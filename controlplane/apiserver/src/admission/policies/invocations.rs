@@ -9,23 +9,23 @@ use std::sync::Arc;
 
 use keelson_schema::Object;
 
-use super::configured::{Binding, Configured, Policy};
 use super::parameters;
-use crate::Refusal;
-use crate::admission::Attempt;
-use crate::admission::matching::{Known, Pair, namespace};
-use crate::catalog::Served;
+use super::source::{Binding, Policy, PolicySource};
+use crate::StatusError;
+use crate::admission::AdmissionAttributes;
+use crate::admission::matching::{MatchCache, Pair, namespace};
+use crate::catalog::ServedResource;
 
 pub(super) struct Invocation<'a> {
     pub(super) policy: Arc<Policy>,
     pub(super) binding: Arc<Binding>,
     /// The resource as which the policy sees the object.
-    pub(super) served: &'a Served,
+    pub(super) served: &'a ServedResource,
     pub(super) parameters: Option<Object>,
 }
 
 /// A misconfigured policy or binding.
-pub(super) struct Misfit {
+pub(super) struct PolicyConfigError {
     pub(super) policy: Arc<Policy>,
     /// None if the policy itself is wrong.
     pub(super) binding: Option<Arc<Binding>>,
@@ -33,37 +33,37 @@ pub(super) struct Misfit {
 }
 
 pub(super) async fn invocations<'a>(
-    attempt: &Attempt<'a>,
-    configured: &Configured,
+    attributes: &AdmissionAttributes<'a>,
+    configured: &PolicySource,
     pair: Pair<'_>,
-    known: &Known<'a>,
-) -> Result<Vec<Result<Invocation<'a>, Misfit>>, Refusal> {
+    known: &MatchCache<'a>,
+) -> Result<Vec<Result<Invocation<'a>, PolicyConfigError>>, StatusError> {
     let mut all = Vec::new();
-    for (policy, bindings) in configured.read(attempt).await? {
-        let misfit = |binding: Option<&Arc<Binding>>, why: String| {
+    for (policy, bindings) in configured.read(attributes).await? {
+        let config_error = |binding: Option<&Arc<Binding>>, why: String| {
             let what = if binding.is_some() { "binding" } else { "policy" };
             let why = format!("failed to configure {what}: {why}");
-            Err(Misfit { policy: Arc::clone(&policy), binding: binding.cloned(), why })
+            Err(PolicyConfigError { policy: Arc::clone(&policy), binding: binding.cloned(), why })
         };
-        let served = match policy.matched.matches(attempt, pair, known).await? {
+        let served = match policy.matcher.matches(attributes, pair, known).await? {
             Ok(Some(served)) => served,
             Ok(None) => continue,
             Err(refusal) => {
-                all.push(misfit(None, refusal.message));
+                all.push(config_error(None, refusal.message));
                 continue;
             }
         };
-        let source = match parameters::source(attempt, &policy).await? {
+        let source = match parameters::source(attributes, &policy).await? {
             Ok(source) => source,
             Err(why) => {
-                all.push(misfit(None, why));
+                all.push(config_error(None, why));
                 continue;
             }
         };
         for binding in &bindings {
-            let matched = match &binding.matched {
+            let matched = match &binding.matcher {
                 Some(matched) => {
-                    let matched = matched.matches(attempt, pair, known).await?;
+                    let matched = matched.matches(attributes, pair, known).await?;
                     matched.map(|served| served.is_some()).map_err(|refusal| refusal.message)
                 }
                 None => Ok(true),
@@ -71,8 +71,8 @@ pub(super) async fn invocations<'a>(
             let found = match matched {
                 Ok(false) => continue,
                 Ok(true) => {
-                    let own = namespace(attempt, pair.0);
-                    parameters::find(attempt, source.as_ref(), binding, own).await?
+                    let own = namespace(attributes, pair.0);
+                    parameters::find(attributes, source.as_ref(), binding, own).await?
                 }
                 Err(why) => Err(why),
             };
@@ -81,7 +81,7 @@ pub(super) async fn invocations<'a>(
                     let (policy, binding) = (Arc::clone(&policy), Arc::clone(binding));
                     Ok(Invocation { policy, binding, served, parameters })
                 })),
-                Err(why) => all.push(misfit(Some(binding), why)),
+                Err(why) => all.push(config_error(Some(binding), why)),
             }
         }
     }

@@ -6,47 +6,49 @@
 //!
 //! Source: k8s.io/apiserver `admission/plugin/policy`.
 
-mod configured;
 mod invocations;
-mod judgement;
 mod mutating;
 mod parameters;
+mod source;
+mod validator;
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use keelson_schema::{Object, json};
 
-use self::configured::{Action, Binding, Configured, Policy};
 use self::invocations::{Invocation, invocations};
-use self::judgement::{Denial, Judged};
 pub(super) use self::mutating::Mutating;
+use self::source::{Action, Binding, Policy, PolicySource};
+use self::validator::{Denial, ValidateResult};
 use super::expressions::Inputs;
-use super::matching::{Known, Pair};
-use super::seen::Seen;
-use super::{Attempt, Companions, Plugin};
-use crate::Refusal;
-use crate::refusal::Cause;
+use super::matching::{MatchCache, Pair};
+use super::versioned::VersionedAttributes;
+use super::{AdmissionAttributes, Plugin, TxnExtras};
+use crate::StatusError;
+use crate::status_error::StatusCause;
 
-const FAILURES_TOLD_MOST: usize = 50;
+const AUDITED_FAILURES_MAX: usize = 50;
 const VALUE_BYTES_MOST: usize = 10 << 10;
 
 #[derive(Debug)]
 pub(super) struct Validating {
-    configured: Configured,
+    configured: PolicySource,
 }
 
 impl Default for Validating {
     fn default() -> Validating {
-        let configured =
-            Configured::new("validating", ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]);
+        let configured = PolicySource::new(
+            "validating",
+            ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"],
+        );
         Validating { configured }
     }
 }
 
 /// Whether policies apply: not to policies and bindings, nor to the authentication and authorization APIs.
-fn may_see(attempt: &Attempt<'_>) -> bool {
-    let resource = attempt.resource();
+fn may_see(attributes: &AdmissionAttributes<'_>) -> bool {
+    let resource = attributes.resource();
     match resource.group {
         "admissionregistration.k8s.io" => !resource.name.contains("admissionpolic"),
         "authentication.k8s.io" | "authorization.k8s.io" => false,
@@ -55,15 +57,15 @@ fn may_see(attempt: &Attempt<'_>) -> bool {
 }
 
 /// A denial, with the policy and binding that caused it.
-struct Refused {
+struct Denied {
     by: String,
     denial: Denial,
 }
 
 /// The combined results of all policies.
 #[derive(Default)]
-struct Sum {
-    refused: Vec<Refused>,
+struct Outcomes {
+    denied: Vec<Denied>,
     /// For the audit annotation.
     failures: Vec<String>,
     annotations: BTreeMap<String, Vec<String>>,
@@ -71,61 +73,67 @@ struct Sum {
 
 #[async_trait]
 impl Plugin for Validating {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        may_see(attempt)
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        may_see(attributes)
     }
 
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let (known, mut sum) = (Known::default(), Sum::default());
-        for found in invocations(attempt, &self.configured, (object, old), &known).await? {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let (known, mut sum) = (MatchCache::default(), Outcomes::default());
+        for found in invocations(attributes, &self.configured, (object, old), &known).await? {
             match found {
                 Ok(invocation) => {
-                    let judged = judged(attempt, &invocation, (object, old), &known).await?;
-                    settle(&invocation.policy, &invocation.binding, judged, &mut sum, along);
+                    let judged = evaluate(attributes, &invocation, (object, old), &known).await?;
+                    apply_actions(&invocation.policy, &invocation.binding, judged, &mut sum, extras);
                 }
-                Err(misfit) if misfit.policy.must_pass => {
-                    let by = match &misfit.binding {
-                        Some(binding) => named(&misfit.policy, binding),
-                        None => format!("'{}'", misfit.policy.name),
+                Err(config_error) if config_error.policy.fails_closed => {
+                    let by = match &config_error.binding {
+                        Some(binding) => named(&config_error.policy, binding),
+                        None => format!("'{}'", config_error.policy.name),
                     };
-                    sum.refused
-                        .push(Refused { by, denial: Denial { message: misfit.why, reason: String::new() } });
+                    sum.denied.push(Denied {
+                        by,
+                        denial: Denial { message: config_error.why, reason: String::new() },
+                    });
                 }
                 Err(_) => {}
             }
         }
         for (key, values) in &sum.annotations {
-            attempt.annotate(key, values.join(", "));
+            attributes.annotate(key, values.join(", "));
         }
         if !sum.failures.is_empty() {
-            sum.failures.truncate(FAILURES_TOLD_MOST);
+            sum.failures.truncate(AUDITED_FAILURES_MAX);
             let told = format!("[{}]", sum.failures.join(","));
-            attempt.annotate("validation.policy.admission.k8s.io/validation_failure", told);
+            attributes.annotate("validation.policy.admission.k8s.io/validation_failure", told);
         }
-        match sum.refused.into_iter().next() {
-            Some(refused) => Err(refusal(attempt, object.or(old), &refused)),
+        match sum.denied.into_iter().next() {
+            Some(refused) => Err(denial_error(attributes, object.or(old), &refused)),
             None => Ok(()),
         }
     }
 }
 
-fn refusal(attempt: &Attempt<'_>, object: Option<&Object>, refused: &Refused) -> Refusal {
-    let Refused { by, denial } = refused;
+fn denial_error(
+    attributes: &AdmissionAttributes<'_>,
+    object: Option<&Object>,
+    refused: &Denied,
+) -> StatusError {
+    let Denied { by, denial } = refused;
     let message = format!("ValidatingAdmissionPolicy {by} denied request: {}", denial.message);
-    let mut refusal = attempt.forbidden(object, &message);
+    let mut refusal = attributes.forbidden(object, &message);
     (refusal.code, refusal.reason) = match denial.reason.as_str() {
         "Forbidden" => (403, "Forbidden"),
         "Unauthorized" => (401, "Unauthorized"),
         "RequestEntityTooLarge" => (413, "RequestEntityTooLarge"),
         _ => (422, "Invalid"),
     };
-    refusal.details.get_or_insert_default().causes.push(Cause { message, ..Cause::default() });
+    refusal.details.get_or_insert_default().causes.push(StatusCause { message, ..StatusCause::default() });
     refusal
 }
 
@@ -134,27 +142,40 @@ fn named(policy: &Policy, binding: &Binding) -> String {
 }
 
 /// Evaluates a policy with one of its parameters.
-async fn judged<'a>(
-    attempt: &Attempt<'a>,
+async fn evaluate<'a>(
+    attributes: &AdmissionAttributes<'a>,
     invocation: &Invocation<'a>,
     pair: Pair<'_>,
-    known: &Known<'a>,
-) -> Result<Judged, Refusal> {
-    let seen = Seen::new(attempt, invocation.served, pair, known.home(attempt).await?);
+    known: &MatchCache<'a>,
+) -> Result<ValidateResult, StatusError> {
+    let seen = VersionedAttributes::new(
+        attributes,
+        invocation.served,
+        pair,
+        known.namespace_object(attributes).await?,
+    );
     let objects = seen.objects(invocation.parameters.as_ref());
-    let judge = |inputs: &Inputs<'_>| judgement::judge(&invocation.policy, inputs);
-    known.answers.complete(attempt, &objects, judge).await
+    let judge = |inputs: &Inputs<'_>| validator::validate(&invocation.policy, inputs);
+    known.authorizer.complete(attributes, &objects, judge).await
 }
 
 /// Applies a binding's validation actions to a result.
-fn settle(policy: &Policy, binding: &Binding, judged: Judged, sum: &mut Sum, along: &mut Companions) {
+fn apply_actions(
+    policy: &Policy,
+    binding: &Binding,
+    judged: ValidateResult,
+    sum: &mut Outcomes,
+    extras: &mut TxnExtras,
+) {
     let by = || named(policy, binding);
     for (index, denial) in judged.denials {
         for action in &binding.actions {
             match action {
-                Action::Deny => sum.refused.push(Refused { by: by(), denial: denial.clone() }),
-                Action::Audit => sum.failures.push(told(policy, binding, index, &denial.message)),
-                Action::Warn => along.warnings.push(format!(
+                Action::Deny => sum.denied.push(Denied { by: by(), denial: denial.clone() }),
+                Action::Audit => {
+                    sum.failures.push(failure_annotation(policy, binding, index, &denial.message))
+                }
+                Action::Warn => extras.warnings.push(format!(
                     "Validation failed for ValidatingAdmissionPolicy {}: {}",
                     by(),
                     denial.message
@@ -175,14 +196,14 @@ fn settle(policy: &Policy, binding: &Binding, judged: Judged, sum: &mut Sum, alo
             }
             Err(message) => {
                 let denial = Denial { message, reason: String::new() };
-                sum.refused.push(Refused { by: by(), denial });
+                sum.denied.push(Denied { by: by(), denial });
             }
         }
     }
 }
 
 /// One entry of the `validation_failure` audit annotation.
-fn told(policy: &Policy, binding: &Binding, index: usize, message: &str) -> String {
+fn failure_annotation(policy: &Policy, binding: &Binding, index: usize, message: &str) -> String {
     let text = |text: &str| {
         let mut out = Vec::new();
         json::write_string(text, &mut out);

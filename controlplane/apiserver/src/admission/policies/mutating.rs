@@ -10,38 +10,38 @@ use std::borrow::Cow;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use keelson_cel::{misnamed, tree_of};
-use keelson_merge::apply::imposed;
-use keelson_merge::document::JsonPatch;
+use keelson_cel::{check_type_names, to_tree};
+use keelson_merge::apply::merge_apply_configuration;
+use keelson_merge::json_patch::JsonPatch;
 use keelson_schema::codec::{self, Decoded, Format};
 use keelson_schema::go::quoted;
 use keelson_schema::json::{self, TypeMeta};
 use keelson_schema::{Object, Value};
 
-use super::configured::{Configured, Mutation};
-use super::invocations::{Invocation, Misfit, invocations};
+use super::invocations::{Invocation, PolicyConfigError, invocations};
 use super::may_see;
-use crate::Refusal;
-use crate::admission::expressions::{BUDGET, Ended, Inputs, Run, Stop};
-use crate::admission::matching::Known;
-use crate::admission::rounds::Users;
-use crate::admission::seen::Seen;
-use crate::admission::{Attempt, Companions, Operation, Plugin};
-use crate::kept;
-use crate::refusal::Cause;
+use super::source::{Mutation, PolicySource};
+use crate::StatusError;
+use crate::admission::expressions::{BUDGET, BudgetedEvaluator, Inputs, Stop, Stoppable};
+use crate::admission::matching::MatchCache;
+use crate::admission::reinvocation::Mutators;
+use crate::admission::versioned::VersionedAttributes;
+use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
+use crate::status_error::StatusCause;
+use crate::storage_codec;
 
 /// Limit on the bytes that a JSON patch's `copy` operations add.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
 pub(in crate::admission) struct Mutating {
-    configured: Configured,
+    configured: PolicySource,
 }
 
 impl Default for Mutating {
     fn default() -> Mutating {
         Mutating {
-            configured: Configured::new(
+            configured: PolicySource::new(
                 "mutating",
                 ["MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding"],
             ),
@@ -57,28 +57,28 @@ struct Denial {
 
 #[async_trait]
 impl Plugin for Mutating {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation != Operation::Delete && may_see(attempt)
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation != Operation::Delete && may_see(attributes)
     }
 
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&mut Object>,
         old: Option<&Object>,
-        _along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        _along: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(object) = object else { return Ok(()) };
-        let known = Known::default();
-        let found = invocations(attempt, &self.configured, (Some(&*object), old), &known).await?;
+        let known = MatchCache::default();
+        let found = invocations(attributes, &self.configured, (Some(&*object), old), &known).await?;
         if found.is_empty() {
             return Ok(());
         }
-        attempt.rounds.begin(Users::Policies, Some(object));
+        attributes.reinvocation.begin(Mutators::Policies, Some(object));
         let mut denials = Vec::new();
-        Round { attempt, old, known: &known }.run(found, object, &mut denials).await?;
-        attempt.rounds.end(Users::Policies, Some(object));
-        match refusal(attempt, object, denials) {
+        Round { attributes, old, known: &known }.run(found, object, &mut denials).await?;
+        attributes.reinvocation.end(Mutators::Policies, Some(object));
+        match denial_error(attributes, object, denials) {
             Some(refusal) => Err(refusal),
             None => Ok(()),
         }
@@ -86,12 +86,17 @@ impl Plugin for Mutating {
 }
 
 /// All denials in one error; the first sets the reason.
-fn refusal(attempt: &Attempt<'_>, object: &Object, denials: Vec<Denial>) -> Option<Refusal> {
+fn denial_error(
+    attributes: &AdmissionAttributes<'_>,
+    object: &Object,
+    denials: Vec<Denial>,
+) -> Option<StatusError> {
     let first = denials.first()?;
-    let mut refusal = attempt.forbidden(Some(object), "");
+    let mut refusal = attributes.forbidden(Some(object), "");
     refusal.message.clone_from(&first.message);
     refusal.reason = first.reason;
-    let causes = denials.into_iter().map(|denial| Cause { message: denial.message, ..Cause::default() });
+    let causes =
+        denials.into_iter().map(|denial| StatusCause { message: denial.message, ..StatusCause::default() });
     refusal.details.get_or_insert_default().causes.extend(causes);
     Some(refusal)
 }
@@ -107,30 +112,30 @@ fn id(Invocation { policy, binding, parameters, .. }: &Invocation<'_>) -> String
 
 /// One round of all policies.
 struct Round<'r, 'a> {
-    attempt: &'r Attempt<'a>,
+    attributes: &'r AdmissionAttributes<'a>,
     old: Option<&'r Object>,
-    known: &'r Known<'a>,
+    known: &'r MatchCache<'a>,
 }
 
 impl<'a> Round<'_, 'a> {
     /// Changes the object.
     async fn run(
         &self,
-        found: Vec<Result<Invocation<'a>, Misfit>>,
+        found: Vec<Result<Invocation<'a>, PolicyConfigError>>,
         object: &mut Object,
         denials: &mut Vec<Denial>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         let mut has_changed = false;
         for found in found {
             let invocation = match found {
                 Ok(invocation) => invocation,
-                Err(misfit) => {
-                    if misfit.policy.must_pass {
-                        let by = match &misfit.binding {
-                            Some(binding) => super::named(&misfit.policy, binding),
-                            None => quoted(&misfit.policy.name),
+                Err(config_error) => {
+                    if config_error.policy.fails_closed {
+                        let by = match &config_error.binding {
+                            Some(binding) => super::named(&config_error.policy, binding),
+                            None => quoted(&config_error.policy.name),
                         };
-                        let message = format!("policy {by} denied request: {}", misfit.why);
+                        let message = format!("policy {by} denied request: {}", config_error.why);
                         denials.push(Denial { message, reason: "Forbidden" });
                     }
                     continue;
@@ -138,7 +143,7 @@ impl<'a> Round<'_, 'a> {
             };
             let mut failures = Vec::new();
             has_changed |= self.invoke(&invocation, object, &mut failures).await?;
-            if invocation.policy.must_pass {
+            if invocation.policy.fails_closed {
                 let by = super::named(&invocation.policy, &invocation.binding);
                 denials.extend(failures.into_iter().map(|why| Denial {
                     message: format!("policy {by} denied request: {why}"),
@@ -147,7 +152,7 @@ impl<'a> Round<'_, 'a> {
             }
         }
         if has_changed {
-            self.attempt.rounds.changed(Users::Policies);
+            self.attributes.reinvocation.changed(Mutators::Policies);
         }
         Ok(())
     }
@@ -158,12 +163,17 @@ impl<'a> Round<'_, 'a> {
         invocation: &Invocation<'a>,
         object: &mut Object,
         failures: &mut Vec<String>,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, StatusError> {
         let Invocation { policy, served, parameters, .. } = invocation;
-        let Round { attempt, old, known } = *self;
-        let mut seen = Seen::new(attempt, served, (Some(&*object), old), known.home(attempt).await?);
-        let conditions = |inputs: &Inputs<'_>| policy.conditions.hold(inputs, &policy.variables);
-        match known.answers.complete(attempt, &seen.objects(parameters.as_ref()), conditions).await? {
+        let Round { attributes, old, known } = *self;
+        let mut seen = VersionedAttributes::new(
+            attributes,
+            served,
+            (Some(&*object), old),
+            known.namespace_object(attributes).await?,
+        );
+        let conditions = |inputs: &Inputs<'_>| policy.conditions.matches(inputs, &policy.variables);
+        match known.authorizer.complete(attributes, &seen.objects(parameters.as_ref()), conditions).await? {
             Ok(true) => {}
             Ok(false) => return Ok(false),
             Err(why) => {
@@ -172,18 +182,18 @@ impl<'a> Round<'_, 'a> {
             }
         }
         let id = id(invocation);
-        if !attempt.rounds.is_due(Users::Policies, &id) {
+        if !attributes.reinvocation.is_due(Mutators::Policies, &id) {
             return Ok(false);
         }
-        if policy.is_asked_again {
-            attempt.rounds.asked(Users::Policies, &id);
+        if policy.reinvoke_if_needed {
+            attributes.reinvocation.add_reinvocable(Mutators::Policies, &id);
         }
         let mut has_changed = false;
         for mutation in &policy.mutations {
             let objects = seen.objects(parameters.as_ref());
             let said = known
-                .answers
-                .complete(attempt, &objects, |inputs| said(invocation, mutation, inputs))
+                .authorizer
+                .complete(attributes, &objects, |inputs| evaluate_mutation(invocation, mutation, inputs))
                 .await?;
             let held = seen.object.as_deref().unwrap_or(&*object);
             let changed = match said {
@@ -199,9 +209,9 @@ impl<'a> Round<'_, 'a> {
             }
         }
         if let Some(changed) = seen.object.filter(|_| has_changed).map(Cow::into_owned) {
-            *object = match served.kind == attempt.served.kind {
+            *object = match served.kind == attributes.served.kind {
                 true => changed,
-                false => kept::turned(attempt.schema(), &changed, attempt.served.kind),
+                false => storage_codec::to_version(attributes.schema(), &changed, attributes.served.kind),
             };
         }
         Ok(has_changed)
@@ -217,31 +227,32 @@ impl<'a> Round<'_, 'a> {
         mutation: &Mutation,
         seen: &Object,
         said: &Value,
-    ) -> Result<Result<Object, String>, Refusal> {
-        let (server, kind) = (self.attempt.server, invocation.served.kind);
-        let schema = self.attempt.schema();
+    ) -> Result<Result<Object, String>, StatusError> {
+        let (server, kind) = (self.attributes.server, invocation.served.kind);
+        let schema = self.attributes.schema();
         let Some(id) = schema.kind(kind.group, kind.version, kind.kind) else {
             return Ok(Err(format!("Resource kind {} not found", kind.kind)));
         };
         let decoded = match mutation {
-            Mutation::Operations(_) => {
+            Mutation::JsonPatch(_) => {
                 let document = Bytes::from(json::encode(schema, id, seen));
                 let patch = JsonPatch::new(&Bytes::from(json::encode_any(said)));
                 let text = match patch.map(|patch| patch.apply(&document, COPIED_BYTES_MAX)) {
                     Some(Ok(text)) => Bytes::from(text),
-                    Some(Err(why)) if why.is_of_test() => return Ok(Ok(seen.clone())),
+                    Some(Err(why)) if why.is_test_failure() => return Ok(Ok(seen.clone())),
                     None => return Ok(Ok(seen.clone())),
                     Some(Err(why)) => return Ok(Err(format!("JSON Patch: {why}"))),
                 };
                 codec::decode(schema, Format::Json, &text, None, true)
-                    .map_err(|why| Refusal::internal(&why.to_string()))?
+                    .map_err(|why| StatusError::internal(&why.to_string()))?
             }
-            Mutation::Configuration(_) => {
+            Mutation::ApplyConfiguration(_) => {
                 let mut said = said.as_object().cloned().unwrap_or_default();
-                kept::dress(&mut said, kind);
+                storage_codec::set_type_meta(&mut said, kind);
                 let sorted =
                     json::decode_untyped(&Bytes::from(json::encode_any(&Value::Object(said))), false);
-                let imposed = sorted.and_then(|sorted| imposed(schema, id, seen, sorted.object));
+                let imposed =
+                    sorted.and_then(|sorted| merge_apply_configuration(schema, id, seen, sorted.object));
                 let json::Decoded { object, strict } = match imposed {
                     Ok(imposed) => imposed,
                     Err(why) => return Ok(Err(format!("error applying patch: {why}"))),
@@ -255,28 +266,28 @@ impl<'a> Round<'_, 'a> {
             }
         };
         if !decoded.strict.is_empty() {
-            return Err(Refusal::internal(&codec::strict_error(&decoded.strict)));
+            return Err(StatusError::internal(&codec::strict_error(&decoded.strict)));
         }
-        Ok(kept::completed(schema, decoded, kind, &server.ambient.now()))
+        Ok(storage_codec::default_and_convert(schema, decoded, kind, &server.ambient.now()))
     }
 }
 
-fn said(
+fn evaluate_mutation(
     invocation: &Invocation<'_>,
     mutation: &Mutation,
     inputs: &Inputs<'_>,
-) -> Ended<Result<Value, String>> {
-    let (Mutation::Operations(expression) | Mutation::Configuration(expression)) = mutation;
-    let mut run = Run::new(inputs, &invocation.policy.variables, true, BUDGET);
+) -> Stoppable<Result<Value, String>> {
+    let (Mutation::JsonPatch(expression) | Mutation::ApplyConfiguration(expression)) = mutation;
+    let mut run = BudgetedEvaluator::new(inputs, &invocation.policy.variables, true, BUDGET);
     let value = match run.evaluate(expression) {
         Ok(Ok(value)) => value,
         Ok(Err(why)) => return Ok(Err(why)),
-        Err(Stop::Asks) => return Err(Stop::Asks),
+        Err(Stop::NeedsAuthorization) => return Err(Stop::NeedsAuthorization),
         Err(stop) => return Ok(Err(stop.text().to_owned())),
     };
-    if let Some(why) = misnamed(&value) {
+    if let Some(why) = check_type_names(&value) {
         return Ok(Err(format!("type mismatch: {why}")));
     }
-    let tree = tree_of(&value);
+    let tree = to_tree(&value);
     Ok(tree.ok_or_else(|| "the expression evaluated to a type that could not marshal to JSON".to_owned()))
 }

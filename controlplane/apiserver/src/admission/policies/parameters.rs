@@ -8,25 +8,25 @@
 
 use keelson_schema::Object;
 
-use super::configured::{Binding, Policy};
-use crate::Refusal;
-use crate::admission::{Attempt, Held};
-use crate::catalog::Served;
-use crate::kept;
-use crate::rest::from_store;
-use crate::selector::written;
-use crate::store::{Kept, Keys, Range, StoreError};
+use super::source::{Binding, Policy};
+use crate::StatusError;
+use crate::admission::{AdmissionAttributes, ReadObject};
+use crate::catalog::ServedResource;
+use crate::rest::from_store_error;
+use crate::selector::label_selector;
+use crate::storage_codec;
+use crate::store::{Keys, Range, StoreError, StoredObject};
 
 /// The resource of a policy's parameters, if it has any.
 ///
 /// # Errors
 /// Outer: a store error. Inner: there is no such kind.
 pub(super) async fn source(
-    attempt: &Attempt<'_>,
+    attributes: &AdmissionAttributes<'_>,
     policy: &Policy,
-) -> Result<Result<Option<Served>, String>, Refusal> {
+) -> Result<Result<Option<ServedResource>, String>, StatusError> {
     let Some((api_version, kind)) = &policy.parameters else { return Ok(Ok(None)) };
-    let found = attempt.resource_of(api_version, kind).await?.filter(|served| served.stored.is_some());
+    let found = attributes.resource_of(api_version, kind).await?.filter(|served| served.stored.is_some());
     let why = || format!("failed to find resource referenced by paramKind: '{api_version}, Kind={kind}'");
     Ok(found.map(Some).ok_or_else(why))
 }
@@ -36,11 +36,11 @@ pub(super) async fn source(
 /// # Errors
 /// Outer: a store error. Inner: the binding is wrong, or demands parameters that are not there.
 pub(super) async fn find(
-    attempt: &Attempt<'_>,
-    source: Option<&Served>,
+    attributes: &AdmissionAttributes<'_>,
+    source: Option<&ServedResource>,
     binding: &Binding,
     own: &str,
-) -> Result<Result<Vec<Option<Object>>, String>, Refusal> {
+) -> Result<Result<Vec<Option<Object>>, String>, StatusError> {
     let (Some(served), Some(wanted)) = (source, &binding.parameters) else { return Ok(Ok(vec![None])) };
     let said = wanted.str("namespace").unwrap_or_default();
     let namespace = match (served.resource.namespaced, said) {
@@ -57,15 +57,15 @@ pub(super) async fn find(
         return Ok(Err(why.to_owned()));
     }
     let found = match (wanted.str("name").unwrap_or_default(), wanted.object("selector")) {
-        ("", Some(selector)) => match written::of_object(selector) {
-            Ok(selector) => all(attempt, served, namespace).await?.map(|mut all| {
+        ("", Some(selector)) => match label_selector::of_object(selector) {
+            Ok(selector) => all(attributes, served, namespace).await?.map(|mut all| {
                 all.retain(|object| selector.matches_object(object));
                 all
             }),
             Err(why) => Err(why),
         },
         ("", None) => Err("one of name or selector must be provided".to_owned()),
-        (name, _) => one(attempt, served, namespace, name).await?.map(|one| one.into_iter().collect()),
+        (name, _) => one(attributes, served, namespace, name).await?.map(|one| one.into_iter().collect()),
     };
     Ok(found.and_then(|found| {
         if found.is_empty() && wanted.str("parameterNotFoundAction") == Some("Deny") {
@@ -78,48 +78,53 @@ pub(super) async fn find(
 
 /// An object of a resource, if it is there, in the version of the resource.
 async fn one(
-    attempt: &Attempt<'_>,
-    served: &Served,
+    attributes: &AdmissionAttributes<'_>,
+    served: &ServedResource,
     namespace: &str,
     name: &str,
-) -> Result<Result<Option<Object>, String>, Refusal> {
+) -> Result<Result<Option<Object>, String>, StatusError> {
     let (Some(custom), Some(stored)) = (&served.custom, served.stored) else {
-        let found = attempt.get(served.qualified(), namespace, name).await?;
-        return Ok(Ok(found.map(|held| kept::turned(attempt.schema(), &held.object, served.kind))));
+        let found = attributes.get(served.qualified(), namespace, name).await?;
+        return Ok(Ok(
+            found.map(|held| storage_codec::to_version(attributes.schema(), &held.object, served.kind))
+        ));
     };
-    let read = custom.store(attempt.server).get(&stored.key(namespace, name)).await;
-    opened(attempt, served, read.map(|read| read.found.into_iter().collect()))
+    let read = custom.store(attributes.server).get(&stored.key(namespace, name)).await;
+    decode_custom(attributes, served, read.map(|read| read.found.into_iter().collect()))
         .map(|read| read.map(|mut all| all.pop()))
 }
 
 /// All objects of a resource in a namespace, or in none.
 async fn all(
-    attempt: &Attempt<'_>,
-    served: &Served,
+    attributes: &AdmissionAttributes<'_>,
+    served: &ServedResource,
     namespace: &str,
-) -> Result<Result<Vec<Object>, String>, Refusal> {
+) -> Result<Result<Vec<Object>, String>, StatusError> {
     let (Some(custom), Some(stored)) = (&served.custom, served.stored) else {
-        let found = attempt.list(served.qualified(), namespace).await?;
-        let turned = |held: &Held| kept::turned(attempt.schema(), &held.object, served.kind);
+        let found = attributes.list(served.qualified(), namespace).await?;
+        let turned =
+            |held: &ReadObject| storage_codec::to_version(attributes.schema(), &held.object, served.kind);
         return Ok(Ok(found.iter().map(turned).collect()));
     };
-    let range = Range::of(Keys::Under(stored.key(namespace, "")));
-    let read = custom.store(attempt.server).list(range).await;
-    opened(attempt, served, read.map(|read| read.found.kept))
+    let range = Range::of(Keys::Prefix(stored.key(namespace, "")));
+    let read = custom.store(attributes.server).list(range).await;
+    decode_custom(attributes, served, read.map(|read| read.found.items))
 }
 
 /// Decodes custom resources. A failed conversion to the policy's version is an inner error, subject to the failure policy.
-fn opened(
-    attempt: &Attempt<'_>,
-    served: &Served,
-    read: Result<Vec<Kept>, StoreError>,
-) -> Result<Result<Vec<Object>, String>, Refusal> {
-    let schema = served.schema(attempt.server.catalog.schema());
+fn decode_custom(
+    attributes: &AdmissionAttributes<'_>,
+    served: &ServedResource,
+    read: Result<Vec<StoredObject>, StoreError>,
+) -> Result<Result<Vec<Object>, String>, StatusError> {
+    let schema = served.schema(attributes.server.catalog.schema());
     match read {
-        Ok(all) => {
-            all.iter().map(|kept| kept::open(schema, kept, served.kind)).collect::<Result<_, _>>().map(Ok)
-        }
+        Ok(all) => all
+            .iter()
+            .map(|kept| storage_codec::decode(schema, kept, served.kind))
+            .collect::<Result<_, _>>()
+            .map(Ok),
         Err(error @ (StoreError::Failed(_) | StoreError::Unreadable(_))) => Ok(Err(error.to_string())),
-        Err(error) => Err(from_store(&error)),
+        Err(error) => Err(from_store_error(&error)),
     }
 }

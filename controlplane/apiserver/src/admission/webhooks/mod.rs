@@ -8,45 +8,45 @@
 //! Source: k8s.io/apiserver `admission/plugin/webhook`.
 
 mod call;
-mod configured;
 mod matching;
 mod response;
 mod review;
+mod source;
 
 use async_trait::async_trait;
 use futures::future::join_all;
 use keelson_schema::Object;
 use serde_json::json;
 
-use super::matching::{Known, Pair};
-use super::rounds::Users;
-use super::{Attempt, Companions, Plugin};
-use crate::Refusal;
-use crate::catalog::Served;
-use crate::kept;
-use call::{Failure, Said};
-use configured::{Configured, Hook, Side};
+use super::matching::{MatchCache, Pair};
+use super::reinvocation::Mutators;
+use super::{AdmissionAttributes, Plugin, TxnExtras};
+use crate::StatusError;
+use crate::catalog::ServedResource;
+use crate::storage_codec;
+use call::{Admitted, Failure};
+use source::{Hook, HookSource, Phase};
 
 #[derive(Debug)]
-pub(super) struct Mutating(Configured);
+pub(super) struct Mutating(HookSource);
 
 #[derive(Debug)]
-pub(super) struct Validating(Configured);
+pub(super) struct Validating(HookSource);
 
 impl Default for Mutating {
     fn default() -> Mutating {
-        Mutating(Configured::new(Side::Mutating))
+        Mutating(HookSource::new(Phase::Mutating))
     }
 }
 
 impl Default for Validating {
     fn default() -> Validating {
-        Validating(Configured::new(Side::Validating))
+        Validating(HookSource::new(Phase::Validating))
     }
 }
 
 /// Whether webhooks apply: not to admission configuration, nor to the authentication and authorization APIs.
-fn may_see(attempt: &Attempt<'_>) -> bool {
+fn may_see(attributes: &AdmissionAttributes<'_>) -> bool {
     let configures = [
         "ValidatingWebhookConfiguration",
         "MutatingWebhookConfiguration",
@@ -55,8 +55,8 @@ fn may_see(attempt: &Attempt<'_>) -> bool {
         "MutatingAdmissionPolicy",
         "MutatingAdmissionPolicyBinding",
     ];
-    match attempt.served.resource.group {
-        "admissionregistration.k8s.io" => !configures.contains(&attempt.served.kind.kind),
+    match attributes.served.resource.group {
+        "admissionregistration.k8s.io" => !configures.contains(&attributes.served.kind.kind),
         "authentication.k8s.io" | "authorization.k8s.io" => false,
         _ => true,
     }
@@ -64,132 +64,133 @@ fn may_see(attempt: &Attempt<'_>) -> bool {
 
 #[async_trait]
 impl Plugin for Mutating {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        may_see(attempt)
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        may_see(attributes)
     }
 
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         mut object: Option<&mut Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let hooks = self.0.read(attempt).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let hooks = self.0.read(attributes).await?;
         if hooks.is_empty() {
             return Ok(());
         }
-        let round = attempt.rounds.begin(Users::Webhooks, object.as_deref());
-        let mut known = Known::default();
+        let round = attributes.reinvocation.begin(Mutators::Webhooks, object.as_deref());
+        let mut known = MatchCache::default();
         for (index, hook) in hooks.iter().flat_map(|hooks| hooks.iter()).enumerate() {
             let pair = (object.as_deref(), old);
-            let Some(served) = matching::wanted(attempt, hook, pair, &known).await? else { continue };
-            if !attempt.rounds.is_due(Users::Webhooks, &hook.id) {
+            let Some(served) = matching::should_call(attributes, hook, pair, &known).await? else { continue };
+            if !attributes.reinvocation.is_due(Mutators::Webhooks, &hook.id) {
                 continue;
             }
             let at = format!("round_{round}_index_{index}");
-            let made = ask(attempt, hook, served, pair, along, &at).await?;
+            let made = call_mutating(attributes, hook, served, pair, extras, &at).await?;
             // The call may have taken long, so cached lookups may be stale.
-            known = Known::default();
-            let told = json!({ "configuration": hook.configuration, "webhook": hook.name, "mutated": made.is_some() });
-            attempt.annotate(&format!("mutation.webhook.admission.k8s.io/{at}"), told.to_string());
+            known = MatchCache::default();
+            let annotation = json!({ "configuration": hook.configuration, "webhook": hook.name, "mutated": made.is_some() });
+            attributes.annotate(&format!("mutation.webhook.admission.k8s.io/{at}"), annotation.to_string());
             if let (Some(made), Some(object)) = (made, object.as_deref_mut()) {
-                *object = kept::turned(attempt.schema(), &made, attempt.served.kind);
-                attempt.rounds.changed(Users::Webhooks);
+                *object = storage_codec::to_version(attributes.schema(), &made, attributes.served.kind);
+                attributes.reinvocation.changed(Mutators::Webhooks);
             }
-            if hook.comes_again {
-                attempt.rounds.asked(Users::Webhooks, &hook.id);
+            if hook.reinvoke_if_needed {
+                attributes.reinvocation.add_reinvocable(Mutators::Webhooks, &hook.id);
             }
         }
-        attempt.rounds.end(Users::Webhooks, object.as_deref());
+        attributes.reinvocation.end(Mutators::Webhooks, object.as_deref());
         Ok(())
     }
 }
 
 /// Calls a mutating webhook; returns the patched object, or `None` if it is unchanged.
-async fn ask(
-    attempt: &Attempt<'_>,
+async fn call_mutating(
+    attributes: &AdmissionAttributes<'_>,
     hook: &Hook,
-    served: &Served,
+    served: &ServedResource,
     pair: Pair<'_>,
-    along: &mut Companions,
+    extras: &mut TxnExtras,
     at: &str,
-) -> Result<Option<Object>, Refusal> {
-    let said = call::call(attempt, hook, served, pair).await;
-    let Some(Said { patch, object, .. }) = settled(attempt, hook, said, along, || {
-        format!("failed-open.mutation.webhook.admission.k8s.io/{at}")
-    })?
+) -> Result<Option<Object>, StatusError> {
+    let result = call::call(attributes, hook, served, pair).await;
+    let Some(Admitted { patch, object, .. }) =
+        apply_failure_policy(attributes, hook, result, extras, || {
+            format!("failed-open.mutation.webhook.admission.k8s.io/{at}")
+        })?
     else {
         return Ok(None);
     };
     let Some(patch) = patch else { return Ok(None) };
-    let made = patch.apply(attempt, hook, served, object.as_deref())?;
-    let told = json!({ "configuration": hook.configuration, "webhook": hook.name, "patch": patch.value(), "patchType": "JSONPatch" });
-    attempt.annotate(&format!("patch.webhook.admission.k8s.io/{at}"), told.to_string());
+    let made = patch.apply(attributes, hook, served, object.as_deref())?;
+    let annotation = json!({ "configuration": hook.configuration, "webhook": hook.name, "patch": patch.value(), "patchType": "JSONPatch" });
+    attributes.annotate(&format!("patch.webhook.admission.k8s.io/{at}"), annotation.to_string());
     Ok(made)
 }
 
 /// Collects a call's warnings and applies the failure policy; `None` if the webhook failed open.
-fn settled<'o>(
-    attempt: &Attempt<'_>,
+fn apply_failure_policy<'o>(
+    attributes: &AdmissionAttributes<'_>,
     hook: &Hook,
-    said: Result<Said<'o>, Failure>,
-    along: &mut Companions,
+    result: Result<Admitted<'o>, Failure>,
+    extras: &mut TxnExtras,
     failed_open: impl FnOnce() -> String,
-) -> Result<Option<Said<'o>>, Refusal> {
-    match said {
-        Ok(said) => {
-            along.warnings.extend(said.warnings.iter().cloned());
-            Ok(Some(said))
+) -> Result<Option<Admitted<'o>>, StatusError> {
+    match result {
+        Ok(result) => {
+            extras.warnings.extend(result.warnings.iter().cloned());
+            Ok(Some(result))
         }
-        Err(Failure::Refused(mut refusal, warnings)) => {
-            along.warnings.extend(warnings);
-            along.tell(&mut refusal.warnings);
+        Err(Failure::Rejected(mut refusal, warnings)) => {
+            extras.warnings.extend(warnings);
+            extras.drain_warnings(&mut refusal.warnings);
             Err(*refusal)
         }
-        Err(Failure::Unanswered(why)) if !hook.must_answer => {
+        Err(Failure::CallFailed(why)) if !hook.fails_closed => {
             tracing::warn!(webhook = hook.name, why, "failed calling webhook, failing open");
-            attempt.annotate(&failed_open(), hook.name.clone());
+            attributes.annotate(&failed_open(), hook.name.clone());
             Ok(None)
         }
-        Err(Failure::Unanswered(why)) => {
+        Err(Failure::CallFailed(why)) => {
             let name = keelson_schema::go::quoted(&hook.name);
-            Err(Refusal::internal(&format!("failed calling webhook {name}: {why}")))
+            Err(StatusError::internal(&format!("failed calling webhook {name}: {why}")))
         }
     }
 }
 
 #[async_trait]
 impl Plugin for Validating {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        may_see(attempt)
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        may_see(attributes)
     }
 
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let hooks = self.0.read(attempt).await?;
-        let (known, mut asked) = (Known::default(), Vec::new());
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let hooks = self.0.read(attributes).await?;
+        let (known, mut asked) = (MatchCache::default(), Vec::new());
         for hook in hooks.iter().flat_map(|hooks| hooks.iter()) {
-            if let Some(served) = matching::wanted(attempt, hook, (object, old), &known).await? {
+            if let Some(served) = matching::should_call(attributes, hook, (object, old), &known).await? {
                 asked.push((hook, served));
             }
         }
-        let all = asked.iter().map(|(hook, served)| call::call(attempt, hook, served, (object, old)));
+        let all = asked.iter().map(|(hook, served)| call::call(attributes, hook, served, (object, old)));
         let all = join_all(all).await;
         let mut refused = None;
-        for (index, ((hook, _), said)) in asked.iter().zip(all).enumerate() {
+        for (index, ((hook, _), result)) in asked.iter().zip(all).enumerate() {
             let key = || format!("failed-open.validating.webhook.admission.k8s.io/round_0_index_{index}");
-            if let Err(refusal) = settled(attempt, hook, said, along, key) {
+            if let Err(refusal) = apply_failure_policy(attributes, hook, result, extras, key) {
                 refused.get_or_insert(refusal);
             }
         }
         let Some(mut refusal) = refused else { return Ok(()) };
-        along.tell(&mut refusal.warnings);
+        extras.drain_warnings(&mut refusal.warnings);
         Err(refusal)
     }
 }

@@ -7,23 +7,23 @@
 //! `errors/statuserror.go`.
 
 use bytes::Bytes;
-use keelson_merge::document::JsonPatch;
+use keelson_merge::json_patch::JsonPatch;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value, json};
 
-use super::configured::Hook;
 use super::review;
-use crate::Refusal;
-use crate::admission::Attempt;
-use crate::catalog::Served;
-use crate::kept;
+use super::source::Hook;
+use crate::StatusError;
+use crate::admission::AdmissionAttributes;
+use crate::catalog::ServedResource;
 use crate::metadata;
+use crate::storage_codec;
 
 /// How much a patch may copy: as much as a request may carry.
 const COPIED_BYTES_MAX: usize = 3 << 20;
 
-pub(super) struct Answer {
+pub(super) struct AdmissionResponse {
     pub(super) allowed: bool,
     pub(super) status: Object,
     pub(super) annotations: Vec<(String, String)>,
@@ -34,7 +34,12 @@ pub(super) struct Answer {
 }
 
 /// Parses the response to the request `uid`. v1beta1 is checked less strictly.
-pub(super) fn read(review: &Object, uid: &str, may_patch: bool, is_stable: bool) -> Result<Answer, String> {
+pub(super) fn read(
+    review: &Object,
+    uid: &str,
+    may_patch: bool,
+    is_stable: bool,
+) -> Result<AdmissionResponse, String> {
     let response = review.object("response").ok_or("webhook response was absent")?;
     let patch = match response.get("patch") {
         Some(Value::Bytes(patch)) => patch.clone(),
@@ -45,7 +50,7 @@ pub(super) fn read(review: &Object, uid: &str, may_patch: bool, is_stable: bool)
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let annotations = response.object("auditAnnotations").into_iter().flat_map(Object::iter);
-    Ok(Answer {
+    Ok(AdmissionResponse {
         allowed: response.get("allowed").and_then(Value::as_bool) == Some(true),
         status: response.object("status").cloned().unwrap_or_default(),
         annotations: annotations.map(|(key, value)| (key.to_string(), text(value))).collect(),
@@ -87,7 +92,7 @@ fn check(
 }
 
 /// A webhook's rejection; its status is passed on to the client.
-pub(super) fn refusal(webhook: &str, mut status: Object) -> Refusal {
+pub(super) fn to_status_error(webhook: &str, mut status: Object) -> StatusError {
     let denied = format!("admission webhook {} denied the request", quoted(webhook));
     let text = |name: &str| status.str(name).filter(|text| !text.is_empty());
     let message = match text("message").or_else(|| text("reason")) {
@@ -103,7 +108,7 @@ pub(super) fn refusal(webhook: &str, mut status: Object) -> Refusal {
     status.set(Text::fixed("code"), Value::Int(code.into()));
     metadata::set(&mut status, "kind", "Status");
     metadata::set(&mut status, "apiVersion", "v1");
-    Refusal::of_status(code, message, status)
+    StatusError::from_status(code, message, status)
 }
 
 /// A mutating webhook's JSON patch.
@@ -113,13 +118,15 @@ pub(super) struct Patch {
 }
 
 /// The patch of a response; `None` if it is empty.
-pub(super) fn patch(Answer { patch: text, patch_type, .. }: &Answer) -> Result<Option<Patch>, String> {
+pub(super) fn patch(
+    AdmissionResponse { patch: text, patch_type, .. }: &AdmissionResponse,
+) -> Result<Option<Patch>, String> {
     if text.is_empty() {
         return Ok(None);
     }
     let undecodable = |why: String| format!("received undecodable patch in webhook response: {why}");
     json::check(text).map_err(undecodable)?;
-    let operations = JsonPatch::new(text).ok_or_else(|| undecodable(mistaken(text)))?;
+    let operations = JsonPatch::new(text).ok_or_else(|| undecodable(unmarshal_error(text)))?;
     if operations.is_empty() {
         return Ok(None);
     }
@@ -130,7 +137,7 @@ pub(super) fn patch(Answer { patch: text, patch_type, .. }: &Answer) -> Result<O
 }
 
 /// Go's error for JSON that is not a list of objects.
-fn mistaken(text: &Bytes) -> String {
+fn unmarshal_error(text: &Bytes) -> String {
     let kind = |value: &serde_json::Value| match value {
         serde_json::Value::Null => "null",
         serde_json::Value::Bool(_) => "bool",
@@ -154,23 +161,24 @@ impl Patch {
     /// The patched object; `None` if it is unchanged.
     pub(super) fn apply(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         hook: &Hook,
-        served: &Served,
+        served: &ServedResource,
         object: Option<&Object>,
-    ) -> Result<Option<Object>, Refusal> {
+    ) -> Result<Option<Object>, StatusError> {
         let Some(object) = object else {
             let what = "attempted to modify the object, which is not supported for this operation";
-            return Err(Refusal::internal(&format!("admission webhook {} {what}", quoted(&hook.name))));
+            return Err(StatusError::internal(&format!("admission webhook {} {what}", quoted(&hook.name))));
         };
-        let schema = attempt.schema();
+        let schema = attributes.schema();
         let before = review::json(schema, object);
-        let internal = |why: &dyn std::fmt::Display| Refusal::internal(&why.to_string());
+        let internal = |why: &dyn std::fmt::Display| StatusError::internal(&why.to_string());
         let patched = self.operations.apply(&before, COPIED_BYTES_MAX).map_err(|error| internal(&error))?;
         let decoded = codec::decode(schema, Format::Json, &patched.into(), None, false);
         let decoded = decoded.map_err(|error| internal(&error))?;
         let kind = served.kind;
-        let made = kept::completed(schema, decoded, kind, &attempt.server.ambient.now());
+        let made =
+            storage_codec::default_and_convert(schema, decoded, kind, &attributes.server.ambient.now());
         let made = made.map_err(|error| internal(&error))?;
         Ok((review::json(schema, &made) != before).then_some(made))
     }

@@ -10,33 +10,33 @@ use bytes::Bytes;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, Text, Value};
 
-use super::configured::Side;
+use super::source::Phase;
 use crate::admission::matching::Pair;
-use crate::admission::{Attempt, Operation, seen};
-use crate::catalog::Served;
+use crate::admission::{AdmissionAttributes, Operation, versioned};
+use crate::catalog::ServedResource;
 use crate::metadata;
 
 /// Builds the review; the objects are already in the webhook's version.
 pub(super) fn review(
-    attempt: &Attempt<'_>,
-    served: &Served,
-    side: Side,
+    attributes: &AdmissionAttributes<'_>,
+    served: &ServedResource,
+    side: Phase,
     uid: &str,
     (object, old): Pair<'_>,
 ) -> Object {
-    let schema = attempt.schema();
-    let mut request = seen::request(attempt, served, object);
+    let schema = attributes.schema();
+    let mut request = versioned::request(attributes, served, object);
     metadata::set(&mut request, "uid", uid);
     for (name, object) in [("object", object), ("oldObject", old)] {
         if let Some(object) = object {
             request.set(Text::fixed(name), Value::Raw(json(schema, object)));
         }
     }
-    if attempt.operation != Operation::Connect {
-        let mut options = seen::options(attempt, (object, old));
-        if side == Side::Validating
-            && attempt.operation == Operation::Delete
-            && attempt.is_of("", "namespaces")
+    if attributes.operation != Operation::Connect {
+        let mut options = versioned::options(attributes, (object, old));
+        if side == Phase::Validating
+            && attributes.operation == Operation::Delete
+            && attributes.is_for("", "namespaces")
         {
             pin(&mut options, old);
         }

@@ -10,16 +10,16 @@
 use std::collections::BTreeSet;
 
 use keelson_kinds::strategy::ExtraAuthorization::{Claim, ClaimTemplate};
-use keelson_kinds::strategy::same;
+use keelson_kinds::strategy::semantic_equal;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
-use crate::access::authorize::{Attributes, demand};
+use crate::StatusError;
+use crate::access::authorize::{Attributes, require};
 use crate::access::impersonate::node_of_account;
-use crate::admission::Attempt;
-use crate::field::{Fault, FieldError};
-use crate::refusal::Qualified;
+use crate::admission::AdmissionAttributes;
+use crate::field::{ErrorType, FieldError};
 use crate::rest::{Call, Part};
+use crate::status_error::Qualified;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
 /// Namespaces with this label may request admin access to devices.
@@ -27,12 +27,12 @@ const ADMIN_LABEL: &str = "resource.kubernetes.io/admin-access";
 
 impl Call<'_> {
     /// A field error for each part of a claim or claim template that the caller may not set.
-    pub(in crate::rest) async fn device_faults(
+    pub(in crate::rest) async fn authorize_claim(
         &self,
-        attempt: &Attempt<'_>,
+        attempt: &AdmissionAttributes<'_>,
         object: &Object,
         old: Option<&Object>,
-    ) -> Result<Vec<FieldError>, Refusal> {
+    ) -> Result<Vec<FieldError>, StatusError> {
         let Some(kind @ (Claim | ClaimTemplate)) = self.strategy.extra_authorization else {
             return Ok(Vec::new());
         };
@@ -41,98 +41,114 @@ impl Call<'_> {
         let result = |at| format!("status.allocation.devices.results[{at}].adminAccess");
         let path = match (kind, self.part, old) {
             (Claim, Part::Main, None) => {
-                admin(object, &["spec", "devices", "requests"], &["exactly", "adminAccess"]).map(request)
-            }
-            (ClaimTemplate, Part::Main, None) => {
-                admin(object, &["spec", "spec", "devices", "requests"], &["exactly", "adminAccess"])
+                first_admin_access(object, &["spec", "devices", "requests"], &["exactly", "adminAccess"])
                     .map(request)
             }
+            (ClaimTemplate, Part::Main, None) => first_admin_access(
+                object,
+                &["spec", "spec", "devices", "requests"],
+                &["exactly", "adminAccess"],
+            )
+            .map(request),
             (Claim, Part::Status, Some(old)) => {
-                let asks =
-                    |claim| admin(claim, &["status", "allocation", "devices", "results"], &["adminAccess"]);
+                let asks = |claim| {
+                    first_admin_access(
+                        claim,
+                        &["status", "allocation", "devices", "results"],
+                        &["adminAccess"],
+                    )
+                };
                 asks(object).filter(|_| asks(old).is_none()).map(result)
             }
             _ => None,
         };
-        let mut faults = match path {
-            Some(path) => self.admin_fault(attempt, path).await?.into_iter().collect(),
+        let mut errors = match path {
+            Some(path) => self.authorize_admin_access(attempt, path).await?.into_iter().collect(),
             None => Vec::new(),
         };
         if let (Claim, Part::Status, Some(old)) = (kind, self.part, old) {
-            faults.extend(self.binding_fault(object, old).await?);
-            faults.extend(self.driver_faults(object, old).await?);
+            errors.extend(self.authorize_binding(object, old).await?);
+            errors.extend(self.authorize_drivers(object, old).await?);
         }
-        Ok(faults)
+        Ok(errors)
     }
 
     /// An error unless the namespace has [`ADMIN_LABEL`].
-    async fn admin_fault(&self, attempt: &Attempt<'_>, path: String) -> Result<Option<FieldError>, Refusal> {
+    async fn authorize_admin_access(
+        &self,
+        attempt: &AdmissionAttributes<'_>,
+        path: String,
+    ) -> Result<Option<FieldError>, StatusError> {
         let name = self.namespace();
         let Some(namespace) = attempt.get(NAMESPACES, "", name).await? else {
             let why = format!(
                 "could not retrieve namespace to verify admin access: namespaces \"{name}\" not found"
             );
-            return Ok(Some(FieldError::new(Fault::Internal, path, why)));
+            return Ok(Some(FieldError::new(ErrorType::Internal, path, why)));
         };
         let label = namespace.object.at(&["metadata", "labels", ADMIN_LABEL]).and_then(Value::as_str);
         let why = format!(
             "admin access to devices requires the `{ADMIN_LABEL}: true` label on the containing namespace"
         );
-        Ok((label != Some("true")).then(|| FieldError::new(Fault::Forbidden, path, why)))
+        Ok((label != Some("true")).then(|| FieldError::new(ErrorType::Forbidden, path, why)))
     }
 
     /// Changing `allocation` or `reservedFor` needs permission on the `binding` subresource.
-    async fn binding_fault(&self, object: &Object, old: &Object) -> Result<Option<FieldError>, Refusal> {
-        let is_same = |name| same(object.at(&["status", name]), old.at(&["status", name]));
+    async fn authorize_binding(
+        &self,
+        object: &Object,
+        old: &Object,
+    ) -> Result<Option<FieldError>, StatusError> {
+        let is_same = |name| semantic_equal(object.at(&["status", name]), old.at(&["status", name]));
         if is_same("allocation") && is_same("reservedFor") {
             return Ok(None);
         }
-        let asked = self.right(&self.info.verb, "binding", "", "");
-        Ok(demand(self.server, self.who()?, &asked).await.err().map(|refusal| {
+        let asked = self.claim_attributes(&self.info.verb, "binding", "", "");
+        Ok(require(self.server, self.user()?, &asked).await.err().map(|error| {
             let why = format!(
                 "changing status.allocation or status.reservedFor requires resource=\"resourceclaims/binding\", \
                  verb=\"{}\" permission: {}",
-                asked.verb, refusal.message
+                asked.verb, error.message
             );
-            FieldError::new(Fault::Forbidden, "status.allocation", why)
+            FieldError::new(ErrorType::Forbidden, "status.allocation", why)
         }))
     }
 
     /// Changing `status.devices` needs permission for each driver; on the devices' own node `associated-node` suffices.
-    async fn driver_faults(&self, object: &Object, old: &Object) -> Result<Vec<FieldError>, Refusal> {
+    async fn authorize_drivers(&self, object: &Object, old: &Object) -> Result<Vec<FieldError>, StatusError> {
         let Some(allocation) = object.at(&["status", "allocation"]).and_then(Value::as_object) else {
             return Ok(Vec::new());
         };
-        let who = self.who()?;
+        let user = self.user()?;
         let verb = &self.info.verb;
         let mut verbs = vec![format!("arbitrary-node:{verb}")];
-        if node_of(allocation).is_some_and(|node| node_of_account(who) == Some(node)) {
+        if node_of(allocation).is_some_and(|node| node_of_account(user) == Some(node)) {
             verbs.insert(0, format!("associated-node:{verb}"));
         }
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         for driver in changed_drivers(object, old) {
             let mut first = None;
             let mut may = false;
             for verb in &verbs {
-                let asked = self.right(verb, "driver", self.namespace(), &driver);
-                match demand(self.server, who, &asked).await {
+                let asked = self.claim_attributes(verb, "driver", self.namespace(), &driver);
+                match require(self.server, user, &asked).await {
                     Ok(()) => may = true,
-                    Err(refusal) => drop(first.get_or_insert(refusal)),
+                    Err(error) => drop(first.get_or_insert(error)),
                 }
             }
-            if let Some(refusal) = first.filter(|_| !may) {
+            if let Some(error) = first.filter(|_| !may) {
                 let why = format!(
                     "changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[{}]\" permission: {}",
                     verbs.join(" "),
-                    refusal.message
+                    error.message
                 );
-                faults.push(FieldError::new(Fault::Forbidden, "status.devices", why));
+                errors.push(FieldError::new(ErrorType::Forbidden, "status.devices", why));
             }
         }
-        Ok(faults)
+        Ok(errors)
     }
 
-    fn right(&self, verb: &str, subresource: &str, namespace: &str, name: &str) -> Attributes {
+    fn claim_attributes(&self, verb: &str, subresource: &str, namespace: &str, name: &str) -> Attributes {
         Attributes {
             verb: verb.to_owned(),
             subresource: subresource.to_owned(),
@@ -144,7 +160,7 @@ impl Call<'_> {
 }
 
 /// The index of the first item whose `flag` requests admin access.
-fn admin(object: &Object, list: &[&str], flag: &[&str]) -> Option<usize> {
+fn first_admin_access(object: &Object, list: &[&str], flag: &[&str]) -> Option<usize> {
     let Some(Value::List(all)) = object.at(list) else { return None };
     let asks = |one: &Value| one.as_object()?.at(flag)?.as_bool();
     all.iter().position(|one| asks(one) == Some(true))
@@ -168,7 +184,8 @@ fn changed_drivers(object: &Object, old: &Object) -> BTreeSet<String> {
     };
     let (new, held) = (devices(object), devices(old));
     let other = |one: &[Value], other: &[Value]| {
-        let changed = one.iter().filter(|device| !other.iter().any(|known| same(Some(device), Some(known))));
+        let changed =
+            one.iter().filter(|device| !other.iter().any(|known| semantic_equal(Some(device), Some(known))));
         let driver = |device: &Value| device.as_object()?.str("driver").map(str::to_owned);
         changed.filter_map(driver).collect::<Vec<_>>()
     };

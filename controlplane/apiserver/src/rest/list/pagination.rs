@@ -12,28 +12,28 @@ use bytes::Bytes;
 use keelson_schema::go::quoted;
 use serde_json::json;
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::request::options::ListOptions;
 use crate::request::query::unsigned;
 use crate::rest::Call;
 use crate::rest::read::corrupt;
-use crate::selector::choice::Choice;
-use crate::store::{At, Filter, Found, Kept, Keys, Range, Sought, StoreError};
+use crate::selector::predicate::SelectionPredicate;
+use crate::store::{At, Filter, Found, IndexQuery, Keys, Range, StoreError, StoredObject};
 
 pub(in crate::rest) struct Page {
     /// The objects that are selected, in order.
-    pub(in crate::rest) kept: Vec<Kept>,
+    pub(in crate::rest) items: Vec<StoredObject>,
     /// The revision it shows.
     pub(in crate::rest) revision: u64,
     /// The start of the next page; empty on the last.
     pub(super) continue_token: String,
     /// `remainingItemCount`; known only without a selector.
-    pub(super) left: Option<i64>,
+    pub(super) remaining: Option<i64>,
 }
 
 impl Page {
     pub(super) fn empty(revision: u64) -> Page {
-        Page { kept: Vec::new(), revision, continue_token: String::new(), left: None }
+        Page { items: Vec::new(), revision, continue_token: String::new(), remaining: None }
     }
 }
 
@@ -48,27 +48,28 @@ struct Continue {
 
 impl Call<'_> {
     /// The page that the options ask for.
-    pub(in crate::rest) async fn page(&self, options: &ListOptions) -> Result<Page, Refusal> {
+    pub(in crate::rest) async fn page(&self, options: &ListOptions) -> Result<Page, StatusError> {
         let range = self.range(options)?;
-        let read = self.caught_up(|| self.store.list(range.clone())).await;
+        let read = self.read_when_fresh(|| self.store.list(range.clone())).await;
         let Found { found, revision } = read.map_err(|error| match error {
-            StoreError::Compacted { .. } if !range.from.is_empty() => broken_off(&range),
-            error => corrupt::of_list(&error, self.served.qualified()),
+            StoreError::Compacted { .. } if !range.from.is_empty() => continue_expired(&range),
+            error => corrupt::list_error(&error, self.served.qualified()),
         })?;
-        let mut page = Page { kept: found.kept, revision, continue_token: String::new(), left: None };
-        if let Some(last) = page.kept.last().filter(|_| found.left > 0) {
-            let next = Continue { start: behind(&range, &last.key), revision };
+        let mut page = Page { items: found.items, revision, continue_token: String::new(), remaining: None };
+        if let Some(last) = page.items.last().filter(|_| found.remaining > 0) {
+            let next = Continue { start: next_start(&range, &last.key), revision };
             page.continue_token = next.token();
-            page.left = range.filter.is_none().then(|| i64::try_from(found.left).unwrap_or(i64::MAX));
+            page.remaining =
+                range.filter.is_none().then(|| i64::try_from(found.remaining).unwrap_or(i64::MAX));
         }
         Ok(page)
     }
 
     /// The range of the store that a list reads.
-    pub(super) fn range(&self, options: &ListOptions) -> Result<Range, Refusal> {
+    pub(super) fn range(&self, options: &ListOptions) -> Result<Range, StatusError> {
         let prefix = self.key("");
         let is_first = options.continue_token.is_empty();
-        let mut range = Range::of(if is_first { self.keys(options) } else { Keys::Under(prefix.clone()) });
+        let mut range = Range::of(if is_first { self.keys(options) } else { Keys::Prefix(prefix.clone()) });
         range.filter = self.filter(options);
         // Any revision will do: upstream answers such a list from memory, whole.
         let any = options.resource_version == "0";
@@ -81,17 +82,17 @@ impl Call<'_> {
                 0 if any => At::Any,
                 0 => At::Newest,
                 version if exact => At::Exactly(version),
-                version => At::Since(version),
+                version => At::NotOlderThan(version),
             };
             return Ok(range);
         }
         if version > 0 {
-            return Err(Refusal::bad_request(
+            return Err(StatusError::bad_request(
                 "specifying resource version is not allowed when using continue",
             ));
         }
         let token = Continue::parse(&options.continue_token)
-            .map_err(|why| Refusal::bad_request(format!("invalid continue token: {why}")))?;
+            .map_err(|why| StatusError::bad_request(format!("invalid continue token: {why}")))?;
         range.from = Bytes::from(format!("{prefix}{}", token.start));
         range.at = if token.revision == 0 { At::Newest } else { At::Exactly(token.revision) };
         Ok(range)
@@ -102,47 +103,50 @@ impl Call<'_> {
         // Across namespaces, a name may occur once in each.
         let is_one_place = !self.served.resource.namespaced || !self.namespace().is_empty();
         match options.fields.exact("metadata.name") {
-            Some(name) if is_one_place && !name.is_empty() => Keys::Only(self.key(name)),
-            _ => Keys::Under(self.key("")),
+            Some(name) if is_one_place && !name.is_empty() => Keys::Single(self.key(name)),
+            _ => Keys::Prefix(self.key("")),
         }
     }
 
     /// The selectors as a store filter. An undecodable value passes it, so that the list reports the error.
     pub(in crate::rest) fn filter(&self, options: &ListOptions) -> Option<Filter> {
         let known = self.served.selectable();
-        let choice = Choice::new(self.schema, self.served.kind, &self.stored, known, options)?;
-        let groups = choice.sought();
-        let sought =
-            (!groups.is_empty()).then(|| Sought { terms: self.server.terms.clone(), groups: groups.into() });
-        Some(Filter { sought, ..Filter::new(move |value| choice.has(value).unwrap_or(true)) })
+        let choice = SelectionPredicate::new(self.schema, self.served.kind, &self.stored, known, options)?;
+        let groups = choice.required_terms();
+        let sought = (!groups.is_empty())
+            .then(|| IndexQuery { terms: self.server.terms.clone(), groups: groups.into() });
+        Some(Filter {
+            index_query: sought,
+            ..Filter::new(move |value| choice.matches(value).unwrap_or(true))
+        })
     }
 }
 
 /// The smallest key after `last`, relative to the list's prefix.
-fn behind(range: &Range, last: &[u8]) -> String {
+fn next_start(range: &Range, last: &[u8]) -> String {
     let rest = last.get(range.keys.start().len()..).unwrap_or_default();
     format!("{}\0", String::from_utf8_lossy(rest))
 }
 
 /// The error for a revision that was compacted between two pages; its token continues at the newest revision.
-fn broken_off(range: &Range) -> Refusal {
-    let mut refusal = Refusal::expired(
+fn continue_expired(range: &Range) -> StatusError {
+    let mut error = StatusError::expired(
         "The provided continue parameter is too old to display a consistent list result. You can start a new list \
          without the continue parameter, or use the continue token in this response to retrieve the remainder of the \
          results. Continuing with the provided token results in an inconsistent list - objects that were created, \
          modified, or deleted between the time the first chunk was returned and now may show up in the list.",
     );
     let start = range.from.get(range.keys.start().len()..).unwrap_or_default();
-    refusal.continue_token =
+    error.continue_token =
         Continue { start: String::from_utf8_lossy(start).into_owned(), revision: 0 }.token();
-    refusal
+    error
 }
 
 /// A resource version; 0 for none.
-fn resource_version(text: &str) -> Result<u64, Refusal> {
+fn resource_version(text: &str) -> Result<u64, StatusError> {
     unsigned(text).map_err(|why| {
         let why = format!("resourceVersion: Invalid value: {}: {why}", quoted(text));
-        Refusal::bad_request(format!("invalid resource version: {why}"))
+        StatusError::bad_request(format!("invalid resource version: {why}"))
     })
 }
 

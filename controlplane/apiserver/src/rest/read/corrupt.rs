@@ -5,32 +5,32 @@
 //!
 //! Source: k8s.io/apiserver `storage/errors.go`, `storage/etcd3/corrupt_obj_deleter.go`, `registry/generic/registry/store.go`.
 
-use crate::Refusal;
-use crate::refusal::{Cause, Details, Qualified};
-use crate::rest::from_store;
+use crate::StatusError;
+use crate::rest::from_store_error;
+use crate::status_error::{Qualified, StatusCause, StatusDetails};
 use crate::store::{StoreError, UNREADABLE_MAX, Unreadable};
 
 /// The prefix of all keys, which upstream reports only for lists.
 const ROOT: &str = "/registry";
 
-pub(in crate::rest) fn of_one(error: &StoreError) -> Refusal {
+pub(in crate::rest) fn get_error(error: &StoreError) -> StatusError {
     match error {
         StoreError::Unreadable(found) if !found.is_empty() => {
             let key = found[0].key.strip_prefix(ROOT).unwrap_or(&found[0].key);
-            Refusal::internal(&told(key, &found[0]))
+            StatusError::internal(&corrupt_message(key, &found[0]))
         }
-        other => from_store(other),
+        other => from_store_error(other),
     }
 }
 
-pub(in crate::rest) fn of_list(error: &StoreError, resource: Qualified<'_>) -> Refusal {
+pub(in crate::rest) fn list_error(error: &StoreError, resource: Qualified<'_>) -> StatusError {
     let found = match error {
         StoreError::Unreadable(found) if !found.is_empty() => found,
-        other => return from_store(other),
+        other => return from_store_error(other),
     };
-    let cause = |fault: &Unreadable| Cause {
+    let cause = |fault: &Unreadable| StatusCause {
         reason: "UnexpectedServerResponse",
-        message: told(&fault.key, fault),
+        message: corrupt_message(&fault.key, fault),
         field: fault.key.clone(),
     };
     let mut causes: Vec<_> = found.iter().map(cause).collect();
@@ -41,26 +41,26 @@ pub(in crate::rest) fn of_list(error: &StoreError, resource: Qualified<'_>) -> R
     }
     if found.len() >= UNREADABLE_MAX {
         let message = "too many errors, the list is truncated".to_owned();
-        causes.push(Cause { reason: "FieldValueTooMany", message, ..Cause::default() });
+        causes.push(StatusCause { reason: "FieldValueTooMany", message, ..StatusCause::default() });
     }
-    let details = Details {
+    let details = StatusDetails {
         name: "list".to_owned(),
         group: resource.group.to_owned(),
         kind: resource.name.to_owned(),
         causes,
-        ..Details::default()
+        ..StatusDetails::default()
     };
-    Refusal {
+    StatusError {
         code: 500,
         reason: "StorageReadError",
         message,
         details: Some(Box::new(details)),
-        ..Refusal::default()
+        ..StatusError::default()
     }
 }
 
-fn told(key: &str, fault: &Unreadable) -> String {
+fn corrupt_message(key: &str, error: &Unreadable) -> String {
     format!(
-        "StorageError: corrupt object, Code: 7, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: {fault}"
+        "StorageError: corrupt object, Code: 7, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: {error}"
     )
 }

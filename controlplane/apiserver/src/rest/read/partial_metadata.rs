@@ -6,22 +6,22 @@ use keelson_kinds::convert;
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, Text, Value};
 
-use crate::answer::Wanted;
+use crate::response::Negotiated;
 
 /// One object.
-pub(in crate::rest) fn object(schema: Schema, wanted: &Wanted, object: &Object) -> (TypeId, Object) {
-    let mut partial = said(wanted, "PartialObjectMetadata");
+pub(in crate::rest) fn object(schema: Schema, negotiated: &Negotiated, object: &Object) -> (TypeId, Object) {
+    let mut partial = meta_object(negotiated, "PartialObjectMetadata");
     copy(object, &mut partial, object.kind());
     (id(schema, "PartialObjectMetadata"), partial)
 }
 
 /// A list.
-pub(in crate::rest) fn list(schema: Schema, wanted: &Wanted, list: &Object) -> (TypeId, Object) {
-    let mut partial = said(wanted, "PartialObjectMetadataList");
+pub(in crate::rest) fn list(schema: Schema, negotiated: &Negotiated, list: &Object) -> (TypeId, Object) {
+    let mut partial = meta_object(negotiated, "PartialObjectMetadataList");
     copy(list, &mut partial, "");
     let kind = list.kind().trim_end_matches("List");
     let item = |item: &Value| {
-        let mut partial = said(wanted, "PartialObjectMetadata");
+        let mut partial = meta_object(negotiated, "PartialObjectMetadata");
         if let Some(item) = item.as_object() {
             copy(item, &mut partial, kind);
         }
@@ -35,7 +35,7 @@ pub(in crate::rest) fn list(schema: Schema, wanted: &Wanted, list: &Object) -> (
 fn copy(from: &Object, to: &mut Object, kind: &str) {
     let Some(metadata) = from.get("metadata") else { return };
     to.set(Text::fixed("metadata"), metadata.clone());
-    for name in convert::annotated(kind) {
+    for name in convert::round_trip_annotations(kind) {
         if let Some(Value::Object(annotations)) = to.child("metadata").get_mut("annotations") {
             annotations.remove(name);
         }
@@ -43,8 +43,8 @@ fn copy(from: &Object, to: &mut Object, kind: &str) {
 }
 
 /// An empty object of a `meta.k8s.io` kind, in the negotiated version.
-pub(in crate::rest) fn said(wanted: &Wanted, kind: &'static str) -> Object {
-    let version = wanted.accepted.shape.as_ref().map_or("v1", |(_, version)| version);
+pub(in crate::rest) fn meta_object(negotiated: &Negotiated, kind: &'static str) -> Object {
+    let version = negotiated.accepted.shape.as_ref().map_or("v1", |(_, version)| version);
     let mut object = Object::new();
     object.set(Text::fixed("kind"), Value::from(kind));
     object.set(Text::fixed("apiVersion"), Value::from(format!("meta.k8s.io/{version}").as_str()));

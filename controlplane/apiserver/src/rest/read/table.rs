@@ -11,23 +11,23 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use keelson_kinds::columns::{self, Columns, Now, Printed, Row};
+use keelson_kinds::columns::{self, Columns, KindPrinter, Now, Row};
 use keelson_schema::go::quoted;
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, Text, Value, json};
 use parking_lot::Mutex;
 
 use super::partial_metadata;
-use crate::Refusal;
-use crate::answer::Wanted;
+use crate::StatusError;
 use crate::catalog::Kind;
-use crate::kept;
+use crate::response::Negotiated;
 use crate::rest::{Call, Part};
 use crate::server::Ambient;
+use crate::storage_codec;
 
 /// The `includeObject` parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Beside {
+enum IncludeObject {
     /// The metadata of the object.
     Metadata,
     Object,
@@ -35,21 +35,21 @@ enum Beside {
 }
 
 /// Builds the tables of one request.
-pub(in crate::rest) struct Tables {
+pub(in crate::rest) struct TableConverter {
     schema: Schema,
     kind: Kind,
     id: TypeId,
-    wanted: Wanted,
-    beside: Beside,
+    wanted: Negotiated,
+    include: IncludeObject,
     columns: Printer,
     ambient: Arc<dyn Ambient>,
     /// Whether column definitions were sent.
-    is_headed: AtomicBool,
+    sent_headers: AtomicBool,
 }
 
 enum Printer {
-    BuiltIn(&'static Printed),
-    Custom(Arc<keelson_custom::Printed>),
+    BuiltIn(&'static KindPrinter),
+    Custom(Arc<keelson_custom::PrinterColumns>),
 }
 
 impl Deref for Printer {
@@ -65,9 +65,9 @@ impl Deref for Printer {
 
 impl Call<'_> {
     fn printer(&self) -> Printer {
-        match &self.whole.custom {
+        match &self.parent.custom {
             Some(_) if self.part == Part::Scale => {
-                Printer::Custom(Arc::new(keelson_custom::Printed::of_scale()))
+                Printer::Custom(Arc::new(keelson_custom::PrinterColumns::of_scale()))
             }
             Some(custom) => Printer::Custom(Arc::clone(&custom.columns)),
             None => Printer::BuiltIn(columns::of(self.served.kind.group, self.served.kind.kind)),
@@ -75,13 +75,16 @@ impl Call<'_> {
     }
 
     /// Fails for an invalid `includeObject`.
-    pub(in crate::rest) fn tables(&self, wanted: &Wanted) -> Result<Tables, Refusal> {
+    pub(in crate::rest) fn table_converter(
+        &self,
+        negotiated: &Negotiated,
+    ) -> Result<TableConverter, StatusError> {
         let beside = match self.query.first("includeObject").unwrap_or_default() {
-            "" | "Metadata" => Beside::Metadata,
-            "Object" => Beside::Object,
-            "None" => Beside::Nothing,
+            "" | "Metadata" => IncludeObject::Metadata,
+            "Object" => IncludeObject::Object,
+            "None" => IncludeObject::Nothing,
             other => {
-                return Err(Refusal::bad_request(format!(
+                return Err(StatusError::bad_request(format!(
                     "Unable to convert to Table as requested: includeObject: Invalid value: {}: must be 'Metadata', \
                      'Object', 'None', or empty",
                     quoted(other)
@@ -89,22 +92,22 @@ impl Call<'_> {
             }
         };
         let kind = self.served.kind;
-        Ok(Tables {
+        Ok(TableConverter {
             schema: self.schema,
             kind,
             id: self.id,
-            wanted: wanted.clone(),
-            beside,
+            wanted: negotiated.clone(),
+            include: beside,
             columns: self.printer(),
             ambient: Arc::clone(&self.server.ambient),
-            is_headed: AtomicBool::new(false),
+            sent_headers: AtomicBool::new(false),
         })
     }
 }
 
-impl Tables {
+impl TableConverter {
     /// A table of one object.
-    pub(in crate::rest) fn of_one(&self, object: &Object) -> (TypeId, Object) {
+    pub(in crate::rest) fn convert_object(&self, object: &Object) -> (TypeId, Object) {
         let mut metadata = Object::new();
         if let Some(version) = object.at(&["metadata", "resourceVersion"]) {
             metadata.set("resourceVersion", version.clone());
@@ -113,14 +116,14 @@ impl Tables {
     }
 
     /// A table of a list.
-    pub(in crate::rest) fn of_list(&self, mut list: Object) -> (TypeId, Object) {
+    pub(in crate::rest) fn convert_list(&self, mut list: Object) -> (TypeId, Object) {
         let metadata = list.remove("metadata").and_then(|metadata| metadata.as_object().cloned());
         let Some(Value::List(items)) = list.remove("items") else {
             return self.table(Object::new(), &[], true);
         };
         let dressed = |item| match item {
             Value::Object(mut object) => {
-                kept::dress(&mut object, self.kind);
+                storage_codec::set_type_meta(&mut object, self.kind);
                 Some(object)
             }
             _ => None,
@@ -130,9 +133,9 @@ impl Tables {
     }
 
     fn table(&self, metadata: Object, objects: &[Object], is_list: bool) -> (TypeId, Object) {
-        let mut table = partial_metadata::said(&self.wanted, "Table");
+        let mut table = partial_metadata::meta_object(&self.wanted, "Table");
         table.set("metadata", Value::Object(metadata));
-        if !self.is_headed.swap(true, Ordering::Relaxed) || self.columns.repeats_definitions() {
+        if !self.sent_headers.swap(true, Ordering::Relaxed) || self.columns.repeats_definitions() {
             let definitions = self.columns.definitions(&document(self.schema));
             let definitions = definitions.into_iter().map(Value::Object).collect();
             table.set("columnDefinitions", Value::List(definitions));
@@ -141,8 +144,10 @@ impl Tables {
         let rows = match self.columns.version() {
             Some(version) if version != (self.kind.group, self.kind.version) => {
                 let kind = Kind { group: version.0, version: version.1, ..self.kind };
-                let printed: Vec<_> =
-                    objects.iter().map(|object| kept::turned(self.schema, object, kind)).collect();
+                let printed: Vec<_> = objects
+                    .iter()
+                    .map(|object| storage_codec::to_version(self.schema, object, kind))
+                    .collect();
                 self.columns.rows(&printed, is_list, now)
             }
             _ => self.columns.rows(objects, is_list, now),
@@ -169,10 +174,10 @@ impl Tables {
             out.set("conditions", Value::List(vec![Value::Object(condition)]));
         }
         let mut raw = Vec::with_capacity(512);
-        match self.beside {
-            Beside::Object => json::write_object(self.schema, self.id, object, &mut raw),
+        match self.include {
+            IncludeObject::Object => json::write_object(self.schema, self.id, object, &mut raw),
             // An annotation marks the end of the initial events, so that metadata is always included.
-            Beside::Nothing if !ends_initial_events(object) => return out,
+            IncludeObject::Nothing if !ends_initial_events(object) => return out,
             _ => {
                 let (id, partial) = partial_metadata::object(self.schema, &self.wanted, object);
                 json::write_object(self.schema, id, &partial, &mut raw);
@@ -184,7 +189,7 @@ impl Tables {
 }
 
 fn ends_initial_events(object: &Object) -> bool {
-    object.at(&["metadata", "annotations", crate::rest::watch::INITIAL_END]).is_some()
+    object.at(&["metadata", "annotations", crate::rest::watch::INITIAL_EVENTS_END]).is_some()
 }
 
 /// Descriptions of API fields, cached on first use: columns refer to about 150.
@@ -194,7 +199,7 @@ fn document(schema: Schema) -> impl Fn(&'static str, &'static str) -> Text {
         let find = || {
             let (package, name) = of.rsplit_once('.')?;
             let table = schema.table();
-            let model = table.package_of(table.named(package, name)?).model;
+            let model = table.package_of(table.type_by_name(package, name)?).model;
             keelson_openapi::describe(&format!("{model}.{name}"), field)
         };
         KNOWN.lock().entry((of, field)).or_insert_with(|| find().unwrap_or_default().into()).clone()

@@ -9,18 +9,18 @@ use http::StatusCode;
 use keelson_schema::{Object, Text, Value};
 
 use super::conditions::{self, Condition};
-use crate::Refusal;
-use crate::admission::{Companions, Operation};
-use crate::answer::{self, Answer, Wanted};
-use crate::field::{Fault, FieldError, aggregate};
-use crate::kept;
+use crate::StatusError;
+use crate::admission::{Operation, TxnExtras};
+use crate::field::{ErrorType, FieldError, aggregate};
 use crate::metadata;
 use crate::names;
-use crate::refusal::Qualified;
-use crate::request::options::{WriteOptions, Writing};
-use crate::rest::write::body::Sent;
+use crate::request::options::{WriteKind, WriteOptions};
+use crate::response::{self, ApiResponse, Negotiated};
+use crate::rest::write::body::DecodedBody;
 use crate::rest::write::commit::Outcome;
-use crate::rest::{Call, body_format, from_store};
+use crate::rest::{Call, body_format, from_store_error};
+use crate::status_error::Qualified;
+use crate::storage_codec;
 use keelson_schema::go::quoted;
 
 const PODS: Qualified<'_> = Qualified { group: "", name: "pods" };
@@ -30,33 +30,33 @@ const SCHEDULED: Condition = Condition { kind: "PodScheduled", reason: "", messa
 
 impl Call<'_> {
     /// Binds the pod that the body names.
-    pub(in crate::rest) async fn bind(&self) -> Result<Answer, Refusal> {
-        let wanted = self.wanted()?;
+    pub(in crate::rest) async fn bind(&self) -> Result<ApiResponse, StatusError> {
+        let wanted = self.negotiate()?;
         body_format(self.request)?;
         let options = WriteOptions::parse(self.query);
-        Self::checked_options("CreateOptions", &options.faults(Writing::Whole))?;
-        let Sent { object: mut binding, mut warnings } = self.sent(&options).await?;
-        metadata::settle_namespace(metadata::of(&mut binding), self.namespace())?;
-        let attempt = self.attempt(Operation::Create, options.is_dry_run())?;
-        let mut along = Companions::default();
-        attempt.admit(Some(&mut binding), None, &mut along).await?;
+        Self::check_options("CreateOptions", &options.validate(WriteKind::CreateOrUpdate))?;
+        let DecodedBody { object: mut binding, mut warnings } = self.decode_body(&options).await?;
+        metadata::ensure_namespace(metadata::of(&mut binding), self.namespace())?;
+        let attempt = self.admission_attributes(Operation::Create, options.is_dry_run())?;
+        let mut extras = TxnExtras::default();
+        attempt.admit(Some(&mut binding), None, &mut extras).await?;
         let text = |path: &[&str]| binding.at(path).and_then(Value::as_str).unwrap_or_default();
         let name = text(&["metadata", "name"]);
         if !self.info.name.is_empty() && self.info.name != name {
-            return Err(Refusal::bad_request("name in URL does not match name in Binding object"));
+            return Err(StatusError::bad_request("name in URL does not match name in Binding object"));
         }
-        let faults = target_faults(text(&["target", "kind"]), text(&["target", "name"]));
-        if !faults.is_empty() {
-            return Err(Refusal::unclassified(aggregate(&faults)));
+        let errors = validate_target(text(&["target", "kind"]), text(&["target", "name"]));
+        if !errors.is_empty() {
+            return Err(StatusError::unclassified(aggregate(&errors)));
         }
-        attempt.validate(Some(&binding), None, &mut along).await?;
-        along.tell(&mut warnings);
-        self.change(name, options.is_dry_run(), |pod| self.bound(&binding, pod)).await?;
-        Ok(answer::with_warnings(self.done(&wanted), &warnings))
+        attempt.validate(Some(&binding), None, &mut extras).await?;
+        extras.drain_warnings(&mut warnings);
+        self.guaranteed_update(name, options.is_dry_run(), |pod| self.assign_pod(&binding, pod)).await?;
+        Ok(response::with_warnings(self.created_status(&wanted), &warnings))
     }
 
     /// Applies a binding to a pod.
-    fn bound(&self, binding: &Object, pod: &mut Object) -> Result<(), Refusal> {
+    fn assign_pod(&self, binding: &Object, pod: &mut Object) -> Result<(), StatusError> {
         let text = |object: &Object, path: &[&str]| {
             object.at(path).and_then(Value::as_str).unwrap_or_default().to_owned()
         };
@@ -69,7 +69,7 @@ impl Call<'_> {
                      Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {held}",
                     self.key(&name)
                 );
-                return Err(Refusal::conflict(PODS, &name, &why));
+                return Err(StatusError::conflict(PODS, &name, &why));
             }
         }
         let node = text(pod, &["spec", "nodeName"]);
@@ -91,43 +91,43 @@ impl Call<'_> {
             }
             let status = pod.child("status");
             status.remove("nominatedNodeName");
-            conditions::set(status, SCHEDULED, &self.server.ambient.now());
+            conditions::set_true(status, SCHEDULED, &self.server.ambient.now());
             return Ok(());
         };
-        Err(Refusal::conflict(BINDING, &name, &why))
+        Err(StatusError::conflict(BINDING, &name, &why))
     }
 
     /// Updates an object without admission or validation, retrying on conflicts. Returns its resource version.
-    pub(super) async fn change(
+    pub(super) async fn guaranteed_update(
         &self,
         name: &str,
         dry_run: bool,
-        change: impl Fn(&mut Object) -> Result<(), Refusal>,
-    ) -> Result<u64, Refusal> {
+        change: impl Fn(&mut Object) -> Result<(), StatusError>,
+    ) -> Result<u64, StatusError> {
         let schema = self.schema;
-        let gone = || Refusal::not_found(self.whole.qualified(), name);
+        let gone = || StatusError::not_found(self.parent.qualified(), name);
         let key = self.key(name);
         let mut held =
-            self.store.get(&key).await.map_err(|error| from_store(&error))?.found.ok_or_else(gone)?;
+            self.store.get(&key).await.map_err(|error| from_store_error(&error))?.found.ok_or_else(gone)?;
         loop {
-            let mut object = kept::open(schema, &held, self.whole.kind)?;
+            let mut object = storage_codec::decode(schema, &held, self.parent.kind)?;
             change(&mut object)?;
             if dry_run {
                 return Ok(held.revision);
             }
-            let value = kept::seal(schema, &self.stored, &object);
-            match self.put(&key, held.revision, value.into(), &Companions::default()).await? {
+            let value = storage_codec::encode(schema, &self.stored, &object);
+            match self.put(&key, held.revision, value.into(), &TxnExtras::default()).await? {
                 Outcome::Done(revision) => return Ok(revision),
-                Outcome::Other(newer) => held = newer.ok_or_else(gone)?,
-                Outcome::Lost => {
-                    return Err(Refusal::internal("the store rejected an unconditional write"));
+                Outcome::Conflict(newer) => held = newer.ok_or_else(gone)?,
+                Outcome::Retry => {
+                    return Err(StatusError::internal("the store rejected an unconditional write"));
                 }
             }
         }
     }
 
     /// The success Status of a create that stores no object.
-    pub(super) fn done(&self, wanted: &Wanted) -> Answer {
+    pub(super) fn created_status(&self, wanted: &Negotiated) -> ApiResponse {
         let mut status = Object::new();
         status.set("kind", Value::from("Status"));
         status.set("apiVersion", Value::from("v1"));
@@ -135,20 +135,20 @@ impl Call<'_> {
         status.set("code", Value::Int(StatusCode::CREATED.as_u16().into()));
         let schema = self.schema;
         let id = schema.kind("", "v1", "Status").expect("the schema has it");
-        answer::object(schema, wanted, StatusCode::CREATED, id, &status)
+        response::object(schema, wanted, StatusCode::CREATED, id, &status)
     }
 }
 
-fn target_faults(kind: &str, name: &str) -> Vec<FieldError> {
-    let mut faults = Vec::new();
+fn validate_target(kind: &str, name: &str) -> Vec<FieldError> {
+    let mut errors = Vec::new();
     if !matches!(kind, "" | "Node") {
-        faults.push(FieldError::not_supported("target.kind", kind, &["Node", "<empty>"]));
+        errors.push(FieldError::not_supported("target.kind", kind, &["Node", "<empty>"]));
     }
     if name.is_empty() {
-        faults.push(FieldError::new(Fault::Required, "target.name", ""));
+        errors.push(FieldError::new(ErrorType::Required, "target.name", ""));
     } else if matches!(kind, "" | "Node") {
         let wrong = names::dns_subdomain(name).into_iter();
-        faults.extend(wrong.map(|why| FieldError::of_str(Fault::Invalid, "target.name", name, why)));
+        errors.extend(wrong.map(|why| FieldError::of_str(ErrorType::Invalid, "target.name", name, why)));
     }
-    faults
+    errors
 }

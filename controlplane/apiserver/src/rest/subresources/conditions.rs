@@ -15,20 +15,20 @@ pub(super) struct Condition {
     pub(super) message: &'static str,
 }
 
-pub(super) fn set(status: &mut Object, condition: Condition, now: &str) {
-    say(status, condition, "True", None, now);
+pub(super) fn set_true(status: &mut Object, condition: Condition, now: &str) {
+    update(status, condition, "True", None, now);
 }
 
 /// `observed` is the condition's `observedGeneration`.
-pub(super) fn deny(status: &mut Object, condition: Condition, observed: Option<i64>, now: &str) {
-    say(status, condition, "False", observed, now);
+pub(super) fn set_false(status: &mut Object, condition: Condition, observed: Option<i64>, now: &str) {
+    update(status, condition, "False", observed, now);
 }
 
-fn say(status: &mut Object, condition: Condition, holds: &str, observed: Option<i64>, now: &str) {
+fn update(status: &mut Object, condition: Condition, holds: &str, observed: Option<i64>, now: &str) {
     let mut conditions = status.list("conditions").to_vec();
-    let old = conditions.iter().position(|value| of(value, "type") == condition.kind);
-    let since = old.map(|at| &conditions[at]).filter(|old| of(old, "status") == holds);
-    let since = since.map(|old| of(old, "lastTransitionTime")).filter(|since| !since.is_empty());
+    let old = conditions.iter().position(|value| field(value, "type") == condition.kind);
+    let since = old.map(|at| &conditions[at]).filter(|old| field(old, "status") == holds);
+    let since = since.map(|old| field(old, "lastTransitionTime")).filter(|since| !since.is_empty());
     let mut said = Object::new();
     for (name, value) in [
         ("type", condition.kind),
@@ -51,21 +51,21 @@ fn say(status: &mut Object, condition: Condition, holds: &str, observed: Option<
     status.set(Text::fixed("conditions"), Value::List(conditions));
 }
 
-pub(super) fn holds(object: &Object, kind: &str) -> bool {
-    find(object, kind).is_some_and(|found| of(found, "status") == "True")
+pub(super) fn is_true(object: &Object, kind: &str) -> bool {
+    find(object, kind).is_some_and(|found| field(found, "status") == "True")
 }
 
 /// Reason and message of a condition that is false and has a message.
-pub(super) fn denied<'a>(object: &'a Object, kind: &str) -> Option<(&'a str, &'a str)> {
-    let found = find(object, kind).filter(|found| of(found, "status") == "False")?;
-    Some((of(found, "reason"), of(found, "message"))).filter(|(_, why)| !why.is_empty())
+pub(super) fn false_reason<'a>(object: &'a Object, kind: &str) -> Option<(&'a str, &'a str)> {
+    let found = find(object, kind).filter(|found| field(found, "status") == "False")?;
+    Some((field(found, "reason"), field(found, "message"))).filter(|(_, why)| !why.is_empty())
 }
 
 fn find<'a>(object: &'a Object, kind: &str) -> Option<&'a Value> {
     let status = object.object("status")?;
-    status.list("conditions").iter().find(|condition| of(condition, "type") == kind)
+    status.list("conditions").iter().find(|condition| field(condition, "type") == kind)
 }
 
-fn of<'a>(condition: &'a Value, name: &str) -> &'a str {
+fn field<'a>(condition: &'a Value, name: &str) -> &'a str {
     condition.as_object().and_then(|condition| condition.str(name)).unwrap_or_default()
 }

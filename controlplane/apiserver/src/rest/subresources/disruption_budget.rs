@@ -9,34 +9,34 @@
 use keelson_schema::{Object, Text, Value};
 
 use super::conditions::{self, Condition};
-use crate::Refusal;
-use crate::kept;
-use crate::refusal::{Cause, Qualified};
-use crate::rest::write::managed_fields::own_status;
-use crate::rest::{Call, Part, from_store};
-use crate::selector::written;
+use crate::StatusError;
+use crate::rest::write::managed_fields::manage_status_fields;
+use crate::rest::{Call, Part, from_store_error};
+use crate::selector::label_selector;
+use crate::status_error::{Qualified, StatusCause};
+use crate::storage_codec;
 use crate::store::{Keys, Range};
 
 /// Maximum number of evictions that the disruption controller has not confirmed yet.
-const UNCONFIRMED_MAX: usize = 2000;
-const REFUSED: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
+const DISRUPTED_PODS_MAX: usize = 2000;
+const VIOLATES_BUDGET: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
 const BUDGET: Qualified<'_> = Qualified { group: "policy", name: "poddisruptionbudget" };
 
 impl Call<'_> {
     /// Takes a disruption from the pod's budget, if it has one. True if the pod may be evicted only while it is not ready.
-    pub(super) async fn spend(&self, pod: &Object, dry_run: bool) -> Result<bool, Refusal> {
+    pub(super) async fn check_budget(&self, pod: &Object, dry_run: bool) -> Result<bool, StatusError> {
         let served = self.server.catalog.find("policy", "v1", "poddisruptionbudgets");
         let Some((served, stored, id)) = served.and_then(|served| Some((served, served.stored?, served.id?)))
         else {
             return Ok(false);
         };
         let strategy = self.server.catalog.strategy(served);
-        let budgets = Call { served, whole: served, strategy, stored, id, part: Part::Main, ..*self };
-        let range = Range::of(Keys::Under(budgets.key("")));
-        let read = self.store.list(range).await.map_err(|error| from_store(&error))?;
+        let budgets = Call { served, parent: served, strategy, stored, id, part: Part::Main, ..*self };
+        let range = Range::of(Keys::Prefix(budgets.key("")));
+        let read = self.store.list(range).await.map_err(|error| from_store_error(&error))?;
         let mut found = Vec::new();
-        for kept in &read.found.kept {
-            let budget = kept::open(self.schema, kept, served.kind)?;
+        for kept in &read.found.items {
+            let budget = storage_codec::decode(self.schema, kept, served.kind)?;
             if covers(&budget, pod) {
                 found.push(budget);
             }
@@ -47,10 +47,10 @@ impl Call<'_> {
             _ => {
                 let why = "This pod has more than one PodDisruptionBudget, which the eviction subresource does \
                            not support.";
-                return Err(Refusal::unclassified(why));
+                return Err(StatusError::unclassified(why));
             }
         };
-        if !conditions::holds(pod, "Ready") {
+        if !conditions::is_true(pod, "Ready") {
             let text = budget.at(&["spec", "unhealthyPodEvictionPolicy"]).and_then(Value::as_str);
             let (healthy, wanted) = (number(budget, "currentHealthy"), number(budget, "desiredHealthy"));
             if text == Some("AlwaysAllow") || (healthy >= wanted && wanted > 0) {
@@ -63,18 +63,18 @@ impl Call<'_> {
         let now = self.server.ambient.now();
         let spend = |budget: &mut Object| {
             let live = budget.clone();
-            spent(budget, &name, &pod, &now)?;
-            own_status(self.server, served, &live, budget);
+            check_and_decrement(budget, &name, &pod, &now)?;
+            manage_status_fields(self.server, served, &live, budget);
             Ok(())
         };
-        budgets.change(&name, dry_run, spend).await?;
+        budgets.guaranteed_update(&name, dry_run, spend).await?;
         Ok(false)
     }
 }
 
 fn covers(budget: &Object, pod: &Object) -> bool {
     let selector = budget.at(&["spec", "selector"]).and_then(Value::as_object);
-    let Some(Ok(selector)) = selector.map(written::of_object) else { return false };
+    let Some(Ok(selector)) = selector.map(label_selector::of_object) else { return false };
     selector.matches_object(pod)
 }
 
@@ -83,24 +83,24 @@ fn number(budget: &Object, name: &str) -> i64 {
 }
 
 /// Takes one disruption for a pod.
-fn spent(budget: &mut Object, name: &str, pod: &str, now: &str) -> Result<(), Refusal> {
+fn check_and_decrement(budget: &mut Object, name: &str, pod: &str, now: &str) -> Result<(), StatusError> {
     let allowed = number(budget, "disruptionsAllowed");
     let generation = budget.at(&["metadata", "generation"]).and_then(Value::as_i64).unwrap_or_default();
     if number(budget, "observedGeneration") < generation {
         return Err(processing(name));
     }
     if allowed < 0 {
-        return Err(Refusal::forbidden(BUDGET, name, "pdb disruptions allowed is negative"));
+        return Err(StatusError::forbidden(BUDGET, name, "pdb disruptions allowed is negative"));
     }
     let going = budget.at(&["status", "disruptedPods"]).and_then(Value::as_object).map_or(0, Object::len);
-    if going > UNCONFIRMED_MAX {
+    if going > DISRUPTED_PODS_MAX {
         let why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         let told = "currently: too many pending evictions not confirmed by PDB controller";
         let told = format!("The disruption budget {name} does not allow evicting pods {told}");
-        return Err(because(Refusal::forbidden(BUDGET, name, why), told));
+        return Err(with_cause(StatusError::forbidden(BUDGET, name, why), told));
     }
     if allowed == 0 {
-        return Err(because(Refusal::too_many_requests(REFUSED, 0), reason(budget, name)));
+        return Err(with_cause(StatusError::too_many_requests(VIOLATES_BUDGET, 0), reason(budget, name)));
     }
     let status = budget.child("status");
     status.set(Text::fixed("disruptionsAllowed"), Value::Int(allowed - 1));
@@ -108,7 +108,7 @@ fn spent(budget: &mut Object, name: &str, pod: &str, now: &str) -> Result<(), Re
     if allowed == 1 {
         let observed = status.get("observedGeneration").and_then(Value::as_i64);
         let condition = Condition { kind: "DisruptionAllowed", reason: "InsufficientPods", message: "" };
-        conditions::deny(status, condition, observed, now);
+        conditions::set_false(status, condition, observed, now);
     }
     Ok(())
 }
@@ -116,7 +116,7 @@ fn spent(budget: &mut Object, name: &str, pod: &str, now: &str) -> Result<(), Re
 /// Why a budget allows nothing.
 fn reason(budget: &Object, name: &str) -> String {
     let (healthy, wanted) = (number(budget, "currentHealthy"), number(budget, "desiredHealthy"));
-    let denied = conditions::denied(budget, "DisruptionAllowed");
+    let denied = conditions::false_reason(budget, "DisruptionAllowed");
     let currently = format!("The disruption budget {name} does not allow evicting pods currently");
     match denied {
         Some(("SyncFailed", why)) => format!("{currently} because it failed sync: {why}"),
@@ -129,13 +129,13 @@ fn reason(budget: &Object, name: &str) -> String {
 }
 
 /// The disruption controller has not observed the budget's current generation.
-fn processing(name: &str) -> Refusal {
+fn processing(name: &str) -> StatusError {
     let told = format!("The disruption budget {name} is still being processed by the server.");
-    because(Refusal::too_many_requests(REFUSED, 10), told)
+    with_cause(StatusError::too_many_requests(VIOLATES_BUDGET, 10), told)
 }
 
-fn because(mut refusal: Refusal, message: String) -> Refusal {
-    let cause = Cause { reason: "DisruptionBudget", message, field: String::new() };
-    refusal.details.get_or_insert_default().causes.push(cause);
-    refusal
+fn with_cause(mut error: StatusError, message: String) -> StatusError {
+    let cause = StatusCause { reason: "DisruptionBudget", message, field: String::new() };
+    error.details.get_or_insert_default().causes.push(cause);
+    error
 }

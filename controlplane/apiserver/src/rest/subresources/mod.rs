@@ -12,8 +12,8 @@ mod review;
 mod scale;
 
 use super::{Call, Part};
-use crate::access::review::is_question;
-use crate::catalog::{Catalog, Served, Version};
+use crate::access::review::is_review;
+use crate::catalog::{Catalog, ServedResource, Version};
 use crate::request::RequestInfo;
 
 /// The code that serves a request.
@@ -29,13 +29,15 @@ pub(super) enum Handler {
 pub(super) fn target<'a>(
     catalog: &'a Catalog,
     version: Option<&'a Version>,
-    served: &Served,
+    served: &ServedResource,
     info: &RequestInfo,
-) -> Option<(&'a Served, Part)> {
+) -> Option<(&'a ServedResource, Part)> {
     Some(match (info.resource.as_str(), info.subresource.as_str()) {
-        ("bindings", "") | ("pods", "binding" | "eviction") if served.custom.is_none() => (version?.find("pods")?, Part::Main),
+        ("bindings", "") | ("pods", "binding" | "eviction") if served.custom.is_none() => {
+            (version?.find("pods")?, Part::Main)
+        }
         // Reviews are not stored, and are mostly about service accounts.
-        _ if is_question(served) => (catalog.find("", "v1", "serviceaccounts")?, Part::Main),
+        _ if is_review(served) => (catalog.find("", "v1", "serviceaccounts")?, Part::Main),
         (resource, subresource) => (version?.find(resource)?, Part::of(subresource)?),
     })
 }
@@ -45,7 +47,7 @@ impl Call<'_> {
         match self.served {
             _ if self.is_eviction() => Handler::Eviction,
             served if served.kind.kind == "Binding" && served.custom.is_none() => Handler::Binding,
-            served if is_question(served) => Handler::Review,
+            served if is_review(served) => Handler::Review,
             _ => Handler::Generic,
         }
     }

@@ -4,38 +4,41 @@
 
 use http::StatusCode;
 
-use crate::Refusal;
-use crate::access::review::{Asked, answered};
-use crate::admission::{Companions, Operation};
-use crate::answer::{self, Answer, Wanted};
+use crate::StatusError;
+use crate::access::review::{ReviewContext, create};
+use crate::admission::{Operation, TxnExtras};
 use crate::metadata;
-use crate::request::media::Choice;
-use crate::request::options::{WriteOptions, Writing};
-use crate::rest::write::body::Sent;
+use crate::request::negotiation::ResponseKind;
+use crate::request::options::{WriteKind, WriteOptions};
+use crate::response::{self, ApiResponse, Negotiated};
+use crate::rest::write::body::DecodedBody;
 use crate::rest::{Call, body_format};
 
 impl Call<'_> {
-    pub(in crate::rest) async fn review(&self) -> Result<Answer, Refusal> {
-        let wanted = Wanted::new(self.request.headers(), self.query, Choice::Plain)?;
+    pub(in crate::rest) async fn review(&self) -> Result<ApiResponse, StatusError> {
+        let negotiated = Negotiated::new(self.request.headers(), self.query, ResponseKind::Plain)?;
         body_format(self.request)?;
         let options = WriteOptions::parse(self.query);
-        Self::checked_options("CreateOptions", &options.faults(Writing::Whole))?;
-        let Sent { mut object, mut warnings } = self.sent(&options).await?;
+        Self::check_options("CreateOptions", &options.validate(WriteKind::CreateOrUpdate))?;
+        let DecodedBody { mut object, mut warnings } = self.decode_body(&options).await?;
         let found = metadata::of(&mut object);
         // For a subresource, the metadata is the parent's.
         if self.info.subresource.is_empty() {
-            metadata::wipe(found);
+            metadata::wipe_system_fields(found);
         }
-        metadata::settle_namespace(found, self.namespace())?;
-        self.settle_owners(None, &mut object).await;
-        let attempt = self.attempt(Operation::Create, options.is_dry_run())?;
-        let mut along = Companions::default();
-        attempt.admit(Some(&mut object), None, &mut along).await?;
-        attempt.validate(Some(&object), None, &mut along).await?;
-        along.tell(&mut warnings);
-        let asked = Asked { server: self.server, who: self.who()?, info: self.info };
-        let (object, more) = answered(&asked, object).await?;
+        metadata::ensure_namespace(found, self.namespace())?;
+        self.update_managed_fields(None, &mut object).await;
+        let attempt = self.admission_attributes(Operation::Create, options.is_dry_run())?;
+        let mut extras = TxnExtras::default();
+        attempt.admit(Some(&mut object), None, &mut extras).await?;
+        attempt.validate(Some(&object), None, &mut extras).await?;
+        extras.drain_warnings(&mut warnings);
+        let asked = ReviewContext { server: self.server, caller: self.user()?, info: self.info };
+        let (object, more) = create(&asked, object).await?;
         warnings.extend(more);
-        Ok(answer::with_warnings(self.object_answer(&wanted, StatusCode::CREATED, &object), &warnings))
+        Ok(response::with_warnings(
+            self.object_response(&negotiated, StatusCode::CREATED, &object),
+            &warnings,
+        ))
     }
 }

@@ -16,32 +16,32 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use tokio::task::consume_budget;
 
-use super::Teller;
-use super::shared_watch::{Alike, Member, Piece};
+use super::EventEncoder;
+use super::shared_watch::{Entry, Member, WatchGroup};
 use super::timer::Timer;
-use crate::store::{Kept, Keys, Page, Pages, Store, StoreError, Told, Watch};
+use crate::store::{Keys, Page, Pages, Store, StoreError, StoreEvent, StoredObject, Watch};
 
 /// A running watch.
 pub(super) struct Events {
-    told: Arc<Teller>,
+    encoder: Arc<EventEncoder>,
     /// Encoded, to be sent before anything else.
     ready: VecDeque<Bytes>,
     /// Initial objects, read but not yet sent. Encoded one by one, so that a stalled client costs no copies.
-    page: vec::IntoIter<Kept>,
+    page: vec::IntoIter<StoredObject>,
     /// Initial objects not yet read.
-    past: Option<Pages>,
+    initial: Option<Pages>,
     /// The revision of the initial objects.
     after: u64,
     source: Source,
-    place: Place,
+    position: Position,
     /// The group of identical watches, if events can be shared.
-    alike: Option<Arc<Alike>>,
+    group: Option<Arc<WatchGroup>>,
     store: Arc<dyn Store>,
     keys: Keys,
     timer: Timer,
-    asked: bool,
+    progress_requested: bool,
     /// The stream ends after `ready`.
-    is_over: bool,
+    is_finished: bool,
 }
 
 /// The source of changes.
@@ -49,36 +49,36 @@ enum Source {
     /// A cursor of its own; none only while it is handed over.
     Own(Option<Watch>),
     /// The group's shared reader.
-    Together(Member),
+    Shared(Member),
     /// The watch fell behind the shared reader and is opening its own cursor again.
-    Returning(BoxFuture<'static, Result<Watch, StoreError>>),
+    Reopening(BoxFuture<'static, Result<Watch, StoreError>>),
 }
 
 impl Events {
     /// Sends the initial objects (`past`, at revision `after`), if any, and then the changes from `own`.
     pub(super) fn new(
-        told: Teller,
+        told: EventEncoder,
         past: Option<Pages>,
         after: u64,
         own: Watch,
-        alike: Option<Arc<Alike>>,
+        group: Option<Arc<WatchGroup>>,
         (store, keys): (Arc<dyn Store>, Keys),
         timer: Timer,
     ) -> Events {
         Events {
-            told: Arc::new(told),
+            encoder: Arc::new(told),
             ready: VecDeque::new(),
             page: Vec::new().into_iter(),
-            past,
+            initial: past,
             after,
             source: Source::Own(Some(own)),
-            place: Place { after, ..Place::default() },
-            alike,
+            position: Position { after, ..Position::default() },
+            group,
             store,
             keys,
             timer,
-            asked: false,
-            is_over: false,
+            progress_requested: false,
+            is_finished: false,
         }
     }
 }
@@ -93,28 +93,28 @@ impl Stream for Events {
             if let Some(event) = events.ready.pop_front() {
                 return Poll::Ready(Some(event));
             }
-            if events.is_over {
+            if events.is_finished {
                 return Poll::Ready(None);
             }
             if events.page.len() > 0 {
                 // Nothing else here yields, and the thread serves other requests too.
                 ready!(pin!(consume_budget()).poll(context));
             }
-            if let Some(kept) = events.page.next() {
-                return Poll::Ready(Some(events.told.added(&kept)));
+            if let Some(stored) = events.page.next() {
+                return Poll::Ready(Some(events.encoder.added(&stored)));
             }
-            if let Some(past) = &mut events.past {
+            if let Some(past) = &mut events.initial {
                 let page = ready!(past.poll_next_unpin(context));
-                events.existed(page);
+                events.on_initial_page(page);
                 continue;
             }
             // Pending changes are sent before the timeout ends the stream.
-            match events.hear(context) {
+            match events.poll_source(context) {
                 Poll::Ready(Some(event)) => return Poll::Ready(Some(event)),
                 Poll::Ready(None) => {}
                 Poll::Pending => {
                     ready!(events.timer.sleep.poll_unpin(context));
-                    events.waited();
+                    events.on_timer();
                 }
             }
         }
@@ -122,50 +122,52 @@ impl Stream for Events {
 }
 
 impl Events {
-    fn existed(&mut self, page: Option<Result<Page, StoreError>>) {
+    fn on_initial_page(&mut self, page: Option<Result<Page, StoreError>>) {
         match page {
-            Some(Ok(page)) => self.page = page.kept.into_iter(),
+            Some(Ok(page)) => self.page = page.items.into_iter(),
             Some(Err(error)) => self.fail(&error),
             None => {
-                self.past = None;
-                if self.told.bookmarks {
-                    self.ready.push_back(self.told.bookmark(self.after, true));
+                self.initial = None;
+                if self.encoder.bookmarks {
+                    self.ready.push_back(self.encoder.bookmark(self.after, true));
                 }
             }
         }
     }
 
     /// Takes one item from the source; returns the event to send for it, if any.
-    fn hear(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_source(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         match &mut self.source {
             Source::Own(own) => {
                 let changes = &mut own.as_mut().expect("nothing is handed over now").changes;
                 match changes.poll_next_unpin(context) {
-                    Poll::Ready(told) => Poll::Ready(self.happened(told)),
-                    Poll::Pending if self.joins() => Poll::Ready(None),
+                    Poll::Ready(told) => Poll::Ready(self.on_store_event(told)),
+                    Poll::Pending if self.try_join() => Poll::Ready(None),
                     Poll::Pending => Poll::Pending,
                 }
             }
-            Source::Together(member) => match ready!(member.poll(context)) {
-                Some(Piece::Event(revision, event)) => {
-                    Poll::Ready(self.place.tell(revision).then_some(event))
+            Source::Shared(member) => match ready!(member.poll(context)) {
+                Some(Entry::Event(revision, event)) => {
+                    Poll::Ready(self.position.advance(revision).then_some(event))
                 }
-                Some(Piece::Reached(revision)) if self.asked => Poll::Ready(self.reached(revision)),
-                Some(Piece::Reached(_)) => Poll::Ready(None),
-                Some(Piece::Over(None)) => Poll::Ready(self.happened(None)),
-                Some(Piece::Over(Some(error))) => Poll::Ready(self.happened(Some(Err(error)))),
+                Some(Entry::Progress(revision)) if self.progress_requested => {
+                    Poll::Ready(self.on_progress(revision))
+                }
+                Some(Entry::Progress(_)) => Poll::Ready(None),
+                Some(Entry::Closed(None)) => Poll::Ready(self.on_store_event(None)),
+                Some(Entry::Closed(Some(error))) => Poll::Ready(self.on_store_event(Some(Err(error)))),
                 None => {
                     let (store, keys, after) =
-                        (Arc::clone(&self.store), self.keys.clone(), self.place.resume());
-                    self.source = Source::Returning(async move { store.watch(keys, after).await }.boxed());
+                        (Arc::clone(&self.store), self.keys.clone(), self.position.resume());
+                    self.source = Source::Reopening(async move { store.watch(keys, after).await }.boxed());
                     Poll::Ready(None)
                 }
             },
-            Source::Returning(opening) => {
+            Source::Reopening(opening) => {
                 match ready!(opening.poll_unpin(context)) {
                     Ok(own) => {
-                        if self.asked {
-                            (own.ask)();
+                        if self.progress_requested {
+                            (own.request_progress)();
                         }
                         self.source = Source::Own(Some(own));
                     }
@@ -177,43 +179,43 @@ impl Events {
     }
 
     /// Handles an item from the watch's own cursor; none ends the stream.
-    fn happened(&mut self, told: Option<Result<Told, StoreError>>) -> Option<Bytes> {
+    fn on_store_event(&mut self, told: Option<Result<StoreEvent, StoreError>>) -> Option<Bytes> {
         match told {
-            Some(Ok(Told::Change(change))) => {
+            Some(Ok(StoreEvent::Change(change))) => {
                 let revision = change.revision;
-                self.told.changed(change).filter(|_| self.place.tell(revision))
+                self.encoder.changed(change).filter(|_| self.position.advance(revision))
             }
-            Some(Ok(Told::Reached(revision))) => self.reached(revision),
+            Some(Ok(StoreEvent::Progress(revision))) => self.on_progress(revision),
             Some(Err(error)) => {
                 self.fail(&error);
                 None
             }
             None => {
-                self.is_over = true;
+                self.is_finished = true;
                 None
             }
         }
     }
 
-    fn reached(&mut self, revision: u64) -> Option<Bytes> {
-        self.asked = false;
-        self.told.bookmarks.then(|| self.told.bookmark(revision, false))
+    fn on_progress(&mut self, revision: u64) -> Option<Bytes> {
+        self.progress_requested = false;
+        self.encoder.bookmarks.then(|| self.encoder.bookmark(revision, false))
     }
 
     /// Switches to the group's shared reader, if the group has other watches. Call only when the own cursor is drained.
-    fn joins(&mut self) -> bool {
-        let (Some(alike), Source::Own(own)) = (&self.alike, &mut self.source) else { return false };
-        if !alike.are_many() {
+    fn try_join(&mut self) -> bool {
+        let (Some(group), Source::Own(own)) = (&self.group, &mut self.source) else { return false };
+        if !group.has_several() {
             return false;
         }
-        let teller = Arc::clone(&self.told);
+        let encoder = Arc::clone(&self.encoder);
         let cursor = own.take().expect("nothing is handed over now");
-        match alike.member(self.place.caught_up(), cursor, move |change| teller.changed(change)) {
+        match group.member(self.position.caught_up(), cursor, move |change| encoder.changed(change)) {
             Ok(member) => {
-                if self.asked {
-                    member.ask();
+                if self.progress_requested {
+                    member.request_progress();
                 }
-                self.source = Source::Together(member);
+                self.source = Source::Shared(member);
                 true
             }
             Err(cursor) => {
@@ -224,60 +226,60 @@ impl Events {
     }
 
     /// Requests progress for a bookmark, or ends the stream at the timeout.
-    fn waited(&mut self) {
-        self.asked = true;
+    fn on_timer(&mut self) {
+        self.progress_requested = true;
         match &self.source {
-            _ if !self.timer.advance() => self.is_over = true,
-            Source::Own(own) => own.iter().for_each(|own| (own.ask)()),
-            Source::Together(member) => member.ask(),
+            _ if !self.timer.advance() => self.is_finished = true,
+            Source::Own(own) => own.iter().for_each(|own| (own.request_progress)()),
+            Source::Shared(member) => member.request_progress(),
             // Progress is requested once the cursor is open.
-            Source::Returning(_) => {}
+            Source::Reopening(_) => {}
         }
     }
 
     fn fail(&mut self, error: &StoreError) {
-        self.ready.push_back(self.told.failed(error));
-        self.is_over = true;
+        self.ready.push_back(self.encoder.failed(error));
+        self.is_finished = true;
     }
 }
 
 /// The position of a watch, exact to the event.
 #[derive(Debug, Default)]
-struct Place {
+struct Position {
     /// All events up to this revision were sent.
     after: u64,
     /// The later revision that was sent at least in part; 0 if none.
-    of: u64,
+    revision: u64,
     /// Events of `revision` that were sent.
-    told: usize,
+    sent: usize,
     /// Events of `revision` that a new cursor will repeat.
-    again: usize,
+    to_skip: usize,
 }
 
-impl Place {
+impl Position {
     /// Counts an event of a revision; false if it was already sent.
-    fn tell(&mut self, revision: u64) -> bool {
-        if self.again > 0 && revision == self.of {
-            self.again -= 1;
+    fn advance(&mut self, revision: u64) -> bool {
+        if self.to_skip > 0 && revision == self.revision {
+            self.to_skip -= 1;
             return false;
         }
-        if revision != self.of {
-            self.after = self.after.max(self.of);
-            (self.of, self.told) = (revision, 0);
+        if revision != self.revision {
+            self.after = self.after.max(self.revision);
+            (self.revision, self.sent) = (revision, 0);
         }
-        self.told += 1;
+        self.sent += 1;
         true
     }
 
     /// Records that the source is drained; returns the revision up to which all events were sent.
     fn caught_up(&mut self) -> u64 {
-        *self = Place { after: self.after.max(self.of), ..Place::default() };
+        *self = Position { after: self.after.max(self.revision), ..Position::default() };
         self.after
     }
 
     /// The revision after which a new cursor must start. It repeats the last revision.
     fn resume(&mut self) -> u64 {
-        self.again = self.told;
+        self.to_skip = self.sent;
         self.after
     }
 }
@@ -287,12 +289,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_kept_to_the_event() {
-        let mut place = Place { after: 3, ..Place::default() };
-        assert!(place.tell(5) && place.tell(5) && place.tell(7) && place.tell(7));
+    fn a_position_is_exact_to_the_event() {
+        let mut place = Position { after: 3, ..Position::default() };
+        assert!(place.advance(5) && place.advance(5) && place.advance(7) && place.advance(7));
         assert_eq!(place.resume(), 5, "revision 7 may have more");
-        assert!(!place.tell(7) && !place.tell(7) && place.tell(7) && place.tell(8));
+        assert!(!place.advance(7) && !place.advance(7) && place.advance(7) && place.advance(8));
         assert_eq!((place.resume(), place.caught_up(), place.caught_up()), (7, 8, 8));
-        assert!(place.tell(9), "nothing comes again once all was told");
+        assert!(place.advance(9), "nothing comes again once all was told");
     }
 }

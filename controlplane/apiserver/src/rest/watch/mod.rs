@@ -10,7 +10,7 @@ mod events;
 mod shared_watch;
 mod timer;
 
-pub(crate) use shared_watch::Wishes;
+pub(crate) use shared_watch::SharedWatches;
 
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ use keelson_schema::codec::Format;
 use keelson_schema::go::quoted;
 use tokio::runtime::Handle;
 
-use super::read::encoding::{Form, View};
-use super::{Call, from_store};
-use crate::Refusal;
-use crate::answer::{self, Answer, Payload, Wanted};
-use crate::recent::Watching;
-use crate::request::media::{Choice as Accepted, Shape};
+use super::read::encoding::{Encoder, EventEncoding};
+use super::{Call, from_store_error};
+use crate::StatusError;
+use crate::event_cache::Subscription;
+use crate::request::negotiation::{ResponseKind, Shape};
 use crate::request::options::ListOptions;
 use crate::request::query::unsigned;
-use crate::selector::choice::Choice;
-use crate::store::{At, Change, Kept, Range, StoreError};
+use crate::response::{self, ApiResponse, Negotiated, Payload};
+use crate::selector::predicate::SelectionPredicate;
+use crate::store::{At, Change, Range, StoreError, StoredObject};
 use events::Events;
 use timer::Timer;
 
@@ -39,15 +39,15 @@ const SECONDS_MIN: u64 = 1800;
 /// The batch size for initial objects, which bounds the memory of a stalled client.
 const STEP_BYTES: usize = 32 << 10;
 /// The annotation of the bookmark after the initial events.
-pub(super) const INITIAL_END: &str = "k8s.io/initial-events-end";
+pub(super) const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
 impl Call<'_> {
-    pub(super) async fn watch(&self) -> Result<Answer, Refusal> {
-        let wanted = self.wanted_as(Accepted::Stream)?;
+    pub(super) async fn watch(&self) -> Result<ApiResponse, StatusError> {
+        let negotiated = self.negotiate_as(ResponseKind::Stream)?;
         let options = self.list_options()?;
         let asked = options.resource_version.as_str();
         let version = unsigned(asked).map_err(|why| {
-            Refusal::unclassified(format!("resourceVersion: Invalid value: {}: {why}", quoted(asked)))
+            StatusError::unclassified(format!("resourceVersion: Invalid value: {}: {why}", quoted(asked)))
         })?;
         let initial = options.initial_events.unwrap_or(version == 0);
         let seconds = match options.timeout_seconds {
@@ -55,15 +55,15 @@ impl Call<'_> {
             _ => self.default_seconds(),
         };
         let timer = Timer::new(&self.server.ambient, seconds);
-        let events = match self.events(&wanted, &options, initial, version, timer).await? {
+        let events = match self.events(&negotiated, &options, initial, version, timer).await? {
             Ok(events) => events.boxed(),
             Err((told, error)) => stream::once(future::ready(told.failed(&error))).boxed(),
         };
-        let media_type = match wanted.accepted.format {
+        let media_type = match negotiated.accepted.format {
             Format::Protobuf => "application/vnd.kubernetes.protobuf;stream=watch",
             format => format.media_type(),
         };
-        let parts = answer::bytes(StatusCode::OK, media_type, Bytes::new()).into_parts().0;
+        let parts = response::bytes(StatusCode::OK, media_type, Bytes::new()).into_parts().0;
         Ok(Response::from_parts(parts, Payload::Events(events)))
     }
 
@@ -77,119 +77,133 @@ impl Call<'_> {
     /// upstream reports that inside the stream.
     async fn events(
         &self,
-        wanted: &Wanted,
+        negotiated: &Negotiated,
         options: &ListOptions,
         initial: bool,
         version: u64,
         timer: Timer,
-    ) -> Result<Result<Events, (Teller, StoreError)>, Refusal> {
+    ) -> Result<Result<Events, (EventEncoder, StoreError)>, StatusError> {
         let store = self.store;
         let keys = self.keys(options);
-        let told = self.teller(wanted, options)?;
+        let told = self.event_encoder(negotiated, options)?;
         let (mut past, mut after) = (None, version);
         if initial || version == 0 {
             let mut range = Range::of(keys.clone());
             range.at = match version {
                 0 if options.resource_version == "0" => At::Any,
                 0 => At::Newest,
-                version => At::Since(version),
+                version => At::NotOlderThan(version),
             };
             match initial {
                 true => (range.filter, range.step_bytes) = (self.filter(options), STEP_BYTES),
                 false => range.limit = 1,
             }
-            let read = match self.caught_up(|| store.scan(range.clone())).await {
-                Err(error @ StoreError::Ahead { .. }) if initial => return Ok(Err((told, error))),
-                read => read.map_err(|error| from_store(&error))?,
+            let read = match self.read_when_fresh(|| store.scan(range.clone())).await {
+                Err(error @ StoreError::FutureRevision { .. }) if initial => return Ok(Err((told, error))),
+                read => read.map_err(|error| from_store_error(&error))?,
             };
             after = read.revision;
             past = initial.then_some(read.found);
         }
         // Under simulated time there is no runtime for a shared reader.
         let has_tasks = Handle::try_current().is_ok();
-        let alike = told.view.form("").filter(|_| has_tasks).map(|form| {
+        let group = told.encoder.event_encoding("").filter(|_| has_tasks).map(|form| {
             // Watches that start after a CRD changed see different objects.
             let defined = self.custom().map(Arc::as_ptr);
-            let (kind, ListOptions { labels, fields, .. }) = (told.view.kind, options);
-            self.server.wishes.join(&format!("{kind:?} {defined:?} {keys:?} {labels:?} {fields:?} {form:?}"))
+            let (kind, ListOptions { labels, fields, .. }) = (told.encoder.kind, options);
+            self.server
+                .shared_watches
+                .join(&format!("{kind:?} {defined:?} {keys:?} {labels:?} {fields:?} {form:?}"))
         });
-        let own = store.watch(keys.clone(), after).await.map_err(|error| from_store(&error))?;
+        let own = store.watch(keys.clone(), after).await.map_err(|error| from_store_error(&error))?;
         let anew = (Arc::clone(store), keys);
-        Ok(Ok(Events::new(told, past, after, own, alike, anew, timer)))
+        Ok(Ok(Events::new(told, past, after, own, group, anew, timer)))
     }
 
-    fn teller(&self, wanted: &Wanted, options: &ListOptions) -> Result<Teller, Refusal> {
-        let mut view = self.view(wanted);
-        if wanted.shape() == Some(Shape::Table) {
-            view.tables = Some(self.tables(wanted)?);
+    fn event_encoder(
+        &self,
+        negotiated: &Negotiated,
+        options: &ListOptions,
+    ) -> Result<EventEncoder, StatusError> {
+        let mut view = self.encoder(negotiated);
+        if negotiated.shape() == Some(Shape::Table) {
+            view.tables = Some(self.table_converter(negotiated)?);
         }
-        let choice = Choice::new(view.schema, view.kind, &self.stored, self.served.selectable(), options);
+        let choice =
+            SelectionPredicate::new(view.schema, view.kind, &self.stored, self.served.selectable(), options);
         let folder = self.custom().map_or(self.stored.path, |custom| custom.folder);
-        let sharing = self.server.recent.join(folder);
-        Ok(Teller { view, choice, bookmarks: options.bookmarks, sharing })
+        let sharing = self.server.event_cache.subscribe(folder);
+        Ok(EventEncoder {
+            encoder: view,
+            predicate: choice,
+            bookmarks: options.bookmarks,
+            subscription: sharing,
+        })
     }
 }
 
 /// Turns changes into the encoded events of a watch with its selectors.
-struct Teller {
-    view: View,
-    choice: Option<Choice>,
+struct EventEncoder {
+    encoder: Encoder,
+    predicate: Option<SelectionPredicate>,
     bookmarks: bool,
-    sharing: Watching<Form>,
+    subscription: Subscription<EventEncoding>,
 }
 
-impl Teller {
+impl EventEncoder {
     /// An initial event; the store has already applied the selectors.
-    fn added(&self, kept: &Kept) -> Bytes {
-        self.event("ADDED", kept, kept.revision).unwrap_or_else(|refusal| self.refused(&refusal))
+    fn added(&self, stored: &StoredObject) -> Bytes {
+        self.event("ADDED", stored, stored.revision).unwrap_or_else(|error| self.error_event(&error))
     }
 
     /// The event for a change; none if the selectors match neither state.
     fn changed(&self, change: Change) -> Option<Bytes> {
-        let shared = self.sharing.share(change);
-        let has = |kept: &&Kept| {
-            let Some(choice) = &self.choice else { return true };
-            choice.has_or(&kept.value, |read| self.sharing.object(&shared, kept, read)).unwrap_or(true)
+        let shared = self.subscription.share(change);
+        let has = |stored: &&StoredObject| {
+            let Some(choice) = &self.predicate else { return true };
+            choice
+                .matches_cached(&stored.value, |read| self.subscription.object(&shared, stored, read))
+                .unwrap_or(true)
         };
         let Change { revision, now, before } = &shared.change;
         let (now, before) = (now.as_ref().filter(has), before.as_ref().filter(has));
-        let (verb, kept) = match (before, now) {
+        let (verb, stored) = match (before, now) {
             (None, Some(now)) => ("ADDED", now),
             (Some(_), Some(now)) => ("MODIFIED", now),
             (Some(before), None) => ("DELETED", before),
             (None, None) => return None,
         };
-        let encode = || self.event(verb, kept, *revision);
-        let event = match self.view.form(verb) {
-            Some(form) => self.sharing.event(&shared, form, encode),
+        let encode = || self.event(verb, stored, *revision);
+        let event = match self.encoder.event_encoding(verb) {
+            Some(form) => self.subscription.event(&shared, form, encode),
             None => encode(),
         };
-        Some(event.unwrap_or_else(|refusal| self.refused(&refusal)))
+        Some(event.unwrap_or_else(|error| self.error_event(&error)))
     }
 
-    fn event(&self, verb: &str, kept: &Kept, version: u64) -> Result<Bytes, Refusal> {
+    fn event(&self, verb: &str, stored: &StoredObject, version: u64) -> Result<Bytes, StatusError> {
         let mut written = Ok(());
-        let event = self.view.event(verb, |out| written = self.view.write(kept, version, out));
+        let event = self.encoder.event(verb, |out| written = self.encoder.write(stored, version, out));
         written.map(|()| event)
     }
 
     fn bookmark(&self, revision: u64, ends_initial: bool) -> Bytes {
-        let object = self.view.bookmark(revision, ends_initial);
-        self.view.event("BOOKMARK", |out| self.view.write_object(&object, out))
+        let object = self.encoder.bookmark(revision, ends_initial);
+        self.encoder.event("BOOKMARK", |out| self.encoder.write_object(&object, out))
     }
 
     fn failed(&self, error: &StoreError) -> Bytes {
-        self.refused(&match error {
+        self.error_event(&match error {
             StoreError::Compacted { requested, oldest } => {
-                Refusal::expired(format!("too old resource version: {requested} ({oldest})"))
+                StatusError::expired(format!("too old resource version: {requested} ({oldest})"))
             }
-            other => from_store(other),
+            other => from_store_error(other),
         })
     }
 
-    fn refused(&self, refusal: &Refusal) -> Bytes {
-        let id = self.view.schema.kind("", "v1", "Status").expect("the schema has it");
-        let status = answer::status(refusal);
-        self.view.event("ERROR", |out| self.view.encode(id, &status, out))
+    fn error_event(&self, error: &StatusError) -> Bytes {
+        let id = self.encoder.schema.kind("", "v1", "Status").expect("the schema has it");
+        let status = response::status(error);
+        self.encoder.event("ERROR", |out| self.encoder.encode(id, &status, out))
     }
 }

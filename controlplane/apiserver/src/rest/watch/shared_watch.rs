@@ -19,52 +19,52 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
-use crate::store::{Change, StoreError, Told, Watch};
+use crate::store::{Change, StoreError, StoreEvent, Watch};
 
 /// Bounds of a reader's buffer.
 const BYTES_MAX: usize = 1 << 20;
-const PIECES_MAX: usize = 1024;
+const ENTRIES_MAX: usize = 1024;
 
 /// The watch groups, by key.
 #[derive(Default)]
-pub(crate) struct Wishes(Mutex<HashMap<String, Weak<Alike>>>);
+pub(crate) struct SharedWatches(Mutex<HashMap<String, Weak<WatchGroup>>>);
 
 /// Identical watches, whether or not they use the shared reader.
-pub(super) struct Alike {
-    wishes: Arc<Wishes>,
-    wish: String,
+pub(super) struct WatchGroup {
+    registry: Arc<SharedWatches>,
+    key: String,
     reader: Mutex<Weak<Reader>>,
 }
 
 struct Reader {
-    heard: Arc<Mutex<Heard>>,
-    ask: Box<dyn Fn() + Send + Sync>,
+    buffer: Arc<Mutex<Buffer>>,
+    request_progress: Box<dyn Fn() + Send + Sync>,
     task: AbortHandle,
 }
 
 /// A reader's most recent entries.
-struct Heard {
+struct Buffer {
     /// In the order of their revisions.
-    pieces: VecDeque<Piece>,
+    entries: VecDeque<Entry>,
     /// The sequence number of the first entry.
     first: u64,
     bytes: usize,
     /// Every event after this revision is buffered or still to come.
     after: u64,
-    is_over: bool,
+    is_closed: bool,
     /// Number of wake-ups so far.
     round: u64,
     waiting: Vec<Waker>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Piece {
+pub(super) enum Entry {
     /// A change, encoded, and its revision.
     Event(u64, Bytes),
     /// All events up to this revision were delivered.
-    Reached(u64),
+    Progress(u64),
     /// The end of the stream, with its error if any.
-    Over(Option<StoreError>),
+    Closed(Option<StoreError>),
 }
 
 /// A position in a reader's buffer.
@@ -74,37 +74,37 @@ pub(super) struct Member {
     /// Events up to this revision were sent before it joined.
     after: u64,
     /// The registered waker, and the round in which it was registered.
-    waits: Option<(u64, Waker)>,
+    registered: Option<(u64, Waker)>,
 }
 
-impl Wishes {
+impl SharedWatches {
     /// Joins the group of this key on the current thread.
-    pub(super) fn join(self: &Arc<Self>, wish: &str) -> Arc<Alike> {
-        let wish = format!("{:?} {wish}", thread::current().id());
+    pub(super) fn join(self: &Arc<Self>, key: &str) -> Arc<WatchGroup> {
+        let key = format!("{:?} {key}", thread::current().id());
         let mut known = self.0.lock();
-        if let Some(alike) = known.get(&wish).and_then(Weak::upgrade) {
-            return alike;
+        if let Some(group) = known.get(&key).and_then(Weak::upgrade) {
+            return group;
         }
-        let alike =
-            Arc::new(Alike { wishes: Arc::clone(self), wish: wish.clone(), reader: Mutex::default() });
-        known.insert(wish, Arc::downgrade(&alike));
-        alike
+        let group =
+            Arc::new(WatchGroup { registry: Arc::clone(self), key: key.clone(), reader: Mutex::default() });
+        known.insert(key, Arc::downgrade(&group));
+        group
     }
 }
 
-impl Drop for Alike {
+impl Drop for WatchGroup {
     fn drop(&mut self) {
-        let mut known = self.wishes.0.lock();
+        let mut known = self.registry.0.lock();
         // A new group may have taken the key meanwhile.
-        if known.get(&self.wish).is_some_and(|alike| alike.strong_count() == 0) {
-            known.remove(&self.wish);
+        if known.get(&self.key).is_some_and(|group| group.strong_count() == 0) {
+            known.remove(&self.key);
         }
     }
 }
 
-impl Alike {
+impl WatchGroup {
     /// Whether one reader for all would have several members.
-    pub(super) fn are_many(self: &Arc<Self>) -> bool {
+    pub(super) fn has_several(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) > 1
     }
 
@@ -114,55 +114,59 @@ impl Alike {
         &self,
         after: u64,
         own: Watch,
-        tell: impl Fn(Change) -> Option<Bytes> + Send + Sync + 'static,
+        encode: impl Fn(Change) -> Option<Bytes> + Send + Sync + 'static,
     ) -> Result<Member, Watch> {
         let mut known = self.reader.lock();
         let Some(reader) = known.upgrade() else {
-            let reader = Arc::new(Reader::new(after, own, tell));
+            let reader = Arc::new(Reader::new(after, own, encode));
             *known = Arc::downgrade(&reader);
-            return Ok(Member { reader, next: 0, after, waits: None });
+            return Ok(Member { reader, next: 0, after, registered: None });
         };
         let next = {
-            let heard = reader.heard.lock();
-            if heard.is_over || heard.after > after {
+            let buffer = reader.buffer.lock();
+            if buffer.is_closed || buffer.after > after {
                 return Err(own);
             }
-            let told = heard.pieces.partition_point(|piece| piece.revision() <= after);
-            heard.first + told as u64
+            let told = buffer.entries.partition_point(|entry| entry.revision() <= after);
+            buffer.first + told as u64
         };
-        Ok(Member { reader, next, after, waits: None })
+        Ok(Member { reader, next, after, registered: None })
     }
 }
 
 impl Reader {
-    fn new(after: u64, own: Watch, tell: impl Fn(Change) -> Option<Bytes> + Send + Sync + 'static) -> Reader {
-        let Watch { mut changes, ask } = own;
-        let heard = Arc::new(Mutex::new(Heard {
-            pieces: VecDeque::new(),
+    fn new(
+        after: u64,
+        own: Watch,
+        encode: impl Fn(Change) -> Option<Bytes> + Send + Sync + 'static,
+    ) -> Reader {
+        let Watch { mut changes, request_progress: ask } = own;
+        let buffer = Arc::new(Mutex::new(Buffer {
+            entries: VecDeque::new(),
             first: 0,
             bytes: 0,
             after,
-            is_over: false,
+            is_closed: false,
             round: 0,
             waiting: Vec::new(),
         }));
-        let hears = Arc::clone(&heard);
+        let hears = Arc::clone(&buffer);
         let task = tokio::spawn(async move {
             while let Some(told) = changes.next().await {
-                let piece = match told {
-                    Ok(Told::Change(change)) => {
+                let entry = match told {
+                    Ok(StoreEvent::Change(change)) => {
                         let revision = change.revision;
-                        let Some(event) = tell(change) else { continue };
-                        Piece::Event(revision, event)
+                        let Some(event) = encode(change) else { continue };
+                        Entry::Event(revision, event)
                     }
-                    Ok(Told::Reached(revision)) => Piece::Reached(revision),
-                    Err(error) => Piece::Over(Some(error)),
+                    Ok(StoreEvent::Progress(revision)) => Entry::Progress(revision),
+                    Err(error) => Entry::Closed(Some(error)),
                 };
-                take(&hears, piece);
+                publish(&hears, entry);
             }
-            take(&hears, Piece::Over(None));
+            publish(&hears, Entry::Closed(None));
         });
-        Reader { heard, ask, task: task.abort_handle() }
+        Reader { buffer, request_progress: ask, task: task.abort_handle() }
     }
 }
 
@@ -172,19 +176,19 @@ impl Drop for Reader {
     }
 }
 
-fn take(heard: &Mutex<Heard>, piece: Piece) {
-    let waiting = heard.lock().take(piece);
+fn publish(buffer: &Mutex<Buffer>, entry: Entry) {
+    let waiting = buffer.lock().push(entry);
     waiting.into_iter().for_each(Waker::wake);
 }
 
-impl Heard {
+impl Buffer {
     /// Appends an entry; returns the wakers to wake.
-    fn take(&mut self, piece: Piece) -> Vec<Waker> {
-        self.is_over |= matches!(piece, Piece::Over(_));
-        self.bytes += piece.bytes();
-        self.pieces.push_back(piece);
-        while (self.bytes > BYTES_MAX || self.pieces.len() > PIECES_MAX) && self.pieces.len() > 1 {
-            let Some(oldest) = self.pieces.pop_front() else { break };
+    fn push(&mut self, entry: Entry) -> Vec<Waker> {
+        self.is_closed |= matches!(entry, Entry::Closed(_));
+        self.bytes += entry.bytes();
+        self.entries.push_back(entry);
+        while (self.bytes > BYTES_MAX || self.entries.len() > ENTRIES_MAX) && self.entries.len() > 1 {
+            let Some(oldest) = self.entries.pop_front() else { break };
             self.first += 1;
             self.bytes -= oldest.bytes();
             self.after = self.after.max(oldest.revision());
@@ -195,51 +199,51 @@ impl Heard {
     }
 }
 
-impl Piece {
+impl Entry {
     fn revision(&self) -> u64 {
         match self {
-            Piece::Event(revision, _) | Piece::Reached(revision) => *revision,
-            Piece::Over(_) => u64::MAX,
+            Entry::Event(revision, _) | Entry::Progress(revision) => *revision,
+            Entry::Closed(_) => u64::MAX,
         }
     }
 
     fn bytes(&self) -> usize {
-        if let Piece::Event(_, event) = self { event.len() } else { 0 }
+        if let Entry::Event(_, event) = self { event.len() } else { 0 }
     }
 }
 
 impl Member {
     /// All members get the resulting progress entry.
-    pub(super) fn ask(&self) {
-        (self.reader.ask)();
+    pub(super) fn request_progress(&self) {
+        (self.reader.request_progress)();
     }
 
     /// The next entry; none if it was evicted before this member read it.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Piece>> {
-        let mut heard = self.reader.heard.lock();
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Entry>> {
+        let mut buffer = self.reader.buffer.lock();
         loop {
-            let Some(at) = self.next.checked_sub(heard.first) else { return Poll::Ready(None) };
-            let Some(piece) = usize::try_from(at).ok().and_then(|at| heard.pieces.get(at)) else { break };
+            let Some(at) = self.next.checked_sub(buffer.first) else { return Poll::Ready(None) };
+            let Some(entry) = usize::try_from(at).ok().and_then(|at| buffer.entries.get(at)) else { break };
             self.next += 1;
-            let is_told = match piece {
+            let is_told = match entry {
                 // Progress may equal the revision at which it joined, if nothing has changed since.
-                Piece::Reached(revision) => *revision >= self.after,
-                piece => piece.revision() > self.after,
+                Entry::Progress(revision) => *revision >= self.after,
+                entry => entry.revision() > self.after,
             };
             if is_told {
-                return Poll::Ready(Some(piece.clone()));
+                return Poll::Ready(Some(entry.clone()));
             }
         }
-        let round = heard.round;
-        match &mut self.waits {
+        let round = buffer.round;
+        match &mut self.registered {
             Some((said, waker)) if waker.will_wake(context.waker()) => {
                 if *said != round {
-                    heard.waiting.push(waker.clone());
+                    buffer.waiting.push(waker.clone());
                     *said = round;
                 }
             }
             waits => {
-                heard.waiting.push(context.waker().clone());
+                buffer.waiting.push(context.waker().clone());
                 *waits = Some((round, context.waker().clone()));
             }
         }

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_says_how_far_it_is_each_minute_and_just_before_its_end() {
+    fn bookmarks_are_due_each_minute_and_just_before_the_timeout() {
         for (seconds, expected) in [(130, &[60, 60, 8, 2][..]), (3, &[1, 2]), (2, &[2]), (1, &[1])] {
             let slept = Arc::new(Slept::default());
             let ambient: Arc<dyn Ambient> = slept.clone();

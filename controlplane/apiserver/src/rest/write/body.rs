@@ -11,7 +11,7 @@ use keelson_schema::codec::{self, CodecError, Format};
 use keelson_schema::json::{self, TypeMeta};
 use keelson_schema::{Object, proto, yaml};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::offload;
 use crate::request::options::WriteOptions;
 use crate::rest::{Call, Part, body_format};
@@ -23,14 +23,17 @@ pub(super) const SCHEME: &str = "in scheme \"pkg/runtime/scheme.go:111\"";
 const SUMMARY_BYTES: usize = 30;
 
 /// A decoded body.
-pub(in crate::rest) struct Sent {
+pub(in crate::rest) struct DecodedBody {
     pub(in crate::rest) object: Object,
     /// Warnings about unknown and duplicate fields.
     pub(in crate::rest) warnings: Vec<String>,
 }
 
 impl Call<'_> {
-    pub(in crate::rest) async fn sent(&self, options: &WriteOptions) -> Result<Sent, Refusal> {
+    pub(in crate::rest) async fn decode_body(
+        &self,
+        options: &WriteOptions,
+    ) -> Result<DecodedBody, StatusError> {
         let format = body_format(self.request)?;
         let strict =
             matches!(options.field_validation.as_str(), "" | "Warn" | "Strict") && format != Format::Protobuf;
@@ -44,19 +47,19 @@ impl Call<'_> {
         let length = offload::length(format, &body);
         let decode = move || {
             codec::decode(schema, format, &body, default.as_ref(), strict)
-                .map_err(|error| (said(format, &body), error))
+                .map_err(|error| (type_meta(format, &body), error))
         };
         let decoded = self.server.offload.run(length, decode).await;
-        let mut decoded = decoded.map_err(|(said, error)| self.undecodable(said, &error))?;
-        self.fit(&mut decoded);
+        let mut decoded = decoded.map_err(|(said, error)| self.decode_error(said, &error))?;
+        self.prune_and_default(&mut decoded);
         if !decoded.strict.is_empty() && options.field_validation == "Strict" {
             let why = codec::strict_error(&decoded.strict);
-            return Err(Refusal::bad_request(self.cannot_be_handled(&decoded.meta, &why)));
+            return Err(StatusError::bad_request(self.cannot_be_handled(&decoded.meta, &why)));
         }
         // For a custom resource, validation reports a wrong kind.
         if decoded.meta.kind != kind.kind && self.custom().is_none() {
             let why = self.no_conversion(&decoded.meta);
-            return Err(Refusal::bad_request(self.cannot_be_handled(&decoded.meta, &why)));
+            return Err(StatusError::bad_request(self.cannot_be_handled(&decoded.meta, &why)));
         }
         let is_any_version =
             self.is_eviction() || (self.strategy.accepts_any_version && self.part != Part::Scale);
@@ -66,20 +69,23 @@ impl Call<'_> {
         {
             let (found, wanted) = (decoded.meta.api_version(), kind.api_version());
             let why = "does not match the expected API version";
-            return Err(Refusal::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "the API version in the data ({found}) {why} ({wanted})"
             )));
         }
-        let warnings =
-            if strict { decoded.strict.iter().flat_map(|found| single(found)).collect() } else { Vec::new() };
+        let warnings = if strict {
+            decoded.strict.iter().flat_map(|found| split_yaml_errors(found)).collect()
+        } else {
+            Vec::new()
+        };
         let meta = decoded.meta.clone();
         let object = self
-            .completed(decoded)
-            .map_err(|why| Refusal::bad_request(self.cannot_be_handled(&meta, &why)))?;
-        if let Some(trail) = self.trail() {
-            trail.given(self.id, &object);
+            .default_and_convert(decoded)
+            .map_err(|why| StatusError::bad_request(self.cannot_be_handled(&meta, &why)))?;
+        if let Some(audit_context) = self.audit_context() {
+            audit_context.log_request_object(self.id, &object);
         }
-        Ok(Sent { object, warnings })
+        Ok(DecodedBody { object, warnings })
     }
 
     /// The message for an object of another kind. Upstream names the Go types: the sent one by its version, the expected one by
@@ -95,13 +101,13 @@ impl Call<'_> {
     }
 
     /// The error for an undecodable body; it names the kind if that much could be read.
-    fn undecodable(&self, said: Option<TypeMeta>, error: &CodecError) -> Refusal {
+    fn decode_error(&self, said: Option<TypeMeta>, error: &CodecError) -> StatusError {
         let body = self.request.body();
         let why = match error {
             CodecError::NotRegistered { .. } | CodecError::MissingVersion(_) if self.custom().is_some() => {
                 let version = said.map(|said| said.api_version()).unwrap_or_default();
                 let (why, own) = ("does not match the expected API version", self.served.kind.api_version());
-                return Refusal::bad_request(format!(
+                return StatusError::bad_request(format!(
                     "the API version in the data ({version}) {why} ({own})"
                 ));
             }
@@ -117,19 +123,19 @@ impl Call<'_> {
                 if found.version.is_empty() {
                     own.version.clone_into(&mut found.version);
                 }
-                Refusal::bad_request(self.cannot_be_handled(&found, &why))
+                StatusError::bad_request(self.cannot_be_handled(&found, &why))
             }
             None => {
                 let kind = self.served.kind.kind;
                 let what = format!("the object provided is unrecognized (must be of type {kind})");
-                Refusal::bad_request(format!("{what}: {why} ({})", summary(body)))
+                StatusError::bad_request(format!("{what}: {why} ({})", summary(body)))
             }
         }
     }
 }
 
 /// The YAML decoder joins its errors in one string; each line becomes a warning.
-fn single(found: &str) -> Vec<String> {
+fn split_yaml_errors(found: &str) -> Vec<String> {
     match found.strip_prefix("yaml: unmarshal errors:\n") {
         Some(lines) => lines.lines().map(|line| line.trim().to_owned()).collect(),
         None => vec![found.to_owned()],
@@ -137,12 +143,12 @@ fn single(found: &str) -> Vec<String> {
 }
 
 /// The kind and version of a body, if they can be read.
-fn said(format: Format, body: &[u8]) -> Option<TypeMeta> {
+fn type_meta(format: Format, body: &[u8]) -> Option<TypeMeta> {
     match format {
         Format::Json => json::interpret(body).ok(),
         Format::Yaml => json::interpret(&yaml::to_json(body).ok()?.json).ok(),
         Format::Protobuf => {
-            let envelope = proto::open(&Bytes::copy_from_slice(body)).ok()?;
+            let envelope = proto::parse_envelope(&Bytes::copy_from_slice(body)).ok()?;
             let (group, version) = match envelope.api_version.split_once('/') {
                 Some((group, version)) if !version.contains('/') => (group, version),
                 Some(_) => return None,

@@ -6,11 +6,11 @@
 
 use bytes::Bytes;
 
-use crate::Refusal;
-use crate::admission::Companions;
-use crate::rest::{Call, Fence, from_store};
+use crate::StatusError;
+use crate::admission::TxnExtras;
+use crate::rest::{Call, Fence, from_store_error};
 use crate::server::Server;
-use crate::store::{Committed, Kept, Then, Turned, Write};
+use crate::store::{Committed, RoundTrip, StoredObject, Write, WriteOp};
 
 /// The result of a conditional write.
 #[derive(Debug)]
@@ -18,18 +18,18 @@ pub(in crate::rest) enum Outcome {
     /// Written at this revision.
     Done(u64),
     /// The key has another revision; holds its current value.
-    Other(Option<Kept>),
+    Conflict(Option<StoredObject>),
     /// One of admission's conditions failed: the request must be admitted again.
-    Lost,
+    Retry,
 }
 
 impl Call<'_> {
     /// Converts a value to the storage version and back; only custom resources change here.
-    pub(in crate::rest) async fn turned(&self, value: Bytes) -> Result<Turned, Refusal> {
-        if self.whole.custom.is_none() {
-            return Ok(Turned { kept: value.clone(), read: value });
+    pub(in crate::rest) async fn convert_for_storage(&self, value: Bytes) -> Result<RoundTrip, StatusError> {
+        if self.parent.custom.is_none() {
+            return Ok(RoundTrip { stored: value.clone(), read: value });
         }
-        self.store.turned(&value).await.map_err(|error| from_store(&error))
+        self.store.round_trip(&value).await.map_err(|error| from_store_error(&error))
     }
 
     /// Writes an object whose revision is `after` (0: it must not exist), in one transaction with the extras.
@@ -38,15 +38,15 @@ impl Call<'_> {
         key: &str,
         after: u64,
         value: Bytes,
-        along: &Companions,
-    ) -> Result<Outcome, Refusal> {
+        extras: &TxnExtras,
+    ) -> Result<Outcome, StatusError> {
         let (Server { ambient, leases, .. }, store) = (self.server, self.store);
         let lease = match self.strategy.ttl_seconds {
-            Some(seconds) => leases.lasting(seconds, store, ambient).await,
+            Some(seconds) => leases.for_ttl(seconds, store, ambient).await,
             None => Ok(0),
         };
-        let then = Then::Put(value, lease.map_err(|error| from_store(&error))?);
-        self.commit(Write { key: key.to_owned(), after, then }, along).await
+        let then = WriteOp::Put(value, lease.map_err(|error| from_store_error(&error))?);
+        self.commit(Write { key: key.to_owned(), mod_revision: after, op: then }, extras).await
     }
 
     /// Deletes an object whose revision is `after`, in one transaction with the extras.
@@ -54,26 +54,27 @@ impl Call<'_> {
         &self,
         key: &str,
         after: u64,
-        along: &Companions,
-    ) -> Result<Outcome, Refusal> {
-        self.commit(Write { key: key.to_owned(), after, then: Then::Delete }, along).await
+        extras: &TxnExtras,
+    ) -> Result<Outcome, StatusError> {
+        self.commit(Write { key: key.to_owned(), mod_revision: after, op: WriteOp::Delete }, extras).await
     }
 
-    async fn commit(&self, write: Write, along: &Companions) -> Result<Outcome, Refusal> {
+    async fn commit(&self, write: Write, extras: &TxnExtras) -> Result<Outcome, StatusError> {
         let fence = self.request.extensions().get::<Fence>();
-        let after = write.after;
-        let transaction = along.with(write, fence.map(Fence::condition));
-        let mut held = match transaction.run(self.store).await.map_err(|error| from_store(&error))? {
+        let after = write.mod_revision;
+        let transaction = extras.transaction(write, fence.map(Fence::condition));
+        let mut current = match transaction.run(self.store).await.map_err(|error| from_store_error(&error))? {
             Committed::Done(revision) => return Ok(Outcome::Done(revision)),
-            Committed::Other(held) => held,
+            Committed::Conflict(current) => current,
         };
-        let revision = |held: &Option<Kept>| held.as_ref().map_or(0, |held| held.revision);
+        let revision =
+            |current: &Option<StoredObject>| current.as_ref().map_or(0, |current| current.revision);
         if let Some(fence) = fence
-            && held.last().is_some_and(|lease| revision(lease) != fence.version)
+            && current.last().is_some_and(|lease| revision(lease) != fence.version)
         {
-            return Err(fence.is_passed());
+            return Err(fence.conflict());
         }
-        let held = held.swap_remove(0);
-        Ok(if revision(&held) == after { Outcome::Lost } else { Outcome::Other(held) })
+        let current = current.swap_remove(0);
+        Ok(if revision(&current) == after { Outcome::Retry } else { Outcome::Conflict(current) })
     }
 }

@@ -9,135 +9,138 @@ use bytes::Bytes;
 use http::StatusCode;
 use keelson_schema::{Object, Value};
 
-use super::body::Sent;
+use super::body::DecodedBody;
 use super::commit::Outcome;
-use crate::Refusal;
-use crate::access::authorize::{Attributes, demand};
-use crate::admission::{Attempt, Companions, Operation};
-use crate::answer::Answer;
-use crate::kept;
+use crate::StatusError;
+use crate::access::authorize::{Attributes, require};
+use crate::admission::{AdmissionAttributes, Operation, TxnExtras};
 use crate::metadata;
-use crate::request::options::{WriteOptions, Writing};
-use crate::rest::{Call, ROUNDS_MAX, body_format, from_store};
-use crate::store::{Kept, StoreError, Turned};
+use crate::request::options::{WriteKind, WriteOptions};
+use crate::response::ApiResponse;
+use crate::rest::{Call, RETRIES_MAX, body_format, from_store_error};
+use crate::storage_codec;
+use crate::store::{RoundTrip, StoreError, StoredObject};
 
 /// How often a generated name is tried.
 const ATTEMPTS: usize = 8;
 
 impl Call<'_> {
-    pub(in crate::rest) async fn create(&self) -> Result<Answer, Refusal> {
-        let wanted = self.wanted()?;
+    pub(in crate::rest) async fn create(&self) -> Result<ApiResponse, StatusError> {
+        let negotiated = self.negotiate()?;
         body_format(self.request)?;
         let options = WriteOptions::parse(self.query);
-        Self::checked_options("CreateOptions", &options.faults(Writing::Whole))?;
-        let Sent { object, mut warnings } = self.sent(&options).await?;
-        let created = self.begun(object, options.is_dry_run(), &mut warnings).await;
-        let answer = created.map(|created| self.object_answer(&wanted, StatusCode::CREATED, &created));
-        Ok(self.told(answer, &warnings))
+        Self::check_options("CreateOptions", &options.validate(WriteKind::CreateOrUpdate))?;
+        let DecodedBody { object, mut warnings } = self.decode_body(&options).await?;
+        let created = self.create_from_body(object, options.is_dry_run(), &mut warnings).await;
+        let response =
+            created.map(|created| self.object_response(&negotiated, StatusCode::CREATED, &created));
+        Ok(self.respond(response, &warnings))
     }
 
-    async fn begun(
+    async fn create_from_body(
         &self,
         mut object: Object,
         dry_run: bool,
         warnings: &mut Vec<String>,
-    ) -> Result<Object, Refusal> {
+    ) -> Result<Object, StatusError> {
         let found = metadata::of(&mut object);
-        metadata::wipe(found);
-        metadata::settle_namespace(found, self.namespace())?;
-        self.settle_owners(None, &mut object).await;
-        self.created(&object, dry_run, warnings).await
+        metadata::wipe_system_fields(found);
+        metadata::ensure_namespace(found, self.namespace())?;
+        self.update_managed_fields(None, &mut object).await;
+        self.create_object(&object, dry_run, warnings).await
     }
 
     /// Admits, validates and stores a new object; retries when one of admission's conditions fails.
-    pub(super) async fn created(
+    pub(super) async fn create_object(
         &self,
         object: &Object,
         dry_run: bool,
         warnings: &mut Vec<String>,
-    ) -> Result<Object, Refusal> {
-        let attempt = self.attempt(Operation::Create, dry_run)?;
+    ) -> Result<Object, StatusError> {
+        let attributes = self.admission_attributes(Operation::Create, dry_run)?;
         if self.custom().is_some_and(|custom| custom.is_terminating) {
             let why = "create not allowed while custom resource definition is terminating";
-            return Err(attempt.forbidden(Some(object), why));
+            return Err(attributes.forbidden(Some(object), why));
         }
-        for _ in 0..ROUNDS_MAX {
-            let mut along = Companions::default();
+        for _ in 0..RETRIES_MAX {
+            let mut extras = TxnExtras::default();
             let mut object = object.clone();
-            attempt.begin_again();
-            attempt.admit(Some(&mut object), None, &mut along).await?;
-            along.tell(warnings);
-            self.check_rights(&object, None).await?;
-            if let Some(created) = self.named_and_stored(&attempt, object, along, warnings).await? {
+            attributes.reset();
+            attributes.admit(Some(&mut object), None, &mut extras).await?;
+            extras.drain_warnings(warnings);
+            self.check_escalation(&object, None).await?;
+            if let Some(created) = self.name_and_store(&attributes, object, extras, warnings).await? {
                 return Ok(created);
             }
         }
-        Err(self.overtaken())
+        Err(self.retries_exhausted())
     }
 
     /// Stores an admitted object, trying several names for `generateName`. None if one of admission's conditions failed.
-    async fn named_and_stored(
+    async fn name_and_store(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         mut admitted: Object,
-        along: Companions,
+        extras: TxnExtras,
         warnings: &mut Vec<String>,
-    ) -> Result<Option<Object>, Refusal> {
+    ) -> Result<Option<Object>, StatusError> {
         let base = admitted.at(&["metadata", "generateName"]).and_then(Value::as_str).unwrap_or_default();
         let base = base.to_owned();
         let named = admitted.at(&["metadata", "name"]).is_some() || base.is_empty();
         for _ in 0..if named { 1 } else { ATTEMPTS } {
             let mut object = if named { std::mem::take(&mut admitted) } else { admitted.clone() };
-            let mut along = along.clone();
-            let name = self.complete(attempt, &mut object, &mut along, warnings).await?;
+            let mut extras = extras.clone();
+            let name = self.before_create(attributes, &mut object, &mut extras, warnings).await?;
             self.check_may_create().await?;
-            attempt.validate(Some(&object), None, &mut along).await?;
-            along.tell(warnings);
-            match self.store_new(&mut object, &name, &along, attempt.dry_run).await? {
-                Stored::Done => return Ok(Some(object)),
-                Stored::Lost => return Ok(None),
-                Stored::Taken if named => {
-                    return Err(Refusal::already_exists(self.served.qualified(), &name));
+            attributes.validate(Some(&object), None, &mut extras).await?;
+            extras.drain_warnings(warnings);
+            match self.store_new(&mut object, &name, &extras, attributes.dry_run).await? {
+                CreateOutcome::Done => return Ok(Some(object)),
+                CreateOutcome::Retry => return Ok(None),
+                CreateOutcome::AlreadyExists if named => {
+                    return Err(StatusError::already_exists(self.served.qualified(), &name));
                 }
-                Stored::Taken => {}
+                CreateOutcome::AlreadyExists => {}
             }
         }
-        Err(Refusal::no_name_generated(self.served.qualified(), &base, 1))
+        Err(StatusError::generate_name_conflict(self.served.qualified(), &base, 1))
     }
 
     /// Creates the object that an update or apply did not find, or returns the one that was created concurrently.
-    pub(super) async fn made(
+    pub(super) async fn create_on_update(
         &self,
         mut object: Object,
         dry_run: bool,
         warnings: &mut Vec<String>,
-    ) -> Result<Result<Object, Kept>, Refusal> {
+    ) -> Result<Result<Object, StoredObject>, StatusError> {
         let found = metadata::of(&mut object);
-        metadata::wipe(found);
+        metadata::wipe_system_fields(found);
         found.remove("resourceVersion");
-        match self.created(&object, dry_run, warnings).await {
-            Err(refusal) if refusal.reason == "AlreadyExists" => Ok(Err(self.held(&self.info.name).await?)),
+        match self.create_object(&object, dry_run, warnings).await {
+            Err(error) if error.reason == "AlreadyExists" => {
+                Ok(Err(self.get_stored(&self.info.name).await?))
+            }
             created => created.map(Ok),
         }
     }
 
     /// A create through update or apply also needs the `create` permission.
-    async fn check_may_create(&self) -> Result<(), Refusal> {
+    async fn check_may_create(&self) -> Result<(), StatusError> {
         if self.info.verb == "create" {
             return Ok(());
         }
         let asked = Attributes { verb: "create".to_owned(), ..Attributes::of(self.info, "") };
-        demand(self.server, self.who()?, &asked).await
+        require(self.server, self.user()?, &asked).await
     }
 
     /// Sets name, UID and creation time, runs the strategy and validates. Returns the name.
-    async fn complete(
+    async fn before_create(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
-        along: &mut Companions,
+        extras: &mut TxnExtras,
         warnings: &mut Vec<String>,
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, StatusError> {
         let ambient = &self.server.ambient;
         let found = metadata::of(object);
         let base = found.str("generateName").unwrap_or_default().to_owned();
@@ -145,25 +148,27 @@ impl Call<'_> {
             let mut random = [0; 5];
             ambient.random(&mut random);
             let made = metadata::generated_name(&base, random);
-            metadata::set(found, "name", if self.strategy.invents_names { &made } else { &base });
+            metadata::set(found, "name", if self.strategy.adds_name_suffix { &made } else { &base });
         }
-        if found.str("name").is_none() && self.strategy.is_named {
+        if found.str("name").is_none() && self.strategy.defaults_name {
             metadata::set(found, "name", &metadata::new_uid(&**ambient));
         }
         let mut random = [0; 16];
         ambient.random(&mut random);
         metadata::set(found, "uid", &metadata::uid(random));
         metadata::set(found, "creationTimestamp", &ambient.now());
-        attempt.allocate(object, None, along).await?;
-        self.begin(object);
+        attributes.allocate(object, None, extras).await?;
+        self.prepare_for_create(object);
         let found = metadata::of(object);
         let name = found.str("name").unwrap_or_default().to_owned();
         let has_version = found.str("resourceVersion").is_some();
-        let faults = self.device_faults(attempt, object, None).await?;
-        self.check_valid(object, None, faults, warnings)?;
+        let errors = self.authorize_claim(attributes, object, None).await?;
+        self.check_valid(object, None, errors, warnings)?;
         // Upstream's storage reports this, and a dry run does not reach it.
-        if has_version && !attempt.dry_run {
-            return Err(Refusal::unclassified("resourceVersion should not be set on objects to be created"));
+        if has_version && !attributes.dry_run {
+            return Err(StatusError::unclassified(
+                "resourceVersion should not be set on objects to be created",
+            ));
         }
         Ok(name)
     }
@@ -172,40 +177,40 @@ impl Call<'_> {
         &self,
         object: &mut Object,
         name: &str,
-        along: &Companions,
+        extras: &TxnExtras,
         dry_run: bool,
-    ) -> Result<Stored, Refusal> {
+    ) -> Result<CreateOutcome, StatusError> {
         let key = self.key(name);
-        let value = Bytes::from(kept::seal(self.schema, &self.stored, object));
+        let value = Bytes::from(storage_codec::encode(self.schema, &self.stored, object));
         if dry_run {
             // An unreadable stored object does not fail a dry run.
             let found = match self.store.get(&key).await {
                 Err(StoreError::Unreadable(_)) => None,
-                found => found.map_err(|error| from_store(&error))?.found,
+                found => found.map_err(|error| from_store_error(&error))?.found,
             };
             if found.is_some() {
-                return Ok(Stored::Taken);
+                return Ok(CreateOutcome::AlreadyExists);
             }
-            let Turned { read, .. } = self.turned(value).await?;
-            *object = self.tried(object, &read)?;
-            return Ok(Stored::Done);
+            let RoundTrip { read, .. } = self.convert_for_storage(value).await?;
+            *object = self.read_back_dry_run(object, &read)?;
+            return Ok(CreateOutcome::Done);
         }
-        let Turned { kept, read } = self.turned(value).await?;
-        let read = self.written(&key, &read)?;
-        Ok(match self.put(&key, 0, kept, along).await? {
+        let RoundTrip { stored, read } = self.convert_for_storage(value).await?;
+        let read = self.read_back(&key, &read)?;
+        Ok(match self.put(&key, 0, stored, extras).await? {
             Outcome::Done(revision) => {
-                *object = metadata::at(read, revision);
-                Stored::Done
+                *object = metadata::with_resource_version(read, revision);
+                CreateOutcome::Done
             }
-            Outcome::Other(_) => Stored::Taken,
-            Outcome::Lost => Stored::Lost,
+            Outcome::Conflict(_) => CreateOutcome::AlreadyExists,
+            Outcome::Retry => CreateOutcome::Retry,
         })
     }
 }
 
-enum Stored {
+enum CreateOutcome {
     Done,
-    Taken,
+    AlreadyExists,
     /// One of admission's conditions failed.
-    Lost,
+    Retry,
 }

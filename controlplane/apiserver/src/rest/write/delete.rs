@@ -14,170 +14,179 @@ use keelson_schema::{Object, Value};
 
 use super::body::SCHEME;
 use super::commit::Outcome;
-use super::deletion::{self, Parting};
-use crate::Refusal;
-use crate::admission::{Attempt, Companions, Operation};
-use crate::answer::{self, Answer, Wanted};
-use crate::kept;
+use super::deletion::{self, DeletionStep};
+use crate::StatusError;
+use crate::admission::{AdmissionAttributes, Operation, TxnExtras};
 use crate::metadata;
 use crate::request::options::DeleteOptions;
-use crate::rest::custom_resources::Unjudged;
+use crate::response::{self, ApiResponse, Negotiated};
+use crate::rest::custom_resources::SkipAdmission;
 use crate::rest::read::corrupt;
-use crate::rest::{Call, ROUNDS_MAX, body_format};
-use crate::store::Kept;
+use crate::rest::{Call, RETRIES_MAX, body_format};
+use crate::storage_codec;
+use crate::store::StoredObject;
 use keelson_schema::go::quoted;
 
-pub(in crate::rest) enum Removed {
+pub(in crate::rest) enum DeleteOutcome {
     /// Removed from storage; holds its last state.
-    Gone(Object),
+    Deleted(Object),
     /// Waiting for its finalizers or grace period.
-    Waits(Object),
+    Terminating(Object),
 }
 
 impl Call<'_> {
-    pub(in crate::rest) async fn delete(&self) -> Result<Answer, Refusal> {
-        let wanted = self.wanted()?;
+    pub(in crate::rest) async fn delete(&self) -> Result<ApiResponse, StatusError> {
+        let wanted = self.negotiate()?;
         let options = self.delete_options()?;
-        Self::checked_options("DeleteOptions", &options.faults())?;
-        let mut warnings = self.advice(&options);
-        let removed = self.removed(&self.info.name, &options, &mut warnings).await;
-        let answer = removed.map(|removed| match removed {
-            Removed::Gone(object) if !self.strategy.is_returned => self.deleted(&wanted, &object),
-            Removed::Gone(object) => self.object_answer(&wanted, StatusCode::OK, &object),
-            // The legacy `orphanDependents=false` gets 202, since the deletion continues.
-            Removed::Waits(object) if options.orphan_dependents == Some(false) => {
-                self.object_answer(&wanted, StatusCode::ACCEPTED, &object)
+        Self::check_options("DeleteOptions", &options.validate())?;
+        let mut warnings = self.delete_warnings(&options);
+        let removed = self.delete_object(&self.info.name, &options, &mut warnings).await;
+        let response = removed.map(|removed| match removed {
+            DeleteOutcome::Deleted(object) if !self.strategy.returns_deleted_object => {
+                self.deleted_status(&wanted, &object)
             }
-            Removed::Waits(object) => self.object_answer(&wanted, StatusCode::OK, &object),
+            DeleteOutcome::Deleted(object) => self.object_response(&wanted, StatusCode::OK, &object),
+            // The legacy `orphanDependents=false` gets 202, since the deletion continues.
+            DeleteOutcome::Terminating(object) if options.orphan_dependents == Some(false) => {
+                self.object_response(&wanted, StatusCode::ACCEPTED, &object)
+            }
+            DeleteOutcome::Terminating(object) => self.object_response(&wanted, StatusCode::OK, &object),
         });
-        Ok(self.told(answer, &warnings))
+        Ok(self.respond(response, &warnings))
     }
 
     /// The strategy's warning for a deletion that names no propagation policy.
-    fn advice(&self, options: &DeleteOptions) -> Vec<String> {
+    fn delete_warnings(&self, options: &DeleteOptions) -> Vec<String> {
         let is_silent = options.orphan_dependents.is_none() && options.propagation_policy.is_none();
-        let warning = self.strategy.orphan_warning(self.whole.kind.version).filter(|_| is_silent);
+        let warning = self.strategy.orphan_warning(self.parent.kind.version).filter(|_| is_silent);
         warning.map(str::to_owned).into_iter().collect()
     }
 
-    pub(in crate::rest) async fn delete_collection(&self) -> Result<Answer, Refusal> {
-        let wanted = self.wanted()?;
+    pub(in crate::rest) async fn delete_collection(&self) -> Result<ApiResponse, StatusError> {
+        let wanted = self.negotiate()?;
         let selected = self.list_options()?;
         let options = self.delete_options()?;
-        Self::checked_options("DeleteOptions", &options.faults())?;
+        Self::check_options("DeleteOptions", &options.validate())?;
         let page = self.page(&selected).await?;
-        let mut warnings = self.advice(&options);
-        for kept in &page.kept {
-            let object = kept::open(self.schema, kept, self.served.kind)?;
+        let mut warnings = self.delete_warnings(&options);
+        for stored in &page.items {
+            let object = storage_codec::decode(self.schema, stored, self.served.kind)?;
             let name = object.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default();
-            match self.removed(name, &options, &mut warnings).await {
+            match self.delete_object(name, &options, &mut warnings).await {
                 // Deleted concurrently.
-                Err(refusal) if refusal.code == 404 => {}
+                Err(error) if error.code == 404 => {}
                 other => drop(other?),
             }
         }
-        Ok(answer::with_warnings(self.list_answer(&wanted, &page)?, &warnings))
+        Ok(response::with_warnings(self.list_response(&wanted, &page)?, &warnings))
     }
 
     /// Deletes an object, or marks it as terminating if it cannot be removed yet.
-    pub(in crate::rest) async fn removed(
+    pub(in crate::rest) async fn delete_object(
         &self,
         name: &str,
         options: &DeleteOptions,
         warnings: &mut Vec<String>,
-    ) -> Result<Removed, Refusal> {
+    ) -> Result<DeleteOutcome, StatusError> {
         let schema = self.schema;
         let key = self.key(name);
-        let mut held = self.held_or(name, corrupt::of_one).await?;
+        let mut current = self.get_stored_or(name, corrupt::get_error).await?;
         // The write that precedes the removal is this deletion's own, and must not fail its preconditions.
         let mut is_own = false;
-        for _ in 0..ROUNDS_MAX {
-            let mut object = kept::open(schema, &held, self.whole.kind)?;
+        for _ in 0..RETRIES_MAX {
+            let mut object = storage_codec::decode(schema, &current, self.parent.kind)?;
             if !is_own {
                 self.check_preconditions(&object, options)?;
             }
-            let (version, now) = (self.whole.kind.version, self.server.ambient.now());
-            let (marked, goes) = match deletion::begin(self.strategy, version, &object, options, &now) {
-                Parting::Waits => return Ok(Removed::Waits(object)),
-                Parting::Marked(marked) => (Some(marked), false),
-                Parting::Goes(marked) => (marked.filter(|_| !is_own), true),
+            let (version, now) = (self.parent.kind.version, self.server.ambient.now());
+            let (marked, is_removed) =
+                match deletion::before_delete(self.strategy, version, &object, options, &now) {
+                    DeletionStep::Wait => return Ok(DeleteOutcome::Terminating(object)),
+                    DeletionStep::Mark(marked) => (Some(marked), false),
+                    DeletionStep::Remove(marked) => (marked.filter(|_| !is_own), true),
+                };
+            let attributes = AdmissionAttributes {
+                deletion: Some(options),
+                ..self.admission_attributes(Operation::Delete, options.is_dry_run())?
             };
-            let attempt =
-                Attempt { deletion: Some(options), ..self.attempt(Operation::Delete, options.is_dry_run())? };
-            let mut along = Companions::default();
+            let mut extras = TxnExtras::default();
             // An eviction was admitted as such.
-            let is_judged = self.request.extensions().get::<Unjudged>().is_none();
-            if is_judged && !is_own && self.info.subresource.is_empty() {
-                attempt.admit(None, Some(&object), &mut along).await?;
-                attempt.validate(None, Some(&object), &mut along).await?;
-                along.tell(warnings);
+            let needs_admission = self.request.extensions().get::<SkipAdmission>().is_none();
+            if needs_admission && !is_own && self.info.subresource.is_empty() {
+                attributes.admit(None, Some(&object), &mut extras).await?;
+                attributes.validate(None, Some(&object), &mut extras).await?;
+                extras.drain_warnings(warnings);
             }
             if options.is_dry_run() {
                 let found = marked.unwrap_or(object);
-                return Ok(if goes { Removed::Gone(found) } else { Removed::Waits(found) });
+                return Ok(if is_removed {
+                    DeleteOutcome::Deleted(found)
+                } else {
+                    DeleteOutcome::Terminating(found)
+                });
             }
             if let Some(marked) = marked {
-                let value = Bytes::from(kept::seal(schema, &self.stored, &marked));
-                match self.put(&key, held.revision, value.clone(), &along).await? {
+                let value = Bytes::from(storage_codec::encode(schema, &self.stored, &marked));
+                match self.put(&key, current.revision, value.clone(), &extras).await? {
                     Outcome::Done(revision) => {
-                        held = Kept { key: held.key, value, revision };
-                        object = kept::open(schema, &held, self.whole.kind)?;
-                        is_own = goes;
+                        current = StoredObject { key: current.key, value, revision };
+                        object = storage_codec::decode(schema, &current, self.parent.kind)?;
+                        is_own = is_removed;
                     }
-                    Outcome::Other(Some(newer)) => {
-                        held = newer;
+                    Outcome::Conflict(Some(newer)) => {
+                        current = newer;
                         continue;
                     }
-                    Outcome::Lost => continue,
-                    Outcome::Other(None) => return Err(self.not_found(name)),
+                    Outcome::Retry => continue,
+                    Outcome::Conflict(None) => return Err(self.not_found(name)),
                 }
                 // The extras were committed with that write.
-                along = Companions::default();
-                if !goes {
-                    return Ok(Removed::Waits(object));
+                extras = TxnExtras::default();
+                if !is_removed {
+                    return Ok(DeleteOutcome::Terminating(object));
                 }
             }
-            attempt.release(&object, &mut along).await?;
-            match self.remove(&key, held.revision, &along).await? {
-                Outcome::Done(_) => return Ok(Removed::Gone(object)),
-                Outcome::Other(Some(newer)) => held = newer,
-                Outcome::Lost => {}
+            attributes.release(&object, &mut extras).await?;
+            match self.remove(&key, current.revision, &extras).await? {
+                Outcome::Done(_) => return Ok(DeleteOutcome::Deleted(object)),
+                Outcome::Conflict(Some(newer)) => current = newer,
+                Outcome::Retry => {}
                 // Another client saw the deletion timestamp and removed the object first.
-                Outcome::Other(None) if is_own => return Ok(Removed::Gone(object)),
-                Outcome::Other(None) => return Err(self.not_found(name)),
+                Outcome::Conflict(None) if is_own => return Ok(DeleteOutcome::Deleted(object)),
+                Outcome::Conflict(None) => return Err(self.not_found(name)),
             }
         }
-        Err(self.overtaken())
+        Err(self.retries_exhausted())
     }
 
-    fn not_found(&self, name: &str) -> Refusal {
-        Refusal::not_found(self.whole.qualified(), name)
+    fn not_found(&self, name: &str) -> StatusError {
+        StatusError::not_found(self.parent.qualified(), name)
     }
 
     /// The options of the body if there is one, else those of the query.
-    fn delete_options(&self) -> Result<DeleteOptions, Refusal> {
+    fn delete_options(&self) -> Result<DeleteOptions, StatusError> {
         let body = self.request.body();
         if body.is_empty() {
-            return DeleteOptions::parse(self.query).map_err(Refusal::bad_request);
+            return DeleteOptions::parse(self.query).map_err(StatusError::bad_request);
         }
         let format = body_format(self.request)?;
         let default =
             TypeMeta { group: String::new(), version: "v1".to_owned(), kind: "DeleteOptions".to_owned() };
         let schema = self.schema;
         let decoded = codec::decode(schema, format, body, Some(&default), false)
-            .map_err(|error| Refusal::bad_request(error.to_string()))?;
+            .map_err(|error| StatusError::bad_request(error.to_string()))?;
         if decoded.meta.kind != "DeleteOptions" {
             let (kind, version) = (quoted(&decoded.meta.kind), quoted(&decoded.meta.api_version()));
-            return Err(Refusal::bad_request(format!(
+            return Err(StatusError::bad_request(format!(
                 "no kind {kind} is registered for version {version} {SCHEME}"
             )));
         }
-        if let Some(trail) = self.trail() {
+        if let Some(audit_context) = self.audit_context() {
             let mut object = decoded.object.clone();
             object.set("kind", Value::from("DeleteOptions"));
             // Upstream audits this version, whichever the client sent.
             object.set("apiVersion", Value::from("meta.k8s.io/__internal"));
-            trail.given(decoded.id, &object);
+            audit_context.log_request_object(decoded.id, &object);
         }
         Ok(from_body(&decoded.object))
     }
@@ -186,21 +195,21 @@ impl Call<'_> {
         &self,
         object: &Object,
         options: &DeleteOptions,
-    ) -> Result<(), Refusal> {
-        let held = |name| object.at(&["metadata", name]).and_then(Value::as_str).unwrap_or_default();
+    ) -> Result<(), StatusError> {
+        let current = |name| object.at(&["metadata", name]).and_then(Value::as_str).unwrap_or_default();
         let wanted = [
-            ("UID", &options.uid, held("uid")),
-            ("ResourceVersion", &options.resource_version, held("resourceVersion")),
+            ("UID", &options.uid, current("uid")),
+            ("ResourceVersion", &options.resource_version, current("resourceVersion")),
         ];
-        for (what, wanted, held) in wanted {
+        for (what, wanted, current) in wanted {
             if let Some(wanted) = wanted
-                && wanted != held
+                && wanted != current
             {
                 if self.strategy.checks_own_preconditions {
                     let why = format!(
-                        "Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {held}"
+                        "Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {current}"
                     );
-                    return Err(Refusal::conflict(self.whole.qualified(), &self.info.name, &why));
+                    return Err(StatusError::conflict(self.parent.qualified(), &self.info.name, &why));
                 }
                 let why = if what == "UID" {
                     "The object might have been deleted and then recreated"
@@ -208,16 +217,16 @@ impl Call<'_> {
                     "The object might have been modified"
                 };
                 let why = format!(
-                    "the {what} in the precondition ({wanted}) does not match the {what} in record ({held}). {why}"
+                    "the {what} in the precondition ({wanted}) does not match the {what} in record ({current}). {why}"
                 );
-                return Err(Refusal::conflict(self.whole.qualified_kind(), &self.info.name, &why));
+                return Err(StatusError::conflict(self.parent.qualified_kind(), &self.info.name, &why));
             }
         }
         Ok(())
     }
 
     /// The success Status that identifies the deleted object.
-    fn deleted(&self, wanted: &Wanted, object: &Object) -> Answer {
+    fn deleted_status(&self, wanted: &Negotiated, object: &Object) -> ApiResponse {
         let mut status = Object::new();
         status.set("kind", Value::from("Status"));
         status.set("apiVersion", Value::from("v1"));
@@ -234,7 +243,7 @@ impl Call<'_> {
         );
         let schema = self.schema;
         let id = schema.kind("", "v1", "Status").expect("the schema has it");
-        answer::object(schema, wanted, StatusCode::OK, id, &status)
+        response::object(schema, wanted, StatusCode::OK, id, &status)
     }
 }
 
@@ -248,6 +257,8 @@ pub(in crate::rest) fn from_body(sent: &Object) -> DeleteOptions {
         dry_run: sent.list("dryRun").iter().filter_map(words).collect(),
         uid: text(sent.at(&["preconditions", "uid"])),
         resource_version: text(sent.at(&["preconditions", "resourceVersion"])),
-        unreadable: sent.get("ignoreStoreReadErrorWithClusterBreakingPotential").and_then(Value::as_bool),
+        ignore_store_read_error: sent
+            .get("ignoreStoreReadErrorWithClusterBreakingPotential")
+            .and_then(Value::as_bool),
     }
 }

@@ -11,57 +11,57 @@ use keelson_kinds::strategy::Strategy;
 use keelson_schema::special::time::{self, Precision};
 use keelson_schema::{Object, Text, Value};
 
-use crate::definitions::settle;
+use crate::crd::controller;
 use crate::metadata;
 use crate::request::options::DeleteOptions;
 
 /// The first step of a deletion.
 #[derive(Debug, PartialEq)]
-pub(super) enum Parting {
+pub(super) enum DeletionStep {
     /// Nothing to write: the object is already terminating.
-    Waits,
+    Wait,
     /// Store this terminating object.
-    Marked(Object),
+    Mark(Object),
     /// Remove the object, after storing this state with its deletion timestamp, if any.
-    Goes(Option<Object>),
+    Remove(Option<Object>),
 }
 
 /// The first step of deleting an object through an API version. `now` is in RFC 3339.
-pub(super) fn begin(
+pub(super) fn before_delete(
     strategy: &Strategy,
     version: &str,
     object: &Object,
     options: &DeleteOptions,
     now: &str,
-) -> Parting {
+) -> DeletionStep {
     if strategy.defines_resources
-        && let Some(marked) = settle::begin(object, now)
+        && let Some(marked) = controller::mark_terminating(object, now)
     {
-        return Parting::Marked(marked);
+        return DeletionStep::Mark(marked);
     }
     let mut changed = object.clone();
-    let leaves = is_leaving(object);
+    let was_terminating = is_terminating(object);
     if let Some(termination) = strategy.termination() {
-        if !leaves {
+        if !was_terminating {
             (termination.begin)(&mut changed);
             let found = metadata::of(&mut changed);
             metadata::set(found, "deletionTimestamp", now);
             // Here `orphanDependents=false` means foreground deletion, not background.
             let policy =
                 options.orphan_dependents.map(|orphans| if orphans { "Orphan" } else { "Foreground" });
-            settle_dependents(found, policy.or(options.propagation_policy.as_deref()));
-            return Parting::Marked(changed);
+            set_gc_finalizers(found, policy.or(options.propagation_policy.as_deref()));
+            return DeletionStep::Mark(changed);
         }
         if (termination.is_pending)(object) {
-            return Parting::Waits;
+            return DeletionStep::Wait;
         }
     }
-    let grace = match time_to_go(strategy, object, options, now) {
-        Grace::Runs => return Parting::Waits,
+    let grace = match check_graceful(strategy, object, options, now) {
+        Grace::Pending => return DeletionStep::Wait,
         Grace::None => None,
         Grace::Set { seconds, until } => {
             let found = metadata::of(&mut changed);
-            if !leaves {
+            if !was_terminating {
                 raise_generation(found);
             }
             metadata::set(found, "deletionTimestamp", &until);
@@ -75,34 +75,34 @@ pub(super) fn begin(
     let says = |name: &Value| matches!(name.as_str(), Some("orphan" | "foregroundDeletion"));
     let silent = strategy.orphans(version) && !found.list("finalizers").iter().any(says);
     if strategy.has_dependents {
-        settle_dependents(found, policy.or(silent.then_some("Orphan")));
+        set_gc_finalizers(found, policy.or(silent.then_some("Orphan")));
     }
     match (found.list("finalizers").is_empty(), grace) {
-        (true, None) => Parting::Goes(None),
-        (true, Some(0)) => Parting::Goes(Some(changed)),
-        (_, Some(_)) => Parting::Marked(changed),
+        (true, None) => DeletionStep::Remove(None),
+        (true, Some(0)) => DeletionStep::Remove(Some(changed)),
+        (_, Some(_)) => DeletionStep::Mark(changed),
         (false, None) => {
-            if !leaves {
+            if !was_terminating {
                 raise_generation(found);
                 metadata::set(found, "deletionTimestamp", now);
             }
             found.set("deletionGracePeriodSeconds", Value::Int(0));
-            if changed == *object { Parting::Waits } else { Parting::Marked(changed) }
+            if changed == *object { DeletionStep::Wait } else { DeletionStep::Mark(changed) }
         }
     }
 }
 
 /// Whether an update removes the last obstacle to a pending deletion.
-pub(super) fn is_over(strategy: &Strategy, object: &Object, old: &Object) -> bool {
-    let held = old.object("metadata").and_then(|metadata| metadata.get("deletionGracePeriodSeconds"));
+pub(super) fn should_delete_during_update(strategy: &Strategy, object: &Object, old: &Object) -> bool {
+    let current = old.object("metadata").and_then(|metadata| metadata.get("deletionGracePeriodSeconds"));
     let finalizers = object.object("metadata").map_or(&[][..], |metadata| metadata.list("finalizers"));
-    is_leaving(old)
+    is_terminating(old)
         && finalizers.is_empty()
-        && held.and_then(Value::as_i64).unwrap_or_default() == 0
+        && current.and_then(Value::as_i64).unwrap_or_default() == 0
         && !strategy.termination().is_some_and(|termination| (termination.is_pending)(object))
 }
 
-fn is_leaving(object: &Object) -> bool {
+fn is_terminating(object: &Object) -> bool {
     object.at(&["metadata", "deletionTimestamp"]).is_some()
 }
 
@@ -111,23 +111,23 @@ enum Grace {
     /// There is no grace period, or it is over.
     None,
     /// It has already begun, and the request does not shorten it.
-    Runs,
+    Pending,
     /// It begins, or becomes shorter.
     Set { seconds: i64, until: String },
 }
 
-fn time_to_go(strategy: &Strategy, object: &Object, options: &DeleteOptions, now: &str) -> Grace {
+fn check_graceful(strategy: &Strategy, object: &Object, options: &DeleteOptions, now: &str) -> Grace {
     let Some(grace_period) = strategy.grace_period() else { return Grace::None };
     let asked = options.grace_period_seconds.map(|seconds| if seconds < 0 { 1 } else { seconds });
-    if !is_leaving(object) {
+    if !is_terminating(object) {
         let seconds = grace_period(object, asked);
         return Grace::Set { seconds, until: later(now, seconds) };
     }
-    let held = object.at(&["metadata", "deletionGracePeriodSeconds"]).and_then(Value::as_i64);
-    let Some(held) = held.filter(|held| *held != 0) else { return Grace::None };
-    let Some(asked) = asked.filter(|asked| *asked < held) else { return Grace::Runs };
+    let current = object.at(&["metadata", "deletionGracePeriodSeconds"]).and_then(Value::as_i64);
+    let Some(current) = current.filter(|current| *current != 0) else { return Grace::None };
+    let Some(asked) = asked.filter(|asked| *asked < current) else { return Grace::Pending };
     let until = object.at(&["metadata", "deletionTimestamp"]).and_then(Value::as_str).unwrap_or(now);
-    let until = later(until, asked - held);
+    let until = later(until, asked - current);
     // Both are in UTC and whole seconds, so the strings sort like the times.
     if until.as_str() < now {
         return Grace::Set { seconds: asked.min(1), until: now.to_owned() };
@@ -143,7 +143,7 @@ fn later(time: &str, seconds: i64) -> String {
 }
 
 /// Translates a propagation policy into the garbage collector's finalizers.
-fn settle_dependents(metadata: &mut Object, policy: Option<&str>) {
+fn set_gc_finalizers(metadata: &mut Object, policy: Option<&str>) {
     let Some(policy) = policy else { return };
     let mut finalizers = metadata.list("finalizers").to_vec();
     finalizers.retain(|name| !matches!(name.as_str(), Some("orphan" | "foregroundDeletion")));
@@ -161,7 +161,9 @@ fn settle_dependents(metadata: &mut Object, policy: Option<&str>) {
 
 /// Controllers notice a deletion by the new generation.
 fn raise_generation(metadata: &mut Object) {
-    if let Some(generation) = metadata.get("generation").and_then(Value::as_i64).filter(|held| *held > 0) {
+    if let Some(generation) =
+        metadata.get("generation").and_then(Value::as_i64).filter(|current| *current > 0)
+    {
         metadata.set(Text::fixed("generation"), Value::Int(generation + 1));
     }
 }
@@ -184,9 +186,9 @@ mod tests {
         Strategy::of("", object.kind()).unwrap()
     }
 
-    fn delete(object: &Object, seconds: Option<i64>) -> Parting {
+    fn delete(object: &Object, seconds: Option<i64>) -> DeletionStep {
         let options = DeleteOptions { grace_period_seconds: seconds, ..DeleteOptions::default() };
-        begin(strategy(object), "v1", object, &options, NOW)
+        before_delete(strategy(object), "v1", object, &options, NOW)
     }
 
     fn pod(metadata: &str, node: &str) -> Object {
@@ -196,44 +198,47 @@ mod tests {
 
     /// The deletion timestamp and grace period that a pod gets.
     fn stays(pod: &Object, asked: Option<i64>) -> Option<(String, i64)> {
-        let Parting::Marked(marked) = delete(pod, asked) else { return None };
+        let DeletionStep::Mark(marked) = delete(pod, asked) else { return None };
         let found = marked.object("metadata").unwrap();
         let seconds = found.get("deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap();
         Some((found.str("deletionTimestamp").unwrap().to_owned(), seconds))
     }
 
     #[test]
-    fn a_pod_that_runs_has_the_time_it_says() {
+    fn a_running_pod_gets_its_grace_period() {
         let running = pod("", "n");
         assert_eq!(stays(&running, None), Some(("2026-01-02T03:04:35Z".to_owned(), 30)));
         assert_eq!(stays(&running, Some(-5)), Some(("2026-01-02T03:04:06Z".to_owned(), 1)));
-        assert!(matches!(delete(&running, Some(0)), Parting::Goes(Some(_))));
-        assert!(matches!(delete(&pod("", ""), None), Parting::Goes(Some(_))), "runs nowhere");
+        assert!(matches!(delete(&running, Some(0)), DeletionStep::Remove(Some(_))));
+        assert!(matches!(delete(&pod("", ""), None), DeletionStep::Remove(Some(_))), "runs nowhere");
     }
 
     #[test]
-    fn a_pod_that_goes_can_only_go_sooner() {
+    fn a_grace_period_can_only_be_shortened() {
         let going = pod(r#""deletionTimestamp":"2026-01-02T03:04:30Z","deletionGracePeriodSeconds":30"#, "n");
         assert_eq!(stays(&going, Some(10)), Some(("2026-01-02T03:04:10Z".to_owned(), 10)));
         assert_eq!(stays(&going, Some(2)), Some((NOW.to_owned(), 1)), "its time is over already");
         for later in [None, Some(30), Some(500)] {
-            assert_eq!(delete(&going, later), Parting::Waits);
+            assert_eq!(delete(&going, later), DeletionStep::Wait);
         }
     }
 
     #[test]
-    fn a_namespace_is_emptied_before_it_goes() {
+    fn a_namespace_is_emptied_before_it_is_removed() {
         let namespace = |metadata: &str, finalizers: &str| {
             object(&format!(
                 r#"{{"kind":"Namespace","apiVersion":"v1","metadata":{{{metadata}}},"spec":{{"finalizers":[{finalizers}]}}}}"#
             ))
         };
-        let Parting::Marked(marked) = delete(&namespace("", ""), None) else { panic!() };
+        let DeletionStep::Mark(marked) = delete(&namespace("", ""), None) else { panic!() };
         assert_eq!(marked.at(&["status", "phase"]).and_then(Value::as_str), Some("Terminating"));
         let going = format!(r#""deletionTimestamp":"{NOW}""#);
         let (full, empty) = (namespace(&going, r#""kubernetes""#), namespace(&going, ""));
-        assert_eq!(delete(&full, None), Parting::Waits);
-        assert_eq!(delete(&empty, None), Parting::Goes(None));
-        assert!(is_over(strategy(&full), &empty, &full) && !is_over(strategy(&full), &full, &full));
+        assert_eq!(delete(&full, None), DeletionStep::Wait);
+        assert_eq!(delete(&empty, None), DeletionStep::Remove(None));
+        assert!(
+            should_delete_during_update(strategy(&full), &empty, &full)
+                && !should_delete_during_update(strategy(&full), &full, &full)
+        );
     }
 }

@@ -9,22 +9,22 @@
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
 use keelson_merge::apply::ApplyError;
-use keelson_merge::document::{self, JsonPatch};
-use keelson_merge::{go, restore, strategic};
+use keelson_merge::json_patch::{self, JsonPatch};
+use keelson_merge::{from_unstructured, go, strategic};
 use keelson_schema::codec::{self, CodecError, Decoded, Format};
-use keelson_schema::json::{self, Cut, TypeMeta};
+use keelson_schema::json::{self, Shallow, TypeMeta};
 use keelson_schema::{Object, Value, yaml};
 
 use super::body::SCHEME;
-use crate::Refusal;
-use crate::answer::{self, Answer, word};
-use crate::field::{Fault, FieldError};
+use crate::StatusError;
+use crate::field::{ErrorType, FieldError};
 use crate::metadata;
 use crate::offload;
-use crate::refusal::Qualified;
-use crate::request::options::{WriteOptions, Writing};
-use crate::rest::{Call, Part, ROUNDS_MAX};
-use crate::store::Kept;
+use crate::request::options::{WriteKind, WriteOptions};
+use crate::response::{self, ApiResponse, header_value};
+use crate::rest::{Call, Part, RETRIES_MAX};
+use crate::status_error::Qualified;
+use crate::store::StoredObject;
 
 /// Operations of a JSON patch at most.
 const OPERATIONS_MAX: usize = 10_000;
@@ -40,7 +40,7 @@ enum Patch {
 }
 
 /// A patch and its strict decoding errors, which `fieldValidation` turns into warnings or a rejection.
-struct Read {
+struct ParsedPatch {
     patch: Patch,
     strict: Vec<String>,
 }
@@ -52,12 +52,12 @@ struct Patched {
 }
 
 impl Call<'_> {
-    pub(in crate::rest) async fn patch(&self) -> Result<Answer, Refusal> {
-        let form = Form::of(self.request.headers())?;
-        let wanted = self.wanted()?;
+    pub(in crate::rest) async fn patch(&self) -> Result<ApiResponse, StatusError> {
+        let form = PatchType::from_headers(self.request.headers())?;
+        let negotiated = self.negotiate()?;
         let options = WriteOptions::parse(self.query);
-        let writing = if form == Form::Apply { Writing::Apply } else { Writing::Patch };
-        Self::checked_options("PatchOptions", &options.faults(writing))?;
+        let writing = if form == PatchType::Apply { WriteKind::Apply } else { WriteKind::Patch };
+        Self::check_options("PatchOptions", &options.validate(writing))?;
         let text = self.request.body().clone();
         let length = offload::length(form.format(), &text);
         let check = {
@@ -65,62 +65,62 @@ impl Call<'_> {
             move || form.check(&text)
         };
         self.server.offload.run(length, check).await?;
-        if let Some(trail) = self.trail() {
-            trail.patch(|| form.as_json(&text));
+        if let Some(audit_context) = self.audit_context() {
+            audit_context.log_request_patch(|| form.as_json(&text));
         }
-        let mut held = match self.held(&self.info.name).await {
+        let mut current = match self.get_stored(&self.info.name).await {
             // An apply to a subresource creates nothing.
-            Err(refusal) if refusal.code == 404 && form == Form::Apply && self.part == Part::Main => None,
-            held => Some(held?),
+            Err(error) if error.code == 404 && form == PatchType::Apply && self.part == Part::Main => None,
+            current => Some(current?),
         };
         let strict = options.field_validation != "Ignore";
-        let read = self.server.offload.run(length, move || form.read(&text, strict)).await?;
-        for _ in 0..ROUNDS_MAX {
-            let done = match &held {
-                Some(kept) => self.patch_held(kept, &read, &options).await?,
-                None => self.patch_nothing(&read, &options).await?,
+        let read = self.server.offload.run(length, move || form.parse(&text, strict)).await?;
+        for _ in 0..RETRIES_MAX {
+            let done = match &current {
+                Some(stored) => self.patch_existing(stored, &read, &options).await?,
+                None => self.patch_missing(&read, &options).await?,
             };
             match done {
                 Ok((code, object, warnings)) => {
-                    let answer = self.object_answer(&wanted, code, &object);
-                    return Ok(answer::with_warnings(answer, &warnings));
+                    let response = self.object_response(&negotiated, code, &object);
+                    return Ok(response::with_warnings(response, &warnings));
                 }
-                Err(newer) => held = Some(newer),
+                Err(newer) => current = Some(newer),
             }
         }
-        Err(self.overtaken())
+        Err(self.retries_exhausted())
     }
 
     /// Patches the stored object; on a conflict, returns the newer one.
-    async fn patch_held(
+    async fn patch_existing(
         &self,
-        held: &Kept,
-        read: &Read,
+        current: &StoredObject,
+        read: &ParsedPatch,
         options: &WriteOptions,
-    ) -> Result<Result<Done, Kept>, Refusal> {
-        let old = self.before(held)?;
+    ) -> Result<Result<PatchResult, StoredObject>, StatusError> {
+        let old = self.live_object(current)?;
         let patched = match &read.patch {
             Patch::Apply(said) => self.applied(said, &read.strict, Some(&old), options).await,
             _ => self.patched(read, &old, options),
         };
         let Patched { mut object, mut warnings } = patched?;
         if !matches!(read.patch, Patch::Apply(_)) {
-            self.settle_owners(Some(&old), &mut object).await;
+            self.update_managed_fields(Some(&old), &mut object).await;
         }
-        metadata::settle_namespace(metadata::of(&mut object), self.namespace())?;
+        metadata::ensure_namespace(metadata::of(&mut object), self.namespace())?;
         self.check_name(&object)?;
-        let done = self.succeed(held, &old, object, options.is_dry_run(), &mut warnings).await?;
+        let done = self.admit_and_update(current, &old, object, options.is_dry_run(), &mut warnings).await?;
         Ok(done.map(|updated| (StatusCode::OK, updated, warnings)))
     }
 
     /// Creates an object by an apply, or returns the one that was created concurrently.
-    async fn patch_nothing(
+    async fn patch_missing(
         &self,
-        read: &Read,
+        read: &ParsedPatch,
         options: &WriteOptions,
-    ) -> Result<Result<Done, Kept>, Refusal> {
+    ) -> Result<Result<PatchResult, StoredObject>, StatusError> {
         let Patch::Apply(said) = &read.patch else {
-            return Err(Refusal::not_found(self.served.qualified(), &self.info.name));
+            return Err(StatusError::not_found(self.served.qualified(), &self.info.name));
         };
         let Patched { mut object, mut warnings } = self.applied(said, &read.strict, None, options).await?;
         let found = metadata::of(&mut object);
@@ -128,16 +128,21 @@ impl Call<'_> {
             let why = format!(
                 "uid mismatch: the provided object specified uid {uid}, and no existing object was found"
             );
-            return Err(Refusal::conflict(self.served.qualified(), &self.info.name, &why));
+            return Err(StatusError::conflict(self.served.qualified(), &self.info.name, &why));
         }
-        metadata::settle_namespace(found, self.namespace())?;
+        metadata::ensure_namespace(found, self.namespace())?;
         self.check_name(&object)?;
-        let made = self.made(object, options.is_dry_run(), &mut warnings).await?;
+        let made = self.create_on_update(object, options.is_dry_run(), &mut warnings).await?;
         Ok(made.map(|created| (StatusCode::CREATED, created, warnings)))
     }
 
     /// The object after the patch, as if a client had sent it.
-    fn patched(&self, read: &Read, old: &Object, options: &WriteOptions) -> Result<Patched, Refusal> {
+    fn patched(
+        &self,
+        read: &ParsedPatch,
+        old: &Object,
+        options: &WriteOptions,
+    ) -> Result<Patched, StatusError> {
         let schema = self.schema;
         let document = || {
             let mut text = Vec::with_capacity(4096);
@@ -146,10 +151,10 @@ impl Call<'_> {
         };
         let text = match &read.patch {
             Patch::Json(patch) => {
-                patch.apply(&document(), COPIED_BYTES_MAX).map_err(|_| Refusal::unprocessable())?
+                patch.apply(&document(), COPIED_BYTES_MAX).map_err(|_| StatusError::unprocessable())?
             }
-            Patch::Merge(patch) => document::merge(&document(), patch),
-            Patch::Strategic(patch) => return self.merged(patch, &read.strict, old, options),
+            Patch::Merge(patch) => json_patch::merge(&document(), patch),
+            Patch::Strategic(patch) => return self.strategic_merge(patch, &read.strict, old, options),
             Patch::Apply(_) => unreachable!("the field manager handles an apply"),
         };
         let text = Bytes::from(text);
@@ -160,34 +165,35 @@ impl Call<'_> {
                 CodecError::NotRegistered { .. } => format!("{error} {SCHEME}"),
                 other => other.to_string(),
             };
-            unfit(&shown(), &why)
+            invalid_patch(&shown(), &why)
         })?;
-        self.fit(&mut decoded);
+        self.prune_and_default(&mut decoded);
         if decoded.meta.kind != self.served.kind.kind && self.custom().is_none() {
-            return Err(unfit(&shown(), &self.no_conversion(&decoded.meta)));
+            return Err(invalid_patch(&shown(), &self.no_conversion(&decoded.meta)));
         }
-        self.judged(decoded, &read.strict, shown, options)
+        self.check_strict(decoded, &read.strict, shown, options)
     }
 
     /// The object after a strategic merge patch.
-    fn merged(
+    fn strategic_merge(
         &self,
         patch: &Object,
         strict: &[String],
         old: &Object,
         options: &WriteOptions,
-    ) -> Result<Patched, Refusal> {
+    ) -> Result<Patched, StatusError> {
         let schema = self.schema;
-        let plain = json::plain(schema, self.id, old);
+        let plain = json::to_unstructured(schema, self.id, old);
         let merged =
-            strategic::patch(schema, self.id, plain, patch.clone()).map_err(|fault| match fault {
-                strategic::Fault::Malformed(why) => Refusal::bad_request(why),
-                strategic::Fault::Unsupported(_) => Refusal::unprocessable(),
-                strategic::Fault::Other(why) => Refusal::unclassified(why),
+            strategic::patch(schema, self.id, plain, patch.clone()).map_err(|error| match error {
+                strategic::PatchError::Malformed(why) => StatusError::bad_request(why),
+                strategic::PatchError::Unsupported(_) => StatusError::unprocessable(),
+                strategic::PatchError::Other(why) => StatusError::unclassified(why),
             })?;
-        let shown = || go::shown(&Value::Object(patch.clone()));
-        let restored = restore(schema, self.id, &merged).map_err(|why| unfit(&shown(), &why))?;
-        self.judged(self.own(restored), strict, shown, options)
+        let shown = || go::format_value(&Value::Object(patch.clone()));
+        let restored =
+            from_unstructured(schema, self.id, &merged).map_err(|why| invalid_patch(&shown(), &why))?;
+        self.check_strict(self.as_decoded(restored), strict, shown, options)
     }
 
     /// The object after an apply.
@@ -197,42 +203,42 @@ impl Call<'_> {
         strict: &[String],
         old: Option<&Object>,
         options: &WriteOptions,
-    ) -> Result<Patched, Refusal> {
-        let object = self.after_apply(old, said, options).await.map_err(|error| match error {
-            ApplyError::Malformed(why) => Refusal::bad_request(why),
-            ApplyError::Conflicts(conflicts) => Refusal::apply_conflict(&conflicts),
-            ApplyError::Failed(why) => Refusal::unclassified(why),
+    ) -> Result<Patched, StatusError> {
+        let object = self.server_side_apply(old, said, options).await.map_err(|error| match error {
+            ApplyError::Malformed(why) => StatusError::bad_request(why),
+            ApplyError::Conflicts(conflicts) => StatusError::apply_conflict(&conflicts),
+            ApplyError::Failed(why) => StatusError::unclassified(why),
         })?;
         if options.field_validation == "Strict" && !strict.is_empty() {
             let why = format!("error strict decoding patch: {}", strict.join(", "));
-            return Err(Refusal::bad_request(why));
+            return Err(StatusError::bad_request(why));
         }
-        let mut decoded = self.own(json::Decoded { object, strict: Vec::new() });
-        self.fit(&mut decoded);
-        let object = self.completed(decoded).map_err(Refusal::unclassified)?;
+        let mut decoded = self.as_decoded(json::Decoded { object, strict: Vec::new() });
+        self.prune_and_default(&mut decoded);
+        let object = self.default_and_convert(decoded).map_err(StatusError::unclassified)?;
         let warnings = if options.field_validation == "Ignore" { Vec::new() } else { strict.to_vec() };
         Ok(Patched { object, warnings })
     }
 
     /// Rejects, or warns about, unknown and duplicate fields in the object and its patch.
-    fn judged(
+    fn check_strict(
         &self,
         decoded: Decoded,
         patch: &[String],
         shown: impl Fn() -> String,
         options: &WriteOptions,
-    ) -> Result<Patched, Refusal> {
+    ) -> Result<Patched, StatusError> {
         let found = [patch, &decoded.strict].concat();
         if options.field_validation == "Strict" && !found.is_empty() {
-            return Err(unfit(&shown(), &codec::strict_error(&found)));
+            return Err(invalid_patch(&shown(), &codec::strict_error(&found)));
         }
-        let object = self.completed(decoded).map_err(|why| unfit(&shown(), &why))?;
+        let object = self.default_and_convert(decoded).map_err(|why| invalid_patch(&shown(), &why))?;
         let warnings = if options.field_validation == "Ignore" { Vec::new() } else { found };
         Ok(Patched { object, warnings })
     }
 
     /// An object of the version of the path, as if it had been decoded.
-    fn own(&self, decoded: json::Decoded) -> Decoded {
+    fn as_decoded(&self, decoded: json::Decoded) -> Decoded {
         let kind = self.served.kind;
         let meta =
             TypeMeta { group: kind.group.into(), version: kind.version.into(), kind: kind.kind.into() };
@@ -241,99 +247,100 @@ impl Call<'_> {
 }
 
 /// Checks that `Content-Type` is a known patch type.
-pub(crate) fn is_patch(headers: &HeaderMap) -> Result<(), Refusal> {
-    Form::of(headers).map(drop)
+pub(crate) fn check_patch_type(headers: &HeaderMap) -> Result<(), StatusError> {
+    PatchType::from_headers(headers).map(drop)
 }
 
 /// Status code, object and warnings.
-type Done = (StatusCode, Object, Vec<String>);
+type PatchResult = (StatusCode, Object, Vec<String>);
 
 /// The error for a result that is no object of the kind; `shown` is the value that it quotes.
-fn unfit(shown: &str, why: &str) -> Refusal {
-    let error = FieldError::of_str(Fault::Invalid, "patch", shown, why);
-    Refusal::invalid(Qualified::default(), "", &[error])
+fn invalid_patch(shown: &str, why: &str) -> StatusError {
+    let error = FieldError::of_str(ErrorType::Invalid, "patch", shown, why);
+    StatusError::invalid(Qualified::default(), "", &[error])
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::rest) enum Form {
+pub(in crate::rest) enum PatchType {
     Json,
     Merge,
     Strategic,
     Apply,
 }
 
-impl Form {
-    fn of(headers: &HeaderMap) -> Result<Form, Refusal> {
-        Form::of_text(word(headers, header::CONTENT_TYPE.as_str())).ok_or_else(Refusal::unsupported_patch)
+impl PatchType {
+    fn from_headers(headers: &HeaderMap) -> Result<PatchType, StatusError> {
+        PatchType::from_media_type(header_value(headers, header::CONTENT_TYPE.as_str()))
+            .ok_or_else(StatusError::unsupported_patch)
     }
 
-    pub(in crate::rest) fn of_text(media_type: &str) -> Option<Form> {
+    pub(in crate::rest) fn from_media_type(media_type: &str) -> Option<PatchType> {
         Some(match media_type.split(';').next().unwrap_or_default().trim() {
-            "application/json-patch+json" => Form::Json,
-            "application/merge-patch+json" => Form::Merge,
-            "application/strategic-merge-patch+json" => Form::Strategic,
-            "application/apply-patch+yaml" => Form::Apply,
+            "application/json-patch+json" => PatchType::Json,
+            "application/merge-patch+json" => PatchType::Merge,
+            "application/strategic-merge-patch+json" => PatchType::Strategic,
+            "application/apply-patch+yaml" => PatchType::Apply,
             _ => return None,
         })
     }
 
     fn format(self) -> Format {
-        if self == Form::Apply { Format::Yaml } else { Format::Json }
+        if self == PatchType::Apply { Format::Yaml } else { Format::Json }
     }
 
     /// Whether the body is well-formed.
-    fn check(self, body: &Bytes) -> Result<(), Refusal> {
-        if self == Form::Apply {
+    fn check(self, body: &Bytes) -> Result<(), StatusError> {
+        if self == PatchType::Apply {
             let why = yaml::to_json(body).err();
             return why
-                .map_or(Ok(()), |why| Err(Refusal::bad_request(format!("error encoding patch: {why}"))));
+                .map_or(Ok(()), |why| Err(StatusError::bad_request(format!("error encoding patch: {why}"))));
         }
-        json::check(body).map_err(|_| Refusal::bad_request("invalid JSON patch"))
+        json::check(body).map_err(|_| StatusError::bad_request("invalid JSON patch"))
     }
 
     /// The patch as the audit log records it.
     fn as_json(self, text: &Bytes) -> Option<Bytes> {
-        if self == Form::Apply {
+        if self == PatchType::Apply {
             yaml::to_json(text).ok().map(|read| read.json.into())
         } else {
             Some(text.clone())
         }
     }
 
-    fn read(self, text: &Bytes, strict: bool) -> Result<Read, Refusal> {
-        let undecodable = |why: String| Refusal::bad_request(format!("error decoding patch: {why}"));
+    fn parse(self, text: &Bytes, strict: bool) -> Result<ParsedPatch, StatusError> {
+        let undecodable = |why: String| StatusError::bad_request(format!("error decoding patch: {why}"));
         match self {
-            Form::Json => {
+            PatchType::Json => {
                 let (value, mut found) = json::decode_any_strict(text).map_err(undecodable)?;
                 match unknown_in_operations(&value) {
                     Ok(unknown) => found.extend(unknown),
                     Err(why) => return Err(undecodable(why)),
                 }
-                let patch = JsonPatch::new(text).ok_or_else(Refusal::unprocessable)?;
+                let patch = JsonPatch::new(text).ok_or_else(StatusError::unprocessable)?;
                 let count = patch.len();
                 if count > OPERATIONS_MAX {
                     let why = "The allowed maximum operations in a JSON patch is";
-                    return Err(Refusal::too_large(&format!("{why} {OPERATIONS_MAX}, got {count}")));
+                    return Err(StatusError::too_large(&format!("{why} {OPERATIONS_MAX}, got {count}")));
                 }
                 let found = found.into_iter().map(|found| format!("json patch {found}")).collect();
-                Ok(Read { patch: Patch::Json(patch), strict: found })
+                Ok(ParsedPatch { patch: Patch::Json(patch), strict: found })
             }
-            Form::Merge => {
+            PatchType::Merge => {
                 let decoded = json::decode_untyped(text, strict).map_err(undecodable)?;
-                if Cut::new(text).is_none() {
-                    return Err(Refusal::bad_request("Invalid JSON Patch"));
+                if Shallow::new(text).is_none() {
+                    return Err(StatusError::bad_request("Invalid JSON Patch"));
                 }
-                Ok(Read { patch: Patch::Merge(text.clone()), strict: decoded.strict })
+                Ok(ParsedPatch { patch: Patch::Merge(text.clone()), strict: decoded.strict })
             }
-            Form::Strategic => {
-                let decoded = json::decode_untyped(text, strict).map_err(Refusal::bad_request)?;
-                Ok(Read { patch: Patch::Strategic(decoded.object), strict: decoded.strict })
+            PatchType::Strategic => {
+                let decoded = json::decode_untyped(text, strict).map_err(StatusError::bad_request)?;
+                Ok(ParsedPatch { patch: Patch::Strategic(decoded.object), strict: decoded.strict })
             }
-            Form::Apply => {
+            PatchType::Apply => {
                 let converted = yaml::to_json(text).map_err(undecodable)?;
                 let decoded = json::decode_untyped(&converted.json.into(), false).map_err(undecodable)?;
                 let twice = converted.duplicates.map(|why| format!("error converting YAML to JSON: {why}"));
-                Ok(Read { patch: Patch::Apply(decoded.object), strict: twice.into_iter().collect() })
+                Ok(ParsedPatch { patch: Patch::Apply(decoded.object), strict: twice.into_iter().collect() })
             }
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Source: k8s.io/apiserver `registry/rest/create.go`, `registry/rest/update.go`.
 
-use keelson_kinds::strategy::{User, World};
+use keelson_kinds::strategy::{StrategyContext, User};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::json::TypeMeta;
 use keelson_schema::{Object, Value};
@@ -12,25 +12,25 @@ use crate::catalog::Kind;
 use crate::rest::{Call, body_format};
 
 impl Call<'_> {
-    pub(in crate::rest) fn begin(&self, object: &mut Object) {
-        self.in_world(self.is_unlabelled(), |world| {
-            self.strategy.create(self.schema, self.id, object, world);
+    pub(in crate::rest) fn prepare_for_create(&self, object: &mut Object) {
+        self.with_context(self.is_unlabelled(), |context| {
+            self.strategy.prepare_for_create(self.schema, self.id, object, context);
         });
     }
 
     /// Restores from the old object the fields that this request may not write.
-    pub(super) fn keep_other_part(&self, object: &mut Object, old: &Object) {
-        self.in_world(false, |world| {
-            self.strategy.update(self.schema, self.id, self.part, object, old, world);
+    pub(super) fn prepare_for_update(&self, object: &mut Object, old: &Object) {
+        self.with_context(false, |context| {
+            self.strategy.prepare_for_update(self.schema, self.id, self.part, object, old, context);
         });
     }
 
     /// Supplies the time and the caller.
-    fn in_world(&self, is_unlabelled: bool, then: impl FnOnce(World<'_>)) {
+    fn with_context(&self, is_unlabelled: bool, then: impl FnOnce(StrategyContext<'_>)) {
         let who = self.request.extensions().get::<Identity>().cloned().unwrap_or_default();
         let extra: Vec<_> = who.extra.into_iter().collect();
         let user = User { name: &who.user, uid: &who.uid, groups: &who.groups, extra: &extra };
-        then(World { now: &self.server.ambient.now(), user, is_unlabelled });
+        then(StrategyContext { now: &self.server.ambient.now(), user, is_unlabelled });
     }
 
     /// Whether an object that shares its template's labels was sent without labels: defaulting hides that.

@@ -13,7 +13,7 @@ use flate2::Compression;
 use flate2::read::{DeflateDecoder, MultiGzDecoder};
 use flate2::write::{DeflateEncoder, GzEncoder};
 
-use super::urls::Urls;
+use super::urls::UrlRewriter;
 
 /// The maximum decompressed size of a page.
 const PAGE_BYTES_MAX: u64 = 64 << 20;
@@ -48,28 +48,28 @@ const TEXTS: [&str; 9] =
 ///
 /// # Errors
 /// The page cannot be decompressed.
-pub(super) fn rewrite(page: &[u8], packing: &str, urls: &Urls) -> io::Result<Vec<u8>> {
+pub(super) fn rewrite(page: &[u8], encoding: &str, urls: &UrlRewriter) -> io::Result<Vec<u8>> {
     let unpacked = |reader: &mut dyn Read| {
         let mut text = Vec::new();
         let read = reader.take(PAGE_BYTES_MAX + 1).read_to_end(&mut text)?;
         if read as u64 > PAGE_BYTES_MAX { Err(io::Error::other("the page is too long")) } else { Ok(text) }
     };
-    match packing {
+    match encoding {
         "gzip" => {
-            let mut packer = GzEncoder::new(Vec::new(), Compression::default());
-            packer.write_all(&with_links(&unpacked(&mut MultiGzDecoder::new(page))?, urls))?;
-            packer.finish()
+            let mut compressor = GzEncoder::new(Vec::new(), Compression::default());
+            compressor.write_all(&with_links(&unpacked(&mut MultiGzDecoder::new(page))?, urls))?;
+            compressor.finish()
         }
         "deflate" => {
-            let mut packer = DeflateEncoder::new(Vec::new(), Compression::best());
-            packer.write_all(&with_links(&unpacked(&mut DeflateDecoder::new(page))?, urls))?;
-            packer.finish()
+            let mut compressor = DeflateEncoder::new(Vec::new(), Compression::best());
+            compressor.write_all(&with_links(&unpacked(&mut DeflateDecoder::new(page))?, urls))?;
+            compressor.finish()
         }
         _ => Ok(with_links(page, urls)),
     }
 }
 
-fn with_links(page: &[u8], urls: &Urls) -> Vec<u8> {
+fn with_links(page: &[u8], urls: &UrlRewriter) -> Vec<u8> {
     let mut reader = Reader { page, at: 0, written: 0, out: Vec::with_capacity(page.len() + page.len() / 8) };
     while let Some(next) = find(&page[reader.at..], b"<") {
         reader.at += next + 1;
@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the beginning of an element, from its name on.
-    fn element(&mut self, urls: &Urls) {
+    fn element(&mut self, urls: &UrlRewriter) {
         let name = self.until(|byte| byte.is_ascii_whitespace() || matches!(byte, b'/' | b'>'));
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         loop {
@@ -134,7 +134,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn attribute(&mut self, links: &[&str], urls: &Urls) {
+    fn attribute(&mut self, links: &[&str], urls: &UrlRewriter) {
         let first = self.at;
         self.at += 1;
         self.until(|byte| byte.is_ascii_whitespace() || matches!(byte, b'/' | b'>' | b'='));
@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
             return;
         };
         let url = unescaped(url);
-        let through = urls.through(&url);
+        let through = urls.rewrite(&url);
         if through != url {
             self.copy_to(begin);
             let escaped = through.replace('&', "&amp;").replace('"', "&#34;").replace('<', "&lt;");
@@ -197,29 +197,33 @@ mod tests {
     use super::*;
 
     fn check(page: &str, expected: &str) {
-        let urls = Urls { prefix: "/p".into(), theirs: "192.0.2.7:80".into(), ours: "localhost".into() };
-        for packing in ["", "gzip", "deflate"] {
-            let packed = match packing {
+        let urls = UrlRewriter {
+            prefix: "/p".into(),
+            backend_host: "192.0.2.7:80".into(),
+            frontend_host: "localhost".into(),
+        };
+        for encoding in ["", "gzip", "deflate"] {
+            let compressed = match encoding {
                 "gzip" => {
-                    let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-                    packer.write_all(page.as_bytes()).unwrap();
-                    packer.finish().unwrap()
+                    let mut compressor = GzEncoder::new(Vec::new(), Compression::fast());
+                    compressor.write_all(page.as_bytes()).unwrap();
+                    compressor.finish().unwrap()
                 }
                 "deflate" => {
-                    let mut packer = DeflateEncoder::new(Vec::new(), Compression::fast());
-                    packer.write_all(page.as_bytes()).unwrap();
-                    packer.finish().unwrap()
+                    let mut compressor = DeflateEncoder::new(Vec::new(), Compression::fast());
+                    compressor.write_all(page.as_bytes()).unwrap();
+                    compressor.finish().unwrap()
                 }
                 _ => page.as_bytes().to_vec(),
             };
-            let found = rewrite(&packed, packing, &urls).unwrap();
+            let found = rewrite(&compressed, encoding, &urls).unwrap();
             let mut text = String::new();
-            match packing {
+            match encoding {
                 "gzip" => MultiGzDecoder::new(&*found).read_to_string(&mut text).unwrap(),
                 "deflate" => DeflateDecoder::new(&*found).read_to_string(&mut text).unwrap(),
                 _ => (&*found).read_to_string(&mut text).unwrap(),
             };
-            assert_eq!(text, expected, "{packing}");
+            assert_eq!(text, expected, "{encoding}");
         }
     }
 

@@ -3,29 +3,30 @@
 //! Source: k8s.io/apimachinery `util/proxy/transport.go` (`rewriteURL`); Go, `path` (`Join`).
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Urls {
+pub(super) struct UrlRewriter {
     /// The path up to the proxy.
     pub(super) prefix: String,
     /// The backend's host and port.
-    pub(super) theirs: String,
+    pub(super) backend_host: String,
     /// Host and port by which the client reaches this server.
-    pub(super) ours: String,
+    pub(super) frontend_host: String,
 }
 
-impl Urls {
+impl UrlRewriter {
     /// Rewrites a URL; those of other hosts are unchanged.
-    pub(super) fn through(&self, url: &str) -> String {
+    pub(super) fn rewrite(&self, url: &str) -> String {
         let (scheme, rest) = scheme(url);
         let (host, rest) = match rest.strip_prefix("//") {
             Some(rest) => rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len())),
             None => ("", rest),
         };
-        let known = host.is_empty() || host == self.theirs || host == self.ours;
+        let known = host.is_empty() || host == self.backend_host || host == self.frontend_host;
         if !known || !rest.starts_with('/') || (!scheme.is_empty() && host.is_empty()) {
             return url.to_owned();
         }
         let (path, behind) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
-        let start = if host == self.ours && !host.is_empty() { &url[..url.len() - rest.len()] } else { "" };
+        let start =
+            if host == self.frontend_host && !host.is_empty() { &url[..url.len() - rest.len()] } else { "" };
         let path = if path.starts_with(&self.prefix) { path.to_owned() } else { join(&self.prefix, path) };
         format!("{start}{path}{behind}")
     }
@@ -60,7 +61,11 @@ mod tests {
 
     #[test]
     fn links_to_the_same_place_lead_through_the_proxy() {
-        let urls = Urls { prefix: "/p".into(), theirs: "192.0.2.7:80".into(), ours: "localhost:8001".into() };
+        let urls = UrlRewriter {
+            prefix: "/p".into(),
+            backend_host: "192.0.2.7:80".into(),
+            frontend_host: "localhost:8001".into(),
+        };
         for (url, expected) in [
             ("/a/b?c#d", "/p/a/b?c#d"),
             ("/a/", "/p/a/"),
@@ -74,7 +79,7 @@ mod tests {
             ("https://example.com/a", "https://example.com/a"),
             ("mailto:a@b", "mailto:a@b"),
         ] {
-            assert_eq!(urls.through(url), expected, "{url}");
+            assert_eq!(urls.rewrite(url), expected, "{url}");
         }
     }
 }

@@ -118,7 +118,7 @@ fn value(schema: Schema, random: &mut Random, id: ShapeId, name: &str, depth: us
         }
         Shape::Float64 => json!(1.5),
         Shape::String => {
-            let known: Vec<&str> = schema.values(id).into_iter().flatten().collect();
+            let known: Vec<&str> = schema.enum_values(id).into_iter().flatten().collect();
             json!(if known.is_empty() { word(random, name) } else { random.pick(&known) })
         }
         Shape::Bytes => json!("YQ=="),

@@ -7,12 +7,12 @@
 //!   decides what an object may hold.
 //! - A scene leaves no object behind.
 
-mod below;
 mod claims;
 mod create;
 mod fields;
-mod life;
+mod lifecycle;
 mod random;
+mod subresources;
 
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ impl Subject {
     }
 
     fn has(&self, verb: &str) -> bool {
-        self.resource.word("verbs").unwrap_or_default().split(',').any(|known| known == verb)
+        self.resource.attribute("verbs").unwrap_or_default().split(',').any(|known| known == verb)
     }
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn scene(peer: &mut Peer, seed: u64, thoroughness: f64, bases: &[Base
     }
     let is_kept = scene.subject.has("list") && bases.iter().all(|base| !base.dry);
     if is_kept {
-        life::from_birth_to_death(&mut scene, &objects);
+        lifecycle::from_birth_to_death(&mut scene, &objects);
     }
     scene.exchanges
 }

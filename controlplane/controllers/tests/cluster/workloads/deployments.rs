@@ -38,8 +38,8 @@ fn a_rolling_update_stays_within_its_bounds_at_every_revision() {
     for (replicas, surge, unavailable) in [(10, 3, 2), (4, 1, 0), (4, 0, 1), (1, 1, 0)] {
         play(async |stage| {
             let cluster = &stage.cluster;
-            cluster.make(DEPLOYMENTS, rolling(replicas, json!(surge), json!(unavailable))).await;
-            cluster.pass(10).await;
+            cluster.create(DEPLOYMENTS, rolling(replicas, json!(surge), json!(unavailable))).await;
+            cluster.advance(10).await;
             let wanted = usize::try_from(replicas).unwrap();
             assert_eq!(stage.ready(), wanted);
             let least = usize::try_from(replicas - unavailable).unwrap();
@@ -48,8 +48,8 @@ fn a_rolling_update_stays_within_its_bounds_at_every_revision() {
                 assert!(sizes.iter().sum::<i32>() <= replicas + surge, "{sizes:?}");
                 assert!(stage.ready() >= least, "only {} of {replicas} are available", stage.ready());
             });
-            cluster.change(WEB, image("two")).await;
-            cluster.pass(120).await;
+            cluster.patch(WEB, image("two")).await;
+            cluster.advance(120).await;
             assert_eq!((images(&stage), stage.ready(), stage.pods.len()), (only("two"), wanted, wanted));
             let deployment = cluster.get(WEB).await;
             let mut status = deployment["status"].clone();
@@ -72,17 +72,17 @@ fn new_pods_wait_for_the_end_of_the_old_ones_where_that_is_wanted() {
         let cluster = &stage.cluster;
         let mut deployment = workload("apps/v1", "Deployment", "web", 3, "one");
         deployment["spec"]["strategy"] = json!({ "type": "Recreate" });
-        cluster.make(DEPLOYMENTS, deployment).await;
-        cluster.pass(10).await;
+        cluster.create(DEPLOYMENTS, deployment).await;
+        cluster.advance(10).await;
         let _judged = stage.at_every_revision(|stage| {
             let pods = stage.pods.list();
             let left: BTreeSet<_> = pods.iter().map(|pod| &pod.spec.containers[0].image).collect();
             assert!(left.len() < 2, "{left:?} run at once");
         });
-        cluster.change(WEB, image("two")).await;
-        cluster.pass(1).await;
+        cluster.patch(WEB, image("two")).await;
+        cluster.advance(1).await;
         assert!(stage.active().is_empty() && stage.pods.len() == 3, "they are ending");
-        cluster.pass(20).await;
+        cluster.advance(20).await;
         assert_eq!((images(&stage), stage.ready()), (only("two"), 3));
         assert_eq!(reason(&cluster.get(WEB).await, "Progressing"), "NewReplicaSetAvailable");
     });
@@ -95,20 +95,20 @@ fn an_old_template_gets_a_new_number_and_few_old_ones_are_kept() {
         let mut deployment = rolling(2, json!(1), json!(0));
         deployment["spec"]["revisionHistoryLimit"] = 2.into();
         deployment["metadata"]["annotations"] = json!({ "example.com/note": "first" });
-        cluster.make(DEPLOYMENTS, deployment).await;
-        cluster.pass(20).await;
+        cluster.create(DEPLOYMENTS, deployment).await;
+        cluster.advance(20).await;
         let first = stage.revision("1").unwrap();
         let annotations = &stage.get_set(&first.metadata.name).await["metadata"]["annotations"];
         assert_eq!(annotations["example.com/note"], "first");
-        cluster.change(WEB, json!({ "metadata": { "annotations": { "example.com/note": "second" } } })).await;
-        cluster.pass(1).await;
+        cluster.patch(WEB, json!({ "metadata": { "annotations": { "example.com/note": "second" } } })).await;
+        cluster.advance(1).await;
         let annotations = &stage.get_set(&first.metadata.name).await["metadata"]["annotations"];
         assert_eq!(annotations["example.com/note"], "second");
 
-        cluster.change(WEB, image("two")).await;
-        cluster.pass(30).await;
-        cluster.change(WEB, image("one")).await;
-        cluster.pass(30).await;
+        cluster.patch(WEB, image("two")).await;
+        cluster.advance(30).await;
+        cluster.patch(WEB, image("one")).await;
+        cluster.advance(30).await;
         assert!(stage.revision("1").is_none());
         let third = stage.revision("3").unwrap();
         assert_eq!(third.metadata.uid, first.metadata.uid);
@@ -118,14 +118,17 @@ fn an_old_template_gets_a_new_number_and_few_old_ones_are_kept() {
 
         // As clients of older versions ask for it.
         let back = json!({ "metadata": { "annotations": { "deprecated.deployment.rollback.to": "0" } } });
-        cluster.change(WEB, back).await;
-        cluster.pass(30).await;
+        cluster.patch(WEB, back).await;
+        cluster.advance(30).await;
         assert_eq!((images(&stage), stage.revision("4").is_some()), (only("two"), true));
-        assert_eq!(stage.told("DeploymentRollback").await, ["Rolled back deployment \"web\" to revision 2"]);
+        assert_eq!(
+            stage.event_messages("DeploymentRollback").await,
+            ["Rolled back deployment \"web\" to revision 2"]
+        );
 
         for image_of in ["three", "four", "five"] {
-            cluster.change(WEB, image(image_of)).await;
-            cluster.pass(30).await;
+            cluster.patch(WEB, image(image_of)).await;
+            cluster.advance(30).await;
         }
         let numbers: BTreeSet<String> = stage
             .sets
@@ -141,16 +144,16 @@ fn an_old_template_gets_a_new_number_and_few_old_ones_are_kept() {
 fn a_paused_deployment_changes_its_size_alone() {
     play(async |stage| {
         let cluster = &stage.cluster;
-        cluster.make(DEPLOYMENTS, rolling(2, json!(1), json!(0))).await;
-        cluster.pass(10).await;
-        cluster.change(WEB, json!({ "spec": { "paused": true } })).await;
-        cluster.change(WEB, image("two")).await;
-        cluster.change(WEB, json!({ "spec": { "replicas": 4 } })).await;
-        cluster.pass(30).await;
+        cluster.create(DEPLOYMENTS, rolling(2, json!(1), json!(0))).await;
+        cluster.advance(10).await;
+        cluster.patch(WEB, json!({ "spec": { "paused": true } })).await;
+        cluster.patch(WEB, image("two")).await;
+        cluster.patch(WEB, json!({ "spec": { "replicas": 4 } })).await;
+        cluster.advance(30).await;
         assert_eq!((images(&stage), stage.ready(), stage.sets.len()), (only("one"), 4, 1));
         assert_eq!(reason(&cluster.get(WEB).await, "Progressing"), "DeploymentPaused");
-        cluster.change(WEB, json!({ "spec": { "paused": false } })).await;
-        cluster.pass(60).await;
+        cluster.patch(WEB, json!({ "spec": { "paused": false } })).await;
+        cluster.advance(60).await;
         assert_eq!((images(&stage), stage.ready()), (only("two"), 4));
         assert_eq!(reason(&cluster.get(WEB).await, "Progressing"), "NewReplicaSetAvailable");
     });
@@ -163,12 +166,12 @@ fn a_rollout_ends_whose_size_was_changed_on_the_way() {
         for wanted in [1, 2, 3, 5, 9, 0] {
             play(async |stage| {
                 let cluster = &stage.cluster;
-                cluster.make(DEPLOYMENTS, rolling(4, json!(surge), json!(unavailable))).await;
-                cluster.pass(10).await;
-                cluster.change(WEB, image("two")).await;
+                cluster.create(DEPLOYMENTS, rolling(4, json!(surge), json!(unavailable))).await;
+                cluster.advance(10).await;
+                cluster.patch(WEB, image("two")).await;
                 stage.until(|stage| images(stage).len() == 2).await;
-                cluster.change(WEB, json!({ "spec": { "replicas": wanted } })).await;
-                cluster.pass(120).await;
+                cluster.patch(WEB, json!({ "spec": { "replicas": wanted } })).await;
+                cluster.advance(120).await;
                 let expected = if wanted == 0 { BTreeSet::new() } else { only("two") };
                 assert_eq!((images(&stage), stage.ready()), (expected, wanted));
                 assert_eq!(reason(&cluster.get(WEB).await, "Progressing"), "NewReplicaSetAvailable");
@@ -183,12 +186,12 @@ fn a_rollout_without_progress_fails_after_its_time() {
         let cluster = &stage.cluster;
         let mut deployment = rolling(3, json!(1), json!(0));
         deployment["spec"]["progressDeadlineSeconds"] = 60.into();
-        cluster.make(DEPLOYMENTS, deployment).await;
-        cluster.pass(10).await;
-        cluster.change(WEB, image(BROKEN)).await;
-        cluster.pass(55).await;
+        cluster.create(DEPLOYMENTS, deployment).await;
+        cluster.advance(10).await;
+        cluster.patch(WEB, image(BROKEN)).await;
+        cluster.advance(55).await;
         assert_eq!(reason(&cluster.get(WEB).await, "Progressing"), "ReplicaSetUpdated");
-        cluster.pass(15).await;
+        cluster.advance(15).await;
         let deployment = cluster.get(WEB).await;
         assert_eq!(reason(&deployment, "Progressing"), "ProgressDeadlineExceeded");
         assert_eq!(
@@ -196,8 +199,8 @@ fn a_rollout_without_progress_fails_after_its_time() {
             (3, &json!(1)),
             "nothing is lost"
         );
-        cluster.change(WEB, image("two")).await;
-        cluster.pass(60).await;
+        cluster.patch(WEB, image("two")).await;
+        cluster.advance(60).await;
         assert_eq!(reason(&cluster.get(WEB).await, "Progressing"), "NewReplicaSetAvailable");
         assert_eq!((images(&stage), stage.ready()), (only("two"), 3));
     });
@@ -211,10 +214,10 @@ fn a_deployment_says_why_its_pods_cannot_be_made() {
             "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": "none" },
             "spec": { "hard": { "pods": "0" } },
         });
-        cluster.make("/api/v1/namespaces/default/resourcequotas", quota).await;
-        cluster.pass(1).await;
-        cluster.make(DEPLOYMENTS, rolling(2, json!(1), json!(0))).await;
-        cluster.pass(5).await;
+        cluster.create("/api/v1/namespaces/default/resourcequotas", quota).await;
+        cluster.advance(1).await;
+        cluster.create(DEPLOYMENTS, rolling(2, json!(1), json!(0))).await;
+        cluster.advance(5).await;
         let deployment = cluster.get(WEB).await;
         let set = stage.revision("1").unwrap();
         assert!(condition(&set.status.conditions, "ReplicaFailure").is_some());

@@ -23,7 +23,7 @@ struct Mortal {
 
 #[async_trait]
 impl Api for Mortal {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let path = request.uri().path();
         let is_counted = request.method() != Method::GET
             && ["/pods", "/replicasets", "/deployments"].iter().any(|name| path.contains(name));
@@ -36,7 +36,7 @@ impl Api for Mortal {
         if is_dead {
             return future::pending().await;
         }
-        self.api.answer(request).await
+        self.api.round_trip(request).await
     }
 }
 
@@ -47,19 +47,19 @@ fn a_new_leader_between_any_two_writes_doubles_no_pod() {
         let over = Arc::clone(&is_over);
         stage(async |stage| {
             let cluster = &stage.cluster;
-            let (made, _subscription) = stage.count_made();
+            let (made, _subscription) = stage.count_created();
             let mortal = Arc::new(Mortal { api: cluster.api(), writes_left: Mutex::new(writes) });
             let one = stage.controllers(mortal.clone(), "one");
             beside(one.run(), async {
-                cluster.pass(1).await;
-                cluster.make(DEPLOYMENTS, workload("apps/v1", "Deployment", "web", 3, "one")).await;
-                cluster.pass(10).await;
+                cluster.advance(1).await;
+                cluster.create(DEPLOYMENTS, workload("apps/v1", "Deployment", "web", 3, "one")).await;
+                cluster.advance(10).await;
             })
             .await;
             *over.lock() = *mortal.writes_left.lock() > 0;
             let two = stage.controllers(cluster.api(), "two");
             beside(two.run(), async {
-                cluster.pass(60).await;
+                cluster.advance(60).await;
                 assert_eq!(
                     (*made.lock(), stage.ready(), stage.sets.len()),
                     (3, 3, 1),
@@ -81,30 +81,30 @@ fn a_new_leader_between_any_two_writes_doubles_no_pod() {
 fn a_leader_that_comes_back_knows_what_another_did_meanwhile() {
     stage(async |stage| {
         let cluster = &stage.cluster;
-        let (made, _subscription) = stage.count_made();
+        let (made, _subscription) = stage.count_created();
         let (one, two) = (stage.controllers(cluster.api(), "one"), stage.controllers(cluster.api(), "two"));
         beside(one.run(), async {
-            cluster.pass(1).await;
-            cluster.make(DEPLOYMENTS, workload("apps/v1", "Deployment", "web", 2, "one")).await;
-            cluster.pass(10).await;
+            cluster.advance(1).await;
+            cluster.create(DEPLOYMENTS, workload("apps/v1", "Deployment", "web", 2, "one")).await;
+            cluster.advance(10).await;
             assert_eq!(stage.ready(), 2);
         })
         .await;
-        one.resign().await;
+        one.release_lease().await;
         beside(two.run(), async {
-            cluster.pass(10).await;
-            cluster.change(WEB, json!({ "spec": { "replicas": 6 } })).await;
-            cluster.pass(10).await;
+            cluster.advance(10).await;
+            cluster.patch(WEB, json!({ "spec": { "replicas": 6 } })).await;
+            cluster.advance(10).await;
             assert_eq!((stage.ready(), *made.lock()), (6, 6));
         })
         .await;
-        two.resign().await;
+        two.release_lease().await;
         // Its caches are from before.
         beside(one.run(), async {
-            cluster.pass(20).await;
+            cluster.advance(20).await;
             assert_eq!((stage.ready(), *made.lock()), (6, 6));
-            cluster.change(WEB, image("two")).await;
-            cluster.pass(60).await;
+            cluster.patch(WEB, image("two")).await;
+            cluster.advance(60).await;
             assert_eq!((stage.ready(), *made.lock()), (6, 12));
         })
         .await;

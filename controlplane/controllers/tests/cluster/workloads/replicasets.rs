@@ -23,8 +23,8 @@ fn there_are_as_many_pods_as_wanted() {
     {
         play(async |stage| {
             let (cluster, path) = (&stage.cluster, format!("{all}/web"));
-            cluster.make(all, workload(api_version, kind, "web", 3, "one")).await;
-            cluster.pass(5).await;
+            cluster.create(all, workload(api_version, kind, "web", 3, "one")).await;
+            cluster.advance(5).await;
             assert_eq!((stage.active().len(), stage.ready()), (3, 3));
             let status = cluster.get(&path).await["status"].clone();
             let mut expected = json!({
@@ -35,21 +35,21 @@ fn there_are_as_many_pods_as_wanted() {
                 expected["terminatingReplicas"] = 0.into();
             }
             assert_eq!(status, expected);
-            assert_eq!(stage.told("SuccessfulCreate").await.len(), 3);
+            assert_eq!(stage.event_messages("SuccessfulCreate").await.len(), 3);
 
             let by_hand = stage.active()[0].clone();
             cluster.delete(&format!("{PODS}/{}", by_hand.metadata.name), "Background").await;
-            cluster.pass(5).await;
+            cluster.advance(5).await;
             assert_eq!(stage.ready(), 3);
             assert!(stage.active().iter().all(|pod| pod.metadata.uid != by_hand.metadata.uid));
 
             for wanted in [7, 2, 0] {
-                cluster.change(&path, json!({ "spec": { "replicas": wanted } })).await;
-                cluster.pass(5).await;
+                cluster.patch(&path, json!({ "spec": { "replicas": wanted } })).await;
+                cluster.advance(5).await;
                 assert_eq!((stage.pods.len(), stage.ready()), (wanted, wanted), "{kind}");
                 assert_eq!(cluster.get(&path).await["status"]["replicas"], wanted);
             }
-            assert_eq!(stage.told("SuccessfulDelete").await.len(), 7);
+            assert_eq!(stage.event_messages("SuccessfulDelete").await.len(), 7);
         });
     }
 }
@@ -61,9 +61,9 @@ fn pods_are_adopted_and_released_by_their_labels() {
         let mut orphan = workload("v1", "Pod", "orphan", 0, "one");
         orphan["spec"] = orphan["spec"]["template"]["spec"].take();
         orphan["metadata"]["labels"] = json!({ "app": "web" });
-        cluster.make(PODS, orphan).await;
-        let set = cluster.make(SETS, workload("apps/v1", "ReplicaSet", "web", 2, "one")).await;
-        cluster.pass(5).await;
+        cluster.create(PODS, orphan).await;
+        let set = cluster.create(SETS, workload("apps/v1", "ReplicaSet", "web", 2, "one")).await;
+        cluster.advance(5).await;
         assert_eq!(stage.ready(), 2, "one was there already");
         let owner = json!([{
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": set["metadata"]["uid"],
@@ -73,7 +73,7 @@ fn pods_are_adopted_and_released_by_their_labels() {
         assert_eq!(cluster.get(&orphan).await["metadata"]["ownerReferences"], owner);
 
         stage.change_pod("orphan", json!({ "metadata": { "labels": { "app": "other" } } })).await;
-        cluster.pass(5).await;
+        cluster.advance(5).await;
         assert_eq!(cluster.get(&orphan).await["metadata"]["ownerReferences"], Value::Null);
         assert_eq!(
             (stage.ready(), cluster.get(&format!("{SETS}/web")).await["status"]["replicas"].clone()),
@@ -82,7 +82,7 @@ fn pods_are_adopted_and_released_by_their_labels() {
 
         // It comes back, and there is one too many.
         stage.change_pod("orphan", json!({ "metadata": { "labels": { "app": "web" } } })).await;
-        cluster.pass(5).await;
+        cluster.advance(5).await;
         assert_eq!(stage.ready(), 2);
     });
 }
@@ -90,7 +90,7 @@ fn pods_are_adopted_and_released_by_their_labels() {
 /// A pod that is over, with the reason of its node.
 async fn fail(stage: &Stage, name: &str, reason: &str) {
     let status = json!({ "status": { "phase": "Failed", "reason": reason } });
-    stage.cluster.change(&format!("{PODS}/{name}/status"), status).await;
+    stage.cluster.patch(&format!("{PODS}/{name}/status"), status).await;
 }
 
 #[test]
@@ -99,21 +99,21 @@ fn a_failed_pod_whose_labels_have_changed_keeps_nobody_waiting() {
         let cluster = &stage.cluster;
         let one = stage.controllers(cluster.api(), "one");
         beside(one.run(), async {
-            cluster.make(SETS, workload("apps/v1", "ReplicaSet", "web", 2, "one")).await;
-            cluster.pass(5).await;
+            cluster.create(SETS, workload("apps/v1", "ReplicaSet", "web", 2, "one")).await;
+            cluster.advance(5).await;
             let name = stage.active()[0].metadata.name.clone();
             fail(&stage, &name, "Evicted").await;
             stage.change_pod(&name, json!({ "metadata": { "labels": { "app": "other" } } })).await;
-            cluster.pass(5).await;
+            cluster.advance(5).await;
             assert_eq!(stage.ready(), 2);
         })
         .await;
-        one.resign().await;
+        one.release_lease().await;
         let two = stage.controllers(cluster.api(), "two");
         beside(two.run(), async {
-            cluster.pass(2).await;
-            cluster.change(&format!("{SETS}/web"), json!({ "spec": { "replicas": 3 } })).await;
-            cluster.pass(5).await;
+            cluster.advance(2).await;
+            cluster.patch(&format!("{SETS}/web"), json!({ "spec": { "replicas": 3 } })).await;
+            cluster.advance(5).await;
             assert_eq!(stage.ready(), 3);
         })
         .await;
@@ -127,12 +127,12 @@ fn pods_of_others_that_nodes_reject_keep_no_set_waiting() {
         for number in 0..8 {
             let mut pod = workload("v1", "Pod", &format!("job-{number}"), 0, BROKEN);
             pod["spec"] = pod["spec"]["template"]["spec"].take();
-            cluster.make(PODS, pod).await;
+            cluster.create(PODS, pod).await;
             fail(&stage, &format!("job-{number}"), "OutOfcpu").await;
-            cluster.pass(1).await;
+            cluster.advance(1).await;
         }
-        cluster.make(SETS, workload("apps/v1", "ReplicaSet", "web", 2, "one")).await;
-        cluster.pass(3).await;
+        cluster.create(SETS, workload("apps/v1", "ReplicaSet", "web", 2, "one")).await;
+        cluster.advance(3).await;
         assert_eq!(stage.ready(), 2);
     });
 }
@@ -146,10 +146,10 @@ fn a_set_says_why_it_cannot_make_pods_and_goes_on_when_it_can() {
             "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": "few" },
             "spec": { "hard": { "pods": "2" } },
         });
-        cluster.make(quotas, quota).await;
-        cluster.pass(1).await;
-        cluster.make(SETS, workload("apps/v1", "ReplicaSet", "web", 5, "one")).await;
-        cluster.pass(5).await;
+        cluster.create(quotas, quota).await;
+        cluster.advance(1).await;
+        cluster.create(SETS, workload("apps/v1", "ReplicaSet", "web", 5, "one")).await;
+        cluster.advance(5).await;
         assert_eq!(stage.ready(), 2);
         let status = cluster.get(&format!("{SETS}/web")).await["status"].clone();
         let failure = &status["conditions"][0];
@@ -164,12 +164,12 @@ fn a_set_says_why_it_cannot_make_pods_and_goes_on_when_it_can() {
             ),
             "{message}"
         );
-        let told = stage.told("FailedCreate").await;
+        let told = stage.event_messages("FailedCreate").await;
         let text = |told: &str| told.trim_start_matches("(combined from similar events): ").to_owned();
         assert!(told.iter().all(|told| text(told).starts_with("Error creating: pods \"web-")), "{told:#?}");
 
-        cluster.change(&format!("{quotas}/few"), json!({ "spec": { "hard": { "pods": "9" } } })).await;
-        cluster.pass(70).await;
+        cluster.patch(&format!("{quotas}/few"), json!({ "spec": { "hard": { "pods": "9" } } })).await;
+        cluster.advance(70).await;
         assert_eq!(
             (stage.ready(), &cluster.get(&format!("{SETS}/web")).await["status"]["conditions"]),
             (5, &Value::Null)
@@ -185,9 +185,9 @@ struct Held {
 
 #[async_trait]
 impl Api for Held {
-    async fn answer(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let is_held = request.uri().path() == "/api/v1/pods";
-        let answer = self.api.answer(request).await?;
+        let answer = self.api.round_trip(request).await?;
         let is_open = self.is_open.clone();
         Ok(answer.map(|body| match body {
             Body::Stream(pieces) if is_held => {
@@ -213,18 +213,18 @@ fn a_watch_that_is_held_back_doubles_no_pods() {
         let (gate, is_open) = watch::channel(true);
         let controllers = stage.controllers(Arc::new(Held { api: cluster.api(), is_open }), "one");
         beside(controllers.run(), async {
-            cluster.pass(2).await;
+            cluster.advance(2).await;
             gate.send_replace(false);
-            let (made, _subscription) = stage.count_made();
-            cluster.make(SETS, workload("apps/v1", "ReplicaSet", "web", 100, "one")).await;
-            cluster.pass(400).await;
+            let (made, _subscription) = stage.count_created();
+            cluster.create(SETS, workload("apps/v1", "ReplicaSet", "web", 100, "one")).await;
+            cluster.advance(400).await;
             assert_eq!((*made.lock(), stage.ready()), (100, 100));
             // It must not take more than its due either.
-            cluster.change(&format!("{SETS}/web"), json!({ "spec": { "replicas": 90 } })).await;
-            cluster.pass(400).await;
+            cluster.patch(&format!("{SETS}/web"), json!({ "spec": { "replicas": 90 } })).await;
+            cluster.advance(400).await;
             assert_eq!((*made.lock(), stage.ready()), (100, 100), "it does not know yet which there are");
             gate.send_replace(true);
-            cluster.pass(20).await;
+            cluster.advance(20).await;
             assert_eq!((*made.lock(), stage.ready()), (100, 90));
             let status = cluster.get(&format!("{SETS}/web")).await["status"].clone();
             assert_eq!((&status["replicas"], &status["availableReplicas"]), (&json!(90), &json!(90)));

@@ -41,20 +41,20 @@ pub(super) struct Stage {
 }
 
 /// Runs a scenario with the workload controllers.
-pub(super) fn play<F: Future<Output = ()>>(story: impl FnOnce(Arc<Stage>) -> F) {
+pub(super) fn play<F: Future<Output = ()>>(scenario: impl FnOnce(Arc<Stage>) -> F) {
     stage(async |stage| {
         let controllers = stage.controllers(stage.cluster.api(), "one");
         beside(controllers.run(), async {
-            stage.cluster.pass(1).await;
-            story(Arc::clone(&stage)).await;
+            stage.cluster.advance(1).await;
+            scenario(Arc::clone(&stage)).await;
         })
         .await;
     });
 }
 
 /// Runs a scenario without controllers.
-pub(super) fn stage<F: Future<Output = ()>>(story: impl FnOnce(Arc<Stage>) -> F) {
-    Cluster::tell(|cluster| async move {
+pub(super) fn stage<F: Future<Output = ()>>(scenario: impl FnOnce(Arc<Stage>) -> F) {
+    Cluster::run(|cluster| async move {
         let client =
             Client::new(cluster.api(), User::new("admin", ["system:masters".to_owned()]), "kubelet/v1.37.0");
         let informers = Informers::new(client.clone(), cluster.world.clone());
@@ -63,15 +63,15 @@ pub(super) fn stage<F: Future<Output = ()>>(story: impl FnOnce(Arc<Stage>) -> F)
         let run = future::join(stage.informers.run(), stage.run_pods());
         beside(run.map(|((), ())| ()), async {
             stage.pods.synced().await;
-            story(Arc::clone(&stage)).await;
+            scenario(Arc::clone(&stage)).await;
         })
         .await;
     });
 }
 
 /// Runs endless `work` until the scenario finishes.
-pub(super) async fn beside(work: impl Future<Output = ()>, story: impl Future<Output = ()>) {
-    if let Either::Left(_) = future::select(pin!(work), pin!(story)).await {
+pub(super) async fn beside(work: impl Future<Output = ()>, scenario: impl Future<Output = ()>) {
+    if let Either::Left(_) = future::select(pin!(work), pin!(scenario)).await {
         panic!("the work never ends");
     }
 }
@@ -84,14 +84,14 @@ impl Stage {
     /// Checks the cluster at each revision of pods and ReplicaSets.
     pub(super) fn at_every_revision(
         self: &Arc<Stage>,
-        judge: impl Fn(&Stage) + Send + Sync + 'static,
+        check: impl Fn(&Stage) + Send + Sync + 'static,
     ) -> [Subscription; 2] {
-        let judge = Arc::new(judge);
+        let check = Arc::new(check);
         let judged = || {
-            let (stage, judge) = (Arc::downgrade(self), Arc::clone(&judge));
+            let (stage, check) = (Arc::downgrade(self), Arc::clone(&check));
             move |_: &Event| {
                 if let Some(stage) = stage.upgrade() {
-                    judge(&stage);
+                    check(&stage);
                 }
             }
         };
@@ -99,7 +99,7 @@ impl Stage {
     }
 
     /// Counts the pods that are made from here on.
-    pub(super) fn count_made(&self) -> (Arc<parking_lot::Mutex<usize>>, Subscription) {
+    pub(super) fn count_created(&self) -> (Arc<parking_lot::Mutex<usize>>, Subscription) {
         let made = Arc::new(parking_lot::Mutex::new(0));
         let count = Arc::clone(&made);
         let subscription = self.pods.subscribe(move |event| {
@@ -157,8 +157,11 @@ impl Stage {
         if pod.metadata.is_deleting() {
             // Its containers take a moment to stop.
             self.pass(2).await;
-            let options =
-                DeleteOptions { uid: Some(uid.clone()), grace_seconds: Some(0), ..DeleteOptions::default() };
+            let options = DeleteOptions {
+                uid: Some(uid.clone()),
+                grace_period_seconds: Some(0),
+                ..DeleteOptions::default()
+            };
             return self.client.delete(&path, &options).await.ignore_not_found().map(drop);
         }
         if pod.node_name.is_none() {
@@ -190,7 +193,7 @@ impl Stage {
     }
 
     pub(super) async fn change_pod(&self, name: &str, patch: Value) {
-        self.cluster.change(&format!("{PODS}/{name}"), patch).await;
+        self.cluster.patch(&format!("{PODS}/{name}"), patch).await;
     }
 
     pub(super) async fn get_set(&self, name: &str) -> Value {
@@ -198,7 +201,7 @@ impl Stage {
     }
 
     /// The messages of the Events with a reason.
-    pub(super) async fn told(&self, reason: &str) -> Vec<String> {
+    pub(super) async fn event_messages(&self, reason: &str) -> Vec<String> {
         let events = self.cluster.get("/api/v1/namespaces/default/events").await;
         let events = events["items"].as_array().cloned().unwrap_or_default();
         let told = events.iter().filter(|event| event["reason"] == reason);

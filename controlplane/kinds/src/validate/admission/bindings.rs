@@ -4,41 +4,41 @@
 
 use std::collections::BTreeSet;
 
-use super::super::faults::Faults;
-use super::super::place::Place;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
 use super::super::selectors;
-use super::requests;
+use super::match_resources;
 use crate::names;
 
-pub(super) fn validating_created(out: &mut Faults, object: &Place) {
+pub(super) fn validating_created(out: &mut ErrorList, object: &FieldRef) {
     actions(out, object);
     super::not_static(out, object);
     needed(out, object);
 }
 
-pub(super) fn validating(out: &mut Faults, object: &Place) {
+pub(super) fn validating(out: &mut ErrorList, object: &FieldRef) {
     actions(out, object);
     needed(out, object);
 }
 
 /// Declarative rules, which come after all others.
-fn needed(out: &mut Faults, object: &Place) {
+fn needed(out: &mut ErrorList, object: &FieldRef) {
     let spec = object.get("spec");
-    out.need(&spec.get("policyName"));
-    out.need(&spec.get("validationActions"));
+    out.require(&spec.get("policyName"));
+    out.require(&spec.get("validationActions"));
 }
 
-fn actions(out: &mut Faults, object: &Place) {
+fn actions(out: &mut ErrorList, object: &FieldRef) {
     super::metadata(out, object);
     let spec = object.get("spec");
-    out.form_if_any(&spec.get("policyName"), names::dns_subdomain);
+    out.format_if_any(&spec.get("policyName"), names::dns_subdomain);
     rest(out, &spec);
     let actions = spec.get("validationActions");
     let mut given = BTreeSet::new();
     for action in actions.items() {
         out.one_of(&action, &["Audit", "Deny", "Warn"]);
-        if !given.insert(action.text()) {
-            out.duplicate(&action, action.text());
+        if !given.insert(action.str()) {
+            out.duplicate(&action, action.str());
         }
     }
     if given.contains("Deny") && given.contains("Warn") {
@@ -47,44 +47,44 @@ fn actions(out: &mut Faults, object: &Place) {
     }
 }
 
-pub(super) fn mutating_created(out: &mut Faults, object: &Place) {
+pub(super) fn mutating_created(out: &mut ErrorList, object: &FieldRef) {
     mutating(out, object);
     super::not_static(out, object);
 }
 
-pub(super) fn mutating(out: &mut Faults, object: &Place) {
+pub(super) fn mutating(out: &mut ErrorList, object: &FieldRef) {
     super::metadata(out, object);
     let spec = object.get("spec");
-    out.need_form(&spec.get("policyName"), names::dns_subdomain);
+    out.require_format(&spec.get("policyName"), names::dns_subdomain);
     rest(out, &spec);
-    requests::changeable(out, &spec.get("matchResources"));
+    match_resources::mutating_operations(out, &spec.get("matchResources"));
 }
 
-fn rest(out: &mut Faults, spec: &Place) {
+fn rest(out: &mut ErrorList, spec: &FieldRef) {
     let (parameters, matched) = (spec.get("paramRef"), spec.get("matchResources"));
     if parameters.is_set() {
         self::parameters(out, &parameters);
     }
     if matched.is_set() {
-        requests::matched(out, &matched);
+        match_resources::validate(out, &matched);
     }
 }
 
-fn parameters(out: &mut Faults, parameters: &Place) {
+fn parameters(out: &mut ErrorList, parameters: &FieldRef) {
     let (name, selector, missing) =
         (parameters.get("name"), parameters.get("selector"), parameters.get("parameterNotFoundAction"));
     let both = !name.is_empty() && selector.is_set();
     let why = "name and selector are mutually exclusive";
-    out.form_if_any(&name, names::path_segment);
+    out.format_if_any(&name, names::path_segment);
     if both {
         out.forbidden(&name, why);
     }
-    selectors::by_labels(out, &selector, false);
+    selectors::label_selector(out, &selector, false);
     if both {
         out.forbidden(&selector, why);
     }
     if name.is_empty() && !selector.is_set() {
         out.required(parameters, "one of name or selector must be specified");
     }
-    out.need_one_of(&missing, &["Deny", "Allow"]);
+    out.require_one_of(&missing, &["Deny", "Allow"]);
 }

@@ -3,14 +3,14 @@
 //! Source: k8s.io/kubernetes `pkg/apis/admissionregistration/validation`.
 
 mod bindings;
+mod match_resources;
 mod policies;
-mod requests;
 mod webhooks;
 
-use super::expressions::{Compiler, Wanted};
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::expressions::{Compiler, ExpressionOptions};
+use super::field_ref::FieldRef;
 use super::metadata::{self, subdomain_name};
-use super::place::Place;
 use super::rules::Rules;
 use crate::names;
 
@@ -38,34 +38,34 @@ pub(super) fn rules(kind: &str) -> Rules {
 }
 
 /// The warning for a reserved name; on create it is an error.
-fn static_name(object: &Place) -> Option<String> {
+fn static_name(object: &FieldRef) -> Option<String> {
     let metadata = object.get("metadata");
-    let told = static_fault(metadata.get("name").text());
-    told.map(|why| format!("metadata.name: {why}"))
+    let reported = static_name_error(metadata.get("name").str());
+    reported.map(|why| format!("metadata.name: {why}"))
 }
 
-fn static_fault(name: &str) -> Option<String> {
+fn static_name_error(name: &str) -> Option<String> {
     let why = "are reserved for static manifest-based configurations and cannot be managed via the API";
     name.ends_with(STATIC).then(|| format!("names ending with \"{STATIC}\" {why}"))
 }
 
-fn metadata(out: &mut Faults, object: &Place) {
+fn metadata(out: &mut ErrorList, object: &FieldRef) {
     metadata::created(out, &object.get("metadata"), false, subdomain_name);
 }
 
-fn not_static(out: &mut Faults, object: &Place) {
+fn not_static(out: &mut ErrorList, object: &FieldRef) {
     let metadata = object.get("metadata");
     let name = metadata.get("name");
-    static_fault(name.text()).into_iter().for_each(|why| out.invalid(&name, why));
+    static_name_error(name.str()).into_iter().for_each(|why| out.invalid(&name, why));
 }
 
 /// The strings at a field of all items of a list.
-fn texts<'v>(list: &Place<'_, 'v>, field: &str) -> Vec<&'v str> {
-    list.items().map(|item| item.get(field).text()).collect()
+fn texts<'v>(list: &FieldRef<'_, 'v>, field: &str) -> Vec<&'v str> {
+    list.items().map(|item| item.get(field).str()).collect()
 }
 
 /// Validates `matchConditions`; `stored` are the old object's expressions.
-fn conditions(out: &mut Faults, conditions: &Place, parameters: bool, kept: &[&str]) {
+fn conditions(out: &mut ErrorList, conditions: &FieldRef, parameters: bool, stored: &[&str]) {
     let compiler = Compiler::new(parameters);
     if conditions.len() > CONDITIONS_MAX {
         out.too_many(conditions, CONDITIONS_MAX);
@@ -73,15 +73,20 @@ fn conditions(out: &mut Faults, conditions: &Place, parameters: bool, kept: &[&s
     let mut given = Vec::new();
     for condition in conditions.items() {
         let (name, expression) = (condition.get("name"), condition.get("expression"));
-        if expression.text().trim().is_empty() {
+        if expression.str().trim().is_empty() {
             out.required(&expression, "");
         } else {
-            compiler.check(out, &expression, expression.text().trim(), &Wanted { kept, ..Wanted::default() });
+            compiler.check(
+                out,
+                &expression,
+                expression.str().trim(),
+                &ExpressionOptions { stored, ..ExpressionOptions::default() },
+            );
         }
-        out.need_form(&name, names::label_key);
-        if !name.is_empty() && given.contains(&name.text()) {
-            out.duplicate(&name, name.text());
+        out.require_format(&name, names::label_key);
+        if !name.is_empty() && given.contains(&name.str()) {
+            out.duplicate(&name, name.str());
         }
-        given.push(name.text());
+        given.push(name.str());
     }
 }

@@ -8,45 +8,45 @@ use std::collections::BTreeSet;
 use keelson_cel::{RESERVED, Type};
 
 use super::super::conditions;
-use super::super::expressions::{Compiler, Wanted};
-use super::super::faults::Faults;
-use super::super::place::Place;
-use super::requests;
+use super::super::error_list::ErrorList;
+use super::super::expressions::{Compiler, ExpressionOptions};
+use super::super::field_ref::FieldRef;
+use super::match_resources;
 use crate::names;
 
 const ANNOTATIONS_MAX: usize = 20;
 const VALUE_BYTES_MAX: usize = 5 << 10;
 
-pub(super) fn validating_created(out: &mut Faults, object: &Place) {
+pub(super) fn validating_created(out: &mut ErrorList, object: &FieldRef) {
     validating(out, object, None);
     super::not_static(out, object);
 }
 
-pub(super) fn validating_updated(out: &mut Faults, object: &Place, old: &Place) {
+pub(super) fn validating_updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     validating(out, object, Some(old));
 }
 
-pub(super) fn mutating_created(out: &mut Faults, object: &Place) {
+pub(super) fn mutating_created(out: &mut ErrorList, object: &FieldRef) {
     mutating(out, object, None);
     super::not_static(out, object);
 }
 
-pub(super) fn mutating_updated(out: &mut Faults, object: &Place, old: &Place) {
+pub(super) fn mutating_updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     mutating(out, object, Some(old));
 }
 
-fn keeps_conditions(object: &Place, old: &Place) -> bool {
+fn keeps_conditions(object: &FieldRef, old: &FieldRef) -> bool {
     let (spec, old_spec) = (object.get("spec"), old.get("spec"));
     ["paramKind", "matchConditions"].iter().all(|name| spec.get(name).value == old_spec.get(name).value)
 }
 
 /// The strings at a field of all items of a list of the old object.
-fn kept<'v>(old: Option<&Place<'_, 'v>>, list: &str, field: &str) -> Vec<&'v str> {
+fn stored_expressions<'v>(old: Option<&FieldRef<'_, 'v>>, list: &str, field: &str) -> Vec<&'v str> {
     old.map(|old| super::texts(&old.get("spec").get(list), field)).unwrap_or_default()
 }
 
 /// Validates the fields of both kinds. Returns the compiler for the remaining expressions.
-fn common(out: &mut Faults, object: &Place, mutating: bool, old: Option<&Place>) -> Compiler {
+fn common(out: &mut ErrorList, object: &FieldRef, mutating: bool, old: Option<&FieldRef>) -> Compiler {
     super::metadata(out, object);
     let spec = object.get("spec");
     let (failure, parameters, matched) =
@@ -60,49 +60,49 @@ fn common(out: &mut Faults, object: &Place, mutating: bool, old: Option<&Place>)
         parameter_kind(out, &parameters);
     }
     if matched.is_set() {
-        requests::matched(out, &matched);
-        out.need(&matched.get("resourceRules"));
+        match_resources::validate(out, &matched);
+        out.require(&matched.get("resourceRules"));
         if mutating {
-            requests::changeable(out, &matched);
+            match_resources::mutating_operations(out, &matched);
         }
     } else {
         out.required(&matched, "");
     }
     if !old.is_some_and(|old| keeps_conditions(object, old)) {
-        let kept = kept(old, "matchConditions", "expression");
-        super::conditions(out, &spec.get("matchConditions"), parameters.is_set(), &kept);
+        let stored = stored_expressions(old, "matchConditions", "expression");
+        super::conditions(out, &spec.get("matchConditions"), parameters.is_set(), &stored);
     }
     let variables = spec.get("variables");
     let compiler = Compiler::new(parameters.is_set());
     let mut compiler = compiler.with_variables(mutating || !variables.is_empty());
-    let kept = if mutating { Vec::new() } else { kept(old, "validations", "expression") };
-    variables.items().for_each(|variable| self::variable(out, &mut compiler, &variable, &kept));
+    let stored = if mutating { Vec::new() } else { stored_expressions(old, "validations", "expression") };
+    variables.items().for_each(|variable| self::variable(out, &mut compiler, &variable, &stored));
     compiler
 }
 
-fn parameter_kind(out: &mut Faults, parameters: &Place) {
+fn parameter_kind(out: &mut ErrorList, parameters: &FieldRef) {
     let (version, kind) = (parameters.get("apiVersion"), parameters.get("kind"));
-    let text = version.text();
+    let text = version.str();
     if text.matches('/').count() > 1 {
         out.invalid(&version, format!("unexpected GroupVersion string: {text}"));
-    } else if out.need(&version) {
+    } else if out.require(&version) {
         let (group, number) = text.split_once('/').unwrap_or(("", text));
-        let mut told = |text: &str, why: Vec<String>| {
+        let mut reported = |text: &str, why: Vec<String>| {
             if !why.is_empty() {
-                out.invalid_text(&version, text, why.join(","));
+                out.invalid_str(&version, text, why.join(","));
             }
         };
         if !group.is_empty() {
-            told(group, names::dns_subdomain(group));
+            reported(group, names::dns_subdomain(group));
         }
         if number.is_empty() {
             out.invalid(&version, "version must be specified");
         } else {
-            told(number, names::dns_1035_label(number));
+            reported(number, names::dns_1035_label(number));
         }
     }
-    if out.need(&kind) {
-        let why = names::dns_1035_label(&kind.text().to_lowercase());
+    if out.require(&kind) {
+        let why = names::dns_1035_label(&kind.str().to_lowercase());
         if !why.is_empty() {
             let rule = "may have mixed case, but should otherwise match:";
             out.invalid(&kind, format!("{rule} {}", why.join(",")));
@@ -110,23 +110,23 @@ fn parameter_kind(out: &mut Faults, parameters: &Place) {
     }
 }
 
-fn variable(out: &mut Faults, compiler: &mut Compiler, variable: &Place, kept: &[&str]) {
+fn variable(out: &mut ErrorList, compiler: &mut Compiler, variable: &FieldRef, stored: &[&str]) {
     let (name, expression) = (variable.get("name"), variable.get("expression"));
-    let text = name.text();
+    let text = name.str();
     let letters = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if text.trim().is_empty() {
         out.required(&name, "name is not specified");
     } else if !letters || text.starts_with(|first: char| first.is_ascii_digit()) || RESERVED.contains(&text) {
         out.invalid(&name, "must be a valid CEL identifier");
     }
-    if expression.text().trim().is_empty() {
+    if expression.str().trim().is_empty() {
         out.required(&expression, "expression is not specified");
     } else {
-        compiler.variable(out, &expression, text, kept);
+        compiler.variable(out, &expression, text, stored);
     }
 }
 
-fn validating(out: &mut Faults, object: &Place, old: Option<&Place>) {
+fn validating(out: &mut ErrorList, object: &FieldRef, old: Option<&FieldRef>) {
     let compiler = common(out, object, false, old);
     let (metadata, spec) = (object.get("metadata"), object.get("spec"));
     let (validations, annotations) = (spec.get("validations"), spec.get("auditAnnotations"));
@@ -135,9 +135,11 @@ fn validating(out: &mut Faults, object: &Place, old: Option<&Place>) {
         out.required(&validations, why);
         return out.required(&annotations, why);
     }
-    let (rules, messages) =
-        (kept(old, "validations", "expression"), kept(old, "validations", "messageExpression"));
-    let values = kept(old, "auditAnnotations", "valueExpression");
+    let (rules, messages) = (
+        stored_expressions(old, "validations", "expression"),
+        stored_expressions(old, "validations", "messageExpression"),
+    );
+    let values = stored_expressions(old, "auditAnnotations", "valueExpression");
     validations
         .items()
         .for_each(|validation| self::validation(out, &compiler, &validation, &rules, &messages));
@@ -148,55 +150,78 @@ fn validating(out: &mut Faults, object: &Place, old: Option<&Place>) {
     let mut given = BTreeSet::new();
     for annotation in annotations.items() {
         let key = annotation.get("key");
-        self::annotation(out, &compiler, &annotation, metadata.get("name").text(), &values);
-        if !given.insert(key.text()) {
-            out.duplicate(&key, key.text());
+        self::annotation(out, &compiler, &annotation, metadata.get("name").str(), &values);
+        if !given.insert(key.str()) {
+            out.duplicate(&key, key.str());
         }
     }
 }
 
-fn validation(out: &mut Faults, compiler: &Compiler, validation: &Place, rules: &[&str], messages: &[&str]) {
-    let (expression, telling, message) =
+fn validation(
+    out: &mut ErrorList,
+    compiler: &Compiler,
+    validation: &FieldRef,
+    rules: &[&str],
+    messages: &[&str],
+) {
+    let (expression, message_expression, message) =
         (validation.get("expression"), validation.get("messageExpression"), validation.get("message"));
-    if expression.text().trim().is_empty() {
+    if expression.str().trim().is_empty() {
         out.required(&expression, "expression is not specified");
     } else {
-        compiler.check(out, &expression, expression.text(), &Wanted { kept: rules, ..Wanted::default() });
+        compiler.check(
+            out,
+            &expression,
+            expression.str(),
+            &ExpressionOptions { stored: rules, ..ExpressionOptions::default() },
+        );
     }
-    if !telling.text().trim().is_empty() {
-        let wanted = Wanted { kept: messages, types: &[Type::String], authorizer: false, patches: false };
-        compiler.check(out, &telling, telling.text(), &wanted);
+    if !message_expression.str().trim().is_empty() {
+        let wanted =
+            ExpressionOptions { stored: messages, types: &[Type::String], authorizer: false, patches: false };
+        compiler.check(out, &message_expression, message_expression.str(), &wanted);
     }
-    for field in [&telling, &message] {
-        if !field.is_empty() && field.text().trim().is_empty() {
+    for field in [&message_expression, &message] {
+        if !field.is_empty() && field.str().trim().is_empty() {
             out.invalid(field, "must be non-empty if specified");
         }
     }
-    if message.text().trim().contains(['\n', '\r']) {
+    if message.str().trim().contains(['\n', '\r']) {
         out.invalid(&message, "must not contain line breaks");
     }
     out.one_of_if_set(&validation.get("reason"), &["Forbidden", "Invalid", "RequestEntityTooLarge"]);
 }
 
-fn annotation(out: &mut Faults, compiler: &Compiler, annotation: &Place, policy: &str, kept: &[&str]) {
+fn annotation(
+    out: &mut ErrorList,
+    compiler: &Compiler,
+    annotation: &FieldRef,
+    policy: &str,
+    stored: &[&str],
+) {
     let (key, value) = (annotation.get("key"), annotation.get("valueExpression"));
     if policy.is_empty() {
         out.invalid(&key, "requires metadata.name be non-empty");
     } else {
-        out.form_of(&key, &format!("{policy}/{}", key.text()), names::label_key);
+        out.format_of(&key, &format!("{policy}/{}", key.str()), names::label_key);
     }
-    let bytes = value.text().trim().len();
+    let bytes = value.str().trim().len();
     if bytes == 0 {
         out.required(&value, "valueExpression is not specified");
     } else if bytes > VALUE_BYTES_MAX {
         out.required(&value, &format!("must not exceed {VALUE_BYTES_MAX} bytes in length"));
     } else {
         let types = &[Type::String, Type::Null];
-        compiler.check(out, &value, value.text().trim(), &Wanted { kept, types, ..Wanted::default() });
+        compiler.check(
+            out,
+            &value,
+            value.str().trim(),
+            &ExpressionOptions { stored, types, ..ExpressionOptions::default() },
+        );
     }
 }
 
-fn mutating(out: &mut Faults, object: &Place, old: Option<&Place>) {
+fn mutating(out: &mut ErrorList, object: &FieldRef, old: Option<&FieldRef>) {
     let compiler = common(out, object, true, old);
     let spec = object.get("spec");
     let mutations = spec.get("mutations");
@@ -206,26 +231,26 @@ fn mutating(out: &mut Faults, object: &Place, old: Option<&Place>) {
     let before = old.map(|old| old.get("spec"));
     let before = before.as_ref().map(|spec| spec.get("mutations"));
     let applied =
-        |mutation: Place<'_, '_>| mutation.get("applyConfiguration").get("expression").text().to_owned();
-    let kept: Vec<String> =
+        |mutation: FieldRef<'_, '_>| mutation.get("applyConfiguration").get("expression").str().to_owned();
+    let stored: Vec<String> =
         before.iter().flat_map(|list| list.items().map(applied).collect::<Vec<_>>()).collect();
-    let kept: Vec<&str> = kept.iter().map(String::as_str).filter(|text| !text.is_empty()).collect();
-    mutations.items().for_each(|mutation| self::mutation(out, &compiler, &mutation, &kept));
-    out.need_one_of(&spec.get("reinvocationPolicy"), &["IfNeeded", "Never"]);
+    let stored: Vec<&str> = stored.iter().map(String::as_str).filter(|text| !text.is_empty()).collect();
+    mutations.items().for_each(|mutation| self::mutation(out, &compiler, &mutation, &stored));
+    out.require_one_of(&spec.get("reinvocationPolicy"), &["IfNeeded", "Never"]);
 }
 
 /// A mutation is either a JSON patch or an apply configuration.
-fn mutation(out: &mut Faults, compiler: &Compiler, mutation: &Place, kept: &[&str]) {
+fn mutation(out: &mut ErrorList, compiler: &Compiler, mutation: &FieldRef, stored: &[&str]) {
     let kind = mutation.get("patchType");
-    let (chosen, other) = match kind.text() {
+    let (chosen, other) = match kind.str() {
         "JSONPatch" => ("jsonPatch", "applyConfiguration"),
         "ApplyConfiguration" => ("applyConfiguration", "jsonPatch"),
-        _ => return out.need_one_of(&kind, &["ApplyConfiguration", "JSONPatch"]),
+        _ => return out.require_one_of(&kind, &["ApplyConfiguration", "JSONPatch"]),
     };
-    let (patch, kind) = (mutation.get(chosen), kind.text());
+    let (patch, kind) = (mutation.get(chosen), kind.str());
     if !patch.is_set() {
         out.required(&patch, &format!("must be specified when patchType is {kind}"));
-    } else if patch.get("expression").text().trim().is_empty() {
+    } else if patch.get("expression").str().trim().is_empty() {
         out.required(&patch.get("expression"), "");
     } else {
         let of = if chosen == "jsonPatch" {
@@ -234,20 +259,20 @@ fn mutation(out: &mut Faults, compiler: &Compiler, mutation: &Place, kept: &[&st
             Type::object("Object")
         };
         let (expression, types) = (patch.get("expression"), &[of]);
-        let wanted = Wanted { kept, types, patches: true, ..Wanted::default() };
-        compiler.check(out, &expression, expression.text().trim(), &wanted);
+        let wanted = ExpressionOptions { stored, types, patches: true, ..ExpressionOptions::default() };
+        compiler.check(out, &expression, expression.str().trim(), &wanted);
     }
     if mutation.get(other).is_set() {
         let why = format!("must not be specified when patchType is {kind}");
-        out.invalid_text(&mutation.get(other), &format!("{{{other}}}"), why);
+        out.invalid_str(&mutation.get(other), &format!("{{{other}}}"), why);
     }
 }
 
-pub(super) fn status_updated(out: &mut Faults, object: &Place, _: &Place) {
+pub(super) fn status_updated(out: &mut ErrorList, object: &FieldRef, _: &FieldRef) {
     let status = object.get("status");
     for warning in status.get("typeChecking").get("expressionWarnings").items() {
-        out.need(&warning.get("warning"));
-        if warning.get("fieldRef").text().trim().is_empty() {
+        out.require(&warning.get("warning"));
+        if warning.get("fieldRef").str().trim().is_empty() {
             out.required(&warning.get("fieldRef"), "");
         }
     }

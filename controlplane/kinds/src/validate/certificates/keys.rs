@@ -14,12 +14,12 @@ use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 /// A public key that can be read.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Key {
-    Edwards,
-    Elliptic(Curve),
+    Ed25519,
+    Ecdsa(Curve),
     /// The bits of the modulus, in whole bytes.
     Rsa(usize),
     /// A type that Go parses but the API rejects: DSA, X25519.
-    Foreign,
+    Unsupported,
     /// Of a kind that Go does not know.
     Unknown,
 }
@@ -39,11 +39,9 @@ impl Key {
         let has_parameters = info.algorithm.parameters.is_some();
         match info.algorithm.algorithm.to_id_string().as_str() {
             "1.2.840.113549.1.1.1" => rsa(info),
-            "1.2.840.10045.2.1" => {
-                Curve::of(&info.algorithm).filter(|curve| curve.has(data)).map(Key::Elliptic)
-            }
-            "1.3.101.112" => (!has_parameters && data.len() == 32).then_some(Key::Edwards),
-            "1.3.101.110" | "1.2.840.10040.4.1" => Some(Key::Foreign),
+            "1.2.840.10045.2.1" => Curve::of(&info.algorithm).filter(|curve| curve.has(data)).map(Key::Ecdsa),
+            "1.3.101.112" => (!has_parameters && data.len() == 32).then_some(Key::Ed25519),
+            "1.3.101.110" | "1.2.840.10040.4.1" => Some(Key::Unsupported),
             _ => Some(Key::Unknown),
         }
     }
@@ -124,7 +122,7 @@ fn verified(
 }
 
 /// Whether `proof` is the key's signature of `text`: the proof of possession that preceded the PKCS #10 stub.
-pub(super) fn proves(key: &SubjectPublicKeyInfo, text: &str, proof: &[u8]) -> bool {
+pub(super) fn verifies_proof(key: &SubjectPublicKeyInfo, text: &str, proof: &[u8]) -> bool {
     /// Go takes a salt of any length; these are those that signers choose: the hash's, the longest, none.
     static SALTED: [RsaParameters; 3] = [
         algorithm::RSA_PSS_2048_8192_SHA256,
@@ -133,8 +131,8 @@ pub(super) fn proves(key: &SubjectPublicKeyInfo, text: &str, proof: &[u8]) -> bo
     ];
     let is_verified = |algorithm| verified(algorithm, key, text.as_bytes(), proof);
     match Key::of(key) {
-        Some(Key::Edwards) => is_verified(&algorithm::ED25519),
-        Some(Key::Elliptic(curve)) => curve.signed(256).is_some_and(|algorithm| is_verified(algorithm)),
+        Some(Key::Ed25519) => is_verified(&algorithm::ED25519),
+        Some(Key::Ecdsa(curve)) => curve.signed(256).is_some_and(|algorithm| is_verified(algorithm)),
         Some(Key::Rsa(_)) => SALTED.iter().any(|algorithm| is_verified(algorithm)),
         _ => false,
     }

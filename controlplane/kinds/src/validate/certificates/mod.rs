@@ -2,38 +2,40 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/certificates/validation`.
 
-mod bundles;
-mod issued;
+mod csr;
+mod email;
+mod key_pair;
 mod keys;
-mod mail;
-mod pairs;
-mod pods;
-mod signing;
+mod pod_request_status;
+mod pod_requests;
+mod trust_bundles;
 
-pub use issued::is_answered;
+pub(super) use key_pair::key_pair_error;
 pub use keys::is_signed;
-pub(super) use pairs::key_pair_error;
+pub use pod_request_status::pod_certificate_status_changed;
 use x509_parser::pem::Pem;
 
-use super::faults::Faults;
-use super::place::Place;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::rules::Rules;
-use crate::field::{Fault, FieldError};
+use crate::field::{ErrorType, FieldError};
 
 pub(super) fn rules(kind: &str) -> Rules {
     match kind {
         "CertificateSigningRequest" => Rules {
-            approved: Some(signing::approved),
-            ..Rules::new(signing::created, signing::updated).status(signing::status_updated)
+            approved: Some(csr::approved),
+            ..Rules::new(csr::created, csr::updated).status(csr::status_updated)
         },
-        "ClusterTrustBundle" => Rules::new(bundles::created, bundles::updated),
-        "PodCertificateRequest" => Rules::new(pods::created, pods::updated).status(issued::updated),
+        "ClusterTrustBundle" => Rules::new(trust_bundles::created, trust_bundles::updated),
+        "PodCertificateRequest" => {
+            Rules::new(pod_requests::created, pod_requests::updated).status(pod_request_status::updated)
+        }
         _ => Rules::default(),
     }
 }
 
 /// The bytes of a field.
-pub(super) fn bytes<'v>(at: &Place<'_, 'v>) -> &'v [u8] {
+pub(super) fn bytes<'v>(at: &FieldRef<'_, 'v>) -> &'v [u8] {
     match at.value {
         Some(keelson_schema::Value::Bytes(bytes)) => bytes,
         Some(keelson_schema::Value::String(text)) => text.as_bytes(),
@@ -46,6 +48,6 @@ fn blocks(text: &[u8]) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(text).map_while(Result::ok)
 }
 
-fn unshown(out: &mut Faults, at: &Place, why: &str) {
-    out.push(FieldError::new(Fault::Invalid, at.path.to_string(), why));
+fn invalid_without_value(out: &mut ErrorList, at: &FieldRef, why: &str) {
+    out.push(FieldError::new(ErrorType::Invalid, at.path.to_string(), why));
 }

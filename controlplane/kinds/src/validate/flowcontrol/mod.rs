@@ -2,7 +2,7 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation`.
 
-mod levels;
+mod priority_levels;
 mod schemas;
 
 use std::collections::BTreeSet;
@@ -12,8 +12,8 @@ use bytes::Bytes;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, Value};
 
-use super::faults::Faults;
-use super::place::Place;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::rules::Rules;
 use crate::tree::text;
 
@@ -22,7 +22,7 @@ pub(super) fn rules(kind: &str) -> Rules {
         "FlowSchema" => Rules::new(schemas::created, |out, object, _| schemas::created(out, object))
             .status(|out, object, _| conditions(out, object)),
         "PriorityLevelConfiguration" => {
-            Rules::new(levels::created, |out, object, _| levels::created(out, object))
+            Rules::new(priority_levels::created, |out, object, _| priority_levels::created(out, object))
                 .status(|out, object, _| conditions(out, object))
         }
         _ => Rules::default(),
@@ -46,14 +46,14 @@ fn mandatory(kind: &str, name: &str) -> Option<&'static Value> {
     all.find(|object| object.kind() == kind && text(object, &["metadata", "name"]) == name)?.get("spec")
 }
 
-fn conditions(out: &mut Faults, object: &Place) {
+fn conditions(out: &mut ErrorList, object: &FieldRef) {
     let status = object.get("status");
     let mut given = BTreeSet::new();
     for condition in status.get("conditions").items() {
         let kind = condition.get("type");
-        if !given.insert(kind.text()) {
-            out.duplicate(&kind, kind.text());
+        if !given.insert(kind.str()) {
+            out.duplicate(&kind, kind.str());
         }
-        out.need(&kind);
+        out.require(&kind);
     }
 }

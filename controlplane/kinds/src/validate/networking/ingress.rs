@@ -2,10 +2,10 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/networking/validation` (`ValidateIngressCreate`, `ValidateIngressUpdate`).
 
-use super::super::faults::Faults;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::{FieldRef, Path};
 use super::super::ip;
 use super::super::metadata::{self, subdomain_name};
-use super::super::place::{Path, Place};
 use crate::names;
 
 const CLASS: &str = "kubernetes.io/ingress.class";
@@ -13,52 +13,52 @@ const PATH_TYPES: [&str; 3] = ["Exact", "ImplementationSpecific", "Prefix"];
 
 /// Checks that an update skips because the old ingress fails them.
 #[derive(Clone, Copy, Default)]
-struct Spared {
+struct IngressOptions {
     secret_names: bool,
     wildcard_rules: bool,
 }
 
-pub(super) fn created(out: &mut Faults, object: &Place) {
-    whole(out, object, Spared::default());
+pub(super) fn created(out: &mut ErrorList, object: &FieldRef) {
+    validate_common(out, object, IngressOptions::default());
     let (metadata, spec) = (object.get("metadata"), object.get("spec"));
     let (annotation, class) = (metadata.get("annotations").key(CLASS).value, spec.get("ingressClassName"));
     let annotations = Path::Name(&Path::Root, "annotations");
-    let annotation = Place { path: Path::Name(&annotations, CLASS), value: annotation };
-    if annotation.is_set() && class.is_set() && annotation.text() != class.text() {
+    let annotation = FieldRef { path: Path::Name(&annotations, CLASS), value: annotation };
+    if annotation.is_set() && class.is_set() && annotation.str() != class.str() {
         out.invalid(&annotation, "must match `ingressClassName` when both are specified");
     }
 }
 
-pub(super) fn updated(out: &mut Faults, object: &Place, old: &Place) {
+pub(super) fn updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     let spec = old.get("spec");
-    let is_wrong = |rule: &Place| {
-        let mut faults = Faults::default();
-        paths(&mut faults, rule);
-        faults.len() > 0
+    let is_wrong = |rule: &FieldRef| {
+        let mut errors = ErrorList::default();
+        paths(&mut errors, rule);
+        errors.len() > 0
     };
-    let spared = Spared {
+    let options = IngressOptions {
         secret_names: spec.get("tls").items().any(|tls| {
             let name = tls.get("secretName");
-            !name.is_empty() && !names::dns_subdomain(name.text()).is_empty()
+            !name.is_empty() && !names::dns_subdomain(name.str()).is_empty()
         }),
         wildcard_rules: spec
             .get("rules")
             .items()
-            .any(|rule| rule.get("host").text().contains('*') && is_wrong(&rule)),
+            .any(|rule| rule.get("host").str().contains('*') && is_wrong(&rule)),
     };
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
-    whole(out, object, spared);
+    validate_common(out, object, options);
 }
 
-fn whole(out: &mut Faults, object: &Place, spared: Spared) {
+fn validate_common(out: &mut ErrorList, object: &FieldRef, options: IngressOptions) {
     metadata::created(out, &object.get("metadata"), true, subdomain_name);
     let spec = object.get("spec");
     let (fallback, rules, class) =
         (spec.get("defaultBackend"), spec.get("rules"), spec.get("ingressClassName"));
     if rules.is_empty() && !fallback.is_set() {
-        let told = Place { path: spec.path, value: rules.value };
+        let reported = FieldRef { path: spec.path, value: rules.value };
         out.invalid_as(
-            &told,
+            &reported,
             "[]networking.IngressRule",
             "either `defaultBackend` or `rules` must be specified",
         );
@@ -72,58 +72,58 @@ fn whole(out: &mut Faults, object: &Place, spared: Spared) {
             not_address(out, &host);
             self::host(out, &host);
         }
-        if !(host.text().contains('*') && spared.wildcard_rules) {
+        if !(host.str().contains('*') && options.wildcard_rules) {
             paths(out, &rule);
         }
     }
     for tls in spec.get("tls").items() {
         tls.get("hosts").items().for_each(|host| self::host(out, &host));
-        if !spared.secret_names {
-            out.form_if_any(&tls.get("secretName"), names::dns_subdomain);
+        if !options.secret_names {
+            out.format_if_any(&tls.get("secretName"), names::dns_subdomain);
         }
     }
     if class.is_set() {
-        out.form(&class, names::dns_subdomain);
+        out.format(&class, names::dns_subdomain);
     }
 }
 
-fn not_address(out: &mut Faults, host: &Place) {
-    if ip::lenient(host.text()).is_some() {
+fn not_address(out: &mut ErrorList, host: &FieldRef) {
+    if ip::lenient(host.str()).is_some() {
         out.invalid(host, "must be a DNS name, not an IP address");
     }
 }
 
-fn host(out: &mut Faults, host: &Place) {
-    out.form(host, if host.text().contains('*') { names::wildcard_subdomain } else { names::dns_subdomain });
+fn host(out: &mut ErrorList, host: &FieldRef) {
+    out.format(host, if host.str().contains('*') { names::wildcard_subdomain } else { names::dns_subdomain });
 }
 
-fn paths(out: &mut Faults, rule: &Place) {
+fn paths(out: &mut ErrorList, rule: &FieldRef) {
     let http = rule.get("http");
     if !http.is_set() {
         return;
     }
-    out.need(&http.get("paths"));
+    out.require(&http.get("paths"));
     for path in http.get("paths").items() {
         self::path(out, &path);
     }
 }
 
-fn path(out: &mut Faults, rule: &Place) {
+fn path(out: &mut ErrorList, rule: &FieldRef) {
     let (kind, path) = (rule.get("pathType"), rule.get("path"));
     if !kind.is_set() {
         return out.required(&kind, "pathType must be specified");
     }
-    let is_exact = matches!(kind.text(), "Exact" | "Prefix");
-    if !path.text().starts_with('/')
-        && (is_exact || (kind.text() == "ImplementationSpecific" && !path.is_empty()))
+    let is_exact = matches!(kind.str(), "Exact" | "Prefix");
+    if !path.str().starts_with('/')
+        && (is_exact || (kind.str() == "ImplementationSpecific" && !path.is_empty()))
     {
         out.invalid(&path, "must be an absolute path");
     }
     if is_exact {
-        for part in ["//", "/./", "/../", "%2f", "%2F"].iter().filter(|part| path.text().contains(**part)) {
+        for part in ["//", "/./", "/../", "%2f", "%2F"].iter().filter(|part| path.str().contains(**part)) {
             out.invalid(&path, format!("must not contain '{part}'"));
         }
-        for end in ["/..", "/."].iter().filter(|end| path.text().ends_with(**end)) {
+        for end in ["/..", "/."].iter().filter(|end| path.str().ends_with(**end)) {
             out.invalid(&path, format!("cannot end with '{end}'"));
         }
     }
@@ -132,25 +132,25 @@ fn path(out: &mut Faults, rule: &Place) {
 }
 
 /// A backend is either a service or a resource.
-fn backend(out: &mut Faults, backend: &Place) {
+fn backend(out: &mut ErrorList, backend: &FieldRef) {
     let (resource, service) = (backend.get("resource"), backend.get("service"));
     match (resource.is_set(), service.is_set()) {
-        (true, true) => out.invalid_text(backend, "", "cannot set both resource and service backends"),
-        (false, false) => out.invalid_text(backend, "", "resource or service backend is required"),
+        (true, true) => out.invalid_str(backend, "", "cannot set both resource and service backends"),
+        (false, false) => out.invalid_str(backend, "", "resource or service backend is required"),
         (true, false) => {
             if resource.get("apiGroup").is_set() {
-                out.form(&resource.get("apiGroup"), names::dns_subdomain);
+                out.format(&resource.get("apiGroup"), names::dns_subdomain);
             }
-            out.need_form(&resource.get("kind"), names::path_segment);
-            out.need_form(&resource.get("name"), names::path_segment);
+            out.require_format(&resource.get("kind"), names::path_segment);
+            out.require_format(&resource.get("name"), names::path_segment);
         }
         (false, true) => {
-            out.need_form(&service.get("name"), names::dns_label);
+            out.require_format(&service.get("name"), names::dns_label);
             let port = service.get("port");
             let (name, number) = (port.get("name"), port.get("number"));
             match (!name.is_empty(), number.number() != 0) {
-                (true, true) => out.invalid_text(backend, "", "cannot set both port name & port number"),
-                (true, false) => out.form(&name, names::port_name),
+                (true, true) => out.invalid_str(backend, "", "cannot set both port name & port number"),
+                (true, false) => out.format(&name, names::port_name),
                 (false, true) => out.port(&number),
                 (false, false) => out.required(backend, "port name or number is required"),
             }
@@ -158,41 +158,44 @@ fn backend(out: &mut Faults, backend: &Place) {
     }
 }
 
-pub(super) fn warnings(object: &Place, old: Option<&Place>) -> Vec<String> {
+pub(super) fn warnings(object: &FieldRef, old: Option<&FieldRef>) -> Vec<String> {
     let (metadata, spec) = (object.get("metadata"), object.get("spec"));
     let annotations = metadata.get("annotations");
-    let told = old.is_none() && annotations.key(CLASS).is_set() && !spec.get("ingressClassName").is_set();
+    let reported = old.is_none() && annotations.key(CLASS).is_set() && !spec.get("ingressClassName").is_set();
     let why = format!("annotation \"{CLASS}\" is deprecated, please use 'spec.ingressClassName' instead");
-    told.then_some(why).into_iter().collect()
+    reported.then_some(why).into_iter().collect()
 }
 
 /// The addresses under which an ingress is reached.
-fn reached<'p, 'v>(status: &'p Place<'p, 'v>) -> Place<'p, 'v> {
+fn ingress_points<'p, 'v>(status: &'p FieldRef<'p, 'v>) -> FieldRef<'p, 'v> {
     status.get("ingress")
 }
 
-pub(super) fn status_updated(out: &mut Faults, object: &Place, old: &Place) {
+pub(super) fn status_updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
     let (status, old_status) = (object.get("status"), old.get("status"));
     let (balancer, old_balancer) = (status.get("loadBalancer"), old_status.get("loadBalancer"));
-    let kept: Vec<_> =
-        reached(&old_balancer).list().iter().filter_map(|it| it.as_object()?.get("ip")?.as_str()).collect();
-    for point in reached(&balancer).items() {
+    let old_ips: Vec<_> = ingress_points(&old_balancer)
+        .list()
+        .iter()
+        .filter_map(|it| it.as_object()?.get("ip")?.as_str())
+        .collect();
+    for point in ingress_points(&balancer).items() {
         let (address, host) = (point.get("ip"), point.get("hostname"));
         if !address.is_empty() {
-            out.ip(&address, &kept);
+            out.ip(&address, &old_ips);
         }
         if !host.is_empty() {
-            out.form(&host, names::dns_subdomain);
+            out.format(&host, names::dns_subdomain);
             not_address(out, &host);
         }
     }
 }
 
 /// Upstream names the item, not its address.
-pub(super) fn status_warnings(object: &Place) -> Vec<String> {
+pub(super) fn status_warnings(object: &FieldRef) -> Vec<String> {
     let status = object.get("status");
     let balancer = status.get("loadBalancer");
-    let warning = |point: Place| ip::address_warning(&point.path.to_string(), point.get("ip").text());
-    reached(&balancer).items().filter_map(warning).collect()
+    let warning = |point: FieldRef| ip::address_warning(&point.path.to_string(), point.get("ip").str());
+    ingress_points(&balancer).items().filter_map(warning).collect()
 }

@@ -4,10 +4,10 @@
 
 use keelson_schema::Value;
 
-use super::super::faults::Faults;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
 use super::super::ip;
 use super::super::metadata::{self, subdomain_name};
-use super::super::place::Place;
 use super::super::selectors;
 
 /// For each direction, the fields of its rules and of their peers.
@@ -15,29 +15,29 @@ const DIRECTIONS: [(&str, &str); 2] = [("ingress", "from"), ("egress", "to")];
 
 /// Values that an update may keep from the old policy.
 #[derive(Default)]
-struct Spared<'v> {
+struct NetworkPolicyOptions<'v> {
     selector_values: bool,
-    ranges: Vec<&'v str>,
+    cidrs: Vec<&'v str>,
 }
 
-pub(super) fn created(out: &mut Faults, object: &Place) {
+pub(super) fn created(out: &mut ErrorList, object: &FieldRef) {
     metadata::created(out, &object.get("metadata"), true, subdomain_name);
-    spec(out, &object.get("spec"), &Spared::default());
+    spec(out, &object.get("spec"), &NetworkPolicyOptions::default());
 }
 
-pub(super) fn updated(out: &mut Faults, object: &Place, old: &Place) {
+pub(super) fn updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     let old_spec = old.get("spec");
-    let selector_values = selectors::has_faults(&old_spec.get("podSelector"));
-    let mut spared = Spared { selector_values, ranges: Vec::new() };
+    let selector_values = selectors::is_invalid(&old_spec.get("podSelector"));
+    let mut options = NetworkPolicyOptions { selector_values, cidrs: Vec::new() };
     each_block(&old_spec, |block| {
-        spared.ranges.push(block.get("cidr").text());
-        spared.ranges.extend(block.get("except").texts());
+        options.cidrs.push(block.get("cidr").str());
+        options.cidrs.extend(block.get("except").strings());
     });
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
-    spec(out, &object.get("spec"), &spared);
+    spec(out, &object.get("spec"), &options);
 }
 
-fn each_block<'v>(spec: &Place<'_, 'v>, mut visit: impl FnMut(&Place<'_, 'v>)) {
+fn each_block<'v>(spec: &FieldRef<'_, 'v>, mut visit: impl FnMut(&FieldRef<'_, 'v>)) {
     for (direction, peers) in DIRECTIONS {
         for rule in spec.get(direction).items() {
             for peer in rule.get(peers).items().filter(|peer| peer.get("ipBlock").is_set()) {
@@ -47,12 +47,12 @@ fn each_block<'v>(spec: &Place<'_, 'v>, mut visit: impl FnMut(&Place<'_, 'v>)) {
     }
 }
 
-fn spec(out: &mut Faults, spec: &Place, spared: &Spared) {
-    selectors::by_labels(out, &spec.get("podSelector"), spared.selector_values);
+fn spec(out: &mut ErrorList, spec: &FieldRef, options: &NetworkPolicyOptions) {
+    selectors::label_selector(out, &spec.get("podSelector"), options.selector_values);
     for (direction, peers) in DIRECTIONS {
         for rule in spec.get(direction).items() {
             rule.get("ports").items().for_each(|port| self::port(out, &port));
-            rule.get(peers).items().for_each(|peer| self::peer(out, &peer, spared));
+            rule.get(peers).items().for_each(|peer| self::peer(out, &peer, options));
         }
     }
     let types = spec.get("policyTypes");
@@ -63,43 +63,43 @@ fn spec(out: &mut Faults, spec: &Place, spared: &Spared) {
     }
     // Declarative rules come last.
     each_block(spec, |block| {
-        out.need(&block.get("cidr"));
+        out.require(&block.get("cidr"));
     });
 }
 
-fn port(out: &mut Faults, port: &Place) {
+fn port(out: &mut ErrorList, port: &FieldRef) {
     let (begin, end) = (port.get("port"), port.get("endPort"));
     out.one_of_if_set(&port.get("protocol"), &["TCP", "UDP", "SCTP"]);
     match begin.value {
         Some(Value::String(_)) => {
             if end.is_set() {
-                out.invalid_shown(&end, end.number(), "may not be specified when `port` is non-numeric");
+                out.invalid_value(&end, end.number(), "may not be specified when `port` is non-numeric");
             }
             out.port_or_name(&begin);
         }
         Some(_) => {
             out.port(&begin);
             if end.is_set() && end.number() < begin.number() {
-                out.invalid_shown(&end, end.number(), "must be greater than or equal to `port`");
+                out.invalid_value(&end, end.number(), "must be greater than or equal to `port`");
             }
             if end.is_set() {
                 out.port(&end);
             }
         }
         None if end.is_set() => {
-            out.invalid_shown(&end, end.number(), "may not be specified when `port` is not specified");
+            out.invalid_value(&end, end.number(), "may not be specified when `port` is not specified");
         }
         None => {}
     }
 }
 
-fn peer(out: &mut Faults, peer: &Place, spared: &Spared) {
+fn peer(out: &mut ErrorList, peer: &FieldRef, options: &NetworkPolicyOptions) {
     let (pods, namespaces, block) =
         (peer.get("podSelector"), peer.get("namespaceSelector"), peer.get("ipBlock"));
-    selectors::by_labels(out, &pods, spared.selector_values);
-    selectors::by_labels(out, &namespaces, spared.selector_values);
+    selectors::label_selector(out, &pods, options.selector_values);
+    selectors::label_selector(out, &namespaces, options.selector_values);
     if block.is_set() {
-        self::block(out, &block, spared);
+        self::block(out, &block, options);
     }
     match (pods.is_set() || namespaces.is_set(), block.is_set()) {
         (false, false) => out.required(peer, "must specify a peer"),
@@ -108,33 +108,33 @@ fn peer(out: &mut Faults, peer: &Place, spared: &Spared) {
     }
 }
 
-fn range(out: &mut Faults, range: &Place, spared: &Spared) {
-    if !spared.ranges.contains(&range.text()) {
-        out.form(range, ip::range);
+fn range(out: &mut ErrorList, range: &FieldRef, options: &NetworkPolicyOptions) {
+    if !options.cidrs.contains(&range.str()) {
+        out.format(range, ip::cidr);
     }
 }
 
-fn block(out: &mut Faults, block: &Place, spared: &Spared) {
+fn block(out: &mut ErrorList, block: &FieldRef, options: &NetworkPolicyOptions) {
     let whole = block.get("cidr");
     if whole.is_empty() {
         return;
     }
-    range(out, &whole, spared);
-    let Some(outer) = ip::lenient_range(whole.text()) else { return };
+    range(out, &whole, options);
+    let Some(outer) = ip::lenient_cidr(whole.str()) else { return };
     for part in block.get("except").items() {
-        range(out, &part, spared);
-        if ip::lenient_range(part.text()).is_some_and(|inner| !ip::is_strictly_within(inner, outer)) {
+        range(out, &part, options);
+        if ip::lenient_cidr(part.str()).is_some_and(|inner| !ip::is_strictly_within(inner, outer)) {
             out.invalid(&part, "must be a strict subset of `cidr`");
         }
     }
 }
 
-pub(super) fn warnings(object: &Place) -> Vec<String> {
+pub(super) fn warnings(object: &FieldRef) -> Vec<String> {
     let mut warnings = Vec::new();
     each_block(&object.get("spec"), |block| {
         let (whole, parts) = (block.get("cidr"), block.get("except"));
         for range in std::iter::once(whole).chain(parts.items()) {
-            warnings.extend(ip::range_warnings(&range.path.to_string(), range.text()));
+            warnings.extend(ip::cidr_warnings(&range.path.to_string(), range.str()));
         }
     });
     warnings

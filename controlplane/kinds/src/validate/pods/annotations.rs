@@ -2,8 +2,8 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`ValidatePodSpecificAnnotations`).
 
-use super::super::faults::Faults;
-use super::super::place::Place;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
 use super::each_container;
 use keelson_schema::go::quoted;
 
@@ -15,15 +15,15 @@ pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 /// Whether the deletion cost is valid or absent.
-pub(super) fn is_deletion_cost(metadata: &Place) -> bool {
+pub(super) fn is_deletion_cost(metadata: &FieldRef) -> bool {
     let annotations = metadata.get("annotations");
-    let Some(text) = annotations.key(DELETION_COST).text_if_set() else { return true };
+    let Some(text) = annotations.key(DELETION_COST).str_if_set() else { return true };
     let plain = text == "0" || text.starts_with(|first: char| first == '-' || ('1'..='9').contains(&first));
     plain && text.parse::<i32>().is_ok()
 }
 
 /// The annotations of a pod or template with a spec.
-pub(super) fn all(out: &mut Faults, metadata: &Place, spec: &Place, spare_cost: bool) {
+pub(super) fn all(out: &mut ErrorList, metadata: &FieldRef, spec: &FieldRef, spare_cost: bool) {
     let annotations = metadata.get("annotations");
     let mirror = annotations.key(MIRROR);
     if mirror.is_set() && spec.get("nodeName").is_empty() {
@@ -42,28 +42,28 @@ pub(super) fn all(out: &mut Faults, metadata: &Place, spec: &Place, spare_cost: 
     for (key, profile) in annotations.entries() {
         let Some(name) = key.strip_prefix(APP_ARMOR) else { continue };
         let mut found = false;
-        each_container(spec, |container| found |= container.get("name").text() == name);
+        each_container(spec, |container| found |= container.get("name").str() == name);
         if !found {
-            out.invalid_text(&profile, name, "container not found");
+            out.invalid_str(&profile, name, "container not found");
         }
-        let text = profile.text();
+        let text = profile.str();
         if !matches!(text, "" | "runtime/default" | "unconfined") && !text.starts_with("localhost/") {
             out.invalid(&profile, format!("invalid AppArmor profile name: {}", quoted(text)));
         }
     }
 }
 
-fn seccomp(out: &mut Faults, profile: &Place) {
-    match profile.text() {
+fn seccomp(out: &mut ErrorList, profile: &FieldRef) {
+    match profile.str() {
         "runtime/default" | "docker/default" | "unconfined" => {}
         text => match text.strip_prefix("localhost/") {
             // The error shows only the path.
             Some(path) => {
                 if path.starts_with('/') {
-                    out.invalid_text(profile, path, "must be a relative path");
+                    out.invalid_str(profile, path, "must be a relative path");
                 }
-                if super::super::faults::goes_up(path) {
-                    out.invalid_text(profile, path, "must not contain '..'");
+                if super::super::error_list::has_backsteps(path) {
+                    out.invalid_str(profile, path, "must not contain '..'");
                 }
             }
             None => out.invalid(profile, "must be a valid seccomp profile"),
@@ -72,11 +72,11 @@ fn seccomp(out: &mut Faults, profile: &Place) {
 }
 
 /// Immutable annotations. `old` and `metadata` are those of pods.
-pub(super) fn changes(out: &mut Faults, metadata: &Place, old: &Place) {
+pub(super) fn changes(out: &mut ErrorList, metadata: &FieldRef, old: &FieldRef) {
     let (new, old) = (metadata.get("annotations"), old.get("annotations"));
     for (key, value) in old.entries() {
         if new.key(key).value != value.value {
-            tell(
+            forbid_change(
                 out,
                 &new,
                 key,
@@ -86,11 +86,17 @@ pub(super) fn changes(out: &mut Faults, metadata: &Place, old: &Place) {
         }
     }
     for (key, _) in new.entries().filter(|(key, _)| !old.key(key).is_set()) {
-        tell(out, &new, key, "may not add AppArmor annotations", "may not add mirror pod annotation");
+        forbid_change(
+            out,
+            &new,
+            key,
+            "may not add AppArmor annotations",
+            "may not add mirror pod annotation",
+        );
     }
 }
 
-fn tell(out: &mut Faults, annotations: &Place, key: &str, app_armor: &str, mirror: &str) {
+fn forbid_change(out: &mut ErrorList, annotations: &FieldRef, key: &str, app_armor: &str, mirror: &str) {
     if key.starts_with(APP_ARMOR) {
         out.forbidden(&annotations.key(key), app_armor);
     }
@@ -100,7 +106,7 @@ fn tell(out: &mut Faults, annotations: &Place, key: &str, app_armor: &str, mirro
 }
 
 /// A profile set by both annotation and field must match.
-pub(super) fn agree(out: &mut Faults, metadata: &Place, spec: &Place) {
+pub(super) fn match_fields(out: &mut ErrorList, metadata: &FieldRef, spec: &FieldRef) {
     let annotations = metadata.get("annotations");
     let security = spec.get("securityContext");
     let profile = security.get("seccompProfile");
@@ -109,10 +115,10 @@ pub(super) fn agree(out: &mut Faults, metadata: &Place, spec: &Place) {
     each_container(spec, |container| {
         let security = container.get("securityContext");
         let profile = security.get("seccompProfile");
-        let key = format!("{SECCOMP_CONTAINER}{}", container.get("name").text());
+        let key = format!("{SECCOMP_CONTAINER}{}", container.get("name").str());
         one(out, &annotations.key(&key), &profile, &profile, "seccomp", &defaults);
     });
-    if spec.get("os").get("name").text() == "windows" {
+    if spec.get("os").get("name").str() == "windows" {
         return;
     }
     each_container(spec, |container| {
@@ -120,30 +126,37 @@ pub(super) fn agree(out: &mut Faults, metadata: &Place, spec: &Place) {
         let own = own.get("appArmorProfile");
         let of_pod = security.get("appArmorProfile");
         let profile = if own.is_set() { own } else { of_pod };
-        let key = format!("{APP_ARMOR}{}", container.get("name").text());
+        let key = format!("{APP_ARMOR}{}", container.get("name").str());
         one(out, &annotations.key(&key), &profile, &own, "apparmor", &defaults[..1]);
     });
 }
 
 /// Compares an annotation with a profile; a mismatch gets the path of `reported`.
-fn one(out: &mut Faults, annotation: &Place, profile: &Place, told: &Place, of: &str, defaults: &[&str]) {
+fn one(
+    out: &mut ErrorList,
+    annotation: &FieldRef,
+    profile: &FieldRef,
+    reported: &FieldRef,
+    of: &str,
+    defaults: &[&str],
+) {
     if !annotation.is_set() || !profile.is_set() {
         return;
     }
-    let text = annotation.text();
+    let text = annotation.str();
     let local = text.strip_prefix("localhost/");
-    let agrees = match profile.get("type").text() {
+    let agrees = match profile.get("type").str() {
         "Unconfined" => text == "unconfined",
         "RuntimeDefault" => defaults.contains(&text),
         "Localhost" => local.is_some(),
         _ => true,
     };
     if !agrees {
-        out.forbidden(&told.get("type"), &format!("{of} type in annotation and field must match"));
-    } else if profile.get("type").text() == "Localhost"
-        && profile.get("localhostProfile").text_if_set() != local
+        out.forbidden(&reported.get("type"), &format!("{of} type in annotation and field must match"));
+    } else if profile.get("type").str() == "Localhost"
+        && profile.get("localhostProfile").str_if_set() != local
     {
         let why = format!("{of} profile in annotation and field must match");
-        out.forbidden(&told.get("localhostProfile"), &why);
+        out.forbidden(&reported.get("localhostProfile"), &why);
     }
 }

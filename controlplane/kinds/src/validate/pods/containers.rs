@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use super::super::faults::Faults;
-use super::super::place::Place;
-use super::{Context, environment, mounts, probes, resources, security};
-use crate::field::{Fault, FieldError};
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
+use super::{Context, env, mounts, probes, resources, security};
+use crate::field::{ErrorType, FieldError};
 use crate::names;
 
 pub(super) const PULL_POLICIES: [&str; 3] = ["Always", "IfNotPresent", "Never"];
@@ -18,7 +18,7 @@ const EXIT_CODES_MAX: usize = 255;
 const WITHOUT_POLICY: &str = "must specify restartPolicy when restart rules are used";
 
 /// The names are those of upstream's errors.
-const LASTING: [&str; 9] = [
+const FORBIDDEN_IN_EPHEMERAL: [&str; 9] = [
     "ports",
     "resources",
     "resizePolicy",
@@ -33,11 +33,11 @@ const LASTING: [&str; 9] = [
 /// Names given so far.
 type Names<'v> = BTreeSet<&'v str>;
 
-fn names_of<'v>(containers: &Place<'_, 'v>) -> Names<'v> {
+fn names_of<'v>(containers: &FieldRef<'_, 'v>) -> Names<'v> {
     containers.list().iter().filter_map(|item| item.as_object()?.str("name")).collect()
 }
 
-pub(super) fn regular(out: &mut Faults, spec: &Place, pod: &Context) {
+pub(super) fn regular(out: &mut ErrorList, spec: &FieldRef, pod: &Context) {
     let containers = spec.get("containers");
     if containers.is_empty() {
         return out.required(&containers, "");
@@ -46,8 +46,8 @@ pub(super) fn regular(out: &mut Faults, spec: &Place, pod: &Context) {
     for container in containers.items() {
         common(out, &container, pod);
         let name = container.get("name");
-        if !given.insert(name.text()) {
-            out.duplicate(&name, name.text());
+        if !given.insert(name.str()) {
+            out.duplicate(&name, name.str());
         }
         probes::all(out, &container, pod);
         restarts(out, &container);
@@ -55,7 +55,7 @@ pub(super) fn regular(out: &mut Faults, spec: &Place, pod: &Context) {
     host_ports(out, &containers, containers.items());
 }
 
-pub(super) fn initial(out: &mut Faults, spec: &Place, pod: &Context) {
+pub(super) fn init(out: &mut ErrorList, spec: &FieldRef, pod: &Context) {
     let containers = spec.get("initContainers");
     let mut given = names_of(&spec.get("containers"));
     for container in containers.items() {
@@ -66,16 +66,16 @@ pub(super) fn initial(out: &mut Faults, spec: &Place, pod: &Context) {
         } else {
             out.required(&policy, WITHOUT_POLICY);
         }
-        let stays = container.get("restartPolicy").text() == "Always";
+        let is_sidecar = container.get("restartPolicy").str() == "Always";
         let name = container.get("name");
-        if given.contains(name.text()) {
-            out.duplicate(&name, name.text());
+        if given.contains(name.str()) {
+            out.duplicate(&name, name.str());
         } else if !name.is_empty() {
-            given.insert(name.text());
+            given.insert(name.str());
         }
         // Init containers run one at a time, so their ports cannot conflict. Upstream's errors always have index 0.
         host_ports(out, &containers, std::iter::once(container));
-        if stays {
+        if is_sidecar {
             probes::all(out, &container, pod);
         } else {
             for name in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"] {
@@ -85,11 +85,13 @@ pub(super) fn initial(out: &mut Faults, spec: &Place, pod: &Context) {
                 }
             }
         }
-        for policy in
-            container.get("resizePolicy").items().filter(|_| !stays && !pod.spared.restarting_initials)
+        for policy in container
+            .get("resizePolicy")
+            .items()
+            .filter(|_| !is_sidecar && !pod.options.init_container_resize_restart)
         {
             let restart = policy.get("restartPolicy");
-            if restart.text() == "RestartContainer" {
+            if restart.str() == "RestartContainer" {
                 let why = "must not be set to 'RestartContainer' for non-sidecar initContainers";
                 out.invalid(&restart, why);
             }
@@ -97,7 +99,7 @@ pub(super) fn initial(out: &mut Faults, spec: &Place, pod: &Context) {
     }
 }
 
-pub(super) fn ephemeral(out: &mut Faults, spec: &Place, pod: &Context) {
+pub(super) fn ephemeral(out: &mut ErrorList, spec: &FieldRef, pod: &Context) {
     let mut others = names_of(&spec.get("containers"));
     others.append(&mut names_of(&spec.get("initContainers")));
     let mut given = others.clone();
@@ -105,13 +107,13 @@ pub(super) fn ephemeral(out: &mut Faults, spec: &Place, pod: &Context) {
         common(out, &container, pod);
         image_space(out, &container);
         let (name, target) = (container.get("name"), container.get("targetContainerName"));
-        if !given.insert(name.text()) {
-            out.duplicate(&name, name.text());
+        if !given.insert(name.str()) {
+            out.duplicate(&name, name.str());
         }
-        if !target.is_empty() && !others.contains(target.text()) {
-            out.not_found(&target, target.text(), "");
+        if !target.is_empty() && !others.contains(target.str()) {
+            out.not_found(&target, target.str(), "");
         }
-        for name in LASTING {
+        for name in FORBIDDEN_IN_EPHEMERAL {
             let field = container.get(name);
             let held = if name == "resources" { !field.is_empty() } else { field.is_set() };
             if held {
@@ -128,41 +130,41 @@ pub(super) fn ephemeral(out: &mut Faults, spec: &Place, pod: &Context) {
     }
 }
 
-fn common(out: &mut Faults, container: &Place, pod: &Context) {
-    out.need_form(&container.get("name"), names::dns_label);
-    out.need(&container.get("image"));
+fn common(out: &mut ErrorList, container: &FieldRef, pod: &Context) {
+    out.require_format(&container.get("name"), names::dns_label);
+    out.require(&container.get("image"));
     let message = container.get("terminationMessagePolicy");
-    out.need_one_of(&message, &["File", "FallbackToLogsOnError"]);
+    out.require_one_of(&message, &["File", "FallbackToLogsOnError"]);
     ports(out, &container.get("ports"));
-    environment::variables(out, container);
+    env::variables(out, container);
     mounts::all(out, container, pod);
     pull_policy(out, &container.get("imagePullPolicy"));
     resources::of_container(out, &container.get("resources"), pod);
-    resources::resizing(out, &container.get("resizePolicy"), pod.restart);
+    resources::resize_policy(out, &container.get("resizePolicy"), pod.restart);
     security::of_container(out, &container.get("securityContext"), pod);
 }
 
-pub(super) fn pull_policy(out: &mut Faults, policy: &Place) {
-    out.need_one_of(policy, &PULL_POLICIES);
+pub(super) fn pull_policy(out: &mut ErrorList, policy: &FieldRef) {
+    out.require_one_of(policy, &PULL_POLICIES);
 }
 
 /// Whitespace around the image is rejected in pods, but not in templates.
-pub(super) fn image_space(out: &mut Faults, container: &Place) {
+pub(super) fn image_space(out: &mut ErrorList, container: &FieldRef) {
     let image = container.get("image");
-    if image.text().trim() != image.text() {
+    if image.str().trim() != image.str() {
         out.invalid(&image, "must not have leading or trailing whitespace");
     }
 }
 
-fn ports(out: &mut Faults, ports: &Place) {
+fn ports(out: &mut ErrorList, ports: &FieldRef) {
     let mut given = Names::new();
     for port in ports.items() {
         let (name, number, host) = (port.get("name"), port.get("containerPort"), port.get("hostPort"));
         if !name.is_empty() {
             let before = out.len();
-            out.form(&name, names::port_name);
-            if out.len() == before && !given.insert(name.text()) {
-                out.duplicate(&name, name.text());
+            out.format(&name, names::port_name);
+            if out.len() == before && !given.insert(name.str()) {
+                out.duplicate(&name, name.str());
             }
         }
         if number.number() == 0 {
@@ -173,15 +175,15 @@ fn ports(out: &mut Faults, ports: &Place) {
         if host.number() != 0 {
             out.port(&host);
         }
-        out.need_one_of(&port.get("protocol"), &["SCTP", "TCP", "UDP"]);
+        out.require_one_of(&port.get("protocol"), &["SCTP", "TCP", "UDP"]);
     }
 }
 
 /// Host ports must be unique across containers.
 fn host_ports<'p, 'v: 'p>(
-    out: &mut Faults,
-    list: &Place<'_, 'v>,
-    containers: impl Iterator<Item = Place<'p, 'v>>,
+    out: &mut ErrorList,
+    list: &FieldRef<'_, 'v>,
+    containers: impl Iterator<Item = FieldRef<'p, 'v>>,
 ) {
     let mut given = BTreeSet::new();
     for (at, container) in containers.enumerate() {
@@ -190,17 +192,17 @@ fn host_ports<'p, 'v: 'p>(
             if number == 0 {
                 continue;
             }
-            let key = format!("{}/{}/{number}", port.get("protocol").text(), port.get("hostIP").text());
+            let key = format!("{}/{}/{number}", port.get("protocol").str(), port.get("hostIP").str());
             if !given.insert(key.clone()) {
                 let path = format!("{}[{at}].ports[{index}].hostPort", list.path);
-                out.push(FieldError::of_str(Fault::Duplicate, path, &key, ""));
+                out.push(FieldError::of_str(ErrorType::Duplicate, path, &key, ""));
             }
         }
     }
 }
 
 /// `restartPolicy` and `restartPolicyRules`.
-fn restarts(out: &mut Faults, container: &Place) {
+fn restarts(out: &mut ErrorList, container: &FieldRef) {
     let (policy, rules) = (container.get("restartPolicy"), container.get("restartPolicyRules"));
     if policy.is_set() {
         out.one_of(&policy, &["Always", "Never", "OnFailure"]);

@@ -5,19 +5,19 @@
 
 mod annotations;
 mod containers;
-mod devices;
-mod environment;
+mod env;
 mod mounts;
+mod options;
+mod os;
 mod overlaps;
 pub(crate) mod pod;
 mod probes;
 mod projected;
 pub(crate) mod resize;
+mod resource_claims;
 pub(crate) mod resources;
 mod scheduling;
 mod security;
-mod spared;
-mod system;
 pub(crate) mod template;
 mod volumes;
 mod warnings;
@@ -26,14 +26,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keelson_schema::{Object, Value};
 
-use super::faults::Faults;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::ip;
-use super::place::Place;
 use super::selectors;
 use crate::names;
+pub(crate) use options::PodOptions;
 pub(crate) use scheduling::{taint_effect, tolerations};
-pub(crate) use spared::Spared;
-pub(crate) use volumes::Source;
+pub(crate) use volumes::VolumeSource;
 pub(crate) use warnings::{node_label_message, node_term_warnings};
 
 const NAMESERVERS_MAX: usize = 3;
@@ -52,25 +52,25 @@ pub(crate) struct Context<'v> {
     restart: &'v str,
     os: Option<&'v str>,
     host_users: bool,
-    spared: Spared,
+    options: PodOptions,
 }
 
 /// The object that holds the spec.
 #[derive(Clone, Copy)]
 pub(crate) enum Owner<'p, 'v> {
     /// A pod, with its metadata.
-    Pod(Place<'p, 'v>),
+    Pod(FieldRef<'p, 'v>),
     Template,
 }
 
 /// The containers of a pod of all sorts, in upstream's order.
-pub(crate) fn each_container<'v>(spec: &Place<'_, 'v>, mut visit: impl FnMut(&Place<'_, 'v>)) {
+pub(crate) fn each_container<'v>(spec: &FieldRef<'_, 'v>, mut visit: impl FnMut(&FieldRef<'_, 'v>)) {
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         spec.get(list).items().for_each(|container| visit(&container));
     }
 }
 
-pub(crate) fn spec(out: &mut Faults, spec: &Place, owner: Owner, spared: Spared) {
+pub(crate) fn spec(out: &mut ErrorList, spec: &FieldRef, owner: Owner, options: PodOptions) {
     let metadata = match owner {
         Owner::Pod(metadata) => Some(metadata),
         Owner::Template => None,
@@ -79,73 +79,76 @@ pub(crate) fn spec(out: &mut Faults, spec: &Place, owner: Owner, spared: Spared)
     if !grace.is_set() {
         out.required(&grace, "");
     }
-    let volumes = volumes::all(out, &spec.get("volumes"), metadata.as_ref(), spared);
+    let volumes = volumes::all(out, &spec.get("volumes"), metadata.as_ref(), options);
     let claims = spec.get("resourceClaims");
     let named = claims.list().iter().filter_map(|claim| claim.as_object()?.str("name"));
     let context = Context {
         volumes,
         claims: named.collect(),
         grace: grace.number_if_set(),
-        restart: spec.get("restartPolicy").text(),
-        os: spec.get("os").inside().map(|os| os.str("name").unwrap_or_default()),
+        restart: spec.get("restartPolicy").str(),
+        os: spec.get("os").object().map(|os| os.str("name").unwrap_or_default()),
         host_users: spec.get("hostUsers").flag_if_set().unwrap_or(true),
-        spared,
+        options,
     };
-    devices::claims(out, &claims, metadata.as_ref());
+    resource_claims::claims(out, &claims, metadata.as_ref());
     containers::regular(out, spec, &context);
-    containers::initial(out, spec, &context);
+    containers::init(out, spec, &context);
     containers::ephemeral(out, spec, &context);
     resources::of_pod(out, spec, &context);
     host_ports(out, spec, metadata.is_some());
-    out.need_one_of(&spec.get("restartPolicy"), &["Always", "OnFailure", "Never"]);
-    out.need_one_of(&spec.get("dnsPolicy"), &["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"]);
+    out.require_one_of(&spec.get("restartPolicy"), &["Always", "OnFailure", "Never"]);
+    out.require_one_of(
+        &spec.get("dnsPolicy"),
+        &["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"],
+    );
     selectors::labels(out, &spec.get("nodeSelector"));
-    security::of_pod(out, spec, spared);
+    security::of_pod(out, spec, options);
     if spec.get("hostPID").flag() && spec.get("shareProcessNamespace").flag() {
         let why = "ShareProcessNamespace and HostPID cannot both be enabled";
-        out.invalid_shown(&spec.get("shareProcessNamespace"), true, why);
+        out.invalid_value(&spec.get("shareProcessNamespace"), true, why);
     }
-    scheduling::affinity(out, &spec.get("affinity"), spared);
+    scheduling::affinity(out, &spec.get("affinity"), options);
     dns(out, spec);
     for gate in spec.get("readinessGates").items() {
         out.label_key(&gate.get("conditionType"));
     }
     scheduling::gates(out, &spec.get("schedulingGates"));
-    scheduling::spread(out, &spec.get("topologySpreadConstraints"), spared);
+    scheduling::spread(out, &spec.get("topologySpreadConstraints"), options);
     security::host_processes(out, spec);
-    system::namespaces(out, spec, spared);
+    os::host_users(out, spec, options);
     host_name(out, spec);
     identity(out, spec);
     let deadline = spec.get("activeDeadlineSeconds");
     if deadline.is_set() {
         out.within(&deadline, 1, i64::from(i32::MAX));
     }
-    out.form_if_any(&spec.get("hostname"), names::dns_label);
-    out.form_if_any(&spec.get("subdomain"), names::dns_label);
-    scheduling::tolerations(out, &spec.get("tolerations"), spared);
+    out.format_if_any(&spec.get("hostname"), names::dns_label);
+    out.format_if_any(&spec.get("subdomain"), names::dns_label);
+    scheduling::tolerations(out, &spec.get("tolerations"), options);
     for alias in spec.get("hostAliases").items() {
         out.ip(&alias.get("ip"), &[]);
-        alias.get("hostnames").items().for_each(|name| out.form(&name, names::dns_subdomain));
+        alias.get("hostnames").items().for_each(|name| out.format(&name, names::dns_subdomain));
     }
-    out.form_if_any(&spec.get("priorityClassName"), names::dns_subdomain);
+    out.format_if_any(&spec.get("priorityClassName"), names::dns_subdomain);
     if spec.get("runtimeClassName").is_set() {
-        out.form(&spec.get("runtimeClassName"), names::dns_subdomain);
+        out.format(&spec.get("runtimeClassName"), names::dns_subdomain);
     }
     if spec.get("preemptionPolicy").is_set() {
-        out.need_one_of(&spec.get("preemptionPolicy"), &["PreemptLowerPriority", "Never"]);
+        out.require_one_of(&spec.get("preemptionPolicy"), &["PreemptLowerPriority", "Never"]);
     }
     resources::overhead(out, &spec.get("overhead"), &context);
-    system::rules(out, spec);
-    environment::files(out, spec);
+    os::rules(out, spec);
+    env::files(out, spec);
 }
 
 /// The pod overhead of a RuntimeClass.
-pub(crate) fn overhead(out: &mut Faults, overhead: &Place) {
+pub(crate) fn overhead(out: &mut ErrorList, overhead: &FieldRef) {
     resources::overhead(out, overhead, &Context::default());
 }
 
 /// With `hostNetwork`, `hostPort` must equal `containerPort`.
-fn host_ports(out: &mut Faults, spec: &Place, is_pod: bool) {
+fn host_ports(out: &mut ErrorList, spec: &FieldRef, is_pod: bool) {
     if !spec.get("hostNetwork").flag() {
         return;
     }
@@ -154,16 +157,16 @@ fn host_ports(out: &mut Faults, spec: &Place, is_pod: bool) {
             let host = port.get("hostPort");
             if (is_pod || host.number() != 0) && host.number() != port.get("containerPort").number() {
                 let why = "must match `containerPort` when `hostNetwork` is true";
-                out.invalid_shown(&host, host.number(), why);
+                out.invalid_value(&host, host.number(), why);
             }
         }
     }
 }
 
-fn dns(out: &mut Faults, spec: &Place) {
+fn dns(out: &mut ErrorList, spec: &FieldRef) {
     let config = spec.get("dnsConfig");
     let (servers, searches) = (config.get("nameservers"), config.get("searches"));
-    if spec.get("dnsPolicy").text() == "None" {
+    if spec.get("dnsPolicy").str() == "None" {
         if !config.is_set() {
             return out.required(&config, "must provide `dnsConfig` when `dnsPolicy` is None");
         }
@@ -181,14 +184,14 @@ fn dns(out: &mut Faults, spec: &Place) {
         let why = format!("must not have more than {SEARCHES_MAX} search paths");
         out.invalid_as(&searches, "[]string", why);
     }
-    let bytes = searches.texts().map(|search| search.len() + 1).sum::<usize>().saturating_sub(1);
+    let bytes = searches.strings().map(|search| search.len() + 1).sum::<usize>().saturating_sub(1);
     if bytes > SEARCHES_BYTES_MAX {
         let why = "characters (including spaces) in the search list";
         out.invalid_as(&searches, "[]string", format!("must not have more than {SEARCHES_BYTES_MAX} {why}"));
     }
-    for search in searches.items().filter(|search| search.text() != ".") {
-        let text = search.text();
-        out.form_of(&search, text.strip_suffix('.').unwrap_or(text), names::dns_search);
+    for search in searches.items().filter(|search| search.str() != ".") {
+        let text = search.str();
+        out.format_of(&search, text.strip_suffix('.').unwrap_or(text), names::dns_search);
     }
     for option in config.get("options").items() {
         if option.get("name").is_empty() {
@@ -197,7 +200,7 @@ fn dns(out: &mut Faults, spec: &Place) {
     }
 }
 
-fn host_name(out: &mut Faults, spec: &Place) {
+fn host_name(out: &mut ErrorList, spec: &FieldRef) {
     let name = spec.get("hostnameOverride");
     if !name.is_set() {
         return;
@@ -211,20 +214,20 @@ fn host_name(out: &mut Faults, spec: &Place) {
     if name.len() > HOSTNAME_BYTES_MAX {
         out.too_long(&name, HOSTNAME_BYTES_MAX);
     }
-    out.form(&name, names::dns_subdomain);
+    out.format(&name, names::dns_subdomain);
 }
 
 /// The service account and the node name.
-fn identity(out: &mut Faults, spec: &Place) {
+fn identity(out: &mut ErrorList, spec: &FieldRef) {
     let account = spec.get("serviceAccountName");
-    out.form_if_any(&account, names::dns_subdomain);
+    out.format_if_any(&account, names::dns_subdomain);
     let deprecated = spec.get("serviceAccount");
-    if deprecated.text() != account.text() {
+    if deprecated.str() != account.str() {
         let why =
-            format!("must be the same as serviceAccountName: {}", keelson_schema::go::quoted(account.text()));
+            format!("must be the same as serviceAccountName: {}", keelson_schema::go::quoted(account.str()));
         out.invalid(&spec.named("deprecatedServiceAccount", deprecated.value), why);
     }
-    out.form_if_any(&spec.get("nodeName"), names::dns_subdomain);
+    out.format_if_any(&spec.get("nodeName"), names::dns_subdomain);
 }
 
 /// Whether a volume is backed by a claim, and so can be a block device.
@@ -236,11 +239,11 @@ fn is_claim(volume: &Object) -> bool {
 }
 
 /// The warnings about a pod.
-pub(crate) fn pod_warnings(pod: &Place) -> Vec<String> {
+pub(crate) fn pod_warnings(pod: &FieldRef) -> Vec<String> {
     warnings::all(pod, false)
 }
 
 /// The warnings about a template.
-pub(crate) fn template_warnings(template: &Place) -> Vec<String> {
+pub(crate) fn template_warnings(template: &FieldRef) -> Vec<String> {
     warnings::all(template, true)
 }

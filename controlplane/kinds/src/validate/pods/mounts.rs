@@ -4,36 +4,36 @@
 
 use std::collections::BTreeSet;
 
-use super::super::faults::{Faults, goes_up};
-use super::super::place::Place;
+use super::super::error_list::{ErrorList, has_backsteps};
+use super::super::field_ref::FieldRef;
 use super::{Context, is_claim};
 
 /// Whether a list has an item with a text in a field. Of items of one name the last counts.
-fn has(list: &Place, field: &str, text: &str) -> bool {
+fn has(list: &FieldRef, field: &str, text: &str) -> bool {
     list.list()
         .iter()
         .filter_map(|item| item.as_object())
         .any(|item| item.str(field).unwrap_or_default() == text)
 }
 
-pub(super) fn all(out: &mut Faults, container: &Place, pod: &Context) {
+pub(super) fn all(out: &mut ErrorList, container: &FieldRef, pod: &Context) {
     let (mounts, devices) = (container.get("volumeMounts"), container.get("volumeDevices"));
     let privileged = container.get("securityContext").get("privileged").flag();
     let mut given = BTreeSet::new();
     for mount in mounts.items() {
         let (name, path) = (mount.get("name"), mount.get("mountPath"));
-        out.need(&name);
-        if !pod.volumes.contains_key(name.text()) {
-            out.not_found(&name, name.text(), "");
+        out.require(&name);
+        if !pod.volumes.contains_key(name.str()) {
+            out.not_found(&name, name.str(), "");
         }
-        out.need(&path);
-        if !given.insert(path.text()) {
+        out.require(&path);
+        if !given.insert(path.str()) {
             out.invalid(&path, "must be unique");
         }
-        if has(&devices, "name", name.text()) {
+        if has(&devices, "name", name.str()) {
             out.invalid(&name, "must not already exist in volumeDevices");
         }
-        if has(&devices, "devicePath", path.text()) {
+        if has(&devices, "devicePath", path.str()) {
             out.invalid(&path, "must not already exist as a path in volumeDevices");
         }
         part(out, &mounts, &mount);
@@ -44,7 +44,7 @@ pub(super) fn all(out: &mut Faults, container: &Place, pod: &Context) {
 }
 
 /// `subPath` and `subPathExpr`. Upstream reports them without the list index.
-fn part(out: &mut Faults, mounts: &Place, mount: &Place) {
+fn part(out: &mut ErrorList, mounts: &FieldRef, mount: &FieldRef) {
     let (path, expression) = (mount.get("subPath"), mount.get("subPathExpr"));
     if !path.is_empty() {
         out.local_path(&mounts.named("subPath", path.value));
@@ -57,25 +57,25 @@ fn part(out: &mut Faults, mounts: &Place, mount: &Place) {
     }
 }
 
-fn sharing(out: &mut Faults, mounts: &Place, mount: &Place, privileged: bool) {
+fn sharing(out: &mut ErrorList, mounts: &FieldRef, mount: &FieldRef, privileged: bool) {
     let shared = mount.get("mountPropagation");
     if shared.is_set() {
         let at = mounts.named("mountPropagation", shared.value);
         out.one_of(&at, &["Bidirectional", "HostToContainer", "None"]);
-        if shared.text() == "Bidirectional" && !privileged {
+        if shared.str() == "Bidirectional" && !privileged {
             let why = "Bidirectional mount propagation is available only to privileged containers";
             out.forbidden(&at, why);
         }
     }
     let deep = mount.get("recursiveReadOnly");
     let at = mounts.named("recursiveReadOnly", deep.value);
-    match deep.text_if_set() {
+    match deep.str_if_set() {
         None | Some("Disabled") => {}
         Some("Enabled" | "IfPossible") => {
             if !mount.get("readOnly").flag() {
                 out.forbidden(&at, "may only be specified when readOnly is true");
             }
-            if !matches!(shared.text_if_set(), None | Some("None")) {
+            if !matches!(shared.str_if_set(), None | Some("None")) {
                 out.forbidden(&at, "may only be specified when mountPropagation is None or not specified");
             }
         }
@@ -83,31 +83,31 @@ fn sharing(out: &mut Faults, mounts: &Place, mount: &Place, privileged: bool) {
     }
 }
 
-fn options(out: &mut Faults, mount: &Place, pod: &Context) {
+fn options(out: &mut ErrorList, mount: &FieldRef, pod: &Context) {
     let options = mount.get("bindMountOptions");
     let mut given = BTreeSet::new();
     for option in options.items() {
         out.one_of(&option, &["nodev", "noexec", "nosuid"]);
-        if !given.insert(option.text()) {
-            out.duplicate(&option, option.text());
+        if !given.insert(option.str()) {
+            out.duplicate(&option, option.str());
         }
     }
-    let volume = pod.volumes.get(mount.get("name").text());
+    let volume = pod.volumes.get(mount.get("name").str());
     if !options.is_empty() && volume.is_some_and(|volume| volume.get("image").is_some()) {
         out.invalid_as(&options, "[]string", "bindMountOptions may not be used with image volumes");
     }
 }
 
-fn devices(out: &mut Faults, devices: &Place, mounts: &Place, pod: &Context) {
+fn devices(out: &mut ErrorList, devices: &FieldRef, mounts: &FieldRef, pod: &Context) {
     let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for device in devices.items() {
         let (name, path) = (device.get("name"), device.get("devicePath"));
-        out.need(&name);
-        if names.contains(name.text()) {
+        out.require(&name);
+        if names.contains(name.str()) {
             out.invalid(&name, "must be unique");
         }
-        match pod.volumes.get(name.text()) {
-            None => out.not_found(&name, name.text(), ""),
+        match pod.volumes.get(name.str()) {
+            None => out.not_found(&name, name.str(), ""),
             Some(volume) if !is_claim(volume) => {
                 let why =
                     "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
@@ -115,23 +115,23 @@ fn devices(out: &mut Faults, devices: &Place, mounts: &Place, pod: &Context) {
             }
             Some(_) => {}
         }
-        out.need(&path);
-        if paths.contains(path.text()) {
+        out.require(&path);
+        if paths.contains(path.str()) {
             out.invalid(&path, "must be unique");
         }
-        if goes_up(path.text()) {
+        if has_backsteps(path.str()) {
             out.invalid(&path, "can not contain backsteps ('..')");
         } else {
-            paths.insert(path.text());
+            paths.insert(path.str());
         }
-        if has(mounts, "name", name.text()) {
+        if has(mounts, "name", name.str()) {
             out.invalid(&name, "must not already exist in volumeMounts");
         }
-        if has(mounts, "mountPath", path.text()) {
+        if has(mounts, "mountPath", path.str()) {
             out.invalid(&path, "must not already exist as a path in volumeMounts");
         }
         if !name.is_empty() {
-            names.insert(name.text());
+            names.insert(name.str());
         }
     }
 }

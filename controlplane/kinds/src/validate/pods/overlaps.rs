@@ -4,16 +4,16 @@
 
 use keelson_schema::go::quoted;
 
-use super::super::place::Place;
+use super::super::field_ref::FieldRef;
 
 /// A path and a description of its source, which is empty if all files have the same one.
 type Named = (String, String);
 
-pub(super) fn of_volume(out: &mut Vec<String>, volume: &Place) {
-    let name = quoted(volume.get("name").text());
+pub(super) fn of_volume(out: &mut Vec<String>, volume: &FieldRef) {
+    let name = quoted(volume.get("name").str());
     for (field, title, named_by) in [("configMap", "ConfigMap", "name"), ("secret", "Secret", "secretName")] {
         let source = volume.get(field);
-        let title = format!("{title} {}", quoted(source.get(named_by).text()));
+        let title = format!("{title} {}", quoted(source.get(named_by).str()));
         overlaps(out, &name, &title, &items(&source, ""));
     }
     overlaps(out, &name, "DownwardAPI", &items(&volume.get("downwardAPI"), ""));
@@ -29,17 +29,17 @@ pub(super) fn of_volume(out: &mut Vec<String>, volume: &Place) {
     overlaps(out, &name, "Projected", &all);
 }
 
-fn items(source: &Place, from: &str) -> Vec<Named> {
-    source.get("items").items().map(|item| (item.get("path").text().to_owned(), from.to_owned())).collect()
+fn items(source: &FieldRef, from: &str) -> Vec<Named> {
+    source.get("items").items().map(|item| (item.get("path").str().to_owned(), from.to_owned())).collect()
 }
 
 /// The files of the first source that has some.
-fn of_source(source: &Place) -> Vec<Named> {
-    let text = |place: Place| place.text().to_owned();
+fn of_source(source: &FieldRef) -> Vec<Named> {
+    let text = |place: FieldRef| place.str().to_owned();
     for (field, title) in [("configMap", "ConfigMap"), ("secret", "Secret")] {
         let part = source.get(field);
         if part.get("items").is_set() {
-            return items(&part, &format!("{title} {}", quoted(part.get("name").text())));
+            return items(&part, &format!("{title} {}", quoted(part.get("name").str())));
         }
     }
     let (fields, token) = (source.get("downwardAPI"), source.get("serviceAccountToken"));
@@ -52,7 +52,7 @@ fn of_source(source: &Place) -> Vec<Named> {
     }
     if bundle.is_set() {
         let (name, signer) = (bundle.get("name"), bundle.get("signerName"));
-        let name = if name.is_set() { name.text() } else { signer.text() };
+        let name = if name.is_set() { name.str() } else { signer.str() };
         return vec![(text(bundle.get("path")), format!("ClusterTrustBundle {}", quoted(name)))];
     }
     let parts = [

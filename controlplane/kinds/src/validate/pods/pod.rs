@@ -5,20 +5,20 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use super::super::faults::Faults;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::{FieldRef, Path};
 use super::super::internal;
 use super::super::metadata::{self, subdomain_name};
-use super::super::place::{Path, Place};
 use super::annotations;
 use super::containers::image_space;
-use super::devices;
-use super::{Owner, Spared, spec};
+use super::resource_claims;
+use super::{Owner, PodOptions, spec};
 use crate::names;
 
 const CHANGEABLE: &str = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
-pub(crate) fn created(out: &mut Faults, pod: &Place) {
-    whole(out, pod, Spared::default());
+pub(crate) fn created(out: &mut ErrorList, pod: &FieldRef) {
+    validate_common(out, pod, PodOptions::default());
     let spec = pod.get("spec");
     if !spec.get("ephemeralContainers").is_empty() {
         out.forbidden(&spec.get("ephemeralContainers"), "cannot be set on create");
@@ -26,14 +26,14 @@ pub(crate) fn created(out: &mut Faults, pod: &Place) {
     if !spec.get("nodeName").is_empty() && !spec.get("schedulingGates").is_empty() {
         out.forbidden(&spec.get("nodeName"), "cannot be set until all schedulingGates have been cleared");
     }
-    annotations::agree(out, &pod.get("metadata"), &spec);
+    annotations::match_fields(out, &pod.get("metadata"), &spec);
 }
 
-pub(super) fn whole(out: &mut Faults, pod: &Place, spared: Spared) {
+pub(super) fn validate_common(out: &mut ErrorList, pod: &FieldRef, options: PodOptions) {
     let (metadata, spec) = (pod.get("metadata"), pod.get("spec"));
     metadata::created(out, &metadata, true, subdomain_name);
-    annotations::all(out, &metadata, &spec, spared.deletion_cost);
-    self::spec(out, &spec, Owner::Pod(metadata), spared);
+    annotations::all(out, &metadata, &spec, options.deletion_cost);
+    self::spec(out, &spec, Owner::Pod(metadata), options);
     if spec.get("serviceAccountName").is_empty() {
         for volume in spec.get("volumes").items() {
             for source in volume.get("projected").get("sources").items() {
@@ -50,44 +50,44 @@ pub(super) fn whole(out: &mut Faults, pod: &Place, spared: Spared) {
     }
 }
 
-pub(crate) fn updated(out: &mut Faults, pod: &Place, old: &Place) {
+pub(crate) fn updated(out: &mut ErrorList, pod: &FieldRef, old: &FieldRef) {
     let (new_spec, old_spec) = (pod.get("spec"), old.get("spec"));
-    let spared = Spared::by(&old.get("metadata"), &old_spec);
+    let options = PodOptions::from_old(&old.get("metadata"), &old_spec);
     metadata::updated(out, &pod.get("metadata"), &old.get("metadata"));
-    whole(out, pod, spared);
-    annotation_changes(out, pod, old, spared);
+    validate_common(out, pod, options);
+    annotation_changes(out, pod, old, options);
     for list in ["containers", "initContainers"] {
         let (new, old) = (new_spec.get(list), old_spec.get(list));
         if new.len() != old.len() {
             return out.forbidden(&new, "pod updates may not add or remove containers");
         }
         for container in new.items() {
-            out.need(&container.get("image"));
+            out.require(&container.get("image"));
             image_space(out, &container);
         }
     }
     if deadline(out, &new_spec.get("activeDeadlineSeconds"), &old_spec.get("activeDeadlineSeconds")) {
-        tolerations(out, &new_spec.get("tolerations"), &old_spec.get("tolerations"), spared);
+        tolerations(out, &new_spec.get("tolerations"), &old_spec.get("tolerations"), options);
         removed_gates(out, &new_spec.get("schedulingGates"), &old_spec.get("schedulingGates"));
         others(out, &new_spec, &old_spec);
     }
 }
 
-fn annotation_changes(out: &mut Faults, pod: &Place, old: &Place, spared: Spared) {
+fn annotation_changes(out: &mut ErrorList, pod: &FieldRef, old: &FieldRef, options: PodOptions) {
     annotations::changes(out, &pod.get("metadata"), &old.get("metadata"));
-    annotations::all(out, &pod.get("metadata"), &pod.get("spec"), spared.deletion_cost);
+    annotations::all(out, &pod.get("metadata"), &pod.get("spec"), options.deletion_cost);
 }
 
 /// `activeDeadlineSeconds` may only decrease. False if validation stops here.
-fn deadline(out: &mut Faults, new: &Place, old: &Place) -> bool {
+fn deadline(out: &mut ErrorList, new: &FieldRef, old: &FieldRef) -> bool {
     let before = out.len();
     match (new.number_if_set(), old.number_if_set()) {
         (None, Some(_)) => {
-            out.invalid_shown(new, "null", "must not update from a positive integer to nil value");
+            out.invalid_value(new, "null", "must not update from a positive integer to nil value");
             return true;
         }
         (Some(_), Some(old)) if (0..=i64::from(i32::MAX)).contains(&new.number()) && old < new.number() => {
-            out.invalid_shown(new, new.number(), "must be less than or equal to previous value");
+            out.invalid_value(new, new.number(), "must be less than or equal to previous value");
         }
         (Some(_), _) => out.within(new, 0, i64::from(i32::MAX)),
         (None, None) => {}
@@ -96,7 +96,7 @@ fn deadline(out: &mut Faults, new: &Place, old: &Place) -> bool {
 }
 
 /// Tolerations can only be added; `tolerationSeconds` may change.
-fn tolerations(out: &mut Faults, new: &Place, old: &Place, spared: Spared) {
+fn tolerations(out: &mut ErrorList, new: &FieldRef, old: &FieldRef, options: PodOptions) {
     let timeless = |toleration: &Value| {
         let mut object = toleration.as_object().cloned().unwrap_or_default();
         object.remove("tolerationSeconds");
@@ -106,26 +106,26 @@ fn tolerations(out: &mut Faults, new: &Place, old: &Place, spared: Spared) {
     if old.list().iter().any(|old| !kept.contains(&timeless(old))) {
         return out.forbidden(new, "existing toleration can not be modified except its tolerationSeconds");
     }
-    super::tolerations(out, new, spared);
+    super::tolerations(out, new, options);
 }
 
-fn removed_gates(out: &mut Faults, new: &Place, old: &Place) {
+fn removed_gates(out: &mut ErrorList, new: &FieldRef, old: &FieldRef) {
     for gate in new.items() {
         let name = gate.get("name");
-        if !old.items().any(|old| old.get("name").text() == name.text()) {
+        if !old.items().any(|old| old.get("name").str() == name.str()) {
             let why = "only deletion is allowed, but found new scheduling gate";
-            out.forbidden(&name, &format!("{why} '{}'", name.text()));
+            out.forbidden(&name, &format!("{why} '{}'", name.str()));
         }
     }
 }
 
 /// All other fields are immutable. The mutable ones are made equal before the specs are compared.
-fn others(out: &mut Faults, spec: &Place, old: &Place) {
-    if internal::same("core.PodSpec", spec.value, old.value) {
+fn others(out: &mut ErrorList, spec: &FieldRef, old: &FieldRef) {
+    if internal::semantic_equal("core.PodSpec", spec.value, old.value) {
         return;
     }
-    let old_spec = old.inside().cloned().unwrap_or_default();
-    let mut munged = spec.inside().cloned().unwrap_or_default();
+    let old_spec = old.object().cloned().unwrap_or_default();
+    let mut munged = spec.object().cloned().unwrap_or_default();
     for list in ["containers", "initContainers"] {
         let images: Vec<_> = old_spec
             .list(list)
@@ -149,7 +149,7 @@ fn others(out: &mut Faults, spec: &Place, old: &Place) {
         while_gated(out, spec, old, &mut munged);
     }
     let munged = Value::Object(munged);
-    if !internal::same("core.PodSpec", Some(&munged), old.value) {
+    if !internal::semantic_equal("core.PodSpec", Some(&munged), old.value) {
         let changes = internal::changes("core.PodSpec", old.value, Some(&munged));
         out.forbidden(spec, &format!("pod updates may not change fields other than {CHANGEABLE}\n{changes}"));
     }
@@ -163,7 +163,7 @@ fn put(object: &mut Object, name: &'static str, value: Option<&Value>) {
 }
 
 /// A pod with scheduling gates may narrow its node selector and node affinity.
-fn while_gated(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object) {
+fn while_gated(out: &mut ErrorList, spec: &FieldRef, old: &FieldRef, munged: &mut Object) {
     let (selector, old_selector) = (spec.get("nodeSelector"), old.get("nodeSelector"));
     if old_selector.entries().any(|(key, value)| selector.key(key).value != value.value) {
         let why = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
@@ -172,7 +172,7 @@ fn while_gated(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object)
     put(munged, "nodeSelector", old_selector.value);
     let (affinity, old_affinity) = (spec.get("affinity"), old.get("affinity"));
     let (node, old_node) = (affinity.get("nodeAffinity"), old_affinity.get("nodeAffinity"));
-    if internal::same("*core.NodeAffinity", node.value, old_node.value) {
+    if internal::semantic_equal("*core.NodeAffinity", node.value, old_node.value) {
         return;
     }
     let required = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -204,7 +204,7 @@ fn while_gated(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object)
     }
 }
 
-fn only_adds(term: &Place, old: &Place) -> bool {
+fn only_adds(term: &FieldRef, old: &FieldRef) -> bool {
     let lists = ["matchExpressions", "matchFields"];
     let was_empty = lists.iter().all(|list| old.get(list).is_empty());
     let same = |list: &&str| {
@@ -214,48 +214,48 @@ fn only_adds(term: &Place, old: &Place) -> bool {
     lists.iter().all(same) && !(was_empty && lists.iter().any(|list| !term.get(list).is_empty()))
 }
 
-pub(crate) fn status_updated(out: &mut Faults, pod: &Place, old: &Place) {
-    let spared = Spared::by(&old.get("metadata"), &old.get("spec"));
+pub(crate) fn status_updated(out: &mut ErrorList, pod: &FieldRef, old: &FieldRef) {
+    let options = PodOptions::from_old(&old.get("metadata"), &old.get("spec"));
     metadata::updated(out, &pod.get("metadata"), &old.get("metadata"));
-    annotation_changes(out, pod, old, spared);
+    annotation_changes(out, pod, old, options);
     let (status, old_status) = (pod.get("status"), old.get("status"));
     for condition in status.get("conditions").items() {
         generation(out, &condition.get("observedGeneration"));
         let kind = condition.get("type");
-        if !matches!(kind.text(), "PodScheduled" | "Ready" | "Initialized") {
+        if !matches!(kind.str(), "PodScheduled" | "Ready" | "Initialized") {
             out.label_key(&condition.named("Type", kind.value));
         }
     }
     let (node, old_node) = (status.get("nominatedNodeName"), old_status.get("nominatedNodeName"));
-    if node.text() != old_node.text() && !node.is_empty() {
-        out.form(&node, names::dns_subdomain);
+    if node.str() != old_node.str() && !node.is_empty() {
+        out.format(&node, names::dns_subdomain);
         if !old.get("spec").get("nodeName").is_empty() {
             out.forbidden(&node, "may not be set on pods that are already bound to a node");
         }
     }
     generation(out, &status.get("observedGeneration"));
     out.immutable(&status.get("qosClass"), &old_status.get("qosClass"), "string");
-    devices::made(out, &status, &pod.get("spec"));
+    resource_claims::statuses(out, &status, &pod.get("spec"));
     addresses(out, &status, &old_status);
 }
 
-fn generation(out: &mut Faults, generation: &Place) {
+fn generation(out: &mut ErrorList, generation: &FieldRef) {
     if generation.number() < 0 {
-        out.invalid_shown(generation, generation.number(), "must be a non-negative integer");
+        out.invalid_value(generation, generation.number(), "must be a non-negative integer");
     }
 }
 
 /// The addresses of a pod and of its node: one, or one of each family.
-fn addresses(out: &mut Faults, status: &Place, old: &Place) {
+fn addresses(out: &mut ErrorList, status: &FieldRef, old: &FieldRef) {
     for (list, one) in [("podIPs", "podIP"), ("hostIPs", "hostIP")] {
         let (all, single, held) = (status.get(list), status.get(one), old.get(list));
-        let texts = |list: &Place| -> Vec<String> {
-            list.items().map(|item| item.get("ip").text().to_owned()).collect()
+        let texts = |list: &FieldRef| -> Vec<String> {
+            list.items().map(|item| item.get("ip").str().to_owned()).collect()
         };
         let (found, kept) = (texts(&all), texts(&held));
         let kept: Vec<_> = kept.iter().map(String::as_str).collect();
-        let unequal = |out: &mut Faults| {
-            if found.first().is_some_and(|first| first != single.text()) {
+        let unequal = |out: &mut ErrorList| {
+            if found.first().is_some_and(|first| first != single.str()) {
                 out.invalid(&all.index(0).get("ip"), format!("must be equal to `{one}`"));
             }
         };
@@ -263,10 +263,10 @@ fn addresses(out: &mut Faults, status: &Place, old: &Place) {
             unequal(out);
         }
         for item in all.items() {
-            out.ip(&Place { path: item.path, value: item.get("ip").value }, &kept);
+            out.ip(&FieldRef { path: item.path, value: item.get("ip").value }, &kept);
         }
         let shape = if list == "podIPs" { "[]core.PodIP" } else { "[]core.HostIP" };
-        let dual = super::ip::is_dual(found.iter().map(String::as_str)) == Some(true);
+        let dual = super::ip::is_dual_stack(found.iter().map(String::as_str)) == Some(true);
         if found.len() > 1 && (!dual || found.len() > 2) {
             out.invalid_as(&all, shape, "may specify no more than one IP for each IP family");
         }
@@ -282,27 +282,27 @@ fn addresses(out: &mut Faults, status: &Place, old: &Place) {
 }
 
 /// An update of the `ephemeralcontainers` subresource, which can only add containers.
-pub(crate) fn ephemeral_updated(out: &mut Faults, pod: &Place, old: &Place) {
-    let spared = Spared::by(&old.get("metadata"), &old.get("spec"));
+pub(crate) fn ephemeral_updated(out: &mut ErrorList, pod: &FieldRef, old: &FieldRef) {
+    let options = PodOptions::from_old(&old.get("metadata"), &old.get("spec"));
     let metadata = old.get("metadata");
     if metadata.get("annotations").key(annotations::MIRROR).is_set() {
-        let at = Place { path: Path::Key(&Path::Root, ""), value: None };
+        let at = FieldRef { path: Path::Key(&Path::Root, ""), value: None };
         return out.forbidden(&at, "static pods do not support ephemeral containers");
     }
     metadata::updated(out, &pod.get("metadata"), &metadata);
-    whole(out, pod, spared);
-    annotation_changes(out, pod, old, spared);
+    validate_common(out, pod, options);
+    annotation_changes(out, pod, old, options);
     let (spec, old_spec) = (pod.get("spec"), old.get("spec"));
     let (list, old_list) = (spec.get("ephemeralContainers"), old_spec.get("ephemeralContainers"));
     for held in old_list.items() {
-        let name = held.get("name").text();
+        let name = held.get("name").str();
         let shown = keelson_schema::go::quoted(name);
         let shape = "core.EphemeralContainer";
-        match list.items().filter(|container| container.get("name").text() == name).last() {
+        match list.items().filter(|container| container.get("name").str() == name).last() {
             None => {
                 out.forbidden(&list, &format!("existing ephemeral containers {shown} may not be removed\n"))
             }
-            Some(new) if !internal::same(shape, new.value, held.value) => {
+            Some(new) if !internal::semantic_equal(shape, new.value, held.value) => {
                 let changes = internal::changes(shape, held.value, new.value);
                 out.forbidden(
                     &list,

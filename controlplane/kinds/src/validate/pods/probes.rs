@@ -2,8 +2,8 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validateProbe`, `validateHandler`, `validateLifecycle`).
 
-use super::super::faults::Faults;
-use super::super::place::Place;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
 use super::Context;
 use crate::names;
 
@@ -45,7 +45,7 @@ const SIGNALS: [&str; 34] = [
     "SIGXFSZ",
 ];
 
-pub(super) fn all(out: &mut Faults, container: &Place, pod: &Context) {
+pub(super) fn all(out: &mut ErrorList, container: &FieldRef, pod: &Context) {
     let lifecycle = container.get("lifecycle");
     for name in ["postStart", "preStop"] {
         if lifecycle.get(name).is_set() {
@@ -64,15 +64,15 @@ pub(super) fn all(out: &mut Faults, container: &Place, pod: &Context) {
         let (successes, grace) = (probe.get("successThreshold"), probe.get("terminationGracePeriodSeconds"));
         if name != "readinessProbe" {
             if successes.number() != 1 {
-                out.invalid_shown(&successes, successes.number(), "must be 1");
+                out.invalid_value(&successes, successes.number(), "must be 1");
             }
         } else if grace.is_set() {
-            out.invalid_shown(&grace, grace.number(), "must not be set for readinessProbes");
+            out.invalid_value(&grace, grace.number(), "must not be set for readinessProbes");
         }
     }
 }
 
-fn common(out: &mut Faults, probe: &Place, grace: Option<i64>) {
+fn common(out: &mut ErrorList, probe: &FieldRef, grace: Option<i64>) {
     handler(out, probe, grace);
     for name in
         ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"]
@@ -81,21 +81,21 @@ fn common(out: &mut Faults, probe: &Place, grace: Option<i64>) {
     }
     let own = probe.get("terminationGracePeriodSeconds");
     if own.is_set() && own.number() <= 0 {
-        out.invalid_shown(&own, own.number(), "must be greater than 0");
+        out.invalid_value(&own, own.number(), "must be greater than 0");
     }
 }
 
 /// A handler has exactly one action.
-fn handler(out: &mut Faults, handler: &Place, grace: Option<i64>) {
+fn handler(out: &mut ErrorList, handler: &FieldRef, grace: Option<i64>) {
     let kinds = ["exec", "httpGet", "tcpSocket", "grpc", "sleep"];
-    let mut given = kinds.iter().map(|name| handler.get(name)).filter(Place::is_set);
+    let mut given = kinds.iter().map(|name| handler.get(name)).filter(FieldRef::is_set);
     let Some(first) = kinds.into_iter().find(|name| handler.get(name).is_set()) else {
         return out.required(handler, "must specify a handler type");
     };
     let action = handler.get(first);
     match first {
         "exec" => {
-            out.need(&action.get("command"));
+            out.require(&action.get("command"));
         }
         "httpGet" => http(out, &action),
         "tcpSocket" => out.port_or_name(&action.get("port")),
@@ -107,7 +107,7 @@ fn handler(out: &mut Faults, handler: &Place, grace: Option<i64>) {
             let seconds = action.get("seconds").number();
             if let Some(grace) = grace.filter(|grace| !(0..=*grace).contains(&seconds)) {
                 let why = "must be non-negative and less than terminationGracePeriodSeconds";
-                out.invalid_shown(&action, seconds, format!("{why} ({grace})"));
+                out.invalid_value(&action, seconds, format!("{why} ({grace})"));
             }
         }
     }
@@ -115,22 +115,22 @@ fn handler(out: &mut Faults, handler: &Place, grace: Option<i64>) {
     given.for_each(|other| out.forbidden(&other, "may not specify more than 1 handler type"));
 }
 
-fn http(out: &mut Faults, action: &Place) {
-    out.need(&action.get("path"));
+fn http(out: &mut ErrorList, action: &FieldRef) {
+    out.require(&action.get("path"));
     out.port_or_name(&action.get("port"));
     let (scheme, protocol, host) = (action.get("scheme"), action.get("protocol"), action.get("host"));
     out.one_of(&scheme, &["HTTP", "HTTPS"]);
     for header in action.get("httpHeaders").items() {
-        out.form_of(&action.get("httpHeaders"), header.get("name").text(), names::header);
+        out.format_of(&action.get("httpHeaders"), header.get("name").str(), names::http_header_name);
     }
-    match protocol.text() {
-        "HTTP2" if scheme.text() != "HTTP" => out.invalid(&protocol, "is only supported with HTTP (H2C)"),
+    match protocol.str() {
+        "HTTP2" if scheme.str() != "HTTP" => out.invalid(&protocol, "is only supported with HTTP (H2C)"),
         "HTTP2" if !host.is_empty() => out.invalid(&host, "must be empty when `protocol` is \"HTTP2\""),
         _ => out.one_of_if_set(&protocol, &["HTTP1", "HTTP2"]),
     }
 }
 
-fn signal(out: &mut Faults, signal: &Place, os: Option<&str>) {
+fn signal(out: &mut ErrorList, signal: &FieldRef, os: Option<&str>) {
     match os {
         None => out.forbidden(signal, "may not be set for containers with empty `spec.os.name`"),
         Some("windows") => out.one_of(signal, &["SIGKILL", "SIGTERM"]),

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use super::super::faults::Faults;
-use super::super::place::Place;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
 use super::super::selectors;
 use super::super::signers;
-use super::super::sources::Around;
+use super::super::volume_sources::VolumeContext;
 use super::volumes::{field_to_path, key_to_path};
 
 const TOKEN_SECONDS_MIN: i64 = 600;
@@ -21,19 +21,19 @@ const KEYS: [&str; 6] = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP
 
 /// The paths in use. Upstream reports a duplicate at the volume.
 struct Paths<'a, 'p, 'v> {
-    volume: &'a Place<'p, 'v>,
+    volume: &'a FieldRef<'p, 'v>,
     taken: BTreeSet<&'v str>,
 }
 
 impl<'v> Paths<'_, '_, 'v> {
-    fn take(&mut self, out: &mut Faults, path: &'v str, shown: &str) {
+    fn take(&mut self, out: &mut ErrorList, path: &'v str, shown: &str) {
         if !self.taken.insert(path) {
-            out.invalid_text(self.volume, shown, "conflicting duplicate paths");
+            out.invalid_str(self.volume, shown, "conflicting duplicate paths");
         }
     }
 }
 
-pub(super) fn all(out: &mut Faults, volume: &Place, around: Around) {
+pub(super) fn all(out: &mut ErrorList, volume: &FieldRef, context: VolumeContext) {
     out.mode_if_set(&volume.get("defaultMode"));
     out.id_if_set(&volume.get("defaultUser"));
     let mut paths = Paths { volume, taken: BTreeSet::new() };
@@ -55,7 +55,7 @@ pub(super) fn all(out: &mut Faults, volume: &Place, around: Around) {
             match name {
                 "secret" | "configMap" => keys(out, &part, &mut paths),
                 "downwardAPI" => fields(out, &part, &mut paths),
-                "serviceAccountToken" => token(out, &part, volume, around.spared.token_paths),
+                "serviceAccountToken" => token(out, &part, volume, context.options.token_paths),
                 "clusterTrustBundle" => bundle(out, &part, &mut paths),
                 _ => certificate(out, &part, &mut paths),
             }
@@ -66,44 +66,44 @@ pub(super) fn all(out: &mut Faults, volume: &Place, around: Around) {
     }
 }
 
-fn keys<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
-    out.need(&source.get("name"));
+fn keys<'v>(out: &mut ErrorList, source: &FieldRef<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
+    out.require(&source.get("name"));
     for item in source.get("items").items() {
         key_to_path(out, &item);
         if !item.get("path").is_empty() {
-            paths.take(out, item.get("path").text(), source.get("name").text());
+            paths.take(out, item.get("path").str(), source.get("name").str());
         }
     }
 }
 
-fn fields<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
+fn fields<'v>(out: &mut ErrorList, source: &FieldRef<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
     for item in source.get("items").items() {
         field_to_path(out, source, &item);
-        let path = item.get("path").text();
+        let path = item.get("path").str();
         if !path.is_empty() {
             paths.take(out, path, path);
         }
     }
 }
 
-fn token(out: &mut Faults, source: &Place, volume: &Place, spared: bool) {
+fn token(out: &mut ErrorList, source: &FieldRef, volume: &FieldRef, relaxed: bool) {
     let (seconds, path) = (source.get("expirationSeconds"), source.get("path"));
     let number = seconds.number();
     if !seconds.is_set() {
         out.required(&seconds, "");
     } else if number < TOKEN_SECONDS_MIN {
-        out.invalid_shown(&seconds, number, "may not specify a duration less than 10 minutes");
+        out.invalid_value(&seconds, number, "may not specify a duration less than 10 minutes");
     } else if number > TOKEN_SECONDS_MAX {
-        out.invalid_shown(&seconds, number, "may not specify a duration larger than 2^32 seconds");
+        out.invalid_value(&seconds, number, "may not specify a duration larger than 2^32 seconds");
     }
-    let told = volume.named("path", path.value);
-    if out.need(&told) && !spared {
-        out.free_local_path(&told);
+    let reported = volume.named("path", path.value);
+    if out.require(&reported) && !relaxed {
+        out.local_non_reserved_path(&reported);
     }
     out.id_if_set(&source.get("user"));
 }
 
-fn bundle<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
+fn bundle<'v>(out: &mut ErrorList, source: &FieldRef<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
     let (name, signer, selector) =
         (source.get("name"), source.get("signerName"), source.get("labelSelector"));
     match (name.is_set(), signer.is_set()) {
@@ -115,7 +115,7 @@ fn bundle<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'_, '_
             if name.is_empty() {
                 out.required(&name, "must be a valid object name");
             }
-            for why in signers::bundle_name(name.text()) {
+            for why in signers::bundle_name(name.str()) {
                 out.invalid(&name, format!("not a valid clustertrustbundlename: {why}"));
             }
             if selector.is_set() {
@@ -128,18 +128,18 @@ fn bundle<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'_, '_
                 out.required(&signer, "must be a valid signer name");
             }
             signers::name(out, &signer);
-            selectors::by_labels(out, &selector, false);
+            selectors::label_selector(out, &selector, false);
         }
         (false, false) => out.required(source, "either name or signerName must be specified"),
     }
     let path = source.get("path");
-    out.need(&path);
+    out.require(&path);
     out.id_if_set(&source.get("user"));
-    out.free_local_path(&path);
-    paths.take(out, path.text(), path.text());
+    out.local_non_reserved_path(&path);
+    paths.take(out, path.str(), path.str());
 }
 
-fn certificate<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
+fn certificate<'v>(out: &mut ErrorList, source: &FieldRef<'_, 'v>, paths: &mut Paths<'_, '_, 'v>) {
     let signer = source.get("signerName");
     signers::name(out, &signer);
     signers::annotations(out, &source.get("userAnnotations"));
@@ -149,15 +149,15 @@ fn certificate<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'
     if seconds.is_set() {
         let number = seconds.number();
         if number < CERTIFICATE_SECONDS_MIN {
-            out.invalid_shown(&seconds, number, "if provided, maxExpirationSeconds must be >= 3600");
+            out.invalid_value(&seconds, number, "if provided, maxExpirationSeconds must be >= 3600");
         }
-        let most = match signers::is_kubernetes(signer.text()) {
+        let most = match signers::is_kubernetes(signer.str()) {
             true => KUBERNETES_CERTIFICATE_SECONDS_MAX,
             false => CERTIFICATE_SECONDS_MAX,
         };
         if number > most {
             let why = format!("if provided, maxExpirationSeconds must be <= {most}");
-            out.invalid_shown(&seconds, number, why);
+            out.invalid_value(&seconds, number, why);
         }
     }
     let mut given = 0;
@@ -165,8 +165,8 @@ fn certificate<'v>(out: &mut Faults, source: &Place<'_, 'v>, paths: &mut Paths<'
         let path = source.get(name);
         if !path.is_empty() {
             given += 1;
-            out.free_local_path(&path);
-            paths.take(out, path.text(), path.text());
+            out.local_non_reserved_path(&path);
+            paths.take(out, path.str(), path.str());
         }
     }
     if given == 0 {

@@ -7,70 +7,72 @@
 
 use keelson_schema::{Object, Text, Value};
 
-use super::super::faults::Faults;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::{FieldRef, Path};
 use super::super::internal;
 use super::super::metadata;
-use super::super::place::{Path, Place};
-use super::{Spared, annotations, pod};
-use crate::strategy::quality;
+use super::{PodOptions, annotations, pod};
+use crate::strategy::qos_class;
 use crate::tree::{is_empty, put};
 
 const MUTABLE: &str = "only cpu and memory resources are mutable";
 const CONTAINERS: [&str; 2] = ["initContainers", "containers"];
 
-pub(crate) fn resized(out: &mut Faults, pod: &Place, old: &Place) {
+pub(crate) fn resized(out: &mut ErrorList, pod: &FieldRef, old: &FieldRef) {
     let (spec, old_spec) = (pod.get("spec"), old.get("spec"));
-    if let Some(kind) = never(old) {
-        let at = Place { path: Path::Key(&Path::Root, ""), value: None };
+    if let Some(kind) = unresizable_kind(old) {
+        let at = FieldRef { path: Path::Key(&Path::Root, ""), value: None };
         return out.forbidden(&at, &format!("{kind} pods cannot be resized"));
     }
     metadata::updated(out, &pod.get("metadata"), &old.get("metadata"));
-    pod::whole(out, pod, Spared::by(&old.get("metadata"), &old_spec));
+    pod::validate_common(out, pod, PodOptions::from_old(&old.get("metadata"), &old_spec));
     let status = old.get("status");
-    let class = status.get("qosClass").text();
-    let computed = |pod: &Place| pod.inside().map_or("", quality);
+    let class = status.get("qosClass").str();
+    let computed = |pod: &FieldRef| pod.object().map_or("", qos_class);
     if computed(pod) != if class.is_empty() { computed(old) } else { class } {
-        let shown = pod.get("status").get("qosClass").text();
-        out.invalid_text(&spec, shown, "Pod QOS Class may not change as a result of resizing");
+        let shown = pod.get("status").get("qosClass").str();
+        out.invalid_str(&spec, shown, "Pod QOS Class may not change as a result of resizing");
     }
-    let running = |status: &Place| status.get("state").get("running").is_set();
+    let running = |status: &FieldRef| status.get("state").get("running").is_set();
     let node =
         status.get("containerStatuses").items().find(running).map(|status| status.get("resources").is_set());
     if node == Some(false) {
         out.forbidden(&spec, "Pod running on node without support for resize");
     }
-    let mut munged = spec.inside().cloned().unwrap_or_default();
-    if sums(&spec) || sums(&old_spec) {
-        together(out, &spec, &old_spec, &mut munged);
+    let mut munged = spec.object().cloned().unwrap_or_default();
+    if has_pod_level_resources(&spec) || has_pod_level_resources(&old_spec) {
+        pod_level_resources(out, &spec, &old_spec, &mut munged);
     }
     if !same_containers(out, &spec, &old_spec) {
         return;
     }
     each_container(out, &spec, &old_spec, &mut munged);
-    if out.len() == 0 && !internal::same("core.PodSpec", Some(&Value::Object(munged)), old_spec.value) {
+    if out.len() == 0
+        && !internal::semantic_equal("core.PodSpec", Some(&Value::Object(munged)), old_spec.value)
+    {
         out.forbidden(&spec, MUTABLE);
     }
 }
 
 /// Static and Windows pods cannot be resized.
-fn never(pod: &Place) -> Option<&'static str> {
+fn unresizable_kind(pod: &FieldRef) -> Option<&'static str> {
     let (metadata, spec) = (pod.get("metadata"), pod.get("spec"));
     if metadata.get("annotations").key(annotations::MIRROR).is_set() {
         return Some("static");
     }
-    (spec.get("os").get("name").text() == "windows").then_some("windows")
+    (spec.get("os").get("name").str() == "windows").then_some("windows")
 }
 
-fn sums(spec: &Place) -> bool {
+fn has_pod_level_resources(spec: &FieldRef) -> bool {
     let resources = spec.get("resources");
     resources.get("requests").len() + resources.get("limits").len() > 0
 }
 
-fn removes(new: &Place, old: &Place) -> bool {
+fn removes(new: &FieldRef, old: &FieldRef) -> bool {
     old.len() > new.len() || old.entries().any(|(name, _)| !new.key(name).is_set())
 }
 
-fn together(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object) {
+fn pod_level_resources(out: &mut ErrorList, spec: &FieldRef, old: &FieldRef, munged: &mut Object) {
     let (new, held) = (spec.get("resources"), old.get("resources"));
     if held.is_set() && !new.is_set() {
         return out.forbidden(&new, "pod-level resources cannot be removed");
@@ -80,17 +82,17 @@ fn together(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object) {
             out.forbidden(&new.get(list), &format!("pod-level resource {list} cannot be removed"));
         }
     }
-    let mut resources = new.inside().cloned().unwrap_or_default();
-    take_back(&mut resources, held.inside());
+    let mut resources = new.object().cloned().unwrap_or_default();
+    restore_cpu_and_memory(&mut resources, held.object());
     let nothing =
         !held.is_set() && ["requests", "limits", "claims"].iter().all(|list| is_empty(resources.get(list)));
     put(munged, "resources", Some(Value::Object(resources)).filter(|_| !nothing));
-    if !internal::same("*core.ResourceRequirements", munged.get("resources"), held.value) {
+    if !internal::semantic_equal("*core.ResourceRequirements", munged.get("resources"), held.value) {
         out.forbidden(spec, &format!("{MUTABLE} at pod-level"));
     }
 }
 
-fn take_back(resources: &mut Object, old: Option<&Object>) {
+fn restore_cpu_and_memory(resources: &mut Object, old: Option<&Object>) {
     for list in ["limits", "requests"] {
         let mut amounts = resources.object(list).cloned().unwrap_or_default();
         let held = old.and_then(|old| old.object(list));
@@ -101,7 +103,7 @@ fn take_back(resources: &mut Object, old: Option<&Object>) {
     }
 }
 
-fn same_containers(out: &mut Faults, spec: &Place, old: &Place) -> bool {
+fn same_containers(out: &mut ErrorList, spec: &FieldRef, old: &FieldRef) -> bool {
     let before = out.len();
     for list in CONTAINERS.iter().rev() {
         let (new, old) = (spec.get(list), old.get(list));
@@ -110,7 +112,7 @@ fn same_containers(out: &mut Faults, spec: &Place, old: &Place) -> bool {
             continue;
         }
         for (new, old) in new.items().zip(old.items()) {
-            if new.get("name").text() != old.get("name").text() {
+            if new.get("name").str() != old.get("name").str() {
                 out.forbidden(&new.get("name"), &format!("{list} may not be renamed or reordered on resize"));
             }
         }
@@ -118,7 +120,7 @@ fn same_containers(out: &mut Faults, spec: &Place, old: &Place) -> bool {
     out.len() == before
 }
 
-fn each_container(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Object) {
+fn each_container(out: &mut ErrorList, spec: &FieldRef, old: &FieldRef, munged: &mut Object) {
     for list in CONTAINERS {
         for (new, held) in spec.get(list).items().zip(old.get(list).items()) {
             let (new, held) = (new.get("resources"), held.get("resources"));
@@ -133,9 +135,9 @@ fn each_container(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Obje
         let (all, held) = (spec.get(list), old.get(list));
         let mut kept = Vec::with_capacity(all.len());
         for (new, held) in all.items().zip(held.items()) {
-            let mut container = new.inside().cloned().unwrap_or_default();
+            let mut container = new.object().cloned().unwrap_or_default();
             let mut resources = container.object("resources").cloned().unwrap_or_default();
-            take_back(&mut resources, held.get("resources").inside());
+            restore_cpu_and_memory(&mut resources, held.get("resources").object());
             container.set(Text::fixed("resources"), Value::Object(resources));
             let container = Value::Object(container);
             self::container(out, spec, &new, &held, &container);
@@ -146,18 +148,18 @@ fn each_container(out: &mut Faults, spec: &Place, old: &Place, munged: &mut Obje
 }
 
 /// One container; `munged` is the new one with the amounts of the old one.
-fn container(out: &mut Faults, spec: &Place, new: &Place, old: &Place, munged: &Value) {
+fn container(out: &mut ErrorList, spec: &FieldRef, new: &FieldRef, old: &FieldRef, munged: &Value) {
     let is_initial = matches!(new.path, Path::Index(Path::Name(_, "initContainers"), _));
-    if !internal::same("core.Container", Some(munged), old.value) {
+    if !internal::semantic_equal("core.Container", Some(munged), old.value) {
         if is_initial {
             out.forbidden(new, "only cpu and memory resources for init or sidecar containers are mutable");
         } else {
             out.forbidden(spec, MUTABLE);
         }
     }
-    let is_side = new.get("restartPolicy").text() == "Always";
-    if is_initial && !is_side && !internal::same("core.Container", new.value, old.value) {
-        let restarts = |policy: &Place| policy.get("restartPolicy").text() == "RestartContainer";
+    let is_side = new.get("restartPolicy").str() == "Always";
+    if is_initial && !is_side && !internal::semantic_equal("core.Container", new.value, old.value) {
+        let restarts = |policy: &FieldRef| policy.get("restartPolicy").str() == "RestartContainer";
         for _ in new.get("resizePolicy").items().filter(restarts) {
             let why =
                 "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use super::super::faults::Faults;
-use super::super::place::Place;
-use super::{Context, Spared, each_container};
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
+use super::{Context, PodOptions, each_container};
 use crate::names;
 
 const SYSCTL_BYTES_MAX: usize = 253;
@@ -18,7 +18,7 @@ const PROFILE_BYTES_MAX: usize = 4095;
 const CREDENTIALS_KIB_MAX: usize = 64;
 const PROFILES: [&str; 3] = ["Localhost", "RuntimeDefault", "Unconfined"];
 
-pub(super) fn of_pod(out: &mut Faults, spec: &Place, spared: Spared) {
+pub(super) fn of_pod(out: &mut ErrorList, spec: &FieldRef, options: PodOptions) {
     let security = spec.get("securityContext");
     if !security.is_set() {
         return;
@@ -27,7 +27,7 @@ pub(super) fn of_pod(out: &mut Faults, spec: &Place, spared: Spared) {
         out.id_if_set(&security.get(name));
     }
     security.get("supplementalGroups").items().for_each(|group| out.within(&group, 0, i64::from(i32::MAX)));
-    sysctls(out, spec, spared);
+    sysctls(out, spec, options);
     out.one_of_if_set(&security.get("fsGroupChangePolicy"), &["Always", "OnRootMismatch"]);
     seccomp(out, &security.get("seccompProfile"));
     windows(out, &security.get("windowsOptions"));
@@ -44,37 +44,37 @@ fn is_sysctl(name: &str) -> bool {
     name.len() <= SYSCTL_BYTES_MAX && name.split(['.', '/']).all(part)
 }
 
-fn sysctls(out: &mut Faults, spec: &Place, spared: Spared) {
+fn sysctls(out: &mut ErrorList, spec: &FieldRef, options: PodOptions) {
     let security = spec.get("securityContext");
     let sysctls = security.get("sysctls");
     let mut given = BTreeSet::new();
     for sysctl in sysctls.items() {
         let name = sysctl.get("name");
-        if out.need(&name) {
-            if !is_sysctl(name.text()) {
+        if out.require(&name) {
+            if !is_sysctl(name.str()) {
                 let why =
                     format!("must have at most {SYSCTL_BYTES_MAX} characters and match regex {SYSCTL_FORM}");
                 out.invalid(&name, why);
-            } else if given.contains(name.text()) {
-                out.duplicate(&name, name.text());
+            } else if given.contains(name.str()) {
+                out.duplicate(&name, name.str());
             }
         }
-        if !spared.sysctls {
+        if !options.sysctls {
             host_sysctl(out, spec, &name);
         }
-        given.insert(name.text());
+        given.insert(name.str());
     }
 }
 
 /// Rejects sysctls of a namespace that the pod shares with the host.
-pub(super) fn host_sysctls(out: &mut Faults, spec: &Place) {
+pub(super) fn host_sysctls(out: &mut ErrorList, spec: &FieldRef) {
     let security = spec.get("securityContext");
     security.get("sysctls").items().for_each(|sysctl| host_sysctl(out, spec, &sysctl.get("name")));
 }
 
-fn host_sysctl(out: &mut Faults, spec: &Place, name: &Place) {
+fn host_sysctl(out: &mut ErrorList, spec: &FieldRef, name: &FieldRef) {
     // A name may be written with slashes, in which case dots stand for themselves.
-    let text = name.text();
+    let text = name.str();
     let first = text.find(['.', '/']).map(|at| &text[at..=at]);
     let plain = if first == Some("/") {
         text.replace('.', "\0").replace('/', ".").replace('\0', "/")
@@ -92,7 +92,7 @@ fn host_sysctl(out: &mut Faults, spec: &Place, name: &Place) {
     }
 }
 
-pub(super) fn of_container(out: &mut Faults, security: &Place, pod: &Context) {
+pub(super) fn of_container(out: &mut ErrorList, security: &FieldRef, pod: &Context) {
     if !security.is_set() {
         return;
     }
@@ -100,29 +100,29 @@ pub(super) fn of_container(out: &mut Faults, security: &Place, pod: &Context) {
     out.id_if_set(&security.get("runAsGroup"));
     let mount = security.get("procMount");
     out.one_of_if_set(&mount, &["Default", "Unmasked"]);
-    if pod.host_users && mount.text() == "Unmasked" {
+    if pod.host_users && mount.str() == "Unmasked" {
         out.invalid(&mount, "`hostUsers` must be false to use `Unmasked`");
     }
     seccomp(out, &security.get("seccompProfile"));
     if security.get("allowPrivilegeEscalation").flag_if_set() == Some(false) {
-        let mut refuse = |why: &str| {
+        let mut reject = |why: &str| {
             let why = format!("cannot set `allowPrivilegeEscalation` to false and {why}");
             out.invalid_as(security, "core.SecurityContext", why);
         };
         if security.get("privileged").flag() {
-            refuse("`privileged` to true");
+            reject("`privileged` to true");
         }
         let capabilities = security.get("capabilities");
         let added = capabilities.get("add");
-        for _ in added.texts().filter(|name| *name == "CAP_SYS_ADMIN" && !pod.spared.administrators) {
-            refuse("`capabilities.Add` CAP_SYS_ADMIN");
+        for _ in added.strings().filter(|name| *name == "CAP_SYS_ADMIN" && !pod.options.cap_sys_admin) {
+            reject("`capabilities.Add` CAP_SYS_ADMIN");
         }
     }
     windows(out, &security.get("windowsOptions"));
     app_armor(out, &security.get("appArmorProfile"));
 }
 
-fn seccomp(out: &mut Faults, profile: &Place) {
+fn seccomp(out: &mut ErrorList, profile: &FieldRef) {
     if !profile.is_set() {
         return;
     }
@@ -132,7 +132,7 @@ fn seccomp(out: &mut Faults, profile: &Place) {
     } else {
         out.one_of(&kind, &PROFILES);
     }
-    match (kind.text() == "Localhost", local.is_set()) {
+    match (kind.str() == "Localhost", local.is_set()) {
         (true, true) => out.local_path(&local),
         (true, false) => out.required(&local, "must be set when seccomp type is Localhost"),
         (false, true) => {
@@ -143,18 +143,18 @@ fn seccomp(out: &mut Faults, profile: &Place) {
     }
 }
 
-fn app_armor(out: &mut Faults, profile: &Place) {
+fn app_armor(out: &mut ErrorList, profile: &FieldRef) {
     if !profile.is_set() {
         return;
     }
     let (kind, local) = (profile.get("type"), profile.get("localhostProfile"));
     let missing = "must be set when AppArmor type is Localhost";
-    match kind.text() {
+    match kind.str() {
         "" => out.required(&kind, "type is required when appArmorProfile is set"),
         "Localhost" => {
             if !local.is_set() {
                 out.required(&local, missing);
-            } else if local.text().trim() != local.text() {
+            } else if local.str().trim() != local.str() {
                 out.invalid(&local, "must not be padded with whitespace");
             } else if local.is_empty() {
                 out.required(&local, missing);
@@ -172,10 +172,10 @@ fn app_armor(out: &mut Faults, profile: &Place) {
     }
 }
 
-fn windows(out: &mut Faults, options: &Place) {
+fn windows(out: &mut ErrorList, options: &FieldRef) {
     let (name, text) = (options.get("gmsaCredentialSpecName"), options.get("gmsaCredentialSpec"));
     if name.is_set() {
-        out.form(&name, names::dns_subdomain);
+        out.format(&name, names::dns_subdomain);
     }
     if text.is_set() && text.is_empty() {
         out.invalid(&text, "gmsaCredentialSpec cannot be an empty string");
@@ -184,7 +184,7 @@ fn windows(out: &mut Faults, options: &Place) {
     }
     let user = options.get("runAsUserName");
     if user.is_set() {
-        for why in windows_user(user.text()) {
+        for why in windows_user(user.str()) {
             out.invalid(&user, format!("runAsUserName{why}"));
         }
     }
@@ -204,10 +204,10 @@ fn windows_user(name: &str) -> Vec<&'static str> {
         [domain, user] => (Some(domain), user),
         _ => return vec![" cannot contain more than one backslash"],
     };
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let mut check = |wrong: bool, why| {
         if wrong {
-            faults.push(why);
+            errors.push(why);
         }
     };
     if let Some(domain) = domain {
@@ -231,11 +231,11 @@ fn windows_user(name: &str) -> Vec<&'static str> {
     check(blank, "'s User cannot contain only periods or spaces");
     let odd = |c: char| r#""/\:;|=,+*?<>@[]"#.contains(c);
     check(user.contains(odd), r#"'s User cannot contain the following characters: "/\:;|=,+*?<>@[]"#);
-    faults
+    errors
 }
 
 /// Either all containers are Windows HostProcess containers, or none is.
-pub(super) fn host_processes(out: &mut Faults, spec: &Place) {
+pub(super) fn host_processes(out: &mut ErrorList, spec: &FieldRef) {
     let security = spec.get("securityContext");
     let options = security.get("windowsOptions");
     let of_pod = options.get("hostProcess").flag_if_set();
@@ -249,7 +249,7 @@ pub(super) fn host_processes(out: &mut Faults, spec: &Place) {
             && of_pod != own_flag
         {
             let why = format!("pod hostProcess value must be identical if both are specified, was {of_pod}");
-            out.invalid_shown(&own, own_flag, why);
+            out.invalid_value(&own, own_flag, why);
         }
         found += usize::from(own.flag_if_set().or(of_pod).unwrap_or(false));
     });
@@ -259,10 +259,10 @@ pub(super) fn host_processes(out: &mut Faults, spec: &Place) {
     if found != all {
         let why =
             "If pod contains any hostProcess containers then all containers must be HostProcess containers";
-        out.invalid_text(spec, "", why);
+        out.invalid_str(spec, "", why);
     }
     if !spec.get("hostNetwork").flag() {
         let why = "hostNetwork must be true if pod contains any hostProcess containers";
-        out.invalid_shown(&spec.get("hostNetwork"), false, why);
+        out.invalid_value(&spec.get("hostNetwork"), false, why);
     }
 }

@@ -7,93 +7,93 @@ use std::collections::{BTreeMap, BTreeSet};
 use keelson_schema::Object;
 use keelson_schema::go::quoted;
 
-use super::super::amount::Amount;
-use super::super::claims;
-use super::super::faults::Faults;
-use super::super::place::Place;
-pub(crate) use super::super::sources::Source;
-use super::super::sources::{self, Around, no_more};
-use super::{Spared, containers, environment, projected};
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
+use super::super::quantity::Quantity;
+use super::super::volume_claims;
+pub(crate) use super::super::volume_sources::VolumeSource;
+use super::super::volume_sources::{self, VolumeContext, no_extra_checks};
+use super::{PodOptions, containers, env, projected};
 use crate::names;
 
 /// The pod fields that a downward API file can expose.
 pub(super) const FILE_FIELDS: [&str; 5] =
     ["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
 
-const SOURCES: [Source; 30] = [
-    Source::new("emptyDir", &[], empty),
-    Source::new("hostPath", &[], sources::host_path),
-    Source::new("gitRepo", &["repository"], git),
-    Source::new("gcePersistentDisk", &["pdName"], sources::partition)
-        .called("gcePersistentDisk", "persistentDisk"),
-    Source::new("awsElasticBlockStore", &["volumeID"], sources::partition),
-    Source::new("secret", &["secretName"], keys),
-    Source::new("nfs", &["server", "path"], sources::nfs),
-    Source::new("iscsi", &["targetPortal"], sources::iscsi),
-    Source::new("glusterfs", &["endpoints", "path"], no_more),
-    Source::new("flocker", &[], sources::flocker),
-    Source::new("persistentVolumeClaim", &["claimName"], no_more),
-    Source::new("rbd", &["monitors", "image"], no_more),
-    Source::new("cinder", &["volumeID"], sources::secret_name),
-    Source::new("cephfs", &["monitors"], no_more).called("cephFS", "cephfs"),
-    Source::new("quobyte", &[], sources::quobyte),
-    Source::new("downwardAPI", &[], downward).called("downwarAPI", "downwardAPI"),
-    Source::new("fc", &[], sources::fibre_channel),
-    Source::new("flexVolume", &["driver"], sources::flex),
-    Source::new("configMap", &["name"], keys),
-    Source::new("azureFile", &["secretName", "shareName"], no_more),
-    Source::new("vsphereVolume", &["volumePath"], no_more),
-    Source::new("photonPersistentDisk", &["pdID"], no_more),
-    Source::new("portworxVolume", &["volumeID"], no_more),
-    Source::new("azureDisk", &["diskName", "diskURI"], sources::azure_disk),
-    Source::new("storageos", &[], sources::storage_os),
-    Source::new("projected", &[], projected::all),
-    Source::new("scaleIO", &["gateway", "system", "volumeName"], no_more),
-    Source::new("csi", &[], csi),
-    Source::new("ephemeral", &[], ephemeral),
-    Source::new("image", &[], image),
+const SOURCES: [VolumeSource; 30] = [
+    VolumeSource::new("emptyDir", &[], empty),
+    VolumeSource::new("hostPath", &[], volume_sources::host_path),
+    VolumeSource::new("gitRepo", &["repository"], git),
+    VolumeSource::new("gcePersistentDisk", &["pdName"], volume_sources::partition)
+        .with_error_names("gcePersistentDisk", "persistentDisk"),
+    VolumeSource::new("awsElasticBlockStore", &["volumeID"], volume_sources::partition),
+    VolumeSource::new("secret", &["secretName"], keys),
+    VolumeSource::new("nfs", &["server", "path"], volume_sources::nfs),
+    VolumeSource::new("iscsi", &["targetPortal"], volume_sources::iscsi),
+    VolumeSource::new("glusterfs", &["endpoints", "path"], no_extra_checks),
+    VolumeSource::new("flocker", &[], volume_sources::flocker),
+    VolumeSource::new("persistentVolumeClaim", &["claimName"], no_extra_checks),
+    VolumeSource::new("rbd", &["monitors", "image"], no_extra_checks),
+    VolumeSource::new("cinder", &["volumeID"], volume_sources::secret_name),
+    VolumeSource::new("cephfs", &["monitors"], no_extra_checks).with_error_names("cephFS", "cephfs"),
+    VolumeSource::new("quobyte", &[], volume_sources::quobyte),
+    VolumeSource::new("downwardAPI", &[], downward).with_error_names("downwarAPI", "downwardAPI"),
+    VolumeSource::new("fc", &[], volume_sources::fibre_channel),
+    VolumeSource::new("flexVolume", &["driver"], volume_sources::flex),
+    VolumeSource::new("configMap", &["name"], keys),
+    VolumeSource::new("azureFile", &["secretName", "shareName"], no_extra_checks),
+    VolumeSource::new("vsphereVolume", &["volumePath"], no_extra_checks),
+    VolumeSource::new("photonPersistentDisk", &["pdID"], no_extra_checks),
+    VolumeSource::new("portworxVolume", &["volumeID"], no_extra_checks),
+    VolumeSource::new("azureDisk", &["diskName", "diskURI"], volume_sources::azure_disk),
+    VolumeSource::new("storageos", &[], volume_sources::storage_os),
+    VolumeSource::new("projected", &[], projected::all),
+    VolumeSource::new("scaleIO", &["gateway", "system", "volumeName"], no_extra_checks),
+    VolumeSource::new("csi", &[], csi),
+    VolumeSource::new("ephemeral", &[], ephemeral),
+    VolumeSource::new("image", &[], image),
 ];
 
 /// Validates all volumes; returns the valid ones.
 pub(super) fn all<'v>(
-    out: &mut Faults,
-    volumes: &Place<'_, 'v>,
-    metadata: Option<&Place>,
-    spared: Spared,
+    out: &mut ErrorList,
+    volumes: &FieldRef<'_, 'v>,
+    metadata: Option<&FieldRef>,
+    options: PodOptions,
 ) -> BTreeMap<&'v str, &'v Object> {
-    let pod = metadata.map(|metadata| metadata.get("name").text()).unwrap_or_default();
+    let pod = metadata.map(|metadata| metadata.get("name").str()).unwrap_or_default();
     let made = volumes.items().filter(|volume| !pod.is_empty() && volume.get("ephemeral").is_set());
-    let made: BTreeSet<_> = made.map(|volume| format!("{pod}-{}", volume.get("name").text())).collect();
+    let made: BTreeSet<_> = made.map(|volume| format!("{pod}-{}", volume.get("name").str())).collect();
     let mut sound = BTreeMap::new();
     for volume in volumes.items() {
         let name = volume.get("name");
-        let mut own = Faults::default();
-        let around = Around { volume, name: name.text(), persistent: false, pod, spared };
-        sources::one(&mut own, &SOURCES, around);
-        own.need_form(&name, names::dns_label);
-        if sound.contains_key(name.text()) {
-            own.duplicate(&name, name.text());
+        let mut own = ErrorList::default();
+        let context = VolumeContext { volume, name: name.str(), persistent: false, pod, options };
+        volume_sources::exactly_one(&mut own, &SOURCES, context);
+        own.require_format(&name, names::dns_label);
+        if sound.contains_key(name.str()) {
+            own.duplicate(&name, name.str());
         }
-        if let (0, Some(inside)) = (own.len(), volume.inside()) {
-            sound.insert(name.text(), inside);
+        if let (0, Some(inside)) = (own.len(), volume.object()) {
+            sound.insert(name.str(), inside);
         }
         out.append(own);
         let source = volume.get("persistentVolumeClaim");
         let claim = source.get("claimName");
-        if made.contains(claim.text()) {
+        if made.contains(claim.str()) {
             out.invalid(&claim, "must not reference a PVC that gets created for an ephemeral volume");
         }
     }
     sound
 }
 
-fn empty(out: &mut Faults, source: &Place, _: Around) {
+fn empty(out: &mut ErrorList, source: &FieldRef, _: VolumeContext) {
     let (size, mode) = (source.get("sizeLimit"), source.get("mode"));
-    if Amount::of(size.value) < Amount::ZERO {
+    if Quantity::of(size.value) < Quantity::ZERO {
         out.forbidden(&size, "SizeLimit field must be a valid resource quantity");
     }
     if !(0..=0o1777).contains(&mode.number()) {
-        out.invalid_shown(
+        out.invalid_value(
             &mode,
             mode.number(),
             "must be a number between 0 and 01777 (octal), both inclusive",
@@ -101,78 +101,78 @@ fn empty(out: &mut Faults, source: &Place, _: Around) {
     }
 }
 
-fn git(out: &mut Faults, source: &Place, _: Around) {
+fn git(out: &mut ErrorList, source: &FieldRef, _: VolumeContext) {
     out.local_path(&source.get("directory"));
 }
 
 /// A Secret or ConfigMap volume.
-fn keys(out: &mut Faults, source: &Place, _: Around) {
+fn keys(out: &mut ErrorList, source: &FieldRef, _: VolumeContext) {
     out.mode_if_set(&source.get("defaultMode"));
     out.id_if_set(&source.get("defaultUser"));
     source.get("items").items().for_each(|item| key_to_path(out, &item));
 }
 
-pub(super) fn key_to_path(out: &mut Faults, item: &Place) {
-    out.need(&item.get("key"));
-    out.need(&item.get("path"));
-    out.free_local_path(&item.get("path"));
+pub(super) fn key_to_path(out: &mut ErrorList, item: &FieldRef) {
+    out.require(&item.get("key"));
+    out.require(&item.get("path"));
+    out.local_non_reserved_path(&item.get("path"));
     out.mode_if_set(&item.get("mode"));
     out.id_if_set(&item.get("user"));
 }
 
-fn downward(out: &mut Faults, source: &Place, _: Around) {
+fn downward(out: &mut ErrorList, source: &FieldRef, _: VolumeContext) {
     out.mode_if_set(&source.get("defaultMode"));
     out.id_if_set(&source.get("defaultUser"));
     source.get("items").items().for_each(|item| field_to_path(out, source, &item));
 }
 
 /// A downward API file. Upstream reports it without its index.
-pub(super) fn field_to_path(out: &mut Faults, at: &Place, item: &Place) {
-    let told = Place { path: at.path, value: item.value };
-    let (field, amount) = (told.get("fieldRef"), told.get("resourceFieldRef"));
-    out.need(&told.get("path"));
-    out.free_local_path(&told.get("path"));
+pub(super) fn field_to_path(out: &mut ErrorList, at: &FieldRef, item: &FieldRef) {
+    let reported = FieldRef { path: at.path, value: item.value };
+    let (field, amount) = (reported.get("fieldRef"), reported.get("resourceFieldRef"));
+    out.require(&reported.get("path"));
+    out.local_non_reserved_path(&reported.get("path"));
     if field.is_set() {
-        environment::field(out, &field, &FILE_FIELDS);
+        env::field(out, &field, &FILE_FIELDS);
         if amount.is_set() {
             let why = "fieldRef and resourceFieldRef can not be specified simultaneously";
-            out.invalid_text(&told, "resource", why);
+            out.invalid_str(&reported, "resource", why);
         }
     } else if amount.is_set() {
-        environment::amount(out, &amount, true);
+        env::resource_field(out, &amount, true);
     } else {
-        out.required(&told, "one of fieldRef and resourceFieldRef is required");
+        out.required(&reported, "one of fieldRef and resourceFieldRef is required");
     }
-    out.mode_if_set(&told.get("mode"));
-    out.id_if_set(&told.get("user"));
+    out.mode_if_set(&reported.get("mode"));
+    out.id_if_set(&reported.get("user"));
 }
 
-fn csi(out: &mut Faults, source: &Place, _: Around) {
-    sources::driver(out, &source.get("driver"));
+fn csi(out: &mut ErrorList, source: &FieldRef, _: VolumeContext) {
+    volume_sources::driver(out, &source.get("driver"));
     let secret = source.get("nodePublishSecretRef");
-    if secret.is_set() && out.need(&secret.get("name")) {
-        out.form_of(&source.named("name", None), secret.get("name").text(), names::dns_subdomain);
+    if secret.is_set() && out.require(&secret.get("name")) {
+        out.format_of(&source.named("name", None), secret.get("name").str(), names::dns_subdomain);
     }
 }
 
-fn ephemeral(out: &mut Faults, source: &Place, around: Around) {
+fn ephemeral(out: &mut ErrorList, source: &FieldRef, context: VolumeContext) {
     let template = source.get("volumeClaimTemplate");
     if template.is_set() {
-        claims::template(out, &template);
+        volume_claims::template(out, &template);
     } else {
         out.required(&template, "");
     }
-    if !around.pod.is_empty() && !around.name.is_empty() {
-        let claim = format!("{}-{}", around.pod, around.name);
+    if !context.pod.is_empty() && !context.name.is_empty() {
+        let claim = format!("{}-{}", context.pod, context.name);
         for why in names::dns_subdomain(&claim) {
-            out.invalid(&around.volume.get("name"), format!("PVC name {}: {why}", quoted(&claim)));
+            out.invalid(&context.volume.get("name"), format!("PVC name {}: {why}", quoted(&claim)));
         }
     }
 }
 
-fn image(out: &mut Faults, source: &Place, around: Around) {
-    if !around.spared.image_references {
-        out.need(&source.get("reference"));
+fn image(out: &mut ErrorList, source: &FieldRef, context: VolumeContext) {
+    if !context.options.image_references {
+        out.require(&source.get("reference"));
     }
     containers::pull_policy(out, &source.get("pullPolicy"));
 }

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keelson_schema::go::quoted;
 
-use super::super::amount::Amount;
-use super::super::claims;
+use super::super::field_ref::FieldRef;
 use super::super::ip;
-use super::super::place::Place;
-use super::super::sources::gone;
+use super::super::quantity::Quantity;
+use super::super::volume_claims;
+use super::super::volume_sources::deprecation_warnings;
 use super::annotations::{APP_ARMOR, SECCOMP_CONTAINER, SECCOMP_POD};
 use super::{each_container, overlaps};
 use crate::names;
@@ -48,7 +48,7 @@ const ANNOTATIONS: [(&str, &str); 3] = [
 ];
 const SINCE_25: &str = "deprecated in v1.22, non-functional in v1.25+";
 const SINCE_31: &str = "deprecated in v1.28, non-functional in v1.31+";
-const GONE: [(&str, &str, &str); 7] = [
+const DEPRECATED_VOLUMES: [(&str, &str, &str); 7] = [
     ("photonPersistentDisk", "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     ("gitRepo", "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
     ("scaleIO", "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
@@ -64,16 +64,16 @@ pub(crate) fn node_label_message(key: &str) -> Option<&'static str> {
 }
 
 /// The warnings about one term of a selector of nodes.
-pub(crate) fn node_term_warnings(term: &Place, with_values: bool) -> Vec<String> {
+pub(crate) fn node_term_warnings(term: &FieldRef, with_values: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     for rule in term.get("matchExpressions").items() {
         let key = rule.get("key");
-        if let Some(message) = node_label_message(key.text()) {
-            warnings.push(format!("{}: {} is {message}", key.path, key.text()));
+        if let Some(message) = node_label_message(key.str()) {
+            warnings.push(format!("{}: {} is {message}", key.path, key.str()));
         }
         for value in rule.get("values").items().filter(|_| with_values) {
-            for why in names::label_value(value.text()) {
-                warnings.push(format!("{}: {} is invalid, {why}", value.path, value.text()));
+            for why in names::label_value(value.str()) {
+                warnings.push(format!("{}: {} is invalid, {why}", value.path, value.str()));
             }
         }
     }
@@ -81,7 +81,7 @@ pub(crate) fn node_term_warnings(term: &Place, with_values: bool) -> Vec<String>
 }
 
 /// The warnings about a pod or a template.
-pub(crate) fn all(owner: &Place, is_template: bool) -> Vec<String> {
+pub(crate) fn all(owner: &FieldRef, is_template: bool) -> Vec<String> {
     let mut out = Vec::new();
     let (spec, metadata) = (owner.get("spec"), owner.get("metadata"));
     node_labels(&mut out, &spec);
@@ -92,13 +92,16 @@ pub(crate) fn all(owner: &Place, is_template: bool) -> Vec<String> {
         }
     }
     for volume in spec.get("volumes").items() {
-        out.extend(gone(&volume, &GONE));
+        out.extend(deprecation_warnings(&volume, &DEPRECATED_VOLUMES));
         let source = volume.get("ephemeral");
         let template = source.get("volumeClaimTemplate");
         if template.is_set() {
-            out.extend(claims::spec_warnings(&template.get("spec")));
+            out.extend(volume_claims::spec_warnings(&template.get("spec")));
         }
-        out.extend(gone(&volume, &[("cephfs", "cephfs", SINCE_31), ("rbd", "rbd", SINCE_31)]));
+        out.extend(deprecation_warnings(
+            &volume,
+            &[("cephfs", "cephfs", SINCE_31), ("rbd", "rbd", SINCE_31)],
+        ));
     }
     spec.get("volumes").items().for_each(|volume| overlaps::of_volume(&mut out, &volume));
     repeated(&mut out, &spec);
@@ -115,15 +118,15 @@ pub(crate) fn all(owner: &Place, is_template: bool) -> Vec<String> {
     selectors(&mut out, &spec.get("affinity"));
     let config = spec.get("dnsConfig");
     for server in config.get("nameservers").items() {
-        out.extend(ip::address_warning(&server.path.to_string(), server.text()));
+        out.extend(ip::address_warning(&server.path.to_string(), server.str()));
     }
     for alias in spec.get("hostAliases").items() {
-        out.extend(ip::address_warning(&alias.get("ip").path.to_string(), alias.get("ip").text()));
+        out.extend(ip::address_warning(&alias.get("ip").path.to_string(), alias.get("ip").str()));
     }
     out
 }
 
-fn node_labels(out: &mut Vec<String>, spec: &Place) {
+fn node_labels(out: &mut Vec<String>, spec: &FieldRef) {
     for (key, label) in spec.get("nodeSelector").entries() {
         out.extend(node_label_message(key).map(|message| format!("{}: {message}", label.path)));
     }
@@ -138,20 +141,20 @@ fn node_labels(out: &mut Vec<String>, spec: &Place) {
     }
     for constraint in spec.get("topologySpreadConstraints").items() {
         let key = constraint.get("topologyKey");
-        if let Some(message) = node_label_message(key.text()) {
-            out.push(format!("{}: {} is {message}", key.path, key.text()));
+        if let Some(message) = node_label_message(key.str()) {
+            out.push(format!("{}: {} is {message}", key.path, key.str()));
         }
         no_selector(out, &constraint.get("labelSelector"));
     }
 }
 
-fn no_selector(out: &mut Vec<String>, selector: &Place) {
+fn no_selector(out: &mut Vec<String>, selector: &FieldRef) {
     if !selector.is_set() {
         out.push(format!("{}: a null labelSelector results in matching no pod", selector.path));
     }
 }
 
-fn selectors(out: &mut Vec<String>, affinity: &Place) {
+fn selectors(out: &mut Vec<String>, affinity: &FieldRef) {
     for name in ["podAffinity", "podAntiAffinity"] {
         let pods = affinity.get(name);
         for term in pods.get("requiredDuringSchedulingIgnoredDuringExecution").items() {
@@ -163,13 +166,13 @@ fn selectors(out: &mut Vec<String>, affinity: &Place) {
     }
 }
 
-fn repeated(out: &mut Vec<String>, spec: &Place) {
+fn repeated(out: &mut Vec<String>, spec: &FieldRef) {
     for (list, field) in [("hostAliases", "ip"), ("imagePullSecrets", "name")] {
         let mut given = BTreeSet::new();
         for item in spec.get(list).items() {
             let found = item.get(field);
-            if !given.insert(found.text()) {
-                out.push(format!("{}: duplicate {field} {}", found.path, quoted(found.text())));
+            if !given.insert(found.str()) {
+                out.push(format!("{}: duplicate {field} {}", found.path, quoted(found.str())));
             }
         }
     }
@@ -180,20 +183,20 @@ fn repeated(out: &mut Vec<String>, spec: &Place) {
     }
 }
 
-fn fractional(out: &mut Vec<String>, amount: &Place) {
-    if Amount::of(amount.value).is_fractional() {
-        let text = quoted(amount.text());
+fn fractional(out: &mut Vec<String>, amount: &FieldRef) {
+    if Quantity::of(amount.value).is_fractional() {
+        let text = quoted(amount.str());
         out.push(format!("{}: fractional byte value {text} is invalid, must be an integer", amount.path));
     }
 }
 
 /// Profiles set only by annotation, and the other per-container warnings.
-fn profiles(out: &mut Vec<String>, owner: &Place, is_template: bool) {
+fn profiles(out: &mut Vec<String>, owner: &FieldRef, is_template: bool) {
     let (spec, metadata) = (owner.get("spec"), owner.get("metadata"));
     let annotations = metadata.get("annotations");
     let security = spec.get("securityContext");
     let of_pod = security.get("appArmorProfile");
-    let old_seccomp = |out: &mut Vec<String>, key: &str, profile: &Place| {
+    let old_seccomp = |out: &mut Vec<String>, key: &str, profile: &FieldRef| {
         let annotation = annotations.key(key);
         if annotation.is_set() && !profile.is_set() {
             let why = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
@@ -203,18 +206,18 @@ fn profiles(out: &mut Vec<String>, owner: &Place, is_template: bool) {
     old_seccomp(out, SECCOMP_POD, &security.get("seccompProfile"));
     each_container(&spec, |container| {
         let security = container.get("securityContext");
-        let name = container.get("name").text();
+        let name = container.get("name").str();
         old_seccomp(out, &format!("{SECCOMP_CONTAINER}{name}"), &security.get("seccompProfile"));
         let key = format!("{APP_ARMOR}{name}");
         let annotation = annotations.key(&key);
         if is_template && annotation.is_set() && !security.get("appArmorProfile").is_set() {
-            let (kind, local) = match annotation.text() {
+            let (kind, local) = match annotation.str() {
                 "unconfined" => ("Unconfined", None),
                 "runtime/default" => ("RuntimeDefault", None),
                 text => ("Localhost", text.strip_prefix("localhost/")),
             };
             let same =
-                of_pod.get("type").text() == kind && of_pod.get("localhostProfile").text_if_set() == local;
+                of_pod.get("type").str() == kind && of_pod.get("localhostProfile").str_if_set() == local;
             if !of_pod.is_set() || !same {
                 let why = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
                 out.push(format!("{}: {why}", annotation.path));
@@ -230,10 +233,10 @@ fn profiles(out: &mut Vec<String>, owner: &Place, is_template: bool) {
     });
 }
 
-fn hidden_variables(out: &mut Vec<String>, container: &Place) {
+fn hidden_variables(out: &mut Vec<String>, container: &FieldRef) {
     let mut given = BTreeSet::new();
     for variable in container.get("env").items() {
-        let (name, value) = (variable.get("name").text(), variable.get("value").text());
+        let (name, value) = (variable.get("name").str(), variable.get("value").str());
         let itself = format!("$({name})");
         let hides = variable.get("valueFrom").is_set() || value == itself || !value.contains(&itself);
         if !given.insert(name) && hides {
@@ -244,8 +247,8 @@ fn hidden_variables(out: &mut Vec<String>, container: &Place) {
 }
 
 /// Go's way to print a port.
-fn printed(port: &Place) -> String {
-    let text = |name| port.get(name).text();
+fn printed(port: &FieldRef) -> String {
+    let text = |name| port.get(name).str();
     let number = |name| port.get(name).number();
     format!(
         "{{Name:{} HostPort:{} ContainerPort:{} Protocol:{} HostIP:{}}}",
@@ -257,15 +260,15 @@ fn printed(port: &Place) -> String {
     )
 }
 
-fn ports(out: &mut Vec<String>, spec: &Place) {
+fn ports(out: &mut Vec<String>, spec: &FieldRef) {
     let mut all: BTreeMap<String, Vec<(String, String, i64)>> = BTreeMap::new();
     each_container(spec, |container| {
         for port in container.get("ports").items() {
-            let (address, host) = (port.get("hostIP").text(), port.get("hostPort").number());
+            let (address, host) = (port.get("hostIP").str(), port.get("hostPort").number());
             if !address.is_empty() && host == 0 {
                 out.push(format!("{}: hostIP set without hostPort: {}", port.path, printed(&port)));
             }
-            let key = format!("{}/{}", port.get("containerPort").number(), port.get("protocol").text());
+            let key = format!("{}/{}", port.get("containerPort").number(), port.get("protocol").str());
             let others = all.entry(key).or_default();
             for (path, other_address, other_host) in others.iter() {
                 let why = if address == other_address && host == *other_host {
@@ -285,7 +288,7 @@ fn ports(out: &mut Vec<String>, spec: &Place) {
     let mut named: BTreeMap<String, String> = BTreeMap::new();
     each_container(spec, |container| {
         for port in container.get("ports").items().filter(|port| !port.get("name").is_empty()) {
-            let name = port.get("name").text();
+            let name = port.get("name").str();
             if let Some(other) = named.get(name) {
                 let why = format!("duplicate port name {} with {other}", quoted(name));
                 let used = "services and probes that select ports by name will use";

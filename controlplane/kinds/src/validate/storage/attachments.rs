@@ -2,40 +2,40 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/storage/validation` (`ValidateVolumeAttachment`).
 
-use super::super::faults::Faults;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::{FieldRef, Path};
 use super::super::internal;
 use super::super::metadata::{self, subdomain_name};
-use super::super::persistent;
-use super::super::place::{Path, Place};
-use super::super::sources;
+use super::super::persistent_volumes;
+use super::super::volume_sources;
 use crate::names;
 
 const METADATA_BYTES_MAX: usize = 256 << 10;
 const MESSAGE_BYTES_MAX: usize = 1024;
 
-pub(super) fn created(out: &mut Faults, object: &Place) {
+pub(super) fn created(out: &mut ErrorList, object: &FieldRef) {
     metadata::created(out, &object.get("metadata"), false, subdomain_name);
     rest(out, object);
     // Declarative rules come last.
     let spec = object.get("spec");
     let driver = spec.get("attacher");
-    if out.need(&driver) {
+    if out.require(&driver) {
         out.driver_name(&driver);
     }
 }
 
-pub(super) fn updated(out: &mut Faults, object: &Place, old: &Place) {
+pub(super) fn updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     let (spec, old_spec) = (object.get("spec"), old.get("spec"));
     metadata::created(out, &object.get("metadata"), false, subdomain_name);
-    if !internal::same("storage.VolumeAttachmentSpec", spec.value, old_spec.value) {
-        sources::driver(out, &spec.get("attacher"));
+    if !internal::semantic_equal("storage.VolumeAttachmentSpec", spec.value, old_spec.value) {
+        volume_sources::driver(out, &spec.get("attacher"));
     }
     rest(out, object);
-    out.fixed(&spec, &old_spec, "storage.VolumeAttachmentSpec");
+    out.immutable_declarative(&spec, &old_spec, "storage.VolumeAttachmentSpec");
 }
 
 /// All but the driver.
-fn rest(out: &mut Faults, object: &Place) {
+fn rest(out: &mut ErrorList, object: &FieldRef) {
     let (spec, status) = (object.get("spec"), object.get("status"));
     let source = spec.get("source");
     let (name, inline) = (source.get("persistentVolumeName"), source.get("inlineVolumeSpec"));
@@ -47,9 +47,9 @@ fn rest(out: &mut Faults, object: &Place) {
             out.required(&name, "must specify non empty persistentVolumeName")
         }
         (true, false) => {}
-        (false, true) => persistent::inline(out, &inline),
+        (false, true) => persistent_volumes::inline(out, &inline),
     }
-    out.form(&spec.get("nodeName"), names::dns_subdomain);
+    out.format(&spec.get("nodeName"), names::dns_subdomain);
     let facts = status.get("attachmentMetadata");
     if facts.entries().map(|(name, value)| name.len() + value.len()).sum::<usize>() > METADATA_BYTES_MAX {
         out.too_long(&facts, METADATA_BYTES_MAX);
@@ -59,8 +59,8 @@ fn rest(out: &mut Faults, object: &Place) {
         out.within(&error.get("errorCode"), 0, i64::from(i32::MAX));
     }
     if name.is_set() {
-        let told =
-            Place { path: Path::Name(&Path::Root, "spec.source.persistentVolumeName"), value: name.value };
-        out.form(&told, names::dns_subdomain);
+        let reported =
+            FieldRef { path: Path::Name(&Path::Root, "spec.source.persistentVolumeName"), value: name.value };
+        out.format(&reported, names::dns_subdomain);
     }
 }

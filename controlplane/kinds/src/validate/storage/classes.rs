@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::faults::Faults;
+use super::super::error_list::ErrorList;
+use super::super::field_ref::FieldRef;
 use super::super::metadata::{self, subdomain_name};
-use super::super::place::Place;
 use super::super::pods::node_label_message;
 use crate::names;
 
@@ -19,22 +19,22 @@ const CHANGED: [(&str, &str); 4] = [
     ("volumeBindingMode", "*string"),
 ];
 
-pub(super) fn created(out: &mut Faults, class: &Place) {
-    whole(out, class);
+pub(super) fn created(out: &mut ErrorList, class: &FieldRef) {
+    validate_common(out, class);
     // A declarative rule comes last.
-    out.need(&class.get("provisioner"));
+    out.require(&class.get("provisioner"));
 }
 
-pub(super) fn updated(out: &mut Faults, class: &Place, old: &Place) {
-    whole(out, class);
+pub(super) fn updated(out: &mut ErrorList, class: &FieldRef, old: &FieldRef) {
+    validate_common(out, class);
     metadata::updated(out, &class.get("metadata"), &old.get("metadata"));
-    out.need(&class.get("provisioner"));
+    out.require(&class.get("provisioner"));
     for (name, shape) in CHANGED {
-        out.fixed(&class.get(name), &old.get(name), shape);
+        out.immutable_declarative(&class.get(name), &old.get(name), shape);
     }
 }
 
-fn whole(out: &mut Faults, class: &Place) {
+fn validate_common(out: &mut ErrorList, class: &FieldRef) {
     metadata::created(out, &class.get("metadata"), false, subdomain_name);
     driver(out, &class.get("provisioner"));
     parameters(out, &class.get("parameters"));
@@ -51,18 +51,18 @@ fn whole(out: &mut Faults, class: &Place) {
 }
 
 /// A provisioner or driver name, ignoring case.
-fn driver(out: &mut Faults, driver: &Place) {
+fn driver(out: &mut ErrorList, driver: &FieldRef) {
     if !driver.is_empty() {
-        out.form_of(driver, &driver.text().to_lowercase(), names::label_key);
+        out.format_of(driver, &driver.str().to_lowercase(), names::label_key);
     }
 }
 
-fn parameters(out: &mut Faults, parameters: &Place) {
+fn parameters(out: &mut ErrorList, parameters: &FieldRef) {
     if parameters.len() > PARAMETERS_MAX {
         return out.too_long(parameters, PARAMETERS_MAX);
     }
     if parameters.entries().any(|(name, _)| name.is_empty()) {
-        out.invalid_text(parameters, "", "field can not be empty.");
+        out.invalid_str(parameters, "", "field can not be empty.");
     }
     let bytes: usize = parameters.entries().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > PARAMETERS_BYTES_MAX {
@@ -71,7 +71,7 @@ fn parameters(out: &mut Faults, parameters: &Place) {
 }
 
 /// `allowedTopologies`. Upstream reports an empty term as a duplicate.
-fn topologies(out: &mut Faults, terms: &Place) {
+fn topologies(out: &mut ErrorList, terms: &FieldRef) {
     let mut given = vec![BTreeMap::new()];
     for term in terms.items() {
         let rules = term.get("matchLabelExpressions");
@@ -79,15 +79,15 @@ fn topologies(out: &mut Faults, terms: &Place) {
         for rule in rules.items() {
             let (key, values) = (rule.get("key"), rule.get("values"));
             let mut set = BTreeSet::new();
-            out.need(&values);
+            out.require(&values);
             for value in values.items() {
-                if !set.insert(value.text()) {
-                    out.duplicate(&value, value.text());
+                if !set.insert(value.str()) {
+                    out.duplicate(&value, value.str());
                 }
             }
             out.label_key(&key);
-            if found.insert(key.text(), set).is_some() {
-                out.duplicate(&key, key.text());
+            if found.insert(key.str(), set).is_some() {
+                out.duplicate(&key, key.str());
             }
         }
         if given.contains(&found) {
@@ -97,20 +97,20 @@ fn topologies(out: &mut Faults, terms: &Place) {
     }
 }
 
-pub(super) fn warnings(class: &Place) -> Vec<String> {
+pub(super) fn warnings(class: &FieldRef) -> Vec<String> {
     let mut warnings = Vec::new();
     for term in class.get("allowedTopologies").items() {
         for rule in term.get("matchLabelExpressions").items() {
             let key = rule.get("key");
-            warnings.extend(node_label_message(key.text()).map(|why| format!("{}: {why}", key.path)));
+            warnings.extend(node_label_message(key.str()).map(|why| format!("{}: {why}", key.path)));
         }
     }
     warnings
 }
 
-pub(super) fn attributes_created(out: &mut Faults, class: &Place) {
+pub(super) fn attributes_created(out: &mut ErrorList, class: &FieldRef) {
     metadata::created(out, &class.get("metadata"), false, subdomain_name);
-    out.need(&class.get("driverName"));
+    out.require(&class.get("driverName"));
     driver(out, &class.get("driverName"));
     parameters(out, &class.get("parameters"));
     if class.get("parameters").is_empty() {
@@ -118,7 +118,7 @@ pub(super) fn attributes_created(out: &mut Faults, class: &Place) {
     }
 }
 
-pub(super) fn attributes_updated(out: &mut Faults, class: &Place, old: &Place) {
+pub(super) fn attributes_updated(out: &mut ErrorList, class: &FieldRef, old: &FieldRef) {
     metadata::updated(out, &class.get("metadata"), &old.get("metadata"));
     for name in ["driverName", "parameters"] {
         if class.get(name).value != old.get(name).value {

@@ -2,16 +2,16 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/validation`, `pkg/apis/core/validation` (`ValidateReplicationController`).
 
-pub(crate) mod controller;
-pub(crate) mod counts;
-pub(crate) mod daemons;
+pub(crate) mod controller_revision;
+pub(crate) mod daemon_set;
 pub(crate) mod deployment;
-pub(crate) mod replicas;
-pub(crate) mod revision;
-pub(crate) mod stateful;
+pub(crate) mod replica_set;
+pub(crate) mod replication_controller;
+pub(crate) mod stateful_set;
+pub(crate) mod status;
 
-use super::faults::Faults;
-use super::place::Place;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::selectors;
 use crate::names;
 
@@ -19,7 +19,7 @@ const UNMATCHED: &str = "`selector` does not match template `labels`";
 const LABELS: &str = "{}string";
 
 /// A workload's template needs `restartPolicy: Always` and no active deadline; `kind` is for the message.
-fn runs_always(out: &mut Faults, template: &Place, kind: &str) {
+fn runs_always(out: &mut ErrorList, template: &FieldRef, kind: &str) {
     let spec = template.get("spec");
     out.one_of(&spec.get("restartPolicy"), &["Always"]);
     if spec.get("activeDeadlineSeconds").is_set() {
@@ -28,17 +28,17 @@ fn runs_always(out: &mut Faults, template: &Place, kind: &str) {
     }
 }
 
-fn unmatched(out: &mut Faults, template: &Place) {
+fn unmatched(out: &mut ErrorList, template: &FieldRef) {
     let metadata = template.get("metadata");
     out.invalid_as(&metadata.get("labels"), LABELS, UNMATCHED);
 }
 
 /// A workload's selector must not be empty.
-fn selector(out: &mut Faults, selector: &Place, kind: &str) {
+fn selector(out: &mut ErrorList, selector: &FieldRef, kind: &str) {
     if !selector.is_set() {
         return out.required(selector, "");
     }
-    selectors::by_labels(out, selector, false);
+    selectors::label_selector(out, selector, false);
     if selectors::is_empty(selector) {
         let why = format!("empty selector is invalid for {kind}");
         out.invalid_as(selector, "*meta.LabelSelector", why);
@@ -46,7 +46,7 @@ fn selector(out: &mut Faults, selector: &Place, kind: &str) {
 }
 
 /// Checks that the selector matches the template's labels. False if the selector is malformed.
-fn selects(out: &mut Faults, spec: &Place, unreadable: &str) -> bool {
+fn selects(out: &mut ErrorList, spec: &FieldRef, unreadable: &str) -> bool {
     let (selector, template) = (spec.get("selector"), spec.get("template"));
     let metadata = template.get("metadata");
     match selectors::matches(&selector, &metadata.get("labels")) {
@@ -58,35 +58,35 @@ fn selects(out: &mut Faults, spec: &Place, unreadable: &str) -> bool {
 }
 
 /// A non-negative integer or a percentage.
-pub(super) fn number_or_percent(out: &mut Faults, value: &Place) {
-    match value.text_if_set() {
+pub(super) fn number_or_percent(out: &mut ErrorList, value: &FieldRef) {
+    match value.str_if_set() {
         Some(text) => names::percent(text).into_iter().for_each(|why| out.invalid(value, why)),
         None => out.not_negative(value),
     }
 }
 
 /// The integer or percentage; 0 if it is neither.
-fn amount(value: &Place) -> i64 {
-    match value.text_if_set() {
+fn amount(value: &FieldRef) -> i64 {
+    match value.str_if_set() {
         Some(text) => text.strip_suffix('%').unwrap_or(text).parse().unwrap_or(0),
         None => value.number(),
     }
 }
 
-pub(super) fn at_most_all(out: &mut Faults, value: &Place) {
-    let share = value.text_if_set().filter(|text| names::percent(text).is_empty());
+pub(super) fn at_most_100_percent(out: &mut ErrorList, value: &FieldRef) {
+    let share = value.str_if_set().filter(|text| names::percent(text).is_empty());
     if share.is_some() && amount(value) > 100 {
         out.invalid(value, "must not be greater than 100%");
     }
 }
 
 /// Shows an integer as it is, a percentage in quotes.
-fn refuse(out: &mut Faults, value: &Place, why: &str) {
+fn invalid_int_or_string(out: &mut ErrorList, value: &FieldRef, why: &str) {
     out.invalid_as(value, "json", why);
 }
 
 /// Whether a selector has an invalid label value.
-pub(super) fn has_odd_values(selector: &Place) -> bool {
+pub(super) fn has_invalid_values(selector: &FieldRef) -> bool {
     let wrong = |value: &str| !names::label_value(value).is_empty();
-    selector.get("matchExpressions").items().any(|rule| rule.get("values").texts().any(wrong))
+    selector.get("matchExpressions").items().any(|rule| rule.get("values").strings().any(wrong))
 }

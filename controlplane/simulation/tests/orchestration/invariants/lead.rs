@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Invariant;
-use crate::network::{Faults, Led};
+use crate::network::{Faults, LeaderWrite};
 use crate::observed::{Change, Object, Observed};
 
 pub(super) struct OneLeads {
@@ -35,8 +35,8 @@ impl Invariant for OneLeads {
         if let Some(Object::Lease(lease, holder)) = &change.after {
             self.holders.insert((lease.clone(), change.revision), holder.clone());
         }
-        for write in self.faults.take_led(change.revision) {
-            let Led { lease, by, revision, what } = &write;
+        for write in self.faults.take_leader_writes(change.revision) {
+            let LeaderWrite { lease, by, revision, what } = &write;
             let holder = self.holder(lease, *revision);
             if holder != Some(by) {
                 return Err(format!("{by} did {what} at revision {revision}, when {holder:?} had {lease}"));

@@ -37,19 +37,19 @@ impl Claims {
     /// Upstream's message for a claim that is missing or of another type, or for a rule that is broken.
     pub(super) fn identity(&self, claims: &Value, expressions: &Expressions) -> Result<Identity, String> {
         let said = expressions.claims(claims);
-        let mut who = Identity {
+        let mut user_info = Identity {
             user: expressions.username(&said).unwrap_or_else(|| self.name(claims))?,
             groups: expressions.groups(&said).unwrap_or_else(|| self.listed(claims))?,
             uid: expressions.uid(&said).unwrap_or_else(|| self.uid(claims))?,
             ..Identity::default()
         };
         if let Some(id) = claims["jti"].as_str().filter(|id| !id.is_empty()) {
-            who.extra.insert(CREDENTIAL.to_owned(), vec![format!("JTI={id}")]);
+            user_info.extra.insert(CREDENTIAL.to_owned(), vec![format!("JTI={id}")]);
         }
-        who.extra.extend(expressions.extra(&said)?);
+        user_info.extra.extend(expressions.extra(&said)?);
         self.check(claims)?;
-        expressions.check(&said, &who)?;
-        Ok(who)
+        expressions.check(&said, &user_info)?;
+        Ok(user_info)
     }
 
     fn name(&self, claims: &Value) -> Result<String, String> {
@@ -146,9 +146,10 @@ mod tests {
         let none = Expressions::default();
         let mut claims =
             Claims { username: of("email", "x:"), groups: of("roles", "g:"), ..Claims::default() };
-        let who = claims.identity(&json!({ "email": "a@b", "roles": "dev", "jti": "7" }), &none).unwrap();
-        assert_eq!((who.user.as_str(), &who.groups), ("x:a@b", &vec!["g:dev".to_owned()]));
-        assert_eq!(who.extra[CREDENTIAL], ["JTI=7"]);
+        let user_info =
+            claims.identity(&json!({ "email": "a@b", "roles": "dev", "jti": "7" }), &none).unwrap();
+        assert_eq!((user_info.user.as_str(), &user_info.groups), ("x:a@b", &vec!["g:dev".to_owned()]));
+        assert_eq!(user_info.extra[CREDENTIAL], ["JTI=7"]);
         let unverified = claims.identity(&json!({ "email": "a@b", "email_verified": false }), &none);
         assert_eq!(unverified.unwrap_err(), "oidc: email not verified");
         let missing = claims.identity(&json!({}), &none);

@@ -10,7 +10,7 @@ use keelson_cel::{Map, Value};
 use serde_json::Value as Json;
 
 use crate::access::Identity;
-use crate::access::expression::{Expression, Variable, texts};
+use crate::access::expression::{Expression, Variable, string_list};
 
 #[derive(Debug, Default)]
 pub(in crate::access) struct Expressions {
@@ -76,13 +76,13 @@ impl Expressions {
     ///
     /// # Errors
     /// Upstream's message for the first that does not.
-    pub(super) fn check(&self, claims: &Variable<'_>, who: &Identity) -> Result<(), String> {
+    pub(super) fn check(&self, claims: &Variable<'_>, user_info: &Identity) -> Result<(), String> {
         check(&self.claim_rules, claims)
             .map_err(|why| format!("oidc: error evaluating claim validation expression: {why}"))?;
         if self.user_rules.is_empty() {
             return Ok(());
         }
-        check(&self.user_rules, &user(who))
+        check(&self.user_rules, &user(user_info))
             .map_err(|why| format!("oidc: error evaluating user info validation rule: {why}"))
     }
 }
@@ -128,13 +128,14 @@ fn check(rules: &[(Expression, String)], variable: &Variable<'_>) -> Result<(), 
     Ok(())
 }
 
-fn user(who: &Identity) -> Variable<'static> {
-    let extra = who.extra.iter().map(|(key, values)| (Value::text(key.as_str()), texts(values)));
+fn user(user_info: &Identity) -> Variable<'static> {
+    let extra =
+        user_info.extra.iter().map(|(key, values)| (Value::string(key.as_str()), string_list(values)));
     let fields = [
-        ("username", Value::text(who.user.as_str())),
-        ("uid", Value::text(who.uid.as_str())),
-        ("groups", texts(&who.groups)),
-        ("extra", Value::Map(Map::made(extra))),
+        ("username", Value::string(user_info.user.as_str())),
+        ("uid", Value::string(user_info.uid.as_str())),
+        ("groups", string_list(&user_info.groups)),
+        ("extra", Value::Map(Map::from_entries(extra))),
     ];
     Variable("user", Value::named("kubernetes.UserInfo", fields.map(|(name, value)| (name.into(), value))))
 }
@@ -145,10 +146,10 @@ fn value(claim: &Json) -> Value<'static> {
         Json::Null => Value::Null,
         Json::Bool(value) => Value::Bool(*value),
         Json::Number(number) => Value::Double(number.as_f64().unwrap_or_default()),
-        Json::String(text) => Value::text(text.as_str()),
+        Json::String(text) => Value::string(text.as_str()),
         Json::Array(all) => Value::list(all.iter().map(value).collect()),
-        Json::Object(all) => {
-            Value::Map(Map::made(all.iter().map(|(name, one)| (Value::text(name.as_str()), value(one)))))
-        }
+        Json::Object(all) => Value::Map(Map::from_entries(
+            all.iter().map(|(name, one)| (Value::string(name.as_str()), value(one))),
+        )),
     }
 }

@@ -15,10 +15,10 @@ use serde_json::Value;
 pub(super) struct Key {
     /// The `kid`; may be empty.
     pub(super) id: String,
-    numbers: Numbers,
+    material: KeyMaterial,
 }
 
-enum Numbers {
+enum KeyMaterial {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
     /// The name of the curve, and a point of it.
     Curve(String, Vec<u8>),
@@ -30,24 +30,24 @@ impl Key {
         let number =
             |name: &str| BASE64_URL_SAFE_NO_PAD.decode(key[name].as_str()?.trim_end_matches('=')).ok();
         let numbers = match key["kty"].as_str()? {
-            "RSA" => Numbers::Rsa(RsaPublicKeyComponents { n: number("n")?, e: number("e")? }),
-            "EC" => Numbers::Curve(
+            "RSA" => KeyMaterial::Rsa(RsaPublicKeyComponents { n: number("n")?, e: number("e")? }),
+            "EC" => KeyMaterial::Curve(
                 key["crv"].as_str()?.to_owned(),
                 // A point that is not compressed.
                 [vec![4], number("x")?, number("y")?].concat(),
             ),
             _ => return None,
         };
-        Some(Key { id: key["kid"].as_str().unwrap_or_default().to_owned(), numbers })
+        Some(Key { id: key["kid"].as_str().unwrap_or_default().to_owned(), material: numbers })
     }
 
     /// Whether a signature is valid under this key and an algorithm of RFC 7518.
-    pub(super) fn made(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
-        match &self.numbers {
-            Numbers::Rsa(numbers) => {
+    pub(super) fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+        match &self.material {
+            KeyMaterial::Rsa(numbers) => {
                 rsa(algorithm).is_some_and(|method| numbers.verify(method, message, signature).is_ok())
             }
-            Numbers::Curve(curve, point) => {
+            KeyMaterial::Curve(curve, point) => {
                 ecdsa(algorithm).filter(|(of, _)| of == curve).is_some_and(|(_, method)| {
                     UnparsedPublicKey::new(method, point).verify(message, signature).is_ok()
                 })

@@ -20,7 +20,7 @@ use keelson_schema::go::quoted;
 use keelson_schema::special::time::{self, Instant, Precision};
 use serde_json::Value;
 
-use super::accounts::Read;
+use super::service_account::UnverifiedJwt;
 use crate::access::Identity;
 use crate::access::authorize::listed;
 use crate::server::Server;
@@ -39,7 +39,7 @@ pub struct IssuerSettings {
     /// Overrides the discovery URL unless empty.
     pub discovery_url: String,
     /// CA certificates as PEM; if empty, the system's roots.
-    pub authorities: Bytes,
+    pub ca_bundle: Bytes,
     /// Accepted audiences.
     pub audiences: Vec<String>,
     /// Accepted signing algorithms, e.g. `RS256`.
@@ -82,8 +82,12 @@ impl Issuer {
     ///
     /// # Errors
     /// The token is invalid; the message is upstream's.
-    pub(super) async fn check(&self, server: &Server, token: &str) -> Result<Option<Identity>, String> {
-        let Some(read) = Read::of(token) else { return Ok(None) };
+    pub(super) async fn authenticate(
+        &self,
+        server: &Server,
+        token: &str,
+    ) -> Result<Option<Identity>, String> {
+        let Some(read) = UnverifiedJwt::parse(token) else { return Ok(None) };
         let said = read.claims["iss"].as_str().unwrap_or_default();
         let said = if said == GOOGLE.0 { GOOGLE.1 } else { said };
         if said != self.settings.url {
@@ -93,7 +97,7 @@ impl Issuer {
         self.identity(&read.claims).map(Some)
     }
 
-    async fn verify(&self, server: &Server, token: &Read<'_>) -> Result<(), String> {
+    async fn verify(&self, server: &Server, token: &UnverifiedJwt<'_>) -> Result<(), String> {
         let IssuerSettings { algorithms, audiences, .. } = &self.settings;
         let algorithm = token.header["alg"].as_str().unwrap_or_default();
         if !algorithms.iter().any(|known| known == algorithm) {
@@ -109,12 +113,12 @@ impl Issuer {
             let why = claims::mistyped(subject, "string").replace("Go value", "Go struct field idToken.sub");
             return Err(format!("oidc: failed to unmarshal claims: {why}"));
         }
-        let meant: Vec<String> = match &token.claims["aud"] {
+        let token_audiences: Vec<String> = match &token.claims["aud"] {
             Value::String(one) => vec![one.clone()],
             Value::Array(all) => all.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             _ => Vec::new(),
         };
-        if !audiences.iter().any(|audience| meant.contains(audience)) {
+        if !audiences.iter().any(|audience| token_audiences.contains(audience)) {
             let mut sorted = audiences.clone();
             sorted.sort_unstable();
             let expected = if let [one] = audiences.as_slice() {
@@ -122,7 +126,7 @@ impl Issuer {
             } else {
                 format!("in {}", listed(&sorted))
             };
-            return Err(format!("oidc: expected audience {expected} got {}", listed(&meant)));
+            return Err(format!("oidc: expected audience {expected} got {}", listed(&token_audiences)));
         }
         let now = super::now(server);
         let seconds = |name: &str| token.claims[name].as_f64().map(|seconds| seconds as i64);

@@ -5,16 +5,16 @@
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`minConstraint` and its siblings).
 
-use keelson_kinds::quota::{Amount, Amounts};
+use keelson_kinds::quota::{Quantity, ResourceList};
 use keelson_schema::Object;
 
 /// The largest number that upstream counts in thousandths.
 const WHOLE_MAX: i128 = i64::MAX as i128 / 1000;
 
 /// The requests and limits of a container, pod or claim.
-pub(super) struct Asked {
-    pub(super) requests: Amounts,
-    pub(super) limits: Amounts,
+pub(super) struct ResourceRequirements {
+    pub(super) requests: ResourceList,
+    pub(super) limits: ResourceList,
 }
 
 /// The type of a constraint.
@@ -31,7 +31,7 @@ enum Rule {
 pub(super) struct Constraint<'a> {
     rule: Rule,
     resource: &'a str,
-    amount: Amount,
+    amount: Quantity,
     /// The amount as its author wrote it.
     shown: &'a str,
 }
@@ -45,7 +45,7 @@ impl<'a> Constraint<'a> {
             entries.map(move |(resource, value)| Constraint {
                 rule,
                 resource,
-                amount: Amount::of(Some(value)),
+                amount: Quantity::of(Some(value)),
                 shown: value.as_str().unwrap_or_default(),
             })
         })
@@ -61,11 +61,11 @@ impl<'a> Constraint<'a> {
     }
 
     /// Upstream's message if the constraint is violated. `kind` is the limit type.
-    pub(super) fn fault(&self, kind: &str, asked: &Asked) -> Option<String> {
+    pub(super) fn violation(&self, kind: &str, resources: &ResourceRequirements) -> Option<String> {
         let Constraint { resource, shown, .. } = *self;
-        let (request, limit) = (asked.requests.get(resource), asked.limits.get(resource));
+        let (request, limit) = (resources.requests.get(resource), resources.limits.get(resource));
         let Numbers { request: requested, limit: limited, enforced } = self.numbers(request, limit);
-        let text = |amount: Option<Amount>| amount.unwrap_or_default().text();
+        let text = |amount: Option<Quantity>| amount.unwrap_or_default().text();
         match self.rule {
             Rule::Min => {
                 let begin = format!("minimum {resource} usage per {kind} is {shown}");
@@ -105,26 +105,26 @@ impl<'a> Constraint<'a> {
                 if limited == 0 {
                     return Some(format!("{begin}, but no limit is specified or limit is 0"));
                 }
-                self.ratio_fault(&begin, requested, limited)
+                self.ratio_violation(&begin, requested, limited)
             }
         }
     }
 
-    fn ratio_fault(&self, begin: &str, requested: i128, limited: i128) -> Option<String> {
+    fn ratio_violation(&self, begin: &str, requested: i128, limited: i128) -> Option<String> {
         let ratio = limited as f64 / requested as f64;
-        let is_above = if self.amount.whole() <= WHOLE_MAX {
-            ratio * 1000.0 > self.amount.thousandths() as f64
+        let is_above = if self.amount.value() <= WHOLE_MAX {
+            ratio * 1000.0 > self.amount.milli_value() as f64
         } else {
-            ratio > self.amount.whole() as f64
+            ratio > self.amount.value() as f64
         };
         is_above.then(|| format!("{begin}, but provided ratio is {ratio:.6}"))
     }
 
-    fn numbers(&self, request: Option<Amount>, limit: Option<Amount>) -> Numbers {
+    fn numbers(&self, request: Option<Quantity>, limit: Option<Quantity>) -> Numbers {
         let all = [request.unwrap_or_default(), limit.unwrap_or_default(), self.amount];
-        let is_small = all.iter().all(|amount| amount.whole() <= WHOLE_MAX);
+        let is_small = all.iter().all(|amount| amount.value() <= WHOLE_MAX);
         let [request, limit, enforced] =
-            all.map(|amount| if is_small { amount.thousandths() } else { amount.whole() });
+            all.map(|amount| if is_small { amount.milli_value() } else { amount.value() });
         Numbers { request, limit, enforced }
     }
 }
@@ -145,12 +145,12 @@ mod tests {
     fn faults(field: &'static str, amount: &str, request: &str, limit: &str) -> Vec<String> {
         let limits = fields([(field, fields([("cpu", Value::from(amount))]))]);
         let amounts = |text: &str| {
-            let amount = Amount::parse(text).map(|amount| ("cpu".to_owned(), amount));
-            amount.into_iter().collect::<Amounts>()
+            let amount = Quantity::parse(text).map(|amount| ("cpu".to_owned(), amount));
+            amount.into_iter().collect::<ResourceList>()
         };
-        let asked = Asked { requests: amounts(request), limits: amounts(limit) };
+        let resources = ResourceRequirements { requests: amounts(request), limits: amounts(limit) };
         let Value::Object(limits) = limits else { unreachable!("it was made a struct") };
-        Constraint::all(&limits).filter_map(|one| one.fault("Container", &asked)).collect()
+        Constraint::all(&limits).filter_map(|one| one.violation("Container", &resources)).collect()
     }
 
     #[test]

@@ -15,7 +15,7 @@ const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// Gives containers the defaults of a LimitRange.
 pub(super) fn set(pod: &mut Object, range: &Object) {
-    let mut told = Vec::new();
+    let mut notes = Vec::new();
     for (containers, called) in [("containers", "container"), ("initContainers", "init container")] {
         for container in structs_mut(pod.child("spec"), containers) {
             let sides = [("requests", "defaultRequest", "request"), ("limits", "default", "limit")];
@@ -25,16 +25,20 @@ pub(super) fn set(pod: &mut Object, range: &Object) {
                 if names.is_empty() {
                     continue;
                 }
-                told.push(format!("{} {word} for {called} {}", names.join(", "), text(container, &["name"])));
+                notes.push(format!(
+                    "{} {word} for {called} {}",
+                    names.join(", "),
+                    text(container, &["name"])
+                ));
                 for (resource, amount) in &missing {
                     insert(container.child("resources").child(side), resource, amount.clone());
                 }
             }
         }
     }
-    if !told.is_empty() {
-        let told = format!("LimitRanger plugin set: {}", told.join("; "));
-        insert(metadata::of(pod).child("annotations"), ANNOTATION, Value::from(told.as_str()));
+    if !notes.is_empty() {
+        let notes = format!("LimitRanger plugin set: {}", notes.join("; "));
+        insert(metadata::of(pod).child("annotations"), ANNOTATION, Value::from(notes.as_str()));
     }
 }
 

@@ -11,16 +11,16 @@ mod defaults;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use keelson_kinds::quota::Amounts;
+use keelson_kinds::quota::ResourceList;
 use keelson_schema::Object;
 
-use super::sums;
-use crate::Refusal;
+use super::pod_resources;
+use crate::StatusError;
 use crate::admission::tree::{structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::field::aggregate;
-use crate::refusal::Qualified;
-use constraint::{Asked, Constraint};
+use crate::status_error::Qualified;
+use constraint::{Constraint, ResourceRequirements};
 
 const RANGES: Qualified<'_> = Qualified { group: "", name: "limitranges" };
 
@@ -28,47 +28,49 @@ pub(super) struct LimitRanger;
 
 #[async_trait]
 impl Plugin for LimitRanger {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        match attempt.operation {
-            Operation::Create => attempt.is_of("", "pods") || attempt.is_of("", "persistentvolumeclaims"),
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        match attributes.operation {
+            Operation::Create => {
+                attributes.is_for("", "pods") || attributes.is_for("", "persistentvolumeclaims")
+            }
             Operation::Update => {
-                attempt.is_of("", "pods/resize") || attempt.is_of("", "persistentvolumeclaims")
+                attributes.is_for("", "pods/resize") || attributes.is_for("", "persistentvolumeclaims")
             }
             Operation::Delete | Operation::Connect => false,
         }
     }
 
-    async fn change(
+    async fn admit_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        if attempt.resource().name != "pods" || is_going(old) {
+    ) -> Result<(), StatusError> {
+        if attributes.resource().name != "pods" || is_terminating(old) {
             return Ok(());
         }
-        for range in ranges(attempt).await? {
+        for range in ranges(attributes).await? {
             defaults::set(object, &range);
         }
         Ok(())
     }
 
-    async fn check(
+    async fn validate_object(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &Object,
         old: Option<&Object>,
-    ) -> Result<(), Refusal> {
-        if is_going(old) {
+    ) -> Result<(), StatusError> {
+        if is_terminating(old) {
             return Ok(());
         }
-        for range in ranges(attempt).await? {
-            let faults = match attempt.resource().name {
+        for range in ranges(attributes).await? {
+            let faults = match attributes.resource().name {
                 "pods" => of_pod(&range, object),
                 _ => of_claim(&range, object),
             };
             if !faults.is_empty() {
-                return Err(attempt.forbidden(Some(object), &aggregate(&faults)));
+                return Err(attributes.forbidden(Some(object), &aggregate(&faults)));
             }
         }
         Ok(())
@@ -76,12 +78,12 @@ impl Plugin for LimitRanger {
 }
 
 /// A terminating object is exempt, so that its finalizers can update it.
-fn is_going(old: Option<&Object>) -> bool {
+fn is_terminating(old: Option<&Object>) -> bool {
     old.is_some_and(|old| old.at(&["metadata", "deletionTimestamp"]).is_some())
 }
 
-async fn ranges(attempt: &Attempt<'_>) -> Result<Vec<Arc<Object>>, Refusal> {
-    let found = attempt.list(RANGES, attempt.namespace()).await?;
+async fn ranges(attributes: &AdmissionAttributes<'_>) -> Result<Vec<Arc<Object>>, StatusError> {
+    let found = attributes.list(RANGES, attributes.namespace()).await?;
     Ok(found.into_iter().map(|held| held.object).collect())
 }
 
@@ -92,15 +94,17 @@ fn of_pod(range: &Object, pod: &Object) -> Vec<String> {
             "Container" => {
                 let containers = structs(pod, &["spec", "containers"]);
                 for container in containers.chain(structs(pod, &["spec", "initContainers"])) {
-                    let of = |which| Amounts::read(container.at(&["resources", which]));
-                    let asked = Asked { requests: of("requests"), limits: of("limits") };
-                    faults.extend(Constraint::all(limit).filter_map(|one| one.fault("Container", &asked)));
+                    let of = |which| ResourceList::read(container.at(&["resources", which]));
+                    let resources = ResourceRequirements { requests: of("requests"), limits: of("limits") };
+                    faults.extend(
+                        Constraint::all(limit).filter_map(|one| one.violation("Container", &resources)),
+                    );
                 }
             }
             "Pod" => {
-                let of = |which| sums::of_pod(pod, which);
-                let asked = Asked { requests: of("requests"), limits: of("limits") };
-                faults.extend(Constraint::all(limit).filter_map(|one| one.fault("Pod", &asked)));
+                let of = |which| pod_resources::of_pod(pod, which);
+                let resources = ResourceRequirements { requests: of("requests"), limits: of("limits") };
+                faults.extend(Constraint::all(limit).filter_map(|one| one.violation("Pod", &resources)));
             }
             _ => {}
         }
@@ -110,9 +114,9 @@ fn of_pod(range: &Object, pod: &Object) -> Vec<String> {
 
 fn of_claim(range: &Object, claim: &Object) -> Vec<String> {
     const KIND: &str = "PersistentVolumeClaim";
-    let requests = Amounts::read(claim.at(&["spec", "resources", "requests"]));
-    let asked = Asked { requests, limits: Amounts::default() };
+    let requests = ResourceList::read(claim.at(&["spec", "resources", "requests"]));
+    let resources = ResourceRequirements { requests, limits: ResourceList::default() };
     let limits = structs(range, &["spec", "limits"]).filter(|limit| text(limit, &["type"]) == KIND);
     let constraints = limits.flat_map(|limit| Constraint::all(limit).filter_map(Constraint::of_requests));
-    constraints.filter_map(|one| one.fault(KIND, &asked)).collect()
+    constraints.filter_map(|one| one.violation(KIND, &resources)).collect()
 }

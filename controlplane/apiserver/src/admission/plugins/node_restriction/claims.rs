@@ -2,26 +2,26 @@
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitPVCStatus`).
 
-use keelson_kinds::strategy::same;
+use keelson_kinds::strategy::semantic_equal;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use super::Tried;
-use crate::Refusal;
+use super::NodeRequest;
+use crate::StatusError;
 
 const OWN: [&str; 4] = ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"];
 
-impl Tried<'_, '_> {
-    pub(super) fn claim(&self) -> Result<(), Refusal> {
-        if self.attempt.subresource() != "status" {
-            return self.refuse("may only update PVC status");
+impl NodeRequest<'_, '_> {
+    pub(super) fn claim(&self) -> Result<(), StatusError> {
+        if self.attributes.subresource() != "status" {
+            return self.forbid("may only update PVC status");
         }
         let (Some(new), Some(old)) = (self.object, self.old) else { return Ok(()) };
-        if same(Some(&others(new)), Some(&others(old))) {
+        if semantic_equal(Some(&others(new)), Some(&others(old))) {
             return Ok(());
         }
         let why = "is not allowed to update fields other than status.quantity and status.conditions";
-        self.refuse(&format!("node {} {why}", quoted(self.node)))
+        self.forbid(&format!("node {} {why}", quoted(self.node)))
     }
 }
 

@@ -14,19 +14,19 @@ use async_trait::async_trait;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::access::Identity;
 use crate::admission::tree::text;
-use crate::admission::{Attempt, Companions, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
 
-const AGENT: &str = "system:node:";
-const AGENTS: &str = "system:nodes";
+const NODE_USER_PREFIX: &str = "system:node:";
+const NODES_GROUP: &str = "system:nodes";
 
 pub(super) struct NodeRestriction;
 
 /// A kubelet's request, with the name of its node.
-struct Tried<'a, 'b> {
-    attempt: &'a Attempt<'b>,
+struct NodeRequest<'a, 'b> {
+    attributes: &'a AdmissionAttributes<'b>,
     node: &'a str,
     object: Option<&'a Object>,
     old: Option<&'a Object>,
@@ -34,88 +34,88 @@ struct Tried<'a, 'b> {
 
 /// The node name of a kubelet; `None` for other users.
 fn node_of(who: &Identity) -> Option<&str> {
-    who.user.strip_prefix(AGENT).filter(|_| who.is_of(AGENTS))
+    who.user.strip_prefix(NODE_USER_PREFIX).filter(|_| who.is_in_group(NODES_GROUP))
 }
 
 #[async_trait]
 impl Plugin for NodeRestriction {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        attempt.operation != Operation::Connect && node_of(attempt.who).is_some()
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        attributes.operation != Operation::Connect && node_of(attributes.caller).is_some()
     }
 
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&mut Object>,
         old: Option<&Object>,
-        _: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let Some(node) = node_of(attempt.who) else { return Ok(()) };
-        let tried = Tried { attempt, node, object: object.as_deref(), old };
+        _: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let Some(node) = node_of(attributes.caller) else { return Ok(()) };
+        let request = NodeRequest { attributes, node, object: object.as_deref(), old };
         if node.is_empty() {
-            let user = quoted(&attempt.who.user);
-            return tried.refuse(&format!("could not determine node from user {user}"));
+            let user = quoted(&attributes.caller.user);
+            return request.forbid(&format!("could not determine node from user {user}"));
         }
-        let resource = attempt.resource();
+        let resource = attributes.resource();
         match (resource.group, resource.name) {
-            ("", "pods") => tried.pod().await,
-            ("", "nodes") => tried.node(),
-            ("", "persistentvolumeclaims") => tried.claim(),
-            ("", "serviceaccounts") => tried.token().await,
-            ("certificates.k8s.io", "podcertificaterequests") => tried.pod_certificate().await,
-            ("certificates.k8s.io", "certificatesigningrequests") => tried.certificate(),
-            ("coordination.k8s.io", "leases") => tried.lease(),
-            ("storage.k8s.io", "csinodes") => tried.storage_node(),
-            ("resource.k8s.io", "resourceslices") => tried.slice(),
+            ("", "pods") => request.pod().await,
+            ("", "nodes") => request.node(),
+            ("", "persistentvolumeclaims") => request.claim(),
+            ("", "serviceaccounts") => request.token().await,
+            ("certificates.k8s.io", "podcertificaterequests") => request.pod_certificate().await,
+            ("certificates.k8s.io", "certificatesigningrequests") => request.certificate(),
+            ("coordination.k8s.io", "leases") => request.lease(),
+            ("storage.k8s.io", "csinodes") => request.csi_node(),
+            ("resource.k8s.io", "resourceslices") => request.slice(),
             _ => Ok(()),
         }
     }
 }
 
-impl Tried<'_, '_> {
-    fn refuse(&self, why: &str) -> Result<(), Refusal> {
-        Err(self.attempt.forbidden(self.object, why))
+impl NodeRequest<'_, '_> {
+    fn forbid(&self, why: &str) -> Result<(), StatusError> {
+        Err(self.attributes.forbidden(self.object, why))
     }
 
     fn is(&self, operation: Operation) -> bool {
-        self.attempt.operation == operation
+        self.attributes.operation == operation
     }
 
     /// The object's name as the request has it.
     fn name(&self) -> &str {
-        match self.attempt.info.name.as_str() {
+        match self.attributes.info.name.as_str() {
             "" => self.object.map_or("", |object| text(object, &["metadata", "name"])),
             name => name,
         }
     }
 
-    fn lease(&self) -> Result<(), Refusal> {
+    fn lease(&self) -> Result<(), StatusError> {
         const HOME: &str = "kube-node-lease";
-        if self.attempt.namespace() != HOME {
-            return self.refuse(&format!("can only access leases in the \"{HOME}\" system namespace"));
+        if self.attributes.namespace() != HOME {
+            return self.forbid(&format!("can only access leases in the \"{HOME}\" system namespace"));
         }
         if self.name() != self.node {
-            return self.refuse("can only access node lease with the same name as the requesting node");
+            return self.forbid("can only access node lease with the same name as the requesting node");
         }
         Ok(())
     }
 
-    fn storage_node(&self) -> Result<(), Refusal> {
+    fn csi_node(&self) -> Result<(), StatusError> {
         if self.name() != self.node {
-            return self.refuse("can only access CSINode with the same name as the requesting node");
+            return self.forbid("can only access CSINode with the same name as the requesting node");
         }
-        if self.attempt.subresource() == "status" {
-            return self.refuse("CSIVolumeHealth feature gate is disabled");
+        if self.attributes.subresource() == "status" {
+            return self.forbid("CSIVolumeHealth feature gate is disabled");
         }
         Ok(())
     }
 
-    fn slice(&self) -> Result<(), Refusal> {
+    fn slice(&self) -> Result<(), StatusError> {
         let is_own = |slice: Option<&Object>| {
             let node = slice.and_then(|slice| slice.at(&["spec", "nodeName"])).and_then(Value::as_str);
             node == Some(self.node)
         };
-        let (slice, verb) = match self.attempt.operation {
+        let (slice, verb) = match self.attributes.operation {
             Operation::Create => (self.object, "create"),
             Operation::Delete => (self.old, "delete"),
             Operation::Update | Operation::Connect => return Ok(()),
@@ -123,6 +123,6 @@ impl Tried<'_, '_> {
         if is_own(slice) {
             return Ok(());
         }
-        self.refuse(&format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
+        self.forbid(&format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
     }
 }

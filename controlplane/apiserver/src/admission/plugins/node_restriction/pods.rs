@@ -9,13 +9,13 @@
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use super::Tried;
-use crate::Refusal;
+use super::NodeRequest;
+use crate::StatusError;
 use crate::admission::Operation;
-use crate::admission::attempt::Held;
+use crate::admission::attributes::ReadObject;
 use crate::admission::plugins::service_account::{MIRROR, is_mirror, secrets};
 use crate::admission::tree::{is_true, list, structs, text};
-use crate::refusal::Qualified;
+use crate::status_error::Qualified;
 
 pub(super) const PODS: Qualified<'_> = Qualified { group: "", name: "pods" };
 const NODES: Qualified<'_> = Qualified { group: "", name: "nodes" };
@@ -26,16 +26,16 @@ const STATUSES: [(&str, &str); 3] = [
     ("nodeAllocatableResourceClaimStatuses", "node allocatable resource claim statuses"),
 ];
 
-impl Tried<'_, '_> {
-    pub(super) async fn pod(&self) -> Result<(), Refusal> {
+impl NodeRequest<'_, '_> {
+    pub(super) async fn pod(&self) -> Result<(), StatusError> {
         let node = quoted(self.node);
-        match (self.attempt.subresource(), self.attempt.operation) {
+        match (self.attributes.subresource(), self.attributes.operation) {
             ("", Operation::Create) => self.new_pod().await,
             ("", Operation::Delete) => {
                 self.runs_here(&format!("node {node} can only delete pods with spec.nodeName set to itself"))
                     .await
             }
-            ("", _) => self.refuse(&format!(
+            ("", _) => self.forbid(&format!(
                 "unexpected operation \"UPDATE\", node {node} can only create and delete mirror pods"
             )),
             ("status", Operation::Update) => self.pod_status(),
@@ -44,7 +44,7 @@ impl Tried<'_, '_> {
                 self.runs_here(&format!("node {node} can only evict pods with spec.nodeName set to itself"))
                     .await
             }
-            (below, _) => self.refuse(&format!(
+            (below, _) => self.forbid(&format!(
                 "unexpected pod subresource {}, only 'status' and 'eviction' are allowed",
                 quoted(below)
             )),
@@ -52,68 +52,68 @@ impl Tried<'_, '_> {
     }
 
     /// Rejects a request for a pod of another node.
-    async fn runs_here(&self, why: &str) -> Result<(), Refusal> {
+    async fn runs_here(&self, why: &str) -> Result<(), StatusError> {
         let name = self.name();
         let found;
         let pod = match self.old {
             Some(old) => old,
             None => {
-                found = self.attempt.get(PODS, self.attempt.namespace(), name).await?;
-                &found.as_ref().ok_or_else(|| Refusal::not_found(PODS, name))?.object
+                found = self.attributes.get(PODS, self.attributes.namespace(), name).await?;
+                &found.as_ref().ok_or_else(|| StatusError::not_found(PODS, name))?.object
             }
         };
-        if text(pod, &["spec", "nodeName"]) == self.node { Ok(()) } else { self.refuse(why) }
+        if text(pod, &["spec", "nodeName"]) == self.node { Ok(()) } else { self.forbid(why) }
     }
 
-    async fn new_pod(&self) -> Result<(), Refusal> {
+    async fn new_pod(&self) -> Result<(), StatusError> {
         let Some(pod) = self.object else { return Ok(()) };
         let node = quoted(self.node);
         if !is_mirror(pod) {
             let mark = quoted(MIRROR);
-            return self.refuse(&format!(
+            return self.forbid(&format!(
                 "pod does not have {mark} annotation, node {node} can only create mirror pods"
             ));
         }
         if text(pod, &["spec", "nodeName"]) != self.node {
             return self
-                .refuse(&format!("node {node} can only create pods with spec.nodeName set to itself"));
+                .forbid(&format!("node {node} can only create pods with spec.nodeName set to itself"));
         }
         let owners: Vec<&Object> = structs(pod, &["metadata", "ownerReferences"]).collect();
         let begin = format!("node {node} can only create pods with");
         let owner = match owners.as_slice() {
-            [] => return self.refuse(&format!("{begin} an owner reference set to itself")),
+            [] => return self.forbid(&format!("{begin} an owner reference set to itself")),
             [owner] => *owner,
-            _ => return self.refuse(&format!("{begin} a single owner reference set to itself")),
+            _ => return self.forbid(&format!("{begin} a single owner reference set to itself")),
         };
         let is = [("apiVersion", "v1"), ("kind", "Node"), ("name", self.node)];
         if !is.iter().all(|(field, value)| text(owner, &[field]) == *value) {
-            return self.refuse(&format!("{begin} an owner reference set to itself"));
+            return self.forbid(&format!("{begin} an owner reference set to itself"));
         }
         if !is_true(owner, &["controller"]) {
-            return self.refuse(&format!("{begin} a controller owner reference set to itself"));
+            return self.forbid(&format!("{begin} a controller owner reference set to itself"));
         }
         if is_true(owner, &["blockOwnerDeletion"]) {
             return self
-                .refuse(&format!("node {node} must not set blockOwnerDeletion on an owner reference"));
+                .forbid(&format!("node {node} must not set blockOwnerDeletion on an owner reference"));
         }
-        let found = self.attempt.get(NODES, "", self.node).await?;
-        let Held { object, .. } = found.ok_or_else(|| Refusal::not_found(NODES, self.node))?;
+        let found = self.attributes.get(NODES, "", self.node).await?;
+        let ReadObject { object, .. } = found.ok_or_else(|| StatusError::not_found(NODES, self.node))?;
         let (held, said) = (text(&object, &["metadata", "uid"]), text(owner, &["uid"]));
         if held != said {
             let node = self.node;
-            return self.refuse(&format!("node {node} UID mismatch: expected {said} got {held}"));
+            return self.forbid(&format!("node {node} UID mismatch: expected {said} got {held}"));
         }
-        match reaches(pod) {
-            Some(what) => self.refuse(&format!("node {node} can not create pods that reference {what}")),
+        match api_object_reference(pod) {
+            Some(what) => self.forbid(&format!("node {node} can not create pods that reference {what}")),
             None => Ok(()),
         }
     }
 
-    fn pod_status(&self) -> Result<(), Refusal> {
+    fn pod_status(&self) -> Result<(), StatusError> {
         let (Some(new), Some(old)) = (self.object, self.old) else { return Ok(()) };
         let node = quoted(self.node);
         if text(old, &["spec", "nodeName"]) != self.node {
-            return self.refuse(&format!(
+            return self.forbid(&format!(
                 "node {node} can only update pod status for pods with spec.nodeName set to itself"
             ));
         }
@@ -122,7 +122,7 @@ impl Tried<'_, '_> {
             labels.filter(|labels| !labels.is_empty())
         };
         if labels(new) != labels(old) {
-            return self.refuse(&format!("node {node} cannot update labels through pod status"));
+            return self.forbid(&format!("node {node} cannot update labels through pod status"));
         }
         for (field, called) in STATUSES {
             let said = |pod: &Object| {
@@ -130,7 +130,7 @@ impl Tried<'_, '_> {
                 said.filter(|said| *said != Value::List(Vec::new()))
             };
             if said(new) != said(old) {
-                return self.refuse(&format!("node {node} cannot update {called}"));
+                return self.forbid(&format!("node {node} cannot update {called}"));
             }
         }
         Ok(())
@@ -138,7 +138,7 @@ impl Tried<'_, '_> {
 }
 
 /// The first kind of API object that a pod references, as upstream's error names it.
-fn reaches(pod: &Object) -> Option<&'static str> {
+fn api_object_reference(pod: &Object) -> Option<&'static str> {
     if !text(pod, &["spec", "serviceAccountName"]).is_empty() {
         return Some("serviceaccounts");
     }

@@ -6,13 +6,13 @@
 use keelson_schema::Object;
 use keelson_schema::go::quoted;
 
-use super::Tried;
+use super::NodeRequest;
 use super::pods::PODS;
-use crate::Refusal;
+use crate::StatusError;
 use crate::access::authorize::Attributes;
 use crate::admission::Operation;
 use crate::admission::tree::{list, structs, text};
-use crate::refusal::Qualified;
+use crate::status_error::Qualified;
 
 /// In-tree volume types and the CSI drivers that they migrated to.
 const DRIVERS: [(&str, &str); 7] = [
@@ -25,9 +25,9 @@ const DRIVERS: [(&str, &str); 7] = [
     ("vsphereVolume", "csi.vsphere.vmware.com"),
 ];
 
-impl Tried<'_, '_> {
-    pub(super) async fn token(&self) -> Result<(), Refusal> {
-        let is_token = self.is(Operation::Create) && self.attempt.subresource() == "token";
+impl NodeRequest<'_, '_> {
+    pub(super) async fn token(&self) -> Result<(), StatusError> {
+        let is_token = self.is(Operation::Create) && self.attributes.subresource() == "token";
         let Some(asked) = self.object.filter(|_| is_token) else { return Ok(()) };
         let bound = asked.at(&["spec", "boundObjectRef"]).and_then(keelson_schema::Value::as_object);
         let is_pod = |bound: &&Object| {
@@ -36,32 +36,32 @@ impl Tried<'_, '_> {
                 && !text(bound, &["name"]).is_empty()
         };
         let Some(bound) = bound.filter(is_pod) else {
-            return self.refuse("node requested token not bound to a pod");
+            return self.forbid("node requested token not bound to a pod");
         };
         let (name, uid) = (text(bound, &["name"]), text(bound, &["uid"]));
         if uid.is_empty() {
-            return self.refuse("node requested token with a pod binding without a uid");
+            return self.forbid("node requested token with a pod binding without a uid");
         }
-        let found = self.attempt.get(PODS, self.attempt.namespace(), name).await?;
-        let pod = found.ok_or_else(|| Refusal::not_found(PODS, name))?.object;
+        let found = self.attributes.get(PODS, self.attributes.namespace(), name).await?;
+        let pod = found.ok_or_else(|| StatusError::not_found(PODS, name))?.object;
         if text(&pod, &["metadata", "uid"]) != uid {
-            return self.refuse(&format!(
+            return self.forbid(&format!(
                 "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have \
                  been deleted and then recreated"
             ));
         }
         if text(&pod, &["spec", "nodeName"]) != self.node {
-            return self.refuse("node requested token bound to a pod scheduled on a different node");
+            return self.forbid("node requested token bound to a pod scheduled on a different node");
         }
         self.audience(asked, &pod).await
     }
 
     /// The pod must reference the audience, unless an authorizer allows the request.
-    async fn audience(&self, asked: &Object, pod: &Object) -> Result<(), Refusal> {
+    async fn audience(&self, asked: &Object, pod: &Object) -> Result<(), StatusError> {
         let audience = match list(asked, &["spec", "audiences"]) {
             [] => "",
             [audience] => audience.as_str().unwrap_or_default(),
-            _ => return self.refuse("node may only request 0 or 1 audiences"),
+            _ => return self.forbid("node may only request 0 or 1 audiences"),
         };
         for volume in structs(pod, &["spec", "volumes"]) {
             let is_it = |source: &Object| {
@@ -73,7 +73,7 @@ impl Tried<'_, '_> {
             }
             let Some(driver) = self.driver(pod, volume).await? else { continue };
             let of = Qualified { group: "storage.k8s.io", name: "csidrivers" };
-            let driver = self.attempt.get(of, "", &driver).await?;
+            let driver = self.attributes.get(of, "", &driver).await?;
             let wants = |driver: &Object| {
                 structs(driver, &["spec", "tokenRequests"]).any(|one| text(one, &["audience"]) == audience)
             };
@@ -82,17 +82,17 @@ impl Tried<'_, '_> {
             }
         }
         let verb = "request-serviceaccounts-token-audience";
-        let mut right = Attributes::to(verb, "", audience, self.name());
-        self.attempt.namespace().clone_into(&mut right.namespace);
-        if self.attempt.may(&right).await {
+        let mut right = Attributes::for_resource(verb, "", audience, self.name());
+        self.attributes.namespace().clone_into(&mut right.namespace);
+        if self.attributes.is_authorized(&right).await {
             return Ok(());
         }
-        let (user, audience) = (&self.attempt.who.user, quoted(audience));
-        self.refuse(&format!("{user} is not authorized to request tokens for audience {audience}"))
+        let (user, audience) = (&self.attributes.caller.user, quoted(audience));
+        self.forbid(&format!("{user} is not authorized to request tokens for audience {audience}"))
     }
 
     /// The driver of a volume, if it has one.
-    async fn driver(&self, pod: &Object, volume: &Object) -> Result<Option<String>, Refusal> {
+    async fn driver(&self, pod: &Object, volume: &Object) -> Result<Option<String>, StatusError> {
         let own = text(volume, &["csi", "driver"]);
         let claim = if volume.at(&["ephemeral", "volumeClaimTemplate"]).is_some() {
             format!("{}-{}", text(pod, &["metadata", "name"]), text(volume, &["name"]))
@@ -100,23 +100,25 @@ impl Tried<'_, '_> {
             text(volume, &["persistentVolumeClaim", "claimName"]).to_owned()
         };
         if claim.is_empty() {
-            return Ok(Some(own.to_owned()).filter(|own| !own.is_empty()).or_else(|| older(volume)));
+            return Ok(Some(own.to_owned())
+                .filter(|own| !own.is_empty())
+                .or_else(|| migrated_driver(volume)));
         }
         let of = |name| Qualified { group: "", name };
-        let namespace = self.attempt.namespace();
-        let claim = self.attempt.get(of("persistentvolumeclaims"), namespace, &claim).await?;
+        let namespace = self.attributes.namespace();
+        let claim = self.attributes.get(of("persistentvolumeclaims"), namespace, &claim).await?;
         let Some(claim) = claim else { return Ok(None) };
         let name = text(&claim.object, &["spec", "volumeName"]);
-        let volume = self.attempt.get(of("persistentvolumes"), "", name).await?;
+        let volume = self.attributes.get(of("persistentvolumes"), "", name).await?;
         Ok(volume.and_then(|volume| {
             let spec = volume.object.object("spec")?;
             Some(text(spec, &["csi", "driver"]).to_owned())
                 .filter(|own| !own.is_empty())
-                .or_else(|| older(spec))
+                .or_else(|| migrated_driver(spec))
         }))
     }
 }
 
-fn older(volume: &Object) -> Option<String> {
+fn migrated_driver(volume: &Object) -> Option<String> {
     DRIVERS.iter().find(|(field, _)| volume.get(field).is_some()).map(|(_, driver)| (*driver).to_owned())
 }

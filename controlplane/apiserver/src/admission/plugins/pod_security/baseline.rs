@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use keelson_schema::go::quoted as as_go;
 use keelson_schema::{Object, Value};
 
-use super::checks::Fault;
+use super::checks::Violation;
 use super::subject::{Subject, containers, plural, quoted, setters, sorted};
 use crate::admission::tree::{entries, is_true, list, structs, text};
 
@@ -50,7 +50,7 @@ const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 const SECCOMP_OF_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_OF_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
 
-pub(super) fn app_armor(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn app_armor(pod: &Subject<'_>) -> Option<Violation> {
     let bad = |profile: Option<&Value>| {
         let kind = profile?.as_object()?.str("type").unwrap_or_default();
         (!matches!(kind, "RuntimeDefault" | "Localhost")).then(|| kind.to_owned())
@@ -70,19 +70,19 @@ pub(super) fn app_armor(pod: &Subject<'_>) -> Option<Fault> {
         who.push(plural(bad.len(), "annotation", "annotations").to_owned());
         values.extend(bad);
     }
-    (!who.is_empty()).then(|| Fault {
+    (!who.is_empty()).then(|| Violation {
         reason: plural(values.len(), "forbidden AppArmor profile", "forbidden AppArmor profiles"),
         detail: format!("{} must not set AppArmor profile type to {}", who.join(" and "), quoted(&values)),
     })
 }
 
-pub(super) fn capabilities(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn capabilities(pod: &Subject<'_>) -> Option<Violation> {
     let added = |container| {
         let added = list(container, &["securityContext", "capabilities", "add"]).iter();
         added.filter_map(Value::as_str).filter(|name| !CAPABILITIES.contains(name))
     };
     let names = pod.named(|container| added(container).next().is_some());
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "non-default capabilities",
         detail: format!(
             "{} must not include {} in securityContext.capabilities.add",
@@ -92,22 +92,22 @@ pub(super) fn capabilities(pod: &Subject<'_>) -> Option<Fault> {
     })
 }
 
-pub(super) fn host_namespaces(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn host_namespaces(pod: &Subject<'_>) -> Option<Violation> {
     let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|field| pod.is_true(&[field]));
     let shared: Vec<String> = shared.map(|field| format!("{field}=true")).collect();
-    (!shared.is_empty()).then(|| Fault { reason: "host namespaces", detail: shared.join(", ") })
+    (!shared.is_empty()).then(|| Violation { reason: "host namespaces", detail: shared.join(", ") })
 }
 
-pub(super) fn host_paths(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn host_paths(pod: &Subject<'_>) -> Option<Violation> {
     let volumes = structs(pod.whole, &["spec", "volumes"]).filter(|volume| volume.get("hostPath").is_some());
     let names: Vec<&str> = volumes.map(|volume| text(volume, &["name"])).collect();
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "hostPath volumes",
         detail: format!("{} {}", plural(names.len(), "volume", "volumes"), quoted(&names)),
     })
 }
 
-pub(super) fn host_ports(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn host_ports(pod: &Subject<'_>) -> Option<Violation> {
     let ports = |container| {
         let ports = structs(container, &["ports"]).filter_map(|port| port.get("hostPort")?.as_i64());
         ports.filter(|port| *port != 0).map(|port| port.to_string())
@@ -115,7 +115,7 @@ pub(super) fn host_ports(pod: &Subject<'_>) -> Option<Fault> {
     let names = pod.named(|container| ports(container).next().is_some());
     // Sorted as strings.
     let all: Vec<String> = pod.containers().flat_map(ports).collect::<BTreeSet<_>>().into_iter().collect();
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "hostPort",
         detail: format!(
             "{} {} {} {}",
@@ -127,7 +127,7 @@ pub(super) fn host_ports(pod: &Subject<'_>) -> Option<Fault> {
     })
 }
 
-pub(super) fn probe_hosts(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn probe_hosts(pod: &Subject<'_>) -> Option<Violation> {
     const HANDLERS: [&[&str]; 5] = [
         &["livenessProbe"],
         &["readinessProbe"],
@@ -143,7 +143,7 @@ pub(super) fn probe_hosts(pod: &Subject<'_>) -> Option<Fault> {
     };
     let names = sorted(pod.named(|container| !hosts(container).is_empty()).into_iter());
     let all: Vec<String> = pod.containers().flat_map(hosts).collect::<BTreeSet<_>>().into_iter().collect();
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "probe or lifecycle host",
         detail: format!(
             "{} {} {} {}",
@@ -155,21 +155,21 @@ pub(super) fn probe_hosts(pod: &Subject<'_>) -> Option<Fault> {
     })
 }
 
-pub(super) fn privileged(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn privileged(pod: &Subject<'_>) -> Option<Violation> {
     let names = pod.named(|container| is_true(container, &["securityContext", "privileged"]));
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "privileged",
         detail: format!("{} must not set securityContext.privileged=true", containers(&names)),
     })
 }
 
-pub(super) fn proc_mount(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn proc_mount(pod: &Subject<'_>) -> Option<Violation> {
     let mount = |container| {
         let mount = container_text(container, &["securityContext", "procMount"]);
         mount.filter(|mount| *mount != "Default")
     };
     let names = pod.named(|container| mount(container).is_some());
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "procMount",
         detail: format!(
             "{} must not set securityContext.procMount to {}",
@@ -179,23 +179,23 @@ pub(super) fn proc_mount(pod: &Subject<'_>) -> Option<Fault> {
     })
 }
 
-pub(super) fn proc_mount_of_own_users(pod: &Subject<'_>) -> Option<Fault> {
-    if pod.has_own_users() { None } else { proc_mount(pod) }
+pub(super) fn proc_mount_of_own_users(pod: &Subject<'_>) -> Option<Violation> {
+    if pod.has_user_namespace() { None } else { proc_mount(pod) }
 }
 
 fn container_text<'a>(container: &'a Object, path: &[&str]) -> Option<&'a str> {
     container.at(path).and_then(Value::as_str)
 }
 
-pub(super) fn se_linux(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn se_linux(pod: &Subject<'_>) -> Option<Violation> {
     se_linux_of(pod, &SE_LINUX_TYPES[..4])
 }
 
-pub(super) fn se_linux_with_engines(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn se_linux_with_engines(pod: &Subject<'_>) -> Option<Violation> {
     se_linux_of(pod, &SE_LINUX_TYPES)
 }
 
-fn se_linux_of(pod: &Subject<'_>, types: &[&str]) -> Option<Fault> {
+fn se_linux_of(pod: &Subject<'_>, types: &[&str]) -> Option<Violation> {
     let path = ["securityContext", "seLinuxOptions"];
     let of_pod = pod.at(&path).and_then(Value::as_object);
     let of_container = |container: &'_ Object| container.at(&path).and_then(Value::as_object).cloned();
@@ -218,11 +218,11 @@ fn se_linux_of(pod: &Subject<'_>, types: &[&str]) -> Option<Fault> {
         }
     }
     let detail = format!("{who} set forbidden securityContext.seLinuxOptions: {}", what.join("; "));
-    Some(Fault { reason: "seLinuxOptions", detail })
+    Some(Violation { reason: "seLinuxOptions", detail })
 }
 
 /// The seccomp check for versions before the `seccompProfile` field.
-pub(super) fn seccomp_annotations(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn seccomp_annotations(pod: &Subject<'_>) -> Option<Violation> {
     let of_containers =
         pod.containers().map(|container| format!("{SECCOMP_OF_CONTAINER}{}", text(container, &["name"])));
     let bad = of_containers.chain([SECCOMP_OF_POD.to_owned()]).filter_map(|key| {
@@ -232,7 +232,7 @@ pub(super) fn seccomp_annotations(pod: &Subject<'_>) -> Option<Fault> {
         (!is_allowed).then(|| format!("{key}={}", as_go(value)))
     });
     let bad: BTreeSet<String> = bad.collect();
-    (!bad.is_empty()).then(|| Fault {
+    (!bad.is_empty()).then(|| Violation {
         reason: "seccompProfile",
         detail: format!(
             "forbidden {} {}",
@@ -242,7 +242,7 @@ pub(super) fn seccomp_annotations(pod: &Subject<'_>) -> Option<Fault> {
     })
 }
 
-pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Violation> {
     let path = ["securityContext", "seccompProfile"];
     let bad = |profile: Option<&Value>| {
         let kind = text(profile?.as_object()?, &["type"]).to_owned();
@@ -255,20 +255,20 @@ pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Fault> {
     let kinds: BTreeSet<String> = of_pod.into_iter().chain(of_containers).collect();
     let kinds = quoted(&Vec::from_iter(kinds));
     let detail = format!("{who} must not set securityContext.seccompProfile.type to {kinds}");
-    Some(Fault { reason: "seccompProfile", detail })
+    Some(Violation { reason: "seccompProfile", detail })
 }
 
 /// The sysctl check as of version 1.`MINOR`.
-pub(super) fn sysctls<const MINOR: u32>(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn sysctls<const MINOR: u32>(pod: &Subject<'_>) -> Option<Violation> {
     let is_known = |name: &str| SYSCTLS.iter().any(|(since, known)| *since <= MINOR && *known == name);
     let all = structs(pod.whole, &["spec", "securityContext", "sysctls"]).map(|one| text(one, &["name"]));
     let bad: Vec<&str> = all.filter(|name| !is_known(name)).collect();
-    (!bad.is_empty()).then(|| Fault { reason: "forbidden sysctls", detail: bad.join(", ") })
+    (!bad.is_empty()).then(|| Violation { reason: "forbidden sysctls", detail: bad.join(", ") })
 }
 
-pub(super) fn host_processes(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn host_processes(pod: &Subject<'_>) -> Option<Violation> {
     let path = ["securityContext", "windowsOptions", "hostProcess"];
     let who = setters(pod.is_true(&path), &pod.named(|container| is_true(container, &path)))?;
     let detail = format!("{who} must not set securityContext.windowsOptions.hostProcess=true");
-    Some(Fault { reason: "hostProcess", detail })
+    Some(Violation { reason: "hostProcess", detail })
 }

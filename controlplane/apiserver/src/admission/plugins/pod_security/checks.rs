@@ -12,38 +12,38 @@ use super::{baseline, restricted};
 
 /// A failed check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fault {
+pub(super) struct Violation {
     /// A short summary.
     pub(super) reason: &'static str,
     /// Where, and what should be there; may be empty.
     pub(super) detail: String,
 }
 
-type Check = fn(&Subject<'_>) -> Option<Fault>;
+type Check = fn(&Subject<'_>) -> Option<Violation>;
 
 /// A check as it applies from a minor version on.
-struct Since {
+struct VersionedCheck {
     minor: u32,
     check: Check,
 }
 
-const fn since(minor: u32, check: Check) -> Since {
-    Since { minor, check }
+const fn since(minor: u32, check: Check) -> VersionedCheck {
+    VersionedCheck { minor, check }
 }
 
 /// One rule of a level.
 struct Rule {
-    forms: &'static [Since],
+    versions: &'static [VersionedCheck],
     /// The minor version from which a restricted check overrides it at that level.
     replaced_since: Option<u32>,
 }
 
-const fn rule(forms: &'static [Since]) -> Rule {
-    Rule { forms, replaced_since: None }
+const fn rule(forms: &'static [VersionedCheck]) -> Rule {
+    Rule { versions: forms, replaced_since: None }
 }
 
-const fn replaced(since: u32, forms: &'static [Since]) -> Rule {
-    Rule { forms, replaced_since: Some(since) }
+const fn replaced(since: u32, forms: &'static [VersionedCheck]) -> Rule {
+    Rule { versions: forms, replaced_since: Some(since) }
 }
 
 const BASELINE: &[Rule] = &[
@@ -78,11 +78,11 @@ const RESTRICTED: &[Rule] = &[
 
 /// All failed checks of a pod.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Verdict(Vec<Fault>);
+pub(super) struct Violations(Vec<Violation>);
 
-impl Verdict {
+impl Violations {
     /// Evaluates a pod against a level and version.
-    pub(super) fn of(target: Target, pod: &Subject<'_>) -> Verdict {
+    pub(super) fn of(target: Target, pod: &Subject<'_>) -> Violations {
         let minor = match target.version {
             Version::Minor(minor) => minor,
             Version::Latest => u32::MAX,
@@ -95,13 +95,14 @@ impl Verdict {
             Level::Baseline => BASELINE.iter().collect(),
             Level::Restricted => BASELINE.iter().filter(counts).chain(RESTRICTED).collect(),
         };
-        let forms = rules.iter().filter_map(|rule| rule.forms.iter().rev().find(|form| form.minor <= minor));
-        Verdict(forms.filter_map(|form| (form.check)(pod)).collect())
+        let forms =
+            rules.iter().filter_map(|rule| rule.versions.iter().rev().find(|form| form.minor <= minor));
+        Violations(forms.filter_map(|form| (form.check)(pod)).collect())
     }
 
     /// Reasons and details in one line; `None` if the pod passes.
-    pub(super) fn told(&self) -> Option<String> {
-        let each = self.0.iter().map(|Fault { reason, detail }| match detail.as_str() {
+    pub(super) fn detail(&self) -> Option<String> {
+        let each = self.0.iter().map(|Violation { reason, detail }| match detail.as_str() {
             "" => (*reason).to_owned(),
             detail => format!("{reason} ({detail})"),
         });
@@ -125,8 +126,8 @@ mod tests {
     fn check(level: Level, version: Version, spec: &str, expected: &str) {
         let pod = format!(r#"{{"metadata":{{}},"spec":{spec}}}"#);
         let pod = json::decode_untyped(&pod.into(), false).unwrap().object;
-        let verdict = Verdict::of(Target { level, version }, &Subject::of(&pod));
-        assert_eq!(verdict.told().unwrap_or_default(), expected, "{level}:{version} {spec}");
+        let verdict = Violations::of(Target { level, version }, &Subject::of(&pod));
+        assert_eq!(verdict.detail().unwrap_or_default(), expected, "{level}:{version} {spec}");
     }
 
     #[test]

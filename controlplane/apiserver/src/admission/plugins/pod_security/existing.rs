@@ -12,13 +12,13 @@ use std::time::Duration;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use super::checks::Verdict;
-use super::exempt::PodSecuritySettings;
+use super::checks::Violations;
 use super::policy::Target;
+use super::settings::PodSecuritySettings;
 use super::subject::Subject;
-use crate::admission::Attempt;
+use crate::admission::AdmissionAttributes;
 use crate::admission::tree::{is_true, structs, text};
-use crate::refusal::Qualified;
+use crate::status_error::Qualified;
 
 /// Limit on the pods checked.
 const PODS_MAX: usize = 3000;
@@ -29,38 +29,38 @@ const STEP: usize = 64;
 
 /// Warnings for the pods that violate the new enforce level.
 pub(super) async fn warnings(
-    attempt: &Attempt<'_>,
+    attributes: &AdmissionAttributes<'_>,
     settings: &PodSecuritySettings,
     namespace: &str,
     enforce: Target,
 ) -> Vec<String> {
-    let Ok(found) = attempt.list(Qualified { group: "", name: "pods" }, namespace).await else {
+    let Ok(found) = attributes.list(Qualified { group: "", name: "pods" }, namespace).await else {
         return vec!["failed to list pods while checking new PodSecurity enforce level".to_owned()];
     };
     let pods = in_order(found.iter().map(|held| &*held.object), settings);
-    let begin = attempt.server.ambient.uptime();
-    let mut by_fault: BTreeMap<String, (&str, usize)> = BTreeMap::new();
+    let begin = attributes.server.ambient.uptime();
+    let mut by_violation: BTreeMap<String, (&str, usize)> = BTreeMap::new();
     let mut checked = 0;
     for pod in pods.iter().take(PODS_MAX) {
         checked += 1;
-        if let Some(fault) = Verdict::of(enforce, &Subject::of(pod)).reasons() {
+        if let Some(fault) = Violations::of(enforce, &Subject::of(pod)).reasons() {
             let name = text(pod, &["metadata", "name"]);
-            let (first, count) = by_fault.entry(fault).or_insert((name, 0));
+            let (first, count) = by_violation.entry(fault).or_insert((name, 0));
             *first = name.min(first);
             *count += 1;
         }
-        if checked % STEP == 0 && attempt.server.ambient.uptime().saturating_sub(begin) > TIME_MAX {
+        if checked % STEP == 0 && attributes.server.ambient.uptime().saturating_sub(begin) > TIME_MAX {
             break;
         }
     }
-    told(namespace, enforce, (checked, pods.len()), by_fault)
+    format_warnings(namespace, enforce, (checked, pods.len()), by_violation)
 }
 
-fn told(
+fn format_warnings(
     namespace: &str,
     enforce: Target,
     (checked, all): (usize, usize),
-    by_fault: BTreeMap<String, (&str, usize)>,
+    by_violation: BTreeMap<String, (&str, usize)>,
 ) -> Vec<String> {
     let mut told = Vec::new();
     if checked < all {
@@ -68,13 +68,13 @@ fn told(
             "new PodSecurity enforce level only checked against the first {checked} of {all} existing pods"
         ));
     }
-    if !by_fault.is_empty() {
+    if !by_violation.is_empty() {
         let namespace = quoted(namespace);
         told.push(format!(
             "existing pods in namespace {namespace} violate the new PodSecurity enforce level \"{enforce}\""
         ));
     }
-    let each = by_fault.into_iter().map(|(fault, (name, count))| match count {
+    let each = by_violation.into_iter().map(|(fault, (name, count))| match count {
         1 => format!("{name}: {fault}"),
         2 => format!("{name} (and 1 other pod): {fault}"),
         count => format!("{name} (and {} other pods): {fault}", count - 1),

@@ -8,24 +8,24 @@
 
 mod baseline;
 mod checks;
-mod exempt;
 mod existing;
 mod policy;
 mod restricted;
+mod settings;
 mod subject;
 
 use async_trait::async_trait;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{structs, text};
-use crate::admission::{Attempt, Companions, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
 use crate::field::{FieldError, aggregate};
-use crate::refusal::Qualified;
-use checks::Verdict;
-pub use exempt::PodSecuritySettings;
+use crate::status_error::Qualified;
+use checks::Violations;
 pub use policy::{Level, Policy, Target, Version};
+pub use settings::PodSecuritySettings;
 use subject::Subject;
 
 const NAMESPACES: Qualified<'_> = Qualified { group: "", name: "namespaces" };
@@ -47,160 +47,171 @@ pub(super) struct PodSecurity(pub(super) PodSecuritySettings);
 
 #[async_trait]
 impl Plugin for PodSecurity {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        let resource = attempt.resource();
-        let is_written = matches!(attempt.operation, Operation::Create | Operation::Update);
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        let resource = attributes.resource();
+        let is_written = matches!(attributes.operation, Operation::Create | Operation::Update);
         let is_template =
             || TEMPLATES.iter().any(|(group, name, _)| (*group, *name) == (resource.group, resource.name));
         is_written
-            && match (resource.group, resource.name, attempt.subresource()) {
-                ("", "pods", below) => !IGNORED.contains(&below),
-                ("", "namespaces", below) => below.is_empty(),
-                (_, _, below) => below.is_empty() && is_template(),
+            && match (resource.group, resource.name, attributes.subresource()) {
+                ("", "pods", subresource) => !IGNORED.contains(&subresource),
+                ("", "namespaces", subresource) => subresource.is_empty(),
+                (_, _, subresource) => subresource.is_empty() && is_template(),
             }
     }
 
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(object) = object else { return Ok(()) };
-        match attempt.resource().name {
-            "namespaces" => self.of_namespace(attempt, object, old, along).await,
-            "pods" => self.of_pod(attempt, object, old, along).await,
-            _ => self.of_template(attempt, object, along).await,
+        match attributes.resource().name {
+            "namespaces" => self.of_namespace(attributes, object, old, extras).await,
+            "pods" => self.of_pod(attributes, object, old, extras).await,
+            _ => self.of_template(attributes, object, extras).await,
         }
     }
 }
 
 impl PodSecurity {
     /// Whether the request's namespace or user is exempt.
-    fn is_exempt(&self, attempt: &Attempt<'_>) -> bool {
-        let reason = if self.0.exempts_namespace(attempt.namespace()) {
+    fn is_exempt(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        let reason = if self.0.exempts_namespace(attributes.namespace()) {
             "namespace"
-        } else if self.0.exempts_user(&attempt.who.user) {
+        } else if self.0.exempts_user(&attributes.caller.user) {
             "user"
         } else {
             return false;
         };
-        annotate(attempt, "exempt", reason);
+        annotate(attributes, "exempt", reason);
         true
     }
 
     async fn of_pod(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         pod: &Object,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        if self.is_exempt(attempt) {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        if self.is_exempt(attributes) {
             return Ok(());
         }
-        let name = attempt.namespace();
-        let Some(namespace) = attempt.get(NAMESPACES, "", name).await? else {
-            return Err(Refusal::internal(&format!("failed to lookup namespace {}", quoted(name))));
+        let name = attributes.namespace();
+        let Some(namespace) = attributes.get(NAMESPACES, "", name).await? else {
+            return Err(StatusError::internal(&format!("failed to lookup namespace {}", quoted(name))));
         };
-        let (policy, faults) = self.0.policy_of(&namespace.object);
-        if faults.is_empty() && policy.allows_all() {
-            annotate(attempt, "enforce-policy", "privileged:latest");
+        let (policy, label_errors) = self.0.policy_of(&namespace.object);
+        if label_errors.is_empty() && policy.allows_all() {
+            annotate(attributes, "enforce-policy", "privileged:latest");
             return Ok(());
         }
         if old.is_some_and(|old| !has_other_images(pod, old)) {
             return Ok(());
         }
-        self.judge(attempt, &Judged { policy, faults: &faults, pod: Subject::of(pod), enforces: true }, along)
+        self.evaluate(
+            attributes,
+            &PodEvaluation { policy, label_errors: &label_errors, pod: Subject::of(pod), enforces: true },
+            extras,
+        )
     }
 
     /// A workload is not rejected: its pods will be.
     async fn of_template(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &Object,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        if self.is_exempt(attempt) {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        if self.is_exempt(attributes) {
             return Ok(());
         }
-        let name = attempt.namespace();
-        let Some(namespace) = attempt.get(NAMESPACES, "", name).await? else {
+        let name = attributes.namespace();
+        let Some(namespace) = attributes.get(NAMESPACES, "", name).await? else {
             let why = format!("failed to lookup namespace {}: not found", quoted(name));
-            annotate(attempt, "error", &why);
+            annotate(attributes, "error", &why);
             return Ok(());
         };
-        let (policy, faults) = self.0.policy_of(&namespace.object);
-        if faults.is_empty() && [policy.warn, policy.audit].iter().all(|one| one.level == Level::Privileged) {
+        let (policy, label_errors) = self.0.policy_of(&namespace.object);
+        if label_errors.is_empty()
+            && [policy.warn, policy.audit].iter().all(|one| one.level == Level::Privileged)
+        {
             return Ok(());
         }
-        let path = TEMPLATES.iter().find(|(_, name, _)| *name == attempt.resource().name);
+        let path = TEMPLATES.iter().find(|(_, name, _)| *name == attributes.resource().name);
         let template = path.and_then(|(_, _, path)| object.at(path)).and_then(Value::as_object);
         let Some(template) = template else { return Ok(()) };
-        let judged = Judged { policy, faults: &faults, pod: Subject::of(template), enforces: false };
-        self.judge(attempt, &judged, along)
+        let evaluation = PodEvaluation {
+            policy,
+            label_errors: &label_errors,
+            pod: Subject::of(template),
+            enforces: false,
+        };
+        self.evaluate(attributes, &evaluation, extras)
     }
 
-    fn judge(
+    fn evaluate(
         &self,
-        attempt: &Attempt<'_>,
-        judged: &Judged<'_>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let Judged { policy, faults, pod, enforces } = judged;
+        attributes: &AdmissionAttributes<'_>,
+        evaluation: &PodEvaluation<'_>,
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let PodEvaluation { policy, label_errors, pod, enforces } = evaluation;
         if self.0.exempts_runtime(pod.text(&["runtimeClassName"])) {
-            annotate(attempt, "exempt", "runtimeClass");
+            annotate(attributes, "exempt", "runtimeClass");
             return Ok(());
         }
-        if !faults.is_empty() {
-            annotate(attempt, "error", &format!("Failed to parse policy: {}", aggregate(*faults)));
+        if !label_errors.is_empty() {
+            annotate(attributes, "error", &format!("Failed to parse policy: {}", aggregate(*label_errors)));
         }
-        let enforced = enforces.then(|| Verdict::of(policy.enforce, pod).told());
+        let enforced = enforces.then(|| Violations::of(policy.enforce, pod).detail());
         // Most policies use the same level for all three modes.
         let told = |target: Target| match &enforced {
             Some(told) if target == policy.enforce => told.clone(),
-            _ => Verdict::of(target, pod).told(),
+            _ => Violations::of(target, pod).detail(),
         };
         let mut refused = None;
         if let Some(found) = &enforced {
-            annotate(attempt, "enforce-policy", &policy.enforce.to_string());
+            annotate(attributes, "enforce-policy", &policy.enforce.to_string());
             let why = found.as_ref().map(|why| format!("violates PodSecurity \"{}\": {why}", policy.enforce));
-            refused = why.map(|why| attempt.forbidden(Some(pod.whole), &why));
+            refused = why.map(|why| attributes.forbidden(Some(pod.whole), &why));
         }
         if let Some(why) = told(policy.audit) {
             let why = format!("would violate PodSecurity \"{}\": {why}", policy.audit);
-            annotate(attempt, "audit-violations", &why);
+            annotate(attributes, "audit-violations", &why);
         }
         if let Some(refused) = refused {
             return Err(refused);
         }
         if let Some(why) = told(policy.warn) {
-            along.warnings.push(format!("would violate PodSecurity \"{}\": {why}", policy.warn));
+            extras.warnings.push(format!("would violate PodSecurity \"{}\": {why}", policy.warn));
         }
         Ok(())
     }
 
     async fn of_namespace(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         namespace: &Object,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let name = text(namespace, &["metadata", "name"]);
-        let (policy, faults) = self.0.policy_of(namespace);
-        let invalid = || Refusal::invalid(attempt.served.qualified_kind(), name, &faults);
+        let (policy, label_errors) = self.0.policy_of(namespace);
+        let invalid = || StatusError::invalid(attributes.served.qualified_kind(), name, &label_errors);
         let ignored = || self.0.exempts_namespace(name).then(|| self.0.ignored(namespace, &policy)).flatten();
         let Some(old) = old else {
-            if !faults.is_empty() {
+            if !label_errors.is_empty() {
                 return Err(invalid());
             }
-            along.warnings.extend(ignored());
+            extras.warnings.extend(ignored());
             return Ok(());
         };
         let (before, old_faults) = self.0.policy_of(old);
-        if !faults.is_empty() && faults != old_faults {
+        if !label_errors.is_empty() && label_errors != old_faults {
             return Err(invalid());
         }
         let (now, before) = (policy.enforce, before.enforce);
@@ -211,24 +222,24 @@ impl PodSecurity {
             return Ok(());
         }
         if self.0.exempts_namespace(name) {
-            along.warnings.extend(ignored());
+            extras.warnings.extend(ignored());
             return Ok(());
         }
-        along.warnings.extend(existing::warnings(attempt, &self.0, name, now).await);
+        extras.warnings.extend(existing::warnings(attributes, &self.0, name, now).await);
         Ok(())
     }
 }
 
 /// A pod or template, and the policy to evaluate it against.
-struct Judged<'a> {
+struct PodEvaluation<'a> {
     policy: Policy,
-    faults: &'a [FieldError],
+    label_errors: &'a [FieldError],
     pod: Subject<'a>,
     enforces: bool,
 }
 
-fn annotate(attempt: &Attempt<'_>, key: &str, value: &str) {
-    attempt.annotate(&format!("pod-security.kubernetes.io/{key}"), value);
+fn annotate(attributes: &AdmissionAttributes<'_>, key: &str, value: &str) {
+    attributes.annotate(&format!("pod-security.kubernetes.io/{key}"), value);
 }
 
 /// Whether an update changes the pod's images or adds containers.

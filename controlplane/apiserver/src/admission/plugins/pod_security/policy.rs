@@ -9,7 +9,7 @@ use std::fmt;
 
 use keelson_schema::{Object, Value};
 
-use crate::field::{Fault, FieldError};
+use crate::field::{ErrorType, FieldError};
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
@@ -96,7 +96,7 @@ pub struct Target {
 
 impl Target {
     /// Equality, except that the version is irrelevant for `privileged`.
-    fn means(&self, other: &Target) -> bool {
+    fn is_equivalent(&self, other: &Target) -> bool {
         self == other || self.level == Level::Privileged && other.level == Level::Privileged
     }
 }
@@ -125,10 +125,10 @@ impl Policy {
             let value = namespace.at(&["metadata", "labels", &format!("{PREFIX}{name}")]);
             value.and_then(Value::as_str)
         };
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let mut wrong = |name: &str, value: &str, why: String| {
             let path = format!("metadata.labels[{PREFIX}{name}]");
-            faults.push(FieldError::of_str(Fault::Invalid, path, value, why));
+            errors.push(FieldError::of_str(ErrorType::Invalid, path, value, why));
         };
         let mut is_enforced = false;
         let modes =
@@ -161,7 +161,7 @@ impl Policy {
                 self.warn.version = self.enforce.version;
             }
         }
-        (self, faults)
+        (self, errors)
     }
 
     /// Whether all modes are `privileged`.
@@ -169,12 +169,14 @@ impl Policy {
         [self.enforce, self.audit, self.warn].iter().all(|one| one.level == Level::Privileged)
     }
 
-    pub(super) fn means(&self, other: &Policy) -> bool {
-        self.enforce.means(&other.enforce) && self.audit.means(&other.audit) && self.warn.means(&other.warn)
+    pub(super) fn is_equivalent(&self, other: &Policy) -> bool {
+        self.enforce.is_equivalent(&other.enforce)
+            && self.audit.is_equivalent(&other.audit)
+            && self.warn.is_equivalent(&other.warn)
     }
 
     /// The modes that a namespace's labels set above `privileged`, for a warning.
-    pub(super) fn said(&self, namespace: &Object) -> String {
+    pub(super) fn describe_labels(&self, namespace: &Object) -> String {
         let is_said = |name: &str| {
             let said =
                 |suffix| namespace.at(&["metadata", "labels", &format!("{PREFIX}{name}{suffix}")]).is_some();
@@ -200,11 +202,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_told_unless_something_else_is_said() {
+    fn warn_defaults_to_the_enforced_level() {
         let target = |level, version| Target { level, version };
-        let (policy, faults) =
+        let (policy, errors) =
             Policy::default().of(&namespace(&[("enforce", "baseline"), ("enforce-version", "v1.9")]));
-        assert!(faults.is_empty());
+        assert!(errors.is_empty());
         assert_eq!(policy.warn, target(Level::Baseline, Version::Minor(9)));
         let (policy, _) =
             Policy::default().of(&namespace(&[("enforce", "baseline"), ("warn", "privileged")]));
@@ -213,9 +215,9 @@ mod tests {
 
     #[test]
     fn labels_that_mean_nothing_are_named() {
-        let (policy, faults) =
+        let (policy, errors) =
             Policy::default().of(&namespace(&[("enforce", "x"), ("warn-version", "v1.01")]));
         assert_eq!((policy.enforce.level, policy.warn.level), (Level::Restricted, Level::Privileged));
-        assert_eq!(faults.len(), 2);
+        assert_eq!(errors.len(), 2);
     }
 }

@@ -8,7 +8,7 @@
 use keelson_schema::{Object, Value};
 
 use super::baseline;
-use super::checks::Fault;
+use super::checks::Violation;
 use super::subject::{Subject, containers, plural, quoted, setters, sorted};
 use crate::admission::tree::{list, structs, text};
 
@@ -25,20 +25,20 @@ const VOLUMES: [&str; 9] = [
     "secret",
 ];
 
-pub(super) fn escalation(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn escalation(pod: &Subject<'_>) -> Option<Violation> {
     let path = ["securityContext", "allowPrivilegeEscalation"];
     let names = pod.named(|container| container.at(&path) != Some(&Value::Bool(false)));
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "allowPrivilegeEscalation != false",
         detail: format!("{} must set securityContext.allowPrivilegeEscalation=false", containers(&names)),
     })
 }
 
-pub(super) fn escalation_but_windows(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn escalation_but_windows(pod: &Subject<'_>) -> Option<Violation> {
     if pod.is_windows() { None } else { escalation(pod) }
 }
 
-pub(super) fn capabilities(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn capabilities(pod: &Subject<'_>) -> Option<Violation> {
     let of = |container, field| {
         list(container, &["securityContext", "capabilities", field]).iter().filter_map(Value::as_str)
     };
@@ -54,14 +54,15 @@ pub(super) fn capabilities(pod: &Subject<'_>) -> Option<Fault> {
         let who = containers(&add);
         details.push(format!("{who} must not include {all} in securityContext.capabilities.add"));
     }
-    (!details.is_empty()).then(|| Fault { reason: "unrestricted capabilities", detail: details.join("; ") })
+    (!details.is_empty())
+        .then(|| Violation { reason: "unrestricted capabilities", detail: details.join("; ") })
 }
 
-pub(super) fn capabilities_but_windows(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn capabilities_but_windows(pod: &Subject<'_>) -> Option<Violation> {
     if pod.is_windows() { None } else { capabilities(pod) }
 }
 
-pub(super) fn volumes(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn volumes(pod: &Subject<'_>) -> Option<Violation> {
     let is_bad = |volume: &&Object| !VOLUMES.iter().any(|source| volume.get(source).is_some());
     let bad: Vec<&Object> = structs(pod.whole, &["spec", "volumes"]).filter(is_bad).collect();
     let names: Vec<&str> = bad.iter().map(|volume| text(volume, &["name"])).collect();
@@ -72,7 +73,7 @@ pub(super) fn volumes(pod: &Subject<'_>) -> Option<Fault> {
     };
     let sources: Vec<String> = bad.iter().map(source).collect();
     let sources = sorted(sources.iter().map(String::as_str));
-    (!names.is_empty()).then(|| Fault {
+    (!names.is_empty()).then(|| Violation {
         reason: "restricted volume types",
         detail: format!(
             "{} {} {} {} {}",
@@ -85,46 +86,46 @@ pub(super) fn volumes(pod: &Subject<'_>) -> Option<Fault> {
     })
 }
 
-pub(super) fn non_root(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn non_root(pod: &Subject<'_>) -> Option<Violation> {
     const REASON: &str = "runAsNonRoot != true";
     let path = ["securityContext", "runAsNonRoot"];
     let (yes, no) = (Some(&Value::Bool(true)), Some(&Value::Bool(false)));
     let said = pod.at(&path);
     if let Some(who) = setters(said == no, &pod.named(|container| container.at(&path) == no)) {
         let detail = format!("{who} must not set securityContext.runAsNonRoot=false");
-        return Some(Fault { reason: REASON, detail });
+        return Some(Violation { reason: REASON, detail });
     }
     let silent = pod.named(|container| said != yes && container.at(&path).is_none());
-    (!silent.is_empty()).then(|| Fault {
+    (!silent.is_empty()).then(|| Violation {
         reason: REASON,
         detail: format!("pod or {} must set securityContext.runAsNonRoot=true", containers(&silent)),
     })
 }
 
-pub(super) fn non_root_but_own_users(pod: &Subject<'_>) -> Option<Fault> {
-    if pod.has_own_users() { None } else { non_root(pod) }
+pub(super) fn non_root_but_own_users(pod: &Subject<'_>) -> Option<Violation> {
+    if pod.has_user_namespace() { None } else { non_root(pod) }
 }
 
-pub(super) fn user(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn user(pod: &Subject<'_>) -> Option<Violation> {
     let path = ["securityContext", "runAsUser"];
     let is_root = |user: Option<&Value>| user.and_then(Value::as_i64) == Some(0);
     let names = pod.named(|container| is_root(container.at(&path)));
     let who = setters(is_root(pod.at(&path)), &names)?;
-    Some(Fault { reason: "runAsUser=0", detail: format!("{who} must not set runAsUser=0") })
+    Some(Violation { reason: "runAsUser=0", detail: format!("{who} must not set runAsUser=0") })
 }
 
-pub(super) fn user_but_own_users(pod: &Subject<'_>) -> Option<Fault> {
-    if pod.has_own_users() { None } else { user(pod) }
+pub(super) fn user_but_own_users(pod: &Subject<'_>) -> Option<Violation> {
+    if pod.has_user_namespace() { None } else { user(pod) }
 }
 
-pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Violation> {
     if let Some(fault) = baseline::seccomp(pod) {
         return Some(fault);
     }
     let path = ["securityContext", "seccompProfile"];
     let is_said = pod.at(&path).is_some();
     let silent = pod.named(|container| !is_said && container.at(&path).is_none());
-    (!silent.is_empty()).then(|| Fault {
+    (!silent.is_empty()).then(|| Violation {
         reason: "seccompProfile",
         detail: format!(
             "pod or {} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\"",
@@ -133,6 +134,6 @@ pub(super) fn seccomp(pod: &Subject<'_>) -> Option<Fault> {
     })
 }
 
-pub(super) fn seccomp_but_windows(pod: &Subject<'_>) -> Option<Fault> {
+pub(super) fn seccomp_but_windows(pod: &Subject<'_>) -> Option<Violation> {
     if pod.is_windows() { None } else { seccomp(pod) }
 }

@@ -54,7 +54,7 @@ impl<'a> Subject<'a> {
     }
 
     /// Whether `hostUsers` is false, which relaxes some checks.
-    pub(super) fn has_own_users(&self) -> bool {
+    pub(super) fn has_user_namespace(&self) -> bool {
         self.at(&["hostUsers"]) == Some(&Value::Bool(false))
     }
 }

@@ -5,10 +5,10 @@
 //!
 //! Source: k8s.io/apiserver `admission/plugin/resourcequota/controller.go` (`CheckRequest`).
 
-use keelson_kinds::quota::{Amount, Amounts, Around, Evaluator, Scope};
+use keelson_kinds::quota::{Evaluator, Quantity, ResourceList, Scope, UsageContext};
 use keelson_schema::Object;
 
-use super::limited::Wanted;
+use super::limited::LimitedResources;
 use crate::admission::tree::text;
 
 /// The object being written.
@@ -19,7 +19,7 @@ pub(super) struct Subject<'a> {
     pub(super) old: Option<&'a Object>,
     /// Empty for the object itself.
     pub(super) subresource: &'a str,
-    pub(super) around: Around<'a>,
+    pub(super) around: UsageContext<'a>,
 }
 
 /// The new usage of one quota.
@@ -27,12 +27,12 @@ pub(super) struct Subject<'a> {
 pub(super) struct Charge {
     /// Index of the quota.
     pub(super) at: usize,
-    pub(super) used: Amounts,
+    pub(super) used: ResourceList,
 }
 
 /// The reason for a rejection.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(super) enum QuotaError {
     Forbidden(String),
     /// An error without a status reason, as upstream's.
     Other(String),
@@ -43,26 +43,30 @@ impl Subject<'_> {
     ///
     /// # Errors
     /// A quota is exceeded or its usage is unknown, or a limited resource has no covering quota.
-    pub(super) fn charge(&self, quotas: &[&Object], wanted: &Wanted<'_>) -> Result<Vec<Charge>, Fault> {
+    pub(super) fn charge(
+        &self,
+        quotas: &[&Object],
+        wanted: &LimitedResources<'_>,
+    ) -> Result<Vec<Charge>, QuotaError> {
         let (evaluator, object) = (self.evaluator, self.object);
         let mut concerned = Vec::new();
         for (at, quota) in quotas.iter().enumerate() {
-            if evaluator.concerns(quota, object, self.around) {
-                concerned.push(self.concerned(at, quota).map_err(Fault::Forbidden)?);
+            if evaluator.matches(quota, object, self.around) {
+                concerned.push(self.matching_quota(at, quota).map_err(QuotaError::Forbidden)?);
             }
         }
         let usage = evaluator.usage(object, self.around);
         let negative: Vec<&str> =
-            usage.iter().filter(|(_, amount)| *amount < Amount::ZERO).map(|(name, _)| name).collect();
+            usage.iter().filter(|(_, amount)| *amount < Quantity::ZERO).map(|(name, _)| name).collect();
         if !negative.is_empty() {
             let why = format!("quota usage is negative for resource(s): {}", negative.join(","));
-            return Err(Fault::Forbidden(why));
+            return Err(QuotaError::Forbidden(why));
         }
-        let grown = self.grown(&usage);
-        let grows: Vec<Amounts> =
+        let grown = self.delta(&usage);
+        let grows: Vec<ResourceList> =
             concerned.iter().map(|one| self.taken(quotas[one.at], &usage, &grown)).collect();
         let is_idle =
-            if concerned.is_empty() { grown.is_empty() } else { grows.iter().all(Amounts::is_empty) };
+            if concerned.is_empty() { grown.is_empty() } else { grows.iter().all(ResourceList::is_empty) };
         if is_idle {
             return Ok(Vec::new());
         }
@@ -72,15 +76,15 @@ impl Subject<'_> {
             let name = text(quotas[one.at], &["metadata", "name"]);
             let used = self
                 .used(one, taken)
-                .map_err(|why| Fault::Forbidden(format!("exceeded quota: {name}, {why}")))?;
+                .map_err(|why| QuotaError::Forbidden(format!("exceeded quota: {name}, {why}")))?;
             charges.extend(used.map(|used| Charge { at: one.at, used }));
         }
         Ok(charges)
     }
 
     /// Checks that the object meets a matching quota's constraints, and that the quota's usage is known.
-    fn concerned(&self, at: usize, quota: &Object) -> Result<Concerned, String> {
-        let read = |field| Amounts::read(quota.at(&["status", field]));
+    fn matching_quota(&self, at: usize, quota: &Object) -> Result<MatchingQuota, String> {
+        let read = |field| ResourceList::read(quota.at(&["status", field]));
         let (hard, used) = (read("hard"), read("used"));
         let name = text(quota, &["metadata", "name"]);
         let tracked: Vec<String> = {
@@ -88,17 +92,17 @@ impl Subject<'_> {
             tracked.map(str::to_owned).collect()
         };
         let limited: Vec<&str> = tracked.iter().map(String::as_str).collect();
-        if let Some(why) = self.evaluator.lacks(&limited, self.object) {
+        if let Some(why) = self.evaluator.constraints(&limited, self.object) {
             return Err(format!("failed quota: {name}: {why}"));
         }
         if limited.iter().any(|resource| used.get(resource).is_none()) {
             return Err(format!("status unknown for quota: {name}, resources: {}", limited.join(",")));
         }
-        Ok(Concerned { at, hard, used, tracked })
+        Ok(MatchingQuota { at, hard, used, tracked })
     }
 
     /// The increase in usage over the old object.
-    fn grown(&self, usage: &Amounts) -> Amounts {
+    fn delta(&self, usage: &ResourceList) -> ResourceList {
         let mut grown = usage.clone();
         if let Some(old) = self.old {
             grown.subtract(&self.evaluator.usage(old, self.around));
@@ -107,27 +111,27 @@ impl Subject<'_> {
     }
 
     /// The charge to a quota: the full usage if the old object did not match it.
-    fn taken(&self, quota: &Object, usage: &Amounts, grown: &Amounts) -> Amounts {
-        let had = self.old.is_none_or(|old| self.evaluator.concerns(quota, old, self.around));
+    fn taken(&self, quota: &Object, usage: &ResourceList, grown: &ResourceList) -> ResourceList {
+        let had = self.old.is_none_or(|old| self.evaluator.matches(quota, old, self.around));
         if had { grown.clone() } else { positive(usage.clone(), usage) }
     }
 
     /// A quota's new usage; `None` if unchanged.
-    fn used(&self, quota: &Concerned, mut taken: Amounts) -> Result<Option<Amounts>, String> {
-        taken.keep(|name| quota.hard.get(name).is_some());
+    fn used(&self, quota: &MatchingQuota, mut taken: ResourceList) -> Result<Option<ResourceList>, String> {
+        taken.retain(|name| quota.hard.get(name).is_some());
         if taken.is_empty() {
             return Ok(None);
         }
         let mut used = quota.used.clone();
         used.add(&taken);
         let mut changed = used.clone();
-        changed.keep(|name| taken.get(name).is_some());
-        let above = changed.above(&quota.hard);
+        changed.retain(|name| taken.get(name).is_some());
+        let above = changed.exceeding(&quota.hard);
         // A status update reports what has already happened.
         if above.is_empty() || self.subresource == "status" {
             return Ok(Some(used));
         }
-        let shown = |amounts: &Amounts| {
+        let shown = |amounts: &ResourceList| {
             let of = |name: &&str| amounts.get(name).map(|amount| format!("{name}={}", amount.text()));
             above.iter().filter_map(of).collect::<Vec<_>>().join(",")
         };
@@ -139,45 +143,45 @@ impl Subject<'_> {
     fn check_covered(
         &self,
         quotas: &[&Object],
-        wanted: &Wanted<'_>,
-        usage: &Amounts,
-        concerned: &[Concerned],
-    ) -> Result<(), Fault> {
+        wanted: &LimitedResources<'_>,
+        usage: &ResourceList,
+        concerned: &[MatchingQuota],
+    ) -> Result<(), QuotaError> {
         let is_tracked = |name: &String| concerned.iter().any(|one| one.tracked.contains(name));
         let uncovered: Vec<String> =
             wanted.names(usage).into_iter().filter(|name| !is_tracked(name)).collect();
         if !uncovered.is_empty() {
             let why = format!("insufficient quota to consume: {}", uncovered.join(","));
-            return Err(Fault::Forbidden(why));
+            return Err(QuotaError::Forbidden(why));
         }
         let met = quotas.iter().flat_map(|quota| Scope::of_quota(quota));
-        let met: Vec<Scope> = met.filter(|scope| self.evaluator.is_in(scope, self.object)).collect();
+        let met: Vec<Scope> = met.filter(|scope| self.evaluator.matches_scope(scope, self.object)).collect();
         let scopes = wanted.scopes(self.evaluator, self.object);
         let is_uncovered = |scope: &&&Scope| !met.iter().any(|met| met.name == scope.name);
         let shown: Vec<String> = scopes.iter().filter(is_uncovered).map(|scope| shown(scope)).collect();
         if shown.is_empty() {
             return Ok(());
         }
-        Err(Fault::Other(format!("insufficient quota to match these scopes: [{}]", shown.join(" "))))
+        Err(QuotaError::Other(format!("insufficient quota to match these scopes: [{}]", shown.join(" "))))
     }
 }
 
-struct Concerned {
+struct MatchingQuota {
     at: usize,
-    hard: Amounts,
-    used: Amounts,
+    hard: ResourceList,
+    used: ResourceList,
     /// The quota's resource names that apply to this kind.
     tracked: Vec<String>,
 }
 
 /// The positive amounts among those named in `usage`.
-fn positive(mut amounts: Amounts, usage: &Amounts) -> Amounts {
+fn positive(mut amounts: ResourceList, usage: &ResourceList) -> ResourceList {
     let kept: Vec<String> = amounts
         .iter()
-        .filter(|(name, amount)| *amount > Amount::ZERO && usage.get(name).is_some())
+        .filter(|(name, amount)| *amount > Quantity::ZERO && usage.get(name).is_some())
         .map(|(name, _)| name.to_owned())
         .collect();
-    amounts.keep(|name| kept.iter().any(|kept| kept == name));
+    amounts.retain(|name| kept.iter().any(|kept| kept == name));
     amounts
 }
 
@@ -191,19 +195,24 @@ mod tests {
     use keelson_schema::json;
 
     use super::*;
-    use crate::refusal::Qualified;
+    use crate::status_error::Qualified;
 
     fn object(text: &str) -> Object {
         json::decode_untyped(&text.to_owned().into(), false).unwrap().object
     }
 
     /// Charges one ConfigMap to a quota.
-    fn charge(quota: &str, old: Option<&Object>) -> Result<Vec<Charge>, Fault> {
+    fn charge(quota: &str, old: Option<&Object>) -> Result<Vec<Charge>, QuotaError> {
         let evaluator = Evaluator::of("", "configmaps").unwrap();
         let new = object(r#"{"metadata":{"name":"a"}}"#);
-        let subject =
-            Subject { evaluator: &evaluator, object: &new, old, subresource: "", around: Around::default() };
-        let wanted = Wanted { all: &[], resource: Qualified { group: "", name: "configmaps" } };
+        let subject = Subject {
+            evaluator: &evaluator,
+            object: &new,
+            old,
+            subresource: "",
+            around: UsageContext::default(),
+        };
+        let wanted = LimitedResources { all: &[], resource: Qualified { group: "", name: "configmaps" } };
         subject.charge(&[&object(quota)], &wanted)
     }
 
@@ -217,7 +226,7 @@ mod tests {
         let charged = charge(&quota("1"), None).unwrap();
         assert_eq!(charged[0].used.get("configmaps").unwrap().text(), "2");
         let why = "exceeded quota: q, requested: configmaps=1, used: configmaps=2, limited: configmaps=2";
-        assert_eq!(charge(&quota("2"), None), Err(Fault::Forbidden(why.to_owned())));
+        assert_eq!(charge(&quota("2"), None), Err(QuotaError::Forbidden(why.to_owned())));
         assert_eq!(charge(&quota("2"), Some(&object("{}"))), Ok(Vec::new()));
     }
 
@@ -225,7 +234,7 @@ mod tests {
     fn a_quota_that_was_not_counted_lets_nothing_pass() {
         let quota = r#"{"metadata":{"name":"q"},"status":{"hard":{"configmaps":"2"}}}"#;
         let why = "status unknown for quota: q, resources: configmaps";
-        assert_eq!(charge(quota, None), Err(Fault::Forbidden(why.to_owned())));
+        assert_eq!(charge(quota, None), Err(QuotaError::Forbidden(why.to_owned())));
         assert_eq!(
             charge(r#"{"metadata":{"name":"q"},"spec":{"hard":{"configmaps":"0"}}}"#, None),
             Ok(Vec::new())

@@ -2,10 +2,10 @@
 //!
 //! Source: k8s.io/apiserver `admission/plugin/resourcequota/apis`, `limitedByDefault`, `getMatchedLimitedScopes`.
 
-use keelson_kinds::quota::{Amount, Amounts, Evaluator, Scope};
+use keelson_kinds::quota::{Evaluator, Quantity, ResourceList, Scope};
 use keelson_schema::Object;
 
-use crate::refusal::Qualified;
+use crate::status_error::Qualified;
 
 /// An entry of `limitedResources`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,14 +21,14 @@ pub struct Limited {
 }
 
 /// The configured entries, applied to one resource.
-pub(super) struct Wanted<'a> {
+pub(super) struct LimitedResources<'a> {
     pub(super) all: &'a [Limited],
     pub(super) resource: Qualified<'a>,
 }
 
-impl Wanted<'_> {
+impl LimitedResources<'_> {
     /// The limited resource names that an object consumes.
-    pub(super) fn names(&self, usage: &Amounts) -> Vec<String> {
+    pub(super) fn names(&self, usage: &ResourceList) -> Vec<String> {
         let is_its = |limited: &&Limited| {
             (limited.group.as_str(), limited.resource.as_str()) == (self.resource.group, self.resource.name)
         };
@@ -36,13 +36,13 @@ impl Wanted<'_> {
         let is_limited = |name: &str| {
             limited.iter().any(|limited| limited.contains.iter().any(|part| name.contains(part.as_str())))
         };
-        let used = usage.iter().filter(|(_, amount)| *amount > Amount::ZERO);
+        let used = usage.iter().filter(|(_, amount)| *amount > Quantity::ZERO);
         used.filter(|(name, _)| is_limited(name)).map(|(name, _)| name.to_owned()).collect()
     }
 
     /// The limited scopes that an object matches.
     pub(super) fn scopes(&self, evaluator: &Evaluator, object: &Object) -> Vec<&Scope> {
         let all = self.all.iter().flat_map(|limited| &limited.scopes);
-        all.filter(|scope| evaluator.is_in(scope, object)).collect()
+        all.filter(|scope| evaluator.matches_scope(scope, object)).collect()
     }
 }

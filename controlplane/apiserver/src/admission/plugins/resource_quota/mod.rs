@@ -10,22 +10,22 @@
 
 mod charge;
 mod limited;
-mod turns;
+mod locks;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use keelson_kinds::quota::{Around, Change, Evaluator, pod_of};
+use keelson_kinds::quota::{Change, Evaluator, UsageContext, pod_of};
 use keelson_schema::{Object, Text, Value};
 
-use crate::Refusal;
-use crate::admission::attempt::Held;
-use crate::admission::{Attempt, Companions, Operation, Plugin};
-use crate::refusal::Qualified;
+use crate::StatusError;
+use crate::admission::attributes::ReadObject;
+use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
+use crate::status_error::Qualified;
 use charge::{Charge, Subject};
 pub use limited::Limited;
-use limited::Wanted;
-use turns::Turns;
+use limited::LimitedResources;
+use locks::NamespaceLocks;
 
 /// Resources whose usage can change on update.
 const RESIZED: [&str; 4] = ["pods", "services", "persistentvolumeclaims", "resourceclaims"];
@@ -34,107 +34,118 @@ const QUOTAS: Qualified<'_> = Qualified { group: "", name: "resourcequotas" };
 pub(super) struct ResourceQuota {
     /// Resources that need a covering quota.
     limited: Vec<Limited>,
-    turns: Turns,
+    locks: NamespaceLocks,
 }
 
 impl ResourceQuota {
     pub(super) fn new(limited: Vec<Limited>) -> ResourceQuota {
-        ResourceQuota { limited, turns: Turns::default() }
+        ResourceQuota { limited, locks: NamespaceLocks::default() }
     }
 }
 
 #[async_trait]
 impl Plugin for ResourceQuota {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        let counts = match attempt.operation {
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        let counts = match attributes.operation {
             Operation::Create => true,
             // The usage of other resources is constant.
-            Operation::Update => RESIZED.contains(&attempt.resource().name),
+            Operation::Update => RESIZED.contains(&attributes.resource().name),
             Operation::Delete | Operation::Connect => false,
         };
         counts
-            && attempt.served.resource.namespaced
-            && matches!(attempt.subresource(), "" | "status" | "resize")
+            && attributes.served.resource.namespaced
+            && matches!(attributes.subresource(), "" | "status" | "resize")
     }
 
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(object) = object else { return Ok(()) };
-        let resource = attempt.resource();
+        let resource = attributes.resource();
         let Some(evaluator) = Evaluator::of(resource.group, resource.name) else { return Ok(()) };
         let change = old.map_or(Change::Create, Change::Update);
-        if !evaluator.handles(change, attempt.subresource(), object) {
+        if !evaluator.handles(change, attributes.subresource(), object) {
             return Ok(());
         }
-        let mut quotas = attempt.list(QUOTAS, attempt.namespace()).await?;
+        let mut quotas = attributes.list(QUOTAS, attributes.namespace()).await?;
         if quotas.is_empty() && self.limited.is_empty() {
             return Ok(());
         }
-        let known = Known::read(attempt, &evaluator, object).await?;
-        let now = attempt.server.ambient.now();
-        let around = Around { now: &now, ..known.around() };
+        let known = DeviceInputs::read(attributes, &evaluator, object).await?;
+        let now = attributes.server.ambient.now();
+        let around = UsageContext { now: &now, ..known.around() };
         let subject =
-            Subject { evaluator: &evaluator, object, old, subresource: attempt.subresource(), around };
-        let wanted = Wanted { all: &self.limited, resource };
-        let charged = |quotas: &[Held]| {
+            Subject { evaluator: &evaluator, object, old, subresource: attributes.subresource(), around };
+        let wanted = LimitedResources { all: &self.limited, resource };
+        let charged = |quotas: &[ReadObject]| {
             let quotas: Vec<&Object> = quotas.iter().map(|held| &*held.object).collect();
             subject.charge(&quotas, &wanted).map_err(|fault| match fault {
-                charge::Fault::Forbidden(why) => attempt.forbidden(Some(object), &why),
-                charge::Fault::Other(why) => Refusal::unclassified(why),
+                charge::QuotaError::Forbidden(why) => attributes.forbidden(Some(object), &why),
+                charge::QuotaError::Other(why) => StatusError::unclassified(why),
             })
         };
         let mut charges = charged(&quotas)?;
-        if charges.is_empty() || attempt.dry_run {
+        if charges.is_empty() || attributes.dry_run {
             return Ok(());
         }
         // Quota writers on this server queue up instead of conflicting. The revision condition guards against other servers.
-        let turn = self.turns.take(attempt.namespace()).await;
+        let turn = self.locks.lock(attributes.namespace()).await;
         if turn.has_waited {
-            attempt.look_again();
-            quotas = attempt.list(QUOTAS, attempt.namespace()).await?;
+            attributes.refresh();
+            quotas = attributes.list(QUOTAS, attributes.namespace()).await?;
             charges = charged(&quotas)?;
         }
         for Charge { at, used } in charges {
             let mut quota = Object::clone(&quotas[at].object);
             quota.child("status").set(Text::fixed("used"), Value::Object(used.write()));
-            attempt.change_status(QUOTAS, &quotas[at], quota, along);
+            attributes.change_status(QUOTAS, &quotas[at], quota, extras);
         }
-        along.hold(turn);
+        extras.hold(turn);
         Ok(())
     }
 }
 
 /// Other objects that an evaluator needs; only the one for devices needs any.
 #[derive(Default)]
-struct Known {
+struct DeviceInputs {
     classes: Vec<Value>,
     pods: Vec<Value>,
     claims: Vec<Value>,
 }
 
-impl Known {
-    async fn read(attempt: &Attempt<'_>, evaluator: &Evaluator, object: &Object) -> Result<Known, Refusal> {
-        if *evaluator != Evaluator::Devices {
-            return Ok(Known::default());
+impl DeviceInputs {
+    async fn read(
+        attributes: &AdmissionAttributes<'_>,
+        evaluator: &Evaluator,
+        object: &Object,
+    ) -> Result<DeviceInputs, StatusError> {
+        if *evaluator != Evaluator::ResourceClaims {
+            return Ok(DeviceInputs::default());
         }
-        let values = |held: Vec<Held>| {
+        let values = |held: Vec<ReadObject>| {
             held.into_iter().map(|held| Value::Object(Arc::unwrap_or_clone(held.object))).collect()
         };
         let of = |name| Qualified { group: "resource.k8s.io", name };
-        let classes = values(attempt.list(of("deviceclasses"), "").await?);
-        let Some((pod, _)) = pod_of(object) else { return Ok(Known { classes, ..Known::default() }) };
-        let namespace = attempt.namespace();
-        let pods = attempt.get(Qualified { group: "", name: "pods" }, namespace, pod).await?;
-        let claims = values(attempt.list(of("resourceclaims"), namespace).await?);
-        Ok(Known { classes, pods: values(pods.into_iter().collect()), claims })
+        let classes = values(attributes.list(of("deviceclasses"), "").await?);
+        let Some((pod, _)) = pod_of(object) else {
+            return Ok(DeviceInputs { classes, ..DeviceInputs::default() });
+        };
+        let namespace = attributes.namespace();
+        let pods = attributes.get(Qualified { group: "", name: "pods" }, namespace, pod).await?;
+        let claims = values(attributes.list(of("resourceclaims"), namespace).await?);
+        Ok(DeviceInputs { classes, pods: values(pods.into_iter().collect()), claims })
     }
 
-    fn around(&self) -> Around<'_> {
-        Around { classes: &self.classes, pods: &self.pods, claims: &self.claims, ..Around::default() }
+    fn around(&self) -> UsageContext<'_> {
+        UsageContext {
+            classes: &self.classes,
+            pods: &self.pods,
+            claims: &self.claims,
+            ..UsageContext::default()
+        }
     }
 }

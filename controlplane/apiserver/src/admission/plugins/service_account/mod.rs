@@ -5,8 +5,8 @@
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/serviceaccount`.
 
-mod limits;
 mod mount;
+mod mountable_secrets;
 pub(super) mod secrets;
 
 use std::time::Duration;
@@ -14,11 +14,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use keelson_schema::{Object, Text, Value};
 
-use crate::Refusal;
-use crate::admission::attempt::Held;
+use crate::StatusError;
+use crate::admission::attributes::ReadObject;
 use crate::admission::tree::{fields, list, structs, text};
-use crate::admission::{Attempt, Companions, Operation, Plugin};
-use crate::refusal::Qualified;
+use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
+use crate::status_error::Qualified;
 
 const ACCOUNTS: Qualified<'_> = Qualified { group: "", name: "serviceaccounts" };
 /// The account of pods that name none. It is created shortly after its namespace.
@@ -34,38 +34,38 @@ pub(super) struct ServiceAccount;
 
 #[async_trait]
 impl Plugin for ServiceAccount {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        match attempt.operation {
-            Operation::Create => attempt.is_of("", "pods"),
-            Operation::Update => attempt.is_of("", "pods/ephemeralcontainers"),
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        match attributes.operation {
+            Operation::Create => attributes.is_for("", "pods"),
+            Operation::Update => attributes.is_for("", "pods/ephemeralcontainers"),
             Operation::Delete | Operation::Connect => false,
         }
     }
 
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         pod: Option<&mut Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        let Some(pod) = pod.filter(|_| attempt.operation == Operation::Create) else { return Ok(()) };
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        let Some(pod) = pod.filter(|_| attributes.operation == Operation::Create) else { return Ok(()) };
         if is_mirror(pod) {
-            return self.validate(attempt, Some(pod), old, along).await;
+            return self.validate(attributes, Some(pod), old, extras).await;
         }
         if text(pod, &["spec", "serviceAccountName"]).is_empty() {
             for name in ["serviceAccountName", "serviceAccount"] {
                 pod.child("spec").set(Text::fixed(name), Value::from(DEFAULT));
             }
         }
-        let account = account(attempt, pod).await?.object;
-        let wish = |object: &Object, path: &[&str]| object.at(path).and_then(Value::as_bool);
-        let mounts = wish(pod, &["spec", "automountServiceAccountToken"])
-            .or_else(|| wish(&account, &["automountServiceAccountToken"]));
+        let account = account(attributes, pod).await?.object;
+        let flag = |object: &Object, path: &[&str]| object.at(path).and_then(Value::as_bool);
+        let mounts = flag(pod, &["spec", "automountServiceAccountToken"])
+            .or_else(|| flag(&account, &["automountServiceAccountToken"]));
         if mounts.unwrap_or(true) {
             mount::token(pod, || {
                 let mut random = [0; 5];
-                attempt.server.ambient.random(&mut random);
+                attributes.server.ambient.random(&mut random);
                 random
             });
         }
@@ -76,36 +76,36 @@ impl Plugin for ServiceAccount {
                 pod.child("spec").set(Text::fixed("imagePullSecrets"), Value::List(secrets));
             }
         }
-        limits::check(&account, pod).map_err(|why| attempt.forbidden(Some(pod), &why))
+        mountable_secrets::check(&account, pod).map_err(|why| attributes.forbidden(Some(pod), &why))
     }
 
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         pod: Option<&Object>,
         _: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(pod) = pod else { return Ok(()) };
-        let forbidden = |why: &str| Err(attempt.forbidden(Some(pod), why));
-        let is_new = attempt.operation == Operation::Create;
+        let forbidden = |why: &str| Err(attributes.forbidden(Some(pod), why));
+        let is_new = attributes.operation == Operation::Create;
         if is_new && is_mirror(pod) {
-            return mirror_fault(pod).map_or(Ok(()), forbidden);
+            return mirror_pod_violation(pod).map_or(Ok(()), forbidden);
         }
         if text(pod, &["spec", "serviceAccountName"]).is_empty() {
             let name = text(pod, &["metadata", "name"]);
             return forbidden(&format!(
                 "no service account specified for pod {}/{name}",
-                attempt.namespace()
+                attributes.namespace()
             ));
         }
-        let held = account(attempt, pod).await?;
-        along.rely_on(&held);
+        let held = account(attributes, pod).await?;
+        extras.require_unchanged(&held);
         let account = held.object;
         if is_new {
-            limits::check(&account, pod).map_err(|why| attempt.forbidden(Some(pod), &why))
+            mountable_secrets::check(&account, pod).map_err(|why| attributes.forbidden(Some(pod), &why))
         } else {
-            limits::check_ephemeral(&account, pod).map_err(Refusal::unclassified)
+            mountable_secrets::check_ephemeral(&account, pod).map_err(StatusError::unclassified)
         }
     }
 }
@@ -116,7 +116,7 @@ pub(super) fn is_mirror(pod: &Object) -> bool {
 }
 
 /// A reference that a mirror pod may not have, since its kubelet runs it regardless of the API.
-fn mirror_fault(pod: &Object) -> Option<&'static str> {
+fn mirror_pod_violation(pod: &Object) -> Option<&'static str> {
     let has_token = || {
         let volumes = structs(pod, &["spec", "volumes"]);
         let mut sources = volumes.flat_map(|volume| structs(volume, &["projected", "sources"]));
@@ -134,19 +134,19 @@ fn mirror_fault(pod: &Object) -> Option<&'static str> {
 }
 
 /// The account a pod names.
-async fn account(attempt: &Attempt<'_>, pod: &Object) -> Result<Held, Refusal> {
-    let (namespace, name) = (attempt.namespace(), text(pod, &["spec", "serviceAccountName"]));
+async fn account(attributes: &AdmissionAttributes<'_>, pod: &Object) -> Result<ReadObject, StatusError> {
+    let (namespace, name) = (attributes.namespace(), text(pod, &["spec", "serviceAccountName"]));
     for tried in 0..if name == DEFAULT { ATTEMPTS } else { 1 } {
         if tried > 0 {
             let mut random = [0];
-            attempt.server.ambient.random(&mut random);
-            attempt.server.ambient.sleep(PAUSE + PAUSE * u32::from(random[0]) / 256).await;
+            attributes.server.ambient.random(&mut random);
+            attributes.server.ambient.sleep(PAUSE + PAUSE * u32::from(random[0]) / 256).await;
         }
-        if let Some(held) = attempt.get(ACCOUNTS, namespace, name).await? {
+        if let Some(held) = attributes.get(ACCOUNTS, namespace, name).await? {
             return Ok(held);
         }
     }
-    let missing = Refusal::not_found(Qualified { group: "", name: "serviceaccount" }, name).message;
+    let missing = StatusError::not_found(Qualified { group: "", name: "serviceaccount" }, name).message;
     let why = format!("error looking up service account {namespace}/{name}: {missing}");
-    Err(attempt.forbidden(Some(pod), &why))
+    Err(attributes.forbidden(Some(pod), &why))
 }

@@ -13,7 +13,7 @@ use crate::metadata;
 /// Prefix of the volume's name.
 const NAME: &str = "kube-api-access-";
 /// The path at which in-cluster clients expect the token.
-const PLACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// An hour and seven seconds: this lifetime marks an injected token, whose expiration may be extended.
 const SECONDS: i64 = 3607;
 /// Readable by all: 0644.
@@ -29,13 +29,13 @@ pub(super) fn token(pod: &mut Object, random: impl FnOnce() -> [u8; 5]) {
     let mut is_needed = false;
     for containers in ["initContainers", "containers"] {
         for container in structs_mut(spec, containers) {
-            if structs(container, &["volumeMounts"]).any(|mount| text(mount, &["mountPath"]) == PLACE) {
+            if structs(container, &["volumeMounts"]).any(|mount| text(mount, &["mountPath"]) == MOUNT_PATH) {
                 continue;
             }
             let mount = [
                 ("name", Value::from(name.as_str())),
                 ("readOnly", Value::Bool(true)),
-                ("mountPath", Value::from(PLACE)),
+                ("mountPath", Value::from(MOUNT_PATH)),
             ];
             push(container, "volumeMounts", fields(mount));
             is_needed = true;
@@ -90,7 +90,7 @@ mod tests {
         let mut held = pod(&["kube-api-access-mine"], &[]);
         token(&mut held, || [0; 5]);
         assert_eq!(names(&held), ["kube-api-access-mine"]);
-        let mut full = pod(&[], &[PLACE]);
+        let mut full = pod(&[], &[MOUNT_PATH]);
         token(&mut full, || [0; 5]);
         assert!(names(&full).is_empty());
     }

@@ -35,22 +35,22 @@ pub(in crate::admission::plugins) fn has_any(pod: &Object) -> bool {
 }
 
 /// A secret in the environment of a container.
-pub(super) struct Used<'a> {
+pub(super) struct EnvSecretRef<'a> {
     /// The variable it is for; none where all of the secret is taken.
     pub(super) variable: Option<&'a str>,
     pub(super) secret: &'a str,
 }
 
 /// The secrets in a container's `env`, then those in its `envFrom`.
-pub(super) fn of_container(container: &Object) -> impl Iterator<Item = Used<'_>> {
+pub(super) fn of_container(container: &Object) -> impl Iterator<Item = EnvSecretRef<'_>> {
     let single = structs(container, &["env"]).filter_map(|variable| {
         variable.at(&["valueFrom", "secretKeyRef"])?;
         let secret = text(variable, &["valueFrom", "secretKeyRef", "name"]);
-        Some(Used { variable: Some(text(variable, &["name"])), secret })
+        Some(EnvSecretRef { variable: Some(text(variable, &["name"])), secret })
     });
     let whole = structs(container, &["envFrom"]).filter_map(|source| {
         source.get("secretRef")?;
-        Some(Used { variable: None, secret: text(source, &["secretRef", "name"]) })
+        Some(EnvSecretRef { variable: None, secret: text(source, &["secretRef", "name"]) })
     });
     single.chain(whole)
 }

@@ -1,0 +1,138 @@
+//! The control plane components that are clients of the API: controllers, scheduler, simulated nodes.
+//!
+//! # Invariants
+//! - They share their informers.
+//! - In-process, each acts as its own user, with the permissions it would have outside.
+
+use std::fmt;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::future;
+use keelson_client::{Api, Clock, Informers, LeaderElector};
+use keelson_controllers::Controllers;
+use keelson_inprocess::InProcess;
+pub use keelson_node::NODES_MAX;
+use keelson_node::SimulatedNodes;
+use keelson_scheduler::Scheduler;
+
+use crate::ambient::SystemClock;
+use crate::serve::ControlPlane;
+
+/// The leader election Lease of the simulated nodes.
+const NODES_LEASE: &str = "keelson-simulated-nodes";
+
+pub struct Components {
+    api: Arc<dyn Api>,
+    clock: Arc<dyn Clock>,
+    informers: Arc<Informers>,
+    /// Whether they run by default, in the server's process. The scheduler then yields to a kube-scheduler.
+    is_in_process: bool,
+}
+
+impl Components {
+    /// Clients of a server in this process.
+    pub fn in_process(control_plane: &ControlPlane) -> Components {
+        Components { is_in_process: true, ..Components::new(Arc::new(InProcess(control_plane.server()))) }
+    }
+
+    /// Clients of any server.
+    pub fn new(api: Arc<dyn Api>) -> Components {
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+        // The controllers' user may read everything.
+        let informers = Informers::new(keelson_controllers::client(Arc::clone(&api)), Arc::clone(&clock));
+        Components { api, clock, informers, is_in_process: false }
+    }
+
+    /// The controller manager.
+    pub fn controllers(&self, options: keelson_controllers::Options) -> Controllers {
+        let client = keelson_controllers::client(Arc::clone(&self.api));
+        Controllers::new(client, Arc::clone(&self.informers), Arc::clone(&self.clock), options)
+    }
+
+    /// The scheduler; `identity` is this process's name in leader election.
+    pub fn scheduler(&self, identity: &str) -> Scheduler {
+        let informers = Some(Arc::clone(&self.informers));
+        let options = keelson_scheduler::Options {
+            informers,
+            yields_to_upstream: self.is_in_process,
+            ..keelson_scheduler::Options::new(identity)
+        };
+        Scheduler::new(Arc::clone(&self.api), Arc::clone(&self.clock), options)
+    }
+
+    /// The simulated nodes.
+    pub fn nodes(&self, identity: &str, count: u32) -> Nodes {
+        let client = keelson_controllers::client(Arc::clone(&self.api));
+        let leader = LeaderElector::new(client, Arc::clone(&self.clock), NODES_LEASE, identity.to_owned());
+        let options = keelson_node::Options { count, ..keelson_node::Options::default() };
+        let (api, clock, informers) =
+            (Arc::clone(&self.api), Arc::clone(&self.clock), Arc::clone(&self.informers));
+        Nodes { leader, api, clock, informers, options }
+    }
+}
+
+/// A component that runs under leader election.
+#[async_trait]
+pub trait Component: Send + Sync {
+    /// Runs whenever this process is the leader; never returns.
+    async fn run(&self);
+
+    /// Releases the leader lease, after the component has stopped.
+    async fn resign(&self);
+}
+
+#[async_trait]
+impl Component for Controllers {
+    async fn run(&self) {
+        Controllers::run(self).await;
+    }
+
+    async fn resign(&self) {
+        Controllers::release_lease(self).await;
+    }
+}
+
+#[async_trait]
+impl Component for Scheduler {
+    async fn run(&self) {
+        Scheduler::run(self).await;
+    }
+
+    async fn resign(&self) {
+        Scheduler::release_lease(self).await;
+    }
+}
+
+/// Simulated nodes.
+pub struct Nodes {
+    leader: LeaderElector,
+    api: Arc<dyn Api>,
+    clock: Arc<dyn Clock>,
+    informers: Arc<Informers>,
+    options: keelson_node::Options,
+}
+
+#[async_trait]
+impl Component for Nodes {
+    async fn run(&self) {
+        let Nodes { leader, api, clock, informers, options } = self;
+        let simulate = || {
+            let (api, clock, informers) = (Arc::clone(api), Arc::clone(clock), Arc::clone(informers));
+            let nodes = SimulatedNodes::with_informers(api, clock, informers, options.clone());
+            async move { nodes.run().await }
+        };
+        // Open watches are drained whether or not this process leads.
+        future::join(informers.run(), leader.run(simulate)).await;
+    }
+
+    async fn resign(&self) {
+        self.leader.release().await;
+    }
+}
+
+impl fmt::Debug for Components {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Clients").finish_non_exhaustive()
+    }
+}

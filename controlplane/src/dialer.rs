@@ -1,0 +1,135 @@
+//! Connections to nodes, pods and services.
+//!
+//! # Invariants
+//! - A name is resolved for each connection, unless it was already resolved to check that the target is allowed.
+//! - Errors use Go's texts, since people and programs know them.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`MakeTransport`); Go, `net` (`OpError`), `crypto/x509`.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use keelson_apiserver::streams::{Network, Peer, Stream, Trust};
+use keelson_edge::clock;
+use keelson_edge::tls::settings::Flags;
+use keelson_edge::tls::{ClientTls, TlsError, TlsRole, TlsSettings};
+use tokio::net::{TcpStream, lookup_host};
+
+use crate::certificates::CertKeyPaths;
+use crate::network::{DialError, dial};
+
+/// Flag names for TLS errors. Only the client side exists towards kubelets.
+const TLS_FLAGS: Flags = Flags {
+    cert: "kubelet-client-certificate",
+    key: "kubelet-client-key",
+    client_cert: "kubelet-client-certificate",
+    client_key: "kubelet-client-key",
+    ca: "kubelet-certificate-authority",
+    auth: "kubelet-certificate-authority",
+    crl: "kubelet-certificate-authority",
+    names: "kubelet-certificate-authority",
+    hosts: "kubelet-certificate-authority",
+    auto: "cert-dir",
+};
+
+/// The timeouts of Go's clients.
+const CONNECT_TIME: Duration = Duration::from_secs(30);
+const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug)]
+pub struct ClusterDialer {
+    unverified: Arc<ClientTls>,
+    kubelet: Arc<ClientTls>,
+    unchecked_kubelet: Arc<ClientTls>,
+}
+
+impl ClusterDialer {
+    /// `authority` is the kubelets' CA; without it their certificates are not verified. `own` is the client certificate.
+    ///
+    /// # Errors
+    /// Files that cannot be used.
+    pub fn new(authority: Option<PathBuf>, own: Option<CertKeyPaths>) -> Result<ClusterDialer, TlsError> {
+        let (cert_file, key_file) = own.map(|own| (own.certificate, own.key)).unzip();
+        let load = |authority: Option<PathBuf>, shows: bool| {
+            ClientTls::load(TlsSettings {
+                role: TlsRole::Other(&TLS_FLAGS),
+                client_cert_file: cert_file.clone().filter(|_| shows),
+                client_key_file: key_file.clone().filter(|_| shows),
+                insecure_skip_verify: authority.is_none(),
+                trusted_ca_file: authority,
+                ..TlsSettings::default()
+            })
+        };
+        Ok(ClusterDialer {
+            unverified: load(None, false)?,
+            kubelet: load(authority, true)?,
+            unchecked_kubelet: load(None, true)?,
+        })
+    }
+}
+
+impl Network for ClusterDialer {
+    fn connect(&self, peer: &Peer) -> BoxFuture<'static, Result<Box<dyn Stream>, String>> {
+        let tls = match peer.trust {
+            Trust::Plain => None,
+            Trust::Unverified => Some(Arc::clone(&self.unverified)),
+            Trust::Kubelet => Some(Arc::clone(&self.kubelet)),
+            Trust::UnverifiedKubelet => Some(Arc::clone(&self.unchecked_kubelet)),
+        };
+        let peer = peer.clone();
+        Box::pin(async move {
+            let dialled = clock::within(CONNECT_TIME, connected(&peer)).await;
+            let stream =
+                dialled.unwrap_or_else(|| Err(format!("dial tcp {}: i/o timeout", peer.address())))?;
+            let Some(tls) = tls else { return Ok(Box::new(stream) as Box<dyn Stream>) };
+            let shaken = clock::within(HANDSHAKE_TIME, tls.connect_http1(&peer.host, stream)).await;
+            match shaken.ok_or("net/http: TLS handshake timeout")? {
+                Ok(stream) => Ok(Box::new(stream)),
+                Err(error) => Err(handshake_error(&error)),
+            }
+        })
+    }
+
+    fn resolve(&self, host: &str) -> BoxFuture<'static, Result<Vec<IpAddr>, String>> {
+        Box::pin(addresses(host.to_owned()))
+    }
+}
+
+async fn addresses(host: String) -> Result<Vec<IpAddr>, String> {
+    let found = lookup_host((host.as_str(), 0)).await;
+    let found: Vec<_> = found.map(|found| found.map(|address| address.ip()).collect()).unwrap_or_default();
+    if found.is_empty() { Err(format!("lookup {host}: no such host")) } else { Ok(found) }
+}
+
+async fn connected(peer: &Peer) -> Result<TcpStream, String> {
+    let host = peer.resolved.map_or_else(|| peer.host.clone(), |found| found.to_string());
+    dial(&host, peer.port).await.map_err(|DialError { address, source }| match address {
+        Some(address) => format!("dial tcp {address}: connect: {}", reason(&source)),
+        None => format!("dial tcp: lookup {}: no such host", peer.host),
+    })
+}
+
+/// The system's word for an error, without Rust's number behind it.
+fn reason(error: &io::Error) -> String {
+    let text = error.to_string();
+    let text = text.split(" (os error").next().unwrap_or_default();
+    text.to_lowercase()
+}
+
+/// Go's text for a failed TLS handshake.
+fn handshake_error(error: &io::Error) -> String {
+    let text = error.to_string();
+    match text.as_str() {
+        text if text.contains("UnknownIssuer") => {
+            "tls: failed to verify certificate: x509: certificate signed by unknown authority".to_owned()
+        }
+        text if text.contains("InvalidContentType") || text.contains("corrupt message") => {
+            "tls: first record does not look like a TLS handshake".to_owned()
+        }
+        text => format!("tls: {text}"),
+    }
+}
