@@ -1,15 +1,14 @@
-//! The API server on its port, with the objects that every cluster begins with.
+//! The API server on its port, with bootstrap and background tasks.
 //!
 //! # Invariants
-//! - Clients are answered only when the first objects are there.
-//! - Connections that came earlier have waited in the port's queue, none was refused.
+//! - Requests are served only once the bootstrap objects exist.
+//! - Earlier connections wait in the listen backlog; none is refused.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use keelson_api::edge::listener::{self, ListenError, Listener, ServerOptions};
 use keelson_apiserver::access::authenticate;
 use keelson_apiserver::access::authorize::Authorizer;
 use keelson_apiserver::addresses::PortRange;
@@ -17,51 +16,46 @@ use keelson_apiserver::admission;
 use keelson_apiserver::aggregation;
 use keelson_apiserver::audit::Audit;
 use keelson_apiserver::edge::{Edge, Limits};
-use keelson_apiserver::offer::Offer;
+use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::Store;
 use keelson_apiserver::streams::{Kubelets, Streams};
+use keelson_edge::listener::{self, ListenError, Listener, ServerOptions};
 use keelson_schema::Schema;
 
-use crate::ambient::World;
-use crate::boot::Boot;
-use crate::identify::Identify;
-use crate::network::Internet;
-use crate::own::OwnError;
-use crate::presence::{Presence, PresenceError};
-use crate::reach::Reach;
+use crate::ambient::SystemClock;
+use crate::bootstrap::Bootstrap;
+use crate::client_cert::ClientCertService;
+use crate::dialer::ClusterDialer;
+use crate::loopback::LoopbackError;
+use crate::network::SystemNetwork;
+use crate::post_start;
+use crate::registration::{Registration, RegistrationError};
 use crate::signer::Signer;
-use crate::upkeep;
 
-/// What the program decides.
+/// The control plane's configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Host and port at which clients reach the server, as it tells them.
+    /// The advertised host and port.
     pub address: String,
     /// The document of `/version`.
     pub version: Bytes,
-    /// Who is recognised.
     pub authentication: authenticate::Settings,
-    /// Who judges requests, in this order.
+    /// The authorizer chain, in order.
     pub authorizers: Vec<Authorizer>,
-    /// Which versions are served.
-    pub offer: Offer,
-    /// What the cluster wants of objects beyond the rules of their kinds.
+    pub served_versions: ServedVersions,
     pub admission: admission::Settings,
-    /// Which ports of nodes services get.
+    /// The range from which node ports are allocated.
     pub node_ports: PortRange,
-    /// What the first objects say of the cluster.
-    pub boot: Boot,
-    /// What the cluster is told of this server.
-    pub presence: Presence,
-    /// Where requests are written down.
+    pub bootstrap: Bootstrap,
+    pub registration: Registration,
     pub audit: Option<Arc<Audit>>,
-    /// What clients may cost.
+    /// Limits on requests.
     pub limits: Limits,
-    /// How kubelets are found.
+    /// The kubelets' preferred address types and default port.
     pub kubelets: Kubelets,
-    /// How connections to them and to pods are made.
-    pub reach: Reach,
+    /// The dialer for kubelets and pods.
+    pub dialer: ClusterDialer,
 }
 
 pub struct ControlPlane {
@@ -75,15 +69,15 @@ impl ControlPlane {
     /// A control plane whose objects are in `store`.
     pub fn new(store: Arc<dyn Store>, settings: Settings) -> ControlPlane {
         let options = Options {
-            offer: settings.offer.clone(),
+            served_versions: settings.served_versions.clone(),
             address: settings.address.clone(),
             version: settings.version.clone(),
         };
-        let streams = Streams::new(Arc::new(settings.reach.clone()), settings.kubelets.clone());
-        let server = Server::new(Schema::current(), Arc::clone(&store), Arc::new(World), options)
+        let streams = Streams::new(Arc::new(settings.dialer.clone()), settings.kubelets.clone());
+        let server = Server::new(Schema::current(), Arc::clone(&store), Arc::new(SystemClock), options)
             .with_authentication(settings.authentication.clone())
             .with_authorization(settings.authorizers.clone())
-            .with_network(Arc::new(Internet))
+            .with_network(Arc::new(SystemNetwork))
             .with_simulated_nodes(keelson_node::is_simulated)
             .with_streams(streams)
             .with_admission(&settings.admission)
@@ -97,64 +91,63 @@ impl ControlPlane {
         ControlPlane { server, store, edge, settings }
     }
 
-    /// The server itself: who watches over its files tells it what changed.
+    /// The API server, e.g. to hand it reloaded configuration.
     pub fn server(&self) -> Arc<Server> {
         Arc::clone(&self.server)
     }
 
-    /// Makes the first objects that are missing, and finds out who else serves any; gives how many it made.
+    /// Creates missing bootstrap objects and loads the APIServices; returns the number of objects created.
     ///
     /// # Errors
-    /// One was refused.
-    pub async fn boot(&self) -> Result<usize, OwnError> {
-        let made = self.settings.boot.run(&self.server).await?;
+    /// A request was rejected.
+    pub async fn bootstrap(&self) -> Result<usize, LoopbackError> {
+        let created = self.settings.bootstrap.run(&self.server).await?;
         aggregation::begin(&self.server)
             .await
-            .map_err(|refused| OwnError::unread("apiservices", &refused))?;
-        Ok(made)
+            .map_err(|error| LoopbackError::from_read("apiservices", &error))?;
+        Ok(created)
     }
 
-    /// Tells the cluster of this server, sees to what every server sees to, and follows what the cluster says of the priorities
-    /// of requests, until it is dropped.
-    pub fn stay(&self) -> impl Future<Output = ()> + Send + use<> {
+    /// Runs registration, the post-start loops and the watch of the priority and fairness configuration, until it is dropped.
+    pub fn run_background(&self) -> impl Future<Output = ()> + Send + use<> {
         let (server, store) = (Arc::clone(&self.server), Arc::clone(&self.store));
-        let (presence, boot) = (self.settings.presence.clone(), self.settings.boot);
-        let follows = Arc::clone(&self.edge).follow();
+        let (registration, boot) = (self.settings.registration.clone(), self.settings.bootstrap);
+        let follows = Arc::clone(&self.edge).sync_flow_control();
         async move {
-            let upkeep = upkeep::run(&server, &boot, &presence.host);
-            futures::join!(presence.stay(&server, &*store), upkeep, follows);
+            let loops = post_start::run(&server, &boot, &registration.host);
+            futures::join!(registration.run(&server, &*store), loops, follows);
         }
     }
 
-    /// Tells the cluster that this server goes.
+    /// Removes this server's endpoint and identity Lease.
     ///
     /// # Errors
-    /// Something was refused; the cluster finds out by itself.
-    pub async fn depart(&self) -> Result<(), PresenceError> {
-        self.settings.presence.leave(&self.server, &*self.store).await
+    /// A request failed; the leases then expire.
+    pub async fn deregister(&self) -> Result<(), RegistrationError> {
+        self.settings.registration.deregister(&self.server, &*self.store).await
     }
 
-    /// What signs for the cluster, with the authority in a file; `known_by` is what others are told to trust.
+    /// The signer for the CA file `authority`; `known_by` is the root CA bundle published to clients.
     pub fn signer(&self, known_by: String, authority: PathBuf) -> Signer {
         Signer::new(Arc::clone(&self.server), known_by, authority)
     }
 
-    /// Says that the server goes: watches end, and connections with their last request.
-    pub fn leave(&self) {
-        self.server.leave();
+    /// Begins the shutdown: watches end, and connections close after their last request.
+    pub fn begin_shutdown(&self) {
+        self.server.begin_shutdown();
     }
 
-    /// Answers clients until the server it gives is shut down.
+    /// Serves requests until the returned server is shut down.
     ///
     /// # Errors
-    /// A thread cannot be made.
+    /// A thread cannot be started.
     pub fn serve(
         &self,
         listeners: Vec<Listener>,
         options: ServerOptions,
     ) -> Result<listener::Server, ListenError> {
         let edge = Arc::clone(&self.edge);
-        listener::Server::start(listeners, options, move |_| Identify { inner: edge.requests() })
+        listener::Server::start(listeners, options, move |_| ClientCertService { inner: edge.requests() })
     }
 }
 

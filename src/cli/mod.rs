@@ -1,15 +1,14 @@
 //! The command line: which command is asked for, under which name the program was started.
 //!
-//! Owns dispatch and exit codes: 0 done, 1 failed, 2 wrong usage, 130 and 143 after a graceful stop by a signal.
+//! Exit codes: 0 done, 1 failed, 2 wrong usage, 130 and 143 after a graceful stop by a signal.
 //!
 //! # Invariants
-//! - Started through a link named `etcd` the program is etcd, flags, help and version included.
-//! - So it is with `kube-apiserver`.
-//! - Through one named `etcdctl` it is the client.
+//! - Started through a link named `etcd` or `kube-apiserver`, the program has that program's flags, help and version.
+//! - Started through a link named `etcdctl`, it is the client.
 
 mod bundle;
-mod clients;
 mod command;
+mod components;
 mod config;
 mod ctl;
 mod doctor;
@@ -115,7 +114,7 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
         Some(("recover", matches)) => recover::run(matches),
         Some(("member", matches)) => member::run(matches),
         Some((name @ ("controllers" | "scheduler" | "simulated-nodes"), matches)) => {
-            clients::run(name, matches)
+            components::run(name, matches)
         }
         _ => {
             eprint!("{}", command::tree().render_help());

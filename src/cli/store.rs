@@ -1,4 +1,4 @@
-//! `keelson store`, `server` and `up`, and the program under the names `etcd` and `kube-apiserver`: from flags to a running store to an exit code.
+//! `keelson store`, `server` and `up`, and the program under the names `etcd` and `kube-apiserver`: from flags to an exit code.
 //!
 //! The order matters: logs before anything that warns, signals before anything that has threads.
 
@@ -78,10 +78,10 @@ fn start(resolved: Resolved, fault: Fault) -> Result<ExitCode, ConfigError> {
         return Ok(ExitCode::FAILURE);
     }
     if let Some(api) = &config.api_server {
-        if let Some(elsewhere) = &api.elsewhere {
+        if let Some(elsewhere) = &api.external_store {
             return Ok(ended(apiserver::run(api, elsewhere), fault));
         }
-        if api.first_steps.is_some() {
+        if api.up.is_some() {
             data_dir::check_ours(&config.member.data_dir)?;
         }
     }

@@ -1,15 +1,14 @@
-//! Who is told of requests: a file, somebody else, or both.
+//! The audit settings: policy, log backend and webhook backend.
 //!
 //! # Invariants
-//! - As upstream checks them.
-//! - Who gives a place and no policy is told, where a real kube-apiserver says nothing and writes nothing.
+//! - Validation is upstream's, except that a backend without a policy is an error; kube-apiserver silently records nothing.
 //!
 //! Source: kube-apiserver 1.37, `options/audit.go`.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use keelson_apiserver::audit::{Batches, Mode};
+use keelson_apiserver::audit::{BatchConfig, Mode};
 
 use super::effective::Reader;
 use super::error::ConfigError;
@@ -18,35 +17,33 @@ use super::log_rotation::LogRotation;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Auditing {
-    /// A Policy: which requests, and how much of them.
+    /// The audit Policy file.
     pub policy: PathBuf,
-    /// Where they are written down.
     pub log: Option<AuditLog>,
-    /// Whom they are sent to.
     pub webhook: Option<AuditWebhook>,
 }
 
-/// Where requests are written down.
+/// The `--audit-log-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditLog {
     /// The file, or `-` for standard output.
     pub path: String,
     /// When to begin a new file; none for never.
     pub rotation: Option<LogRotation>,
-    /// Whether events are lines of words instead of objects.
+    /// Whether events are in the legacy text format instead of JSON.
     pub legacy: bool,
 }
 
-/// Whom requests are sent to.
+/// The `--audit-webhook-*` flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditWebhook {
-    /// A kubeconfig that leads there.
+    /// The webhook's kubeconfig.
     pub file: PathBuf,
-    /// The first pause after a failure.
-    pub pause: Duration,
+    /// The delay before the first retry.
+    pub initial_backoff: Duration,
     /// Whether requests wait for it.
     pub mode: Mode,
-    /// The largest event in bytes, if there is one.
+    /// The size limit of an event, if truncation is enabled.
     pub event_bytes_max: Option<usize>,
 }
 
@@ -92,11 +89,11 @@ fn webhook(given: &Given) -> Result<Option<AuditWebhook>, ConfigError> {
     let mode = match read.text("audit-webhook-mode").as_str() {
         "blocking" => Mode::Blocking,
         "blocking-strict" => Mode::BlockingStrict,
-        _ => Mode::Batch(Batches {
-            waiting_max: number("audit-webhook-batch-buffer-size")?,
+        _ => Mode::Batch(BatchConfig {
+            buffer_size: number("audit-webhook-batch-buffer-size")?,
             events_max: number("audit-webhook-batch-max-size")?,
             time_max: read.duration("audit-webhook-batch-max-wait"),
-            pace: if read.switch("audit-webhook-batch-throttle-enable") {
+            throttle: if read.switch("audit-webhook-batch-throttle-enable") {
                 let burst = number("audit-webhook-batch-throttle-burst")?;
                 Some((
                     time_of_batch(&read.text("audit-webhook-batch-throttle-qps"))?,
@@ -118,10 +115,10 @@ fn webhook(given: &Given) -> Result<Option<AuditWebhook>, ConfigError> {
     let old = "audit-webhook-batch-initial-backoff";
     let pause = if given.is_changed(old) { old } else { "audit-webhook-initial-backoff" };
     let event_bytes_max = read.switch("audit-webhook-truncate-enabled").then_some(event);
-    Ok(Some(AuditWebhook { file, pause: read.duration(pause), mode, event_bytes_max }))
+    Ok(Some(AuditWebhook { file, initial_backoff: read.duration(pause), mode, event_bytes_max }))
 }
 
-/// From batches a second, which need not be a whole number.
+/// The interval between batches, from a rate per second that may be fractional.
 fn time_of_batch(text: &str) -> Result<Duration, ConfigError> {
     let rate = text.parse::<f64>().ok().filter(|rate| *rate > 0.0);
     rate.and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok()).ok_or_else(|| {

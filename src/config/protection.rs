@@ -1,4 +1,4 @@
-//! What protects a cluster: its Secrets at rest, the record of who asked for what, and how much is asked at once.
+//! The settings of encryption at rest, audit, and limits on requests in flight.
 //!
 //! Source: kube-apiserver 1.37, `options/encryptionconfig`.
 
@@ -11,31 +11,28 @@ use super::given::Given;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protection {
-    /// What is sealed in the store, if that was said.
     pub encryption: Option<Encryption>,
-    /// What is written down of requests, if anything is.
     pub audit: Option<Auditing>,
-    /// How much is asked at once.
-    pub requests: Requests,
+    pub requests: InflightLimits,
 }
 
-/// Who seals what, as a file says.
+/// `--encryption-provider-config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Encryption {
     /// An EncryptionConfiguration.
     pub file: PathBuf,
-    /// Whether its changes are followed.
+    /// Whether the file is reloaded when it changes.
     pub reload: bool,
 }
 
-/// How many requests are answered at once.
+/// Limits on requests in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Requests {
-    /// Those that change nothing.
+pub struct InflightLimits {
+    /// `--max-requests-inflight`.
     pub reads_max: usize,
-    /// The others.
+    /// `--max-mutating-requests-inflight`.
     pub writes_max: usize,
-    /// Whether they have priorities, and wait their turn.
+    /// `--enable-priority-and-fairness`.
     pub fair: bool,
 }
 
@@ -60,7 +57,7 @@ fn encryption(given: &Given) -> Result<Option<Encryption>, ConfigError> {
     }
 }
 
-fn requests(given: &Given) -> Result<Requests, ConfigError> {
+fn requests(given: &Given) -> Result<InflightLimits, ConfigError> {
     let read = Reader(given);
     let count = |name| usize::try_from(read.unsigned(name)).unwrap_or(usize::MAX);
     let (reads_max, writes_max) = (count("max-requests-inflight"), count("max-mutating-requests-inflight"));
@@ -70,5 +67,5 @@ fn requests(given: &Given) -> Result<Requests, ConfigError> {
             "give one of them",
         ));
     }
-    Ok(Requests { reads_max, writes_max, fair: read.switch("enable-priority-and-fairness") })
+    Ok(InflightLimits { reads_max, writes_max, fair: read.switch("enable-priority-and-fairness") })
 }

@@ -1,6 +1,4 @@
-//! The port for distributed tracing: who is told when a call begins and ends.
-//!
-//! Owns the two traits.
+//! The interface for distributed tracing: hooks at the start and the end of a call.
 //!
 //! # Invariants
 //! - A span is ended exactly once, on any thread.
@@ -9,8 +7,7 @@
 use std::fmt::Debug;
 
 use http::HeaderMap;
-
-use super::listener::RemoteAddress;
+use keelson_edge::listener::RemoteAddress;
 
 /// Begins spans.
 pub trait CallTracer: Debug + Send + Sync + 'static {

@@ -1,4 +1,4 @@
-//! What this server serves: groups, versions, resources, and where the objects of each are kept.
+//! The served groups, versions and resources, and their storage locations.
 //!
 //! # Invariants
 //! - Built once from the schema's data, immutable.
@@ -10,14 +10,14 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use keelson_kinds::convert;
-use keelson_kinds::strategy::Strategy;
+use keelson_kinds::strategy::{Strategy, internal_types};
 use keelson_schema::table::{Resource, TypeId, groups};
 use keelson_schema::{Object, Schema};
 
-use crate::definitions::Custom;
-use crate::offer::Offer;
-use crate::refusal::Qualified;
+use crate::crd::ServingInfo;
 use crate::selector::selectable::Selectable;
+use crate::served_versions::ServedVersions;
+use crate::status_error::Qualified;
 
 /// A kind with its group and version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,17 +43,17 @@ impl From<Kind> for convert::Version<'static> {
     }
 }
 
-/// Where and as what the objects of a resource are kept.
+/// The key prefix and storage version of a resource.
 #[derive(Clone, Copy, Debug)]
-pub struct Stored {
+pub struct StorageLocation {
     /// Folder below `/registry/`.
     pub path: &'static str,
-    /// The kind in the version that is kept.
+    /// The kind in the storage version.
     pub kind: Kind,
 }
 
-impl Stored {
-    /// The key of an object, or, without a name, what the keys of all objects (of a namespace) begin with.
+impl StorageLocation {
+    /// The key of an object; without a name, the key prefix of all objects (of a namespace).
     pub fn key(&self, namespace: &str, name: &str) -> String {
         match (namespace, name) {
             ("", name) => format!("/registry/{}/{name}", self.path),
@@ -64,31 +64,29 @@ impl Stored {
 
 /// A resource or subresource that is served.
 #[derive(Clone, Debug)]
-pub struct Served {
+pub struct ServedResource {
     /// Its line in the data.
     pub resource: &'static Resource,
     /// The kind of its objects.
     pub kind: Kind,
     /// The type of its objects; none where the schema has no such type.
     pub id: Option<TypeId>,
-    /// Where its objects are kept; none for what is only computed.
-    pub stored: Option<Stored>,
-    /// What a user has said of it, if it is a custom one.
-    pub custom: Option<Arc<Custom>>,
+    /// None for a resource that is not stored.
+    pub stored: Option<StorageLocation>,
+    /// Set for a custom resource.
+    pub custom: Option<Arc<ServingInfo>>,
 }
 
-impl Served {
-    /// What errors call it.
+impl ServedResource {
+    /// Group and resource, for errors.
     pub fn qualified(&self) -> Qualified<'static> {
         let name = self.resource.name.split('/').next().unwrap_or_default();
         Qualified { group: self.resource.group, name }
     }
 
-    /// What errors about its kind call it.
+    /// Group and kind, for errors.
     pub fn qualified_kind(&self) -> Qualified<'static> {
-        // Upstream has one type for the events of both groups, and names that.
-        let group = if self.kind.kind == "Event" { "" } else { self.kind.group };
-        Qualified { group, name: self.kind.kind }
+        Qualified { group: internal_types::group(self.kind.group, self.kind.kind), name: self.kind.kind }
     }
 
     /// A schema that has the kind.
@@ -96,7 +94,7 @@ impl Served {
         if self.custom.is_some() { schema.with_custom(self.resource.group) } else { schema }
     }
 
-    /// By which fields its objects can be selected.
+    /// The selectable fields.
     pub(crate) fn selectable(&self) -> Selectable {
         match &self.custom {
             Some(custom) => Selectable::of_custom(self.kind, custom.fields),
@@ -104,9 +102,9 @@ impl Served {
         }
     }
 
-    /// The verbs it has, in the order in which discovery tells them.
+    /// The verbs, in the order of discovery.
     pub fn verbs(&self) -> impl Iterator<Item = &'static str> + use<> {
-        self.resource.word("verbs").unwrap_or_default().split(',')
+        self.resource.attribute("verbs").unwrap_or_default().split(',')
     }
 }
 
@@ -116,14 +114,14 @@ pub struct Version {
     /// Its name.
     pub name: &'static str,
     /// Sorted by name, subresources behind their resource.
-    pub resources: Vec<Served>,
-    /// What another server says that it serves, as the aggregated documents have it; none of what is served here.
-    pub elsewhere: Option<Arc<Object>>,
+    pub resources: Vec<ServedResource>,
+    /// An extension server's aggregated discovery entry; none for a local version.
+    pub remote_discovery: Option<Arc<Object>>,
 }
 
 impl Version {
     /// A resource, or with a slash a subresource.
-    pub fn find(&self, name: &str) -> Option<&Served> {
+    pub fn find(&self, name: &str) -> Option<&ServedResource> {
         self.resources.iter().find(|served| served.resource.name == name)
     }
 }
@@ -144,10 +142,10 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// What a schema offers.
-    pub fn new(schema: Schema, offer: &Offer) -> Catalog {
+    /// The served resources of a schema.
+    pub fn new(schema: Schema, offer: &ServedVersions) -> Catalog {
         let mut found: Vec<Group> = Vec::new();
-        for resource in schema.resources().filter(|resource| offer.has(resource)) {
+        for resource in schema.resources().filter(|resource| offer.contains(resource)) {
             let served = served(schema, resource);
             let at = position(
                 &mut found,
@@ -158,7 +156,7 @@ impl Catalog {
             let at = position(
                 versions,
                 |version| version.name == resource.version,
-                || Version { name: resource.version, resources: Vec::new(), elsewhere: None },
+                || Version { name: resource.version, resources: Vec::new(), remote_discovery: None },
             );
             versions[at].resources.push(served);
         }
@@ -177,8 +175,8 @@ impl Catalog {
         Catalog { schema, groups: found }
     }
 
-    /// The same with groups that users have defined; where there is a group already, with their versions of it.
-    pub(crate) fn with(&self, defined: Vec<Group>) -> Catalog {
+    /// A copy with the groups of CRDs; an existing group gets their versions.
+    pub(crate) fn with_crd_groups(&self, defined: Vec<Group>) -> Catalog {
         let mut groups = self.groups.clone();
         for group in defined {
             match groups.iter_mut().find(|known| known.name == group.name) {
@@ -220,16 +218,17 @@ impl Catalog {
     }
 
     /// A resource, or with a slash a subresource.
-    pub fn find(&self, group: &str, version: &str, name: &str) -> Option<&Served> {
+    pub fn find(&self, group: &str, version: &str, name: &str) -> Option<&ServedResource> {
         self.version(group, version)?.find(name)
     }
 
-    /// Other resources that show the same objects, or the same below them.
-    pub fn equivalents<'a>(&'a self, served: &Served) -> impl Iterator<Item = &'a Served> {
-        let whole = |served: &Served| {
-            let (name, below) = served.resource.name.split_once('/').unwrap_or((served.resource.name, ""));
+    /// Other resources or subresources with the same stored objects.
+    pub fn equivalents<'a>(&'a self, served: &ServedResource) -> impl Iterator<Item = &'a ServedResource> {
+        let whole = |served: &ServedResource| {
+            let (name, subresource) =
+                served.resource.name.split_once('/').unwrap_or((served.resource.name, ""));
             let whole = self.find(served.resource.group, served.resource.version, name);
-            Some((whole?.stored?.path, below))
+            Some((whole?.stored?.path, subresource))
         };
         let (own, wanted) = (served.resource, whole(served));
         let all = self.groups.iter().flat_map(|group| &group.versions).flat_map(|version| &version.resources);
@@ -238,15 +237,15 @@ impl Catalog {
         })
     }
 
-    /// How objects of a resource come to be and change.
-    pub fn strategy(&self, served: &Served) -> &'static Strategy {
+    /// The strategy of a resource's kind.
+    pub fn strategy(&self, served: &ServedResource) -> &'static Strategy {
         if let Some(custom) = &served.custom {
-            return Strategy::extension(custom.has_status);
+            return Strategy::for_custom_resource(custom.has_status);
         }
         Strategy::of(served.kind.group, served.kind.kind).unwrap_or_else(|| {
             let status = format!("{}/status", served.resource.name);
             let found = self.find(served.resource.group, served.resource.version, &status);
-            Strategy::extension(found.is_some())
+            Strategy::for_custom_resource(found.is_some())
         })
     }
 }
@@ -258,8 +257,8 @@ fn position<T>(found: &mut Vec<T>, is: impl Fn(&T) -> bool, make: impl FnOnce() 
     })
 }
 
-/// What a line of the data, or a definition in its place, says of a resource.
-pub(crate) fn served(schema: Schema, resource: &'static Resource) -> Served {
+/// A resource from a line of the schema's data, or from the equivalent of a CRD.
+pub(crate) fn served(schema: Schema, resource: &'static Resource) -> ServedResource {
     let kind = match resource.kind.rsplit_once('.') {
         Some((group_version, kind)) => {
             let (group, version) = split(group_version, "");
@@ -268,11 +267,12 @@ pub(crate) fn served(schema: Schema, resource: &'static Resource) -> Served {
         None => Kind { group: resource.group, version: resource.version, kind: resource.kind },
     };
     let id = schema.kind(kind.group, kind.version, kind.kind);
-    let stored = resource.word("path").map(|path| {
-        let (group, version) = split(resource.word("storage").unwrap_or(resource.version), resource.group);
-        Stored { path, kind: Kind { group, version, ..kind } }
+    let stored = resource.attribute("path").map(|path| {
+        let (group, version) =
+            split(resource.attribute("storage").unwrap_or(resource.version), resource.group);
+        StorageLocation { path, kind: Kind { group, version, ..kind } }
     });
-    Served { resource, kind, id, stored, custom: None }
+    ServedResource { resource, kind, id, stored, custom: None }
 }
 
 /// `group/version`, or a version of the group `otherwise`; `core` is the empty group.

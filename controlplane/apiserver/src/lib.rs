@@ -1,12 +1,10 @@
 //! The API server of Kubernetes, straight on the store.
 //!
-//! Owns the request pipeline ([`server`]): the meaning of a request ([`request`], [`selector`]), what is served ([`catalog`],
-//! [`discovery`]), what a cluster wants of objects ([`admission`]), the store behind it ([`store`]), answers and refusals
-//! ([`answer`], [`refusal`]), and HTTP around it all ([`edge`]).
+//! Start at [`server`], the handler chain. [`request`] and [`selector`] parse requests, [`catalog`] and [`discovery`] list the
+//! served resources, `rest` handles them with [`admission`] and the [`store`], and [`edge`] speaks HTTP.
 //!
 //! # Invariants
-//! - What a client sees is upstream's to the letter.
-//! - `tests/recorded` holds what upstream says.
+//! - Responses equal upstream's to the letter; `tests/recorded` has its recordings.
 //!
 //! Source: k8s.io/apiserver.
 
@@ -14,38 +12,38 @@ pub mod access;
 pub mod addresses;
 pub mod admission;
 pub mod aggregation;
-pub mod answer;
-mod asked;
 pub mod audit;
+mod cached_lists;
+mod canonical_cache;
 pub mod catalog;
-pub mod definitions;
+mod config_file;
+pub mod crd;
+mod deprecation;
 pub mod discovery;
 pub mod edge;
-mod files;
-mod flow;
+mod event_cache;
+mod flowcontrol;
 pub mod health;
-mod kept;
-mod lifecycle;
-mod lists;
-mod marks;
+mod loopback;
 pub mod metadata;
 pub mod metrics;
-pub mod offer;
 mod offload;
 mod openapi;
 pub mod outgoing;
-mod own;
-mod recent;
-pub mod refusal;
 pub mod request;
+mod request_head;
+pub mod response;
 mod rest;
 mod routes;
 pub mod selector;
+pub mod served_versions;
 pub mod server;
+pub mod status_error;
+mod storage_codec;
 pub mod store;
 pub mod streams;
 mod uncancelled;
 
 pub use keelson_kinds::{field, names};
-pub use refusal::Refusal;
 pub use rest::Fence;
+pub use status_error::StatusError;

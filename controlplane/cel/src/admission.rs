@@ -1,21 +1,21 @@
-//! What expressions of admission can name: the object, the request, and what belongs to them.
+//! The CEL environment of admission: `object`, `oldObject`, `request` and the related variables.
 //!
 //! # Invariants
 //! - The fields are upstream's choice, not all that the kinds have.
 //!
 //! Source: k8s.io/apiserver, pkg/admission/plugin/cel/compile.go, composition.go.
 
-use crate::declare::{Age, Environment, Fields};
+use crate::environment::{EnvType, Environment, Fields};
 use crate::types::Type;
 
-/// What only some expressions can name.
+/// The optional declarations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Options {
     /// `params`: the policy has parameters.
     pub parameters: bool,
     /// `authorizer`.
     pub authorizer: bool,
-    /// The types that patches are made of.
+    /// The types of mutations: `Object` and `JSONPatch`.
     pub patches: bool,
 }
 
@@ -63,8 +63,8 @@ pub(crate) fn fields(text: &'static str) -> Fields {
 }
 
 /// The environment of expressions without variables.
-pub fn environment(age: Age, options: Options) -> Environment {
-    let mut made = Environment::new(age)
+pub fn environment(env_type: EnvType, options: Options) -> Environment {
+    let mut made = Environment::new(env_type)
         .with("object", Type::Dyn)
         .with("oldObject", Type::Dyn)
         .with("namespaceObject", Type::object("kubernetes.Namespace"))
@@ -94,7 +94,7 @@ impl Environment {
     }
 }
 
-/// The type of a variable as the next expressions see it: what is neither simple nor made of simple types is dynamic.
+/// A variable's type for later expressions: anything but primitives, lists and maps becomes `dyn`.
 fn declared(of: Type) -> Type {
     match of {
         Type::List(inner) => Type::list(declared((*inner).clone())),

@@ -1,44 +1,42 @@
-//! From text to a program.
-//!
-//! Owns [`Checked`], what is known of an expression before it runs.
+//! Compiles an expression: parse, check, plan.
 //!
 //! # Invariants
-//! - An expression that is wrong gives upstream's report, to the byte.
+//! - An invalid expression gives upstream's report, to the byte.
 //!
 //! Source: cel-go, cel/env.go.
 
-use crate::check::{self, Knowledge};
-use crate::declare::Environment;
+use crate::check::{self, TypeInfo};
+use crate::environment::Environment;
 use crate::program::{Program, plan};
-use crate::source::{Findings, Issues, Source};
+use crate::source::{Errors, Issues, Source};
 use crate::syntax::{Parsed, parse};
 use crate::types::Type;
 
-/// An expression that is right, and the types of its parts.
+/// A type-checked expression.
 #[derive(Debug)]
 pub struct Checked {
     pub(crate) parsed: Parsed,
-    pub(crate) knowledge: Knowledge,
+    pub(crate) type_info: TypeInfo,
 }
 
 impl Environment {
     /// Reads and checks an expression.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// All syntax or type errors.
     pub fn check(&self, text: &str) -> Result<Checked, Issues> {
         let parsed = parse(text, self.binds())?;
-        let mut findings = Findings::default();
-        let knowledge = check::check(self, &parsed, &mut findings);
-        findings.report(&Source::new(text))?;
-        Ok(Checked { parsed, knowledge })
+        let mut errors = Errors::default();
+        let type_info = check::check(self, &parsed, &mut errors);
+        errors.report(&Source::new(text))?;
+        Ok(Checked { parsed, type_info })
     }
 }
 
 impl Checked {
     /// The type of the value.
     pub fn output(&self) -> &Type {
-        self.knowledge.of(&self.parsed.tree)
+        self.type_info.type_of(&self.parsed.tree)
     }
 
     /// Whether it selects a field of a variable, by `variable.field` or `variable.?field`.
@@ -46,55 +44,56 @@ impl Checked {
         self.parsed.tree.selects(variable, field)
     }
 
-    /// Whether it names a variable.
-    pub fn names(&self, variable: &str) -> bool {
-        self.parsed.tree.names(variable)
+    /// Whether it references a variable.
+    pub fn references(&self, variable: &str) -> bool {
+        self.parsed.tree.references(variable)
     }
 
-    /// Makes it ready to run; `environment` is the one it was checked in.
+    /// Plans the program; `environment` is the one it was checked in.
     ///
     /// # Errors
-    /// A constant part has no value.
+    /// Constant folding fails.
     pub fn program(&self, environment: &Environment) -> Result<Program, String> {
-        plan(environment, &self.knowledge, &self.parsed.tree)
+        plan(environment, &self.type_info, &self.parsed.tree)
     }
 }
 
-/// An expression that evaluates to what it must.
+/// A compiled expression of the required result type.
 #[derive(Debug)]
 pub struct Compiled {
     /// Ready to run.
     pub program: Program,
-    /// What is known of it.
+    /// The checked AST.
     pub checked: Checked,
 }
 
-/// Why an expression cannot be used.
+/// A compilation error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// It is wrong.
+pub enum CompileError {
+    /// A syntax or type error.
     Invalid(String),
-    /// It is right, and a constant part of it has no value.
+    /// It type-checks, but constant folding fails.
     Internal(String),
 }
 
-impl std::fmt::Display for Refusal {
+impl std::fmt::Display for CompileError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Refusal::Invalid(text) | Refusal::Internal(text)) = self;
+        let (CompileError::Invalid(text) | CompileError::Internal(text)) = self;
         out.write_str(text)
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for CompileError {}
 
 impl Environment {
     /// Compiles an expression that must evaluate to one of some types; to anything if none is given.
     ///
     /// # Errors
     /// Upstream's text.
-    pub fn compile(&self, text: &str, wanted: &[Type]) -> Result<Compiled, Refusal> {
-        let checked =
-            self.check(text).map_err(|issues| Refusal::Invalid(format!("compilation failed: {issues}")))?;
+    pub fn compile(&self, text: &str, wanted: &[Type]) -> Result<Compiled, CompileError> {
+        let checked = self
+            .check(text)
+            .map_err(|issues| CompileError::Invalid(format!("compilation failed: {issues}")))?;
         let found = checked.output();
         if !wanted.is_empty() && !wanted.contains(found) {
             let text = match wanted {
@@ -104,11 +103,11 @@ impl Environment {
                     format!("must evaluate to one of [{}] but got {found}", names.join(" "))
                 }
             };
-            return Err(Refusal::Invalid(text));
+            return Err(CompileError::Invalid(text));
         }
         let program = checked.program(self);
         let program =
-            program.map_err(|why| Refusal::Internal(format!("program instantiation failed: {why}")))?;
+            program.map_err(|why| CompileError::Internal(format!("program instantiation failed: {why}")))?;
         Ok(Compiled { program, checked })
     }
 }

@@ -1,7 +1,7 @@
-//! Selectors of devices: what they can name, and what they can cost.
+//! The CEL environment and cost limit of DRA device selectors.
 //!
 //! # Invariants
-//! - An expression that could cost more than a scheduler can afford for each device is refused when it is written.
+//! - An expression that could exceed the scheduler's cost limit per device is rejected when it is written.
 //!
 //! Source: k8s.io/dynamic-resource-allocation, cel/compile.go; k8s.io/api, resource/v1/types.go.
 
@@ -9,17 +9,17 @@ use std::sync::LazyLock;
 
 use keelson_schema::Text;
 
-use crate::compile::Refusal;
-use crate::declare::{Age, Environment};
-use crate::estimate::{Range, Sizes};
-use crate::program::COST_MOST;
+use crate::compile::CompileError;
+use crate::environment::{EnvType, Environment};
+use crate::estimate::{Range, SizeEstimator};
+use crate::program::PER_CALL_COST_LIMIT;
 use crate::types::Type;
 
 /// Attributes of a device, and its capacities.
-const ENTRIES_MOST: u64 = 32;
-const DOMAIN_LETTERS_MOST: u64 = 63;
-const NAME_LETTERS_MOST: u64 = 32;
-const VALUE_LETTERS_MOST: u64 = 64;
+const ENTRIES_MAX: u64 = 32;
+const DOMAIN_LENGTH_MAX: u64 = 63;
+const NAME_LENGTH_MAX: u64 = 32;
+const VALUE_LENGTH_MAX: u64 = 64;
 
 /// The environment of selectors.
 pub fn environment() -> Environment {
@@ -32,28 +32,28 @@ pub fn environment() -> Environment {
     ];
     let fields = fields.map(|(name, of)| (name.to_owned(), of)).into_iter().collect();
     let device = "kubernetes.DRADevice";
-    Environment::new(Age::New)
+    Environment::new(EnvType::NewExpressions)
         .with("device", Type::object(device))
         .with_object(device, fields)
         .with_bindings()
 }
 
-/// How large the parts of a device can be.
+/// The size estimator for a device's fields.
 #[derive(Clone, Copy, Debug)]
 struct Device;
 
-impl Sizes for Device {
+impl SizeEstimator for Device {
     fn size(&self, path: &[Text]) -> Option<Range> {
         let path: Vec<&str> = path.iter().map(|part| &**part).collect();
         let max = match path[..] {
             ["device"] => 0,
-            ["device", "driver"] => DOMAIN_LETTERS_MOST,
+            ["device", "driver"] => DOMAIN_LENGTH_MAX,
             ["device", "allowMultipleAllocations"] => 1,
             ["device", "attributes" | "capacity"]
-            | ["device", "attributes" | "capacity", "@values" | "@items"] => ENTRIES_MOST,
-            ["device", "attributes" | "capacity", "@keys"] => DOMAIN_LETTERS_MOST,
-            ["device", "attributes" | "capacity", "@values" | "@items", "@keys"] => NAME_LETTERS_MOST,
-            ["device", "attributes", "@values" | "@items", _] => VALUE_LETTERS_MOST,
+            | ["device", "attributes" | "capacity", "@values" | "@items"] => ENTRIES_MAX,
+            ["device", "attributes" | "capacity", "@keys"] => DOMAIN_LENGTH_MAX,
+            ["device", "attributes" | "capacity", "@values" | "@items", "@keys"] => NAME_LENGTH_MAX,
+            ["device", "attributes", "@values" | "@items", _] => VALUE_LENGTH_MAX,
             ["device", "capacity", "@values" | "@items", "@values" | "@items"] => 0,
             _ => return None,
         };
@@ -61,26 +61,30 @@ impl Sizes for Device {
     }
 }
 
-/// Why a selector is refused.
+/// Why a selector is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// It cannot be used at all.
-    Refused(Refusal),
-    /// It could cost too much.
+pub enum SelectorError {
+    /// It does not compile.
+    Compile(CompileError),
+    /// Its estimated cost exceeds the limit.
     TooComplex,
 }
 
 /// Checks a selector.
 ///
 /// # Errors
-/// Why it is refused.
-pub fn check(text: &str) -> Result<(), Fault> {
+/// It does not compile, or could cost too much.
+pub fn check(text: &str) -> Result<(), SelectorError> {
     static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(environment);
-    let compiled = ENVIRONMENT.compile(text, &[]).map_err(Fault::Refused)?;
+    let compiled = ENVIRONMENT.compile(text, &[]).map_err(SelectorError::Compile)?;
     let found = compiled.checked.output();
     if !matches!(found, Type::Bool | Type::Any) {
         let text = format!("must evaluate to bool or the unknown type, not {found}");
-        return Err(Fault::Refused(Refusal::Invalid(text)));
+        return Err(SelectorError::Compile(CompileError::Invalid(text)));
     }
-    if compiled.checked.cost(&Device).max > COST_MOST { Err(Fault::TooComplex) } else { Ok(()) }
+    if compiled.checked.cost(&Device).max > PER_CALL_COST_LIMIT {
+        Err(SelectorError::TooComplex)
+    } else {
+        Ok(())
+    }
 }

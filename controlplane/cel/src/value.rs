@@ -1,10 +1,8 @@
 //! Values of expressions.
 //!
-//! Owns [`Value`], equality, and what a failure is.
-//!
 //! # Invariants
 //! - A copy is cheap.
-//! - The fields of an object are read from its tree where they stand, for as long as an evaluation takes.
+//! - Objects are borrowed for the evaluation, and their fields read in place.
 //!
 //! Source: cel-go, common/types; k8s.io/apiserver, pkg/cel/common/valuesschemalesstyped.go.
 
@@ -15,14 +13,14 @@ use bytes::Bytes;
 use keelson_schema::Text;
 use keelson_schema::go::url::Url;
 
-use crate::declared::{self, Identity};
-use crate::functions::authorize::Authorization;
-use crate::functions::named::Format;
+use crate::decl_type::{self, ListSemantics};
+use crate::escaping::with_unescaping;
+use crate::functions::authz::Authorization;
+use crate::functions::named_format::Format;
 use crate::functions::quantity::Quantity;
 use crate::functions::semver::Version;
-use crate::functions::time::Moment;
+use crate::functions::time::Time;
 use crate::map::Map;
-use crate::spelled::spelled;
 use crate::tree::Items;
 use crate::types::Type;
 
@@ -31,22 +29,22 @@ use crate::types::Type;
 pub enum Value<'a> {
     /// Null.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
-    /// A number with a sign.
+    /// A signed integer.
     Int(i64),
-    /// A number without.
+    /// An unsigned integer.
     Uint(u64),
     /// A float.
     Double(f64),
-    /// Text.
+    /// A string.
     String(Text),
     /// Bytes.
     Bytes(Bytes),
     /// Nanoseconds.
     Duration(i64),
-    /// A moment.
-    Timestamp(Moment),
+    /// A timestamp.
+    Timestamp(Time),
     /// A list.
     List(List<'a>),
     /// A map, or an object of the API.
@@ -55,23 +53,23 @@ pub enum Value<'a> {
     Type(Type),
     /// A value that may be missing.
     Optional(Option<Arc<Value<'a>>>),
-    /// A part of a patch, with the name of its type.
+    /// An object literal of a mutation, with its type name.
     Object(Arc<(Text, Vec<(Text, Value<'a>)>)>),
-    /// An amount of a resource.
+    /// A resource quantity.
     Quantity(Arc<Quantity>),
-    /// An address on the web.
+    /// A URL.
     Url(Arc<Url>),
-    /// A version.
+    /// A semantic version.
     Semver(Arc<Version>),
-    /// An address of the network.
+    /// An IP address.
     Ip(IpAddr),
-    /// A range of addresses: the address as it was written, and its length.
+    /// A CIDR: the unmasked address and the prefix length.
     Cidr(IpAddr, u8),
     /// A format with a name.
     Format(&'static Format),
-    /// What an object has in the place of a value that its schema wants: using it is an error with this text.
-    Wrong(Arc<str>),
-    /// A question to the authorizer, as far as it is put together, or its answer.
+    /// A value that violates its schema: using it is an error with this message.
+    Error(Arc<str>),
+    /// An authorization check being built, or its decision.
     Authorization(Arc<Authorization<'a>>),
 }
 
@@ -79,54 +77,54 @@ pub enum Value<'a> {
 #[derive(Clone, Debug)]
 pub enum List<'a> {
     /// Made by an expression.
-    Made(Arc<Vec<Value<'a>>>),
-    /// Of an object.
+    Owned(Arc<Vec<Value<'a>>>),
+    /// Borrowed from an object.
     Tree(Items<'a>),
-    /// Found by a name that expressions may spell, as what is below it; see `spelled.rs`.
-    Spelled(Arc<Vec<Value<'a>>>),
-    /// Made of lists whose items have an identity.
-    Joined(Arc<Vec<Value<'a>>>, &'a Identity),
+    /// A list whose elements allow escaped lookup; see `escaping.rs`.
+    Escaped(Arc<Vec<Value<'a>>>),
+    /// The concatenation of set or map lists.
+    Joined(Arc<Vec<Value<'a>>>, &'a ListSemantics),
 }
 
 /// Why an evaluation has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// Something is wrong, which `||` and `&&` may make up for.
+pub enum EvalError {
+    /// An error that `||` and `&&` may absorb.
     Error(String),
-    /// It cost too much.
+    /// The cost limit was exceeded.
     Cancelled,
-    /// The authorizer must be asked first; see [`Authorization`].
-    Asks,
+    /// An authorization decision is needed first; see [`Authorization`].
+    AuthzPending,
 }
 
-impl std::fmt::Display for Failure {
+impl std::fmt::Display for EvalError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Failure::Error(text) => out.write_str(text),
-            Failure::Cancelled => out.write_str("operation cancelled: actual cost limit exceeded"),
-            Failure::Asks => out.write_str("the authorizer has not answered yet"),
+            EvalError::Error(text) => out.write_str(text),
+            EvalError::Cancelled => out.write_str("operation cancelled: actual cost limit exceeded"),
+            EvalError::AuthzPending => out.write_str("authorization decision is pending"),
         }
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for EvalError {}
 
-impl From<String> for Failure {
-    fn from(text: String) -> Failure {
-        Failure::Error(text)
+impl From<String> for EvalError {
+    fn from(text: String) -> EvalError {
+        EvalError::Error(text)
     }
 }
 
 /// A value, or why there is none.
-pub type Outcome<'a> = Result<Value<'a>, Failure>;
+pub type ValueResult<'a> = Result<Value<'a>, EvalError>;
 
-/// A failure with a text.
-pub(crate) fn error<T>(text: impl Into<String>) -> Result<T, Failure> {
-    Err(Failure::Error(text.into()))
+/// An error with a message.
+pub(crate) fn error<T>(text: impl Into<String>) -> Result<T, EvalError> {
+    Err(EvalError::Error(text.into()))
 }
 
-/// What operations say to values that they do not know.
-pub(crate) fn no_overload<T>() -> Result<T, Failure> {
+/// The error for unsupported operand types.
+pub(crate) fn no_overload<T>() -> Result<T, EvalError> {
     error("no such overload")
 }
 
@@ -134,7 +132,7 @@ impl<'a> List<'a> {
     /// How many elements it has.
     pub fn len(&self) -> usize {
         match self {
-            List::Made(list) | List::Spelled(list) | List::Joined(list, _) => list.len(),
+            List::Owned(list) | List::Escaped(list) | List::Joined(list, _) => list.len(),
             List::Tree(items) => items.len(),
         }
     }
@@ -147,13 +145,13 @@ impl<'a> List<'a> {
     /// An element.
     pub fn get(&self, at: usize) -> Option<Value<'a>> {
         match self {
-            List::Made(list) | List::Joined(list, _) => list.get(at).cloned(),
+            List::Owned(list) | List::Joined(list, _) => list.get(at).cloned(),
             List::Tree(items) => items.get(at),
-            List::Spelled(list) => list.get(at).cloned().map(spelled),
+            List::Escaped(list) => list.get(at).cloned().map(with_unescaping),
         }
     }
 
-    /// Whether it is of an object with a schema of its own.
+    /// Whether it is typed by a CRD's schema.
     fn is_declared(&self) -> bool {
         match self {
             List::Tree(items) => items.is_declared(),
@@ -162,8 +160,8 @@ impl<'a> List<'a> {
         }
     }
 
-    /// What makes its elements the same as others, if that is not their place.
-    pub(crate) fn identity(&self) -> Option<&'a Identity> {
+    /// The list type, unless it is atomic.
+    pub(crate) fn identity(&self) -> Option<&'a ListSemantics> {
         match self {
             List::Tree(items) => items.identity(),
             List::Joined(_, identity) => Some(identity),
@@ -174,7 +172,7 @@ impl<'a> List<'a> {
     /// The elements.
     pub fn iter(&self) -> impl Iterator<Item = Value<'a>> + '_ {
         (0..self.len()).filter_map(|at| match self {
-            List::Spelled(list) => list.get(at).cloned(),
+            List::Escaped(list) => list.get(at).cloned(),
             _ => self.get(at),
         })
     }
@@ -183,20 +181,20 @@ impl<'a> List<'a> {
 impl<'a> Value<'a> {
     /// A list of these.
     pub fn list(elements: Vec<Value<'a>>) -> Value<'a> {
-        Value::List(List::Made(Arc::new(elements)))
+        Value::List(List::Owned(Arc::new(elements)))
     }
 
-    /// A text.
-    pub fn text(text: impl Into<Text>) -> Value<'a> {
+    /// A string.
+    pub fn string(text: impl Into<Text>) -> Value<'a> {
         Value::String(text.into())
     }
 
-    /// A value that is there.
+    /// `optional.of(value)`.
     pub(crate) fn some(value: Value<'a>) -> Value<'a> {
         Value::Optional(Some(Arc::new(value)))
     }
 
-    /// The truth value, if it is one.
+    /// The boolean, if it is one.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Value::Bool(value) => Some(*value),
@@ -204,7 +202,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The text, if it is one.
+    /// The string, if it is one.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Value::String(text) => Some(text),
@@ -243,15 +241,15 @@ impl<'a> Value<'a> {
             Value::Ip(_) => Type::Opaque("net.IP"),
             Value::Cidr(..) => Type::Opaque("net.CIDR"),
             Value::Format(_) => Type::object("kubernetes.NamedFormat"),
-            Value::Wrong(_) => Type::Error,
+            Value::Error(_) => Type::Error,
             Value::Authorization(one) => Type::object(one.name()),
         }
     }
 
-    /// Whether two values are equal. Some libraries refuse to compare their values with others.
-    pub(crate) fn equals(&self, other: &Value<'a>) -> Result<bool, Failure> {
+    /// Whether two values are equal. For some library types, comparing with another type is an error.
+    pub(crate) fn equals(&self, other: &Value<'a>) -> Result<bool, EvalError> {
         Ok(match (self, other) {
-            (Value::Wrong(why), _) | (_, Value::Wrong(why)) => return error(&**why),
+            (Value::Error(why), _) | (_, Value::Error(why)) => return error(&**why),
             (Value::Null, other) | (other, Value::Null) => {
                 matches!((self, other), (Value::Null, Value::Null))
             }
@@ -300,9 +298,9 @@ impl<'a> Value<'a> {
     }
 }
 
-fn lists_equal<'a>(one: &List<'a>, other: &List<'a>) -> Result<bool, Failure> {
+fn lists_equal<'a>(one: &List<'a>, other: &List<'a>) -> Result<bool, EvalError> {
     if one.is_declared() {
-        return declared::lists_equal(one, other);
+        return decl_type::lists_equal(one, other);
     }
     let strict = matches!(one, List::Tree(_));
     let equal = |(one, other): (Value<'_>, Value<'_>)| match one.equals(&other) {

@@ -1,21 +1,22 @@
-//! What cel-go answers to expressions, as Kubernetes sets it up, is answered here too: see `record/main.go`.
+//! Replays the results of cel-go, configured as in Kubernetes, that `record/main.go` recorded.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 
 use keelson_cel::{
-    Age, COST_MOST, Decision, Environment, Judge, Map, Outcome, Question, Scope, Type, Value, admission,
+    AuthzCheck, CelActivation, CelAuthorizer, Decision, EnvType, Environment, Map, PER_CALL_COST_LIMIT, Type,
+    Value, ValueResult, admission,
 };
 use keelson_schema::{Object, Schema, json};
 use serde_json::Value as Json;
 
-/// Allows who reads, fails on one word, and says what it was asked.
+/// A fake authorizer: allows reads, fails on one word, and echoes the check in its reason.
 #[derive(Debug)]
 struct Reader;
 
-impl Judge for Reader {
-    fn judge(&self, asked: &Question) -> Option<Decision> {
-        let who = match &asked.account {
+impl CelAuthorizer for Reader {
+    fn authorize(&self, asked: &AuthzCheck) -> Option<Decision> {
+        let who = match &asked.service_account {
             Some((namespace, name)) => format!("system:serviceaccount:{namespace}:{name}"),
             None => "alice".to_owned(),
         };
@@ -66,34 +67,34 @@ impl Inputs {
     }
 }
 
-impl<'a> Scope<'a> for &'a Inputs {
+impl<'a> CelActivation<'a> for &'a Inputs {
     fn value(&self, name: &str) -> Option<Value<'a>> {
         let typed = |kind: &str| {
             let id = Schema::current().kind("", "v1", kind)?;
             Some(Value::object(id, self.objects.get(name)?))
         };
-        let pods = || Question {
+        let pods = || AuthzCheck {
             resource: "pods".into(),
             namespace: "shop".into(),
             name: "web".into(),
-            ..Question::default()
+            ..AuthzCheck::default()
         };
         match name {
             "object" | "oldObject" => typed("Pod"),
             "params" => typed("ConfigMap"),
             "namespaceObject" => typed("Namespace"),
             "request" => Some(Value::untyped(self.objects.get(name)?)),
-            "variables" => Some(Value::Map(Map::Late(3))),
+            "variables" => Some(Value::Map(Map::Lazy(3))),
             "authorizer" => Some(Value::authorizer(&Reader)),
             "authorizer.requestResource" => Some(Value::request_authorizer(&Reader, pods())),
             _ => None,
         }
     }
 
-    fn variable(&self, name: &str) -> Option<Outcome<'a>> {
+    fn variable(&self, name: &str) -> Option<ValueResult<'a>> {
         Some(Ok(match name {
             "count" => Value::Int(7),
-            "names" => Value::list(vec![Value::text("a"), Value::text("b")]),
+            "names" => Value::list(vec![Value::string("a"), Value::string("b")]),
             "any" => Value::Null,
             _ => return None,
         }))
@@ -101,7 +102,7 @@ impl<'a> Scope<'a> for &'a Inputs {
 }
 
 fn environment(name: &str) -> Environment {
-    let age = if name == "stored" { Age::Stored } else { Age::New };
+    let age = if name == "stored" { EnvType::StoredExpressions } else { EnvType::NewExpressions };
     let options = admission::Options { parameters: true, authorizer: true, patches: name == "patch" };
     let variables = [("count", Type::Int), ("names", Type::list(Type::String)), ("any", Type::Dyn)];
     let variables = variables.map(|(name, of)| (name.to_owned(), of));
@@ -115,13 +116,13 @@ fn without_numbers(text: &str) -> String {
     if is_reason { parts.nth(2).unwrap().to_owned() + "\"" } else { text.to_owned() }
 }
 
-/// What expressions have in them whose answers are others, and why.
+/// Fragments of the expressions whose results are known to differ, with the reason.
 const DIFFERENT: [(&str, &str); 2] = [
     ("google.protobuf.", "messages of protobuf can be named upstream, though nothing in a policy is one"),
     ("9999999999999999999999999999999999999", "quantities have 29 digits before the point at most"),
 ];
 
-/// What is different, by aspect.
+/// The differences, by aspect.
 fn differences(
     inputs: &Inputs,
     environment: &Environment,
@@ -165,7 +166,7 @@ fn differences(
     if !line["program"].is_null() {
         return found;
     }
-    let evaluation = program.run(&inputs, COST_MOST);
+    let evaluation = program.run(&inputs, PER_CALL_COST_LIMIT);
     let (ours, error) = match &evaluation.outcome {
         Ok(value) => (format!("{} {value}", value.type_name()), String::new()),
         Err(failure) => (String::new(), failure.to_string()),

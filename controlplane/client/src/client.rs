@@ -1,9 +1,9 @@
-//! Requests to the API, as somebody.
+//! A REST client that acts as one user.
 //!
 //! # Invariants
-//! - What is written for a leader carries the version of its Lease ([`Fence`]). A write that is refused for that waits for the
-//!   next version: it comes at once if the Lease was only renewed, and never where the lead is lost, in which case whoever runs
-//!   the work lets go of it.
+//! - A leader's writes carry the resource version of its Lease ([`Fence`]).
+//! - A fenced write waits for the next version and retries. That comes at once if the Lease was only renewed, and never if
+//!   leadership is lost, in which case the leader elector cancels the work.
 //!
 //! Source: client-go `rest`, `metadata`.
 
@@ -19,11 +19,11 @@ use tokio::sync::watch;
 
 use crate::api::{Api, Body, Fence, User};
 use crate::error::{ApiError, IgnoreNotFound};
-use crate::views::{Metadata, Partial, Uid};
+use crate::views::{Metadata, PartialObjectMetadata, Uid};
 
-/// The form in which objects are whole.
+/// The media type of full objects.
 pub(crate) const JSON: &str = "application/json";
-/// The form in which they have only what all have.
+/// The media type of metadata-only objects.
 pub(crate) const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
 /// Cheap to clone.
@@ -31,72 +31,72 @@ pub(crate) const METADATA: &str = "application/json;as=PartialObjectMetadata;g=m
 pub struct Client {
     api: Arc<dyn Api>,
     user: User,
-    /// Name and version of the program. By the part before the slash servers know whose fields it has written.
-    agent: &'static str,
-    /// The Lease by which this process leads; none for who does not have to.
+    /// Program name and version. Servers take the part before the slash as the field manager.
+    user_agent: &'static str,
+    /// The leader lease of this process; none if writes need no leadership.
     fence: Option<watch::Receiver<Fence>>,
 }
 
 impl Client {
-    /// Asks as a user. `agent` is name and version of the program whose part this is: `kube-scheduler/v1.37.0`.
+    /// `agent` is the user agent, such as `kube-scheduler/v1.37.0`.
     pub fn new(api: Arc<dyn Api>, user: User, agent: &'static str) -> Client {
-        Client { api, user, agent, fence: None }
+        Client { api, user, user_agent: agent, fence: None }
     }
 
-    /// The same as a service account of `kube-system`, whose rights are those of one controller.
+    /// A client for a controller's service account in `kube-system`.
     #[must_use]
-    pub fn as_account(&self, name: &str) -> Client {
+    pub fn as_service_account(&self, name: &str) -> Client {
         Client { user: User::service_account("kube-system", name), ..self.clone() }
     }
 
-    /// The same for work that only the holder of a Lease may do; `fence` tells its versions.
+    /// A client whose writes are fenced by the latest version of a Lease.
     #[must_use]
-    pub(crate) fn under(&self, fence: watch::Receiver<Fence>) -> Client {
+    pub(crate) fn with_fence(&self, fence: watch::Receiver<Fence>) -> Client {
         Client { fence: Some(fence), ..self.clone() }
     }
 
     /// Reads an object. `T` is a view, or [`Value`] for the whole tree.
     ///
     /// # Errors
-    /// There is none, or the user may not read it; this is so below, too.
+    /// Not found or forbidden; likewise in the methods below.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
         self.get_as(path, JSON).await
     }
 
-    /// The same; none if there is none.
+    /// Like [`Self::get`], with `None` for 404.
     pub async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ApiError> {
         self.get(path).await.ignore_not_found()
     }
 
     /// Reads a document in the form that `accept` names.
     pub(crate) async fn get_as<T: DeserializeOwned>(&self, path: &str, accept: &str) -> Result<T, ApiError> {
-        read(path, &self.get_bytes(path, accept).await?)
+        decode(path, &self.get_bytes(path, accept).await?)
     }
 
     pub(crate) async fn get_bytes(&self, path: &str, accept: &str) -> Result<Bytes, ApiError> {
-        self.send(Asked { accept, ..Asked::get(path) }).await
+        self.send(RequestParts { accept, ..RequestParts::get(path) }).await
     }
 
     /// The metadata of an object of any kind.
     pub async fn get_metadata(&self, path: &str) -> Result<Metadata, ApiError> {
-        Ok(self.get_as::<Partial>(path, METADATA).await?.metadata)
+        Ok(self.get_as::<PartialObjectMetadata>(path, METADATA).await?.metadata)
     }
 
-    /// The same of all objects at a path.
+    /// The metadata of all objects at a path.
     pub async fn list_metadata(&self, path: &str) -> Result<Vec<Metadata>, ApiError> {
         let accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-        let List { items }: List<Partial> = self.get_as(path, accept).await?;
+        let List { items }: List<PartialObjectMetadata> = self.get_as(path, accept).await?;
         Ok(items.into_iter().map(|item| item.metadata).collect())
     }
 
-    /// All objects at a path, which may have selectors. Where a cache is at hand, ask that.
+    /// All objects at a path, which may have selectors. Prefer a cache if there is one.
     pub async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, ApiError> {
         Ok(self.get::<List<T>>(path).await?.items)
     }
 
-    /// One of the objects at a path, for who may list them and not read one alone.
+    /// Reads one object through a list, for users who may `list` but not `get`.
     pub async fn find_listed(&self, all: &str, name: &str) -> Result<Option<Value>, ApiError> {
-        let mut list: Value = self.get(&only(all, name)).await?;
+        let mut list: Value = self.get(&list_path_for_name(all, name)).await?;
         let Some(mut found) = list["items"].as_array_mut().and_then(Vec::pop) else { return Ok(None) };
         found["kind"] = list["kind"].as_str().unwrap_or_default().trim_end_matches("List").into();
         found["apiVersion"] = list["apiVersion"].take();
@@ -105,7 +105,7 @@ impl Client {
 
     /// The same as the tree that strategies and evaluators of [`keelson_kinds`] read.
     pub async fn find_tree_listed(&self, all: &str, name: &str) -> Result<Option<Tree>, ApiError> {
-        let mut list = self.get_tree(&only(all, name)).await?;
+        let mut list = self.get_tree(&list_path_for_name(all, name)).await?;
         let Some(TreeValue::List(mut items)) = list.remove("items") else { return Ok(None) };
         let Some(TreeValue::Object(mut found)) = items.pop() else { return Ok(None) };
         found.set("kind", TreeValue::from(list.kind().trim_end_matches("List")));
@@ -115,33 +115,41 @@ impl Client {
 
     /// An object, or a list of some, as such a tree.
     pub async fn get_tree(&self, path: &str) -> Result<Tree, ApiError> {
-        match tree::decode_any(&self.send(Asked::get(path)).await?) {
+        match tree::decode_any(&self.send(RequestParts::get(path)).await?) {
             Ok(TreeValue::Object(object)) => Ok(object),
-            _ => Err(ApiError::new(format!("the answer of {path} is no object"))),
+            _ => Err(ApiError::new(format!("the response from {path} is not an object"))),
         }
     }
 
-    /// Makes an object in the collection at a path; gives it as it is then.
+    /// Creates an object in the collection at a path; returns the stored object.
     pub async fn create(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
-        let answer =
-            self.send(Asked { method: Method::POST, body: object.to_string().into(), ..Asked::get(path) });
-        read(path, &answer.await?)
+        let response = self.send(RequestParts {
+            method: Method::POST,
+            body: object.to_string().into(),
+            ..RequestParts::get(path)
+        });
+        decode(path, &response.await?)
     }
 
-    /// Puts an object in the place of the one that was read; gives it as it is then.
+    /// Replaces an object; returns the stored object.
     pub async fn update(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
-        let answer =
-            self.send(Asked { method: Method::PUT, body: object.to_string().into(), ..Asked::get(path) });
-        read(path, &answer.await?)
+        let response = self.send(RequestParts {
+            method: Method::PUT,
+            body: object.to_string().into(),
+            ..RequestParts::get(path)
+        });
+        decode(path, &response.await?)
     }
 
     /// The same for an object that was read as a tree.
     pub async fn update_tree(&self, path: &str, object: Tree) -> Result<(), ApiError> {
         let body = tree::encode_any(&TreeValue::Object(object)).into();
-        self.send(Asked { method: Method::PUT, accept: METADATA, body, ..Asked::get(path) }).await.map(drop)
+        self.send(RequestParts { method: Method::PUT, accept: METADATA, body, ..RequestParts::get(path) })
+            .await
+            .map(drop)
     }
 
-    /// Changes an object by a strategic merge patch, which knows the lists that are sets of named things.
+    /// Sends a strategic merge patch.
     pub async fn patch(&self, path: &str, patch: &Value) -> Result<(), ApiError> {
         self.send_patch(path, "application/strategic-merge-patch+json", patch.to_string().into()).await
     }
@@ -152,24 +160,30 @@ impl Client {
         self.send_patch(path, "application/merge-patch+json", patch.into()).await
     }
 
-    /// Makes some fields of an object a manager's own (server-side apply).
+    /// Server-side apply as a field manager, forcing conflicts.
     pub async fn apply(&self, path: &str, manager: &str, object: Vec<u8>) -> Result<(), ApiError> {
         let path = format!("{path}?fieldManager={manager}&force=true");
         self.send_patch(&path, "application/apply-patch+yaml", object.into()).await
     }
 
     async fn send_patch(&self, path: &str, media_type: &str, body: Bytes) -> Result<(), ApiError> {
-        let asked = Asked { method: Method::PATCH, accept: METADATA, media_type, body, ..Asked::get(path) };
-        self.send(asked).await.map(drop)
+        let parts = RequestParts {
+            method: Method::PATCH,
+            accept: METADATA,
+            media_type,
+            body,
+            ..RequestParts::get(path)
+        };
+        self.send(parts).await.map(drop)
     }
 
     /// Deletes an object, or those of a whole collection.
     pub async fn delete(&self, path: &str, options: &DeleteOptions) -> Result<(), ApiError> {
         let mut body = json!({ "kind": "DeleteOptions", "apiVersion": "v1" });
-        if !options.policy.is_empty() {
-            body["propagationPolicy"] = options.policy.into();
+        if !options.propagation_policy.is_empty() {
+            body["propagationPolicy"] = options.propagation_policy.into();
         }
-        if let Some(seconds) = options.grace_seconds {
+        if let Some(seconds) = options.grace_period_seconds {
             body["gracePeriodSeconds"] = seconds.into();
         }
         if let Some(uid) = &options.uid {
@@ -179,36 +193,37 @@ impl Client {
             body["preconditions"]["resourceVersion"] = version.to_string().into();
         }
         let body = body.to_string().into();
-        self.send(Asked { method: Method::DELETE, body, ..Asked::get(path) }).await.map(drop)
+        self.send(RequestParts { method: Method::DELETE, body, ..RequestParts::get(path) }).await.map(drop)
     }
 
-    /// The answer to a watch, which goes on.
+    /// Opens a watch.
     pub(crate) async fn watch(&self, path: &str, accept: &str) -> Result<Body, ApiError> {
-        let answer = self.api.answer(self.request(&Asked { accept, ..Asked::get(path) })).await?;
-        let status = answer.status();
+        let response =
+            self.api.round_trip(self.request(&RequestParts { accept, ..RequestParts::get(path) })).await?;
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer.into_body());
+            return Ok(response.into_body());
         }
-        Err(ApiError::read(status.as_u16(), &answer.into_body().collected().await))
+        Err(ApiError::from_response(status.as_u16(), &response.into_body().into_bytes().await))
     }
 
-    async fn send(&self, asked: Asked<'_>) -> Result<Bytes, ApiError> {
-        let mut lease = self.fence.clone().filter(|_| asked.method != Method::GET);
+    async fn send(&self, parts: RequestParts<'_>) -> Result<Bytes, ApiError> {
+        let mut lease = self.fence.clone().filter(|_| parts.method != Method::GET);
         loop {
-            let mut request = self.request(&asked);
+            let mut request = self.request(&parts);
             let fence = lease.as_mut().map(|lease| *lease.borrow_and_update());
             if let Some(fence) = fence {
                 request.extensions_mut().insert(fence);
             }
-            let answer = self.api.answer(request).await?;
-            let status = answer.status();
-            let body = answer.into_body().collected().await;
+            let response = self.api.round_trip(request).await?;
+            let status = response.status();
+            let body = response.into_body().into_bytes().await;
             if status.is_success() {
                 return Ok(body);
             }
-            let error = ApiError::read(status.as_u16(), &body);
+            let error = ApiError::from_response(status.as_u16(), &body);
             let is_fenced =
-                fence.is_some_and(|fence| error.is_conflict() && *error.about == ["leases", fence.lease]);
+                fence.is_some_and(|fence| error.is_conflict() && *error.details == ["leases", fence.lease]);
             let is_renewed = match &mut lease {
                 Some(lease) if is_fenced => lease.changed().await.is_ok(),
                 _ => false,
@@ -219,21 +234,20 @@ impl Client {
         }
     }
 
-    fn request(&self, asked: &Asked<'_>) -> Request<Bytes> {
+    fn request(&self, parts: &RequestParts<'_>) -> Request<Bytes> {
         Request::builder()
-            .method(asked.method.clone())
-            .uri(asked.path)
-            .header(header::ACCEPT, asked.accept)
-            .header(header::CONTENT_TYPE, asked.media_type)
-            .header(header::USER_AGENT, self.agent)
+            .method(parts.method.clone())
+            .uri(parts.path)
+            .header(header::ACCEPT, parts.accept)
+            .header(header::CONTENT_TYPE, parts.media_type)
+            .header(header::USER_AGENT, self.user_agent)
             .extension(self.user.clone())
-            .body(asked.body.clone())
+            .body(parts.body.clone())
             .expect("paths are of names that the server has checked")
     }
 }
 
-/// What is asked.
-struct Asked<'a> {
+struct RequestParts<'a> {
     method: Method,
     path: &'a str,
     accept: &'a str,
@@ -241,43 +255,44 @@ struct Asked<'a> {
     body: Bytes,
 }
 
-impl<'a> Asked<'a> {
-    fn get(path: &'a str) -> Asked<'a> {
-        Asked { method: Method::GET, path, accept: JSON, media_type: JSON, body: Bytes::new() }
+impl<'a> RequestParts<'a> {
+    fn get(path: &'a str) -> RequestParts<'a> {
+        RequestParts { method: Method::GET, path, accept: JSON, media_type: JSON, body: Bytes::new() }
     }
 }
 
-fn read<T: DeserializeOwned>(path: &str, answer: &[u8]) -> Result<T, ApiError> {
-    let read = serde_json::from_slice(answer);
-    read.map_err(|error| ApiError::new(format!("the answer of {path} cannot be read: {error}")))
+fn decode<T: DeserializeOwned>(path: &str, response: &[u8]) -> Result<T, ApiError> {
+    let read = serde_json::from_slice(response);
+    read.map_err(|error| ApiError::new(format!("cannot decode the response from {path}: {error}")))
 }
 
 /// The path of the list in which only the object of a name is.
-fn only(all: &str, name: &str) -> String {
+fn list_path_for_name(all: &str, name: &str) -> String {
     format!("{all}?fieldSelector=metadata.name%3D{name}")
 }
 
-/// How something is deleted.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
-    /// `Background`, `Foreground` or `Orphan`; empty for what is usual for the kind.
-    pub policy: &'static str,
-    /// Only the object with this id.
+    /// `Background`, `Foreground` or `Orphan`; empty for the kind's default.
+    pub propagation_policy: &'static str,
+    /// A precondition.
     pub uid: Option<Uid>,
-    /// Only if it is as it was at this revision.
+    /// A precondition.
     pub resource_version: Option<u64>,
-    /// How long it may take to end; none for as long as it says.
-    pub grace_seconds: Option<u32>,
+    /// None for the object's own grace period.
+    pub grace_period_seconds: Option<u32>,
 }
 
 #[derive(Deserialize)]
 #[serde(bound(deserialize = "T: Deserialize<'de>"))]
 struct List<T> {
-    #[serde(default = "Vec::new", deserialize_with = "made")]
+    #[serde(default = "Vec::new", deserialize_with = "null_as_empty")]
     items: Vec<T>,
 }
 
-/// A list that may be null: extension servers in Go write one so that has nothing in it.
-pub(crate) fn made<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
+/// Decodes a list that may be null, as extension servers in Go write an empty one.
+pub(crate) fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+) -> Result<Vec<T>, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }

@@ -1,11 +1,10 @@
-//! Tells people what happens to an object, in Events.
-//!
-//! Owns [`EventRecorder`], one for each part that has something to say.
+//! Records Events about objects; one [`EventRecorder`] per component.
 //!
 //! # Invariants
-//! - What cannot be told keeps nothing from being done.
-//! - What is told again is counted in the Event that told it first.
-//! - About one object a part says only so much in a row, and from the tenth text with one reason on one Event has the newest.
+//! - Best effort: a failure to record never fails the caller.
+//! - A repeated Event increments the count of the first.
+//! - Events are rate limited per object. From the tenth message with one reason on, they are aggregated into one Event with the
+//!   newest message.
 //!
 //! Source: client-go `tools/record` (`event.go`, `events_cache.go`).
 
@@ -21,59 +20,60 @@ use crate::clock::Clock;
 use crate::discovery::Resource;
 use crate::views::{Metadata, View};
 
-/// So many Events about one object are made at once.
+/// The burst of Events per object.
 const BURST: f64 = 25.0;
 /// Then one in five minutes.
 const PER_SECOND: f64 = 1.0 / 300.0;
-/// From so many texts with one reason on they share an Event.
+/// The number of distinct messages with one reason at which aggregation starts.
 const SIMILAR_MAX: usize = 10;
-/// After so many seconds without one they are told apart again.
+/// Aggregation ends after this many seconds without an Event.
 const SIMILAR_FOR: f64 = 600.0;
-/// As many objects and texts are remembered; then all are forgotten.
-const REMEMBERED_MAX: usize = 4096;
+/// The caches are cleared at this size.
+const CACHE_ENTRIES_MAX: usize = 4096;
 
 pub struct EventRecorder {
     client: Client,
     clock: Arc<dyn Clock>,
-    /// By which name people know who speaks.
+    /// The reporting component.
     source: &'static str,
-    past: Mutex<Past>,
+    correlator: Mutex<EventCorrelator>,
 }
 
 #[derive(Default)]
-struct Past {
-    /// By all that is said: the path of the Event, and how often it was told.
-    told: HashMap<String, (String, u64)>,
-    /// By object: how much may be said now, as of a time in seconds.
-    left: HashMap<String, (f64, f64)>,
+struct EventCorrelator {
+    /// The path and count of each Event, by its content.
+    recorded: HashMap<String, (String, u64)>,
+    /// A token bucket per object: tokens left, and the last refill in seconds.
+    tokens: HashMap<String, (f64, f64)>,
     /// By object, type and reason.
-    similar: HashMap<String, Similar>,
+    similar: HashMap<String, AggregateRecord>,
 }
 
-/// What was told for one reason.
+/// Recent messages with one reason.
 #[derive(Default)]
-struct Similar {
+struct AggregateRecord {
     messages: VecDeque<String>,
     /// When, in seconds.
     last: f64,
 }
 
-/// How bad it is.
 #[derive(Clone, Copy, Debug)]
 pub enum EventType {
-    /// As it should be.
     Normal,
-    /// Somebody may have to do something.
     Warning,
 }
 
 impl EventRecorder {
-    /// A recorder for a part that people know by `source`.
     pub fn new(client: &Client, clock: &Arc<dyn Clock>, source: &'static str) -> EventRecorder {
-        EventRecorder { client: client.clone(), clock: Arc::clone(clock), source, past: Mutex::default() }
+        EventRecorder {
+            client: client.clone(),
+            clock: Arc::clone(clock),
+            source,
+            correlator: Mutex::default(),
+        }
     }
 
-    /// Tells something of an object.
+    /// Records an Event about an object.
     pub async fn event(&self, about: &impl Regarding, kind: EventType, reason: &str, message: &str) {
         let about = about.reference();
         let object = ["kind", "namespace", "name", "uid"].map(|name| about[name].to_string()).concat();
@@ -81,16 +81,16 @@ impl EventRecorder {
         let mut message = message.to_owned();
         let (now, seconds) = (self.clock.now(), self.clock.uptime().as_secs_f64());
         let again = {
-            let mut past = self.past.lock();
-            if past.combines(&key, &message, seconds) {
+            let mut correlator = self.correlator.lock();
+            if correlator.aggregates(&key, &message, seconds) {
                 message = format!("(combined from similar events): {message}");
             } else {
                 key.push_str(&message);
             }
-            if !past.allow(&object, seconds) {
+            if !correlator.allow(&object, seconds) {
                 return;
             }
-            past.told.get_mut(&key).map(|(path, count)| {
+            correlator.recorded.get_mut(&key).map(|(path, count)| {
                 *count += 1;
                 (path.clone(), *count)
             })
@@ -98,7 +98,7 @@ impl EventRecorder {
         if let Some((path, count)) = again {
             let change = json!({ "count": count, "lastTimestamp": now, "message": message });
             match self.client.patch(&path, &change).await {
-                // It has ended, and is told anew.
+                // The Event has expired; create a new one.
                 Err(error) if error.is_not_found() => {}
                 _ => return,
             }
@@ -120,8 +120,8 @@ impl EventRecorder {
             "count": 1,
         });
         match self.client.create(&all, &event).await {
-            Ok(_) => drop(self.past.lock().told.insert(key, (format!("{all}/{name}"), 1))),
-            Err(error) => tracing::debug!(%error, "cannot make an event"),
+            Ok(_) => drop(self.correlator.lock().recorded.insert(key, (format!("{all}/{name}"), 1))),
+            Err(error) => tracing::debug!(%error, "cannot create an Event"),
         }
     }
 
@@ -136,7 +136,7 @@ impl EventRecorder {
     }
 }
 
-/// What an Event can be about.
+/// The involved object of an Event.
 pub trait Regarding {
     /// The `ObjectReference` that names it.
     fn reference(&self) -> Value;
@@ -177,13 +177,13 @@ impl Regarding for (&Resource, &Metadata) {
     }
 }
 
-impl Past {
-    /// Whether a text shares its Event with others that were told for its reason.
-    fn combines(&mut self, reason: &str, message: &str, now: f64) -> bool {
-        if self.similar.len() >= REMEMBERED_MAX {
+impl EventCorrelator {
+    /// Whether a message is aggregated with others of its reason.
+    fn aggregates(&mut self, reason: &str, message: &str, now: f64) -> bool {
+        if self.similar.len() >= CACHE_ENTRIES_MAX {
             self.similar.clear();
         }
-        let Similar { messages, last } = self.similar.entry(reason.to_owned()).or_default();
+        let AggregateRecord { messages, last } = self.similar.entry(reason.to_owned()).or_default();
         if now - *last > SIMILAR_FOR {
             messages.clear();
         }
@@ -198,12 +198,12 @@ impl Past {
         is_full
     }
 
-    /// Whether something may be said of an object now.
+    /// Takes a token from the object's bucket, if there is one.
     fn allow(&mut self, object: &str, now: f64) -> bool {
-        if self.told.len() >= REMEMBERED_MAX || self.left.len() >= REMEMBERED_MAX {
-            *self = Past::default();
+        if self.recorded.len() >= CACHE_ENTRIES_MAX || self.tokens.len() >= CACHE_ENTRIES_MAX {
+            *self = EventCorrelator::default();
         }
-        let (left, since) = self.left.entry(object.to_owned()).or_insert((BURST, now));
+        let (left, since) = self.tokens.entry(object.to_owned()).or_insert((BURST, now));
         *left = (*left + (now - *since) * PER_SECOND).min(BURST);
         *since = now;
         let may = *left >= 1.0;
@@ -219,23 +219,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn about_one_object_only_so_much_is_said_in_a_row() {
-        let mut past = Past::default();
-        let said = |past: &mut Past, now| (0..100).filter(|_| past.allow("a", now)).count();
-        assert_eq!(said(&mut past, 0.0), 25);
-        assert!(past.allow("b", 0.0));
-        assert_eq!((said(&mut past, 299.0), said(&mut past, 301.0), said(&mut past, 1e9)), (0, 1, 25));
+    fn events_are_rate_limited_per_object() {
+        let mut correlator = EventCorrelator::default();
+        let said =
+            |correlator: &mut EventCorrelator, now| (0..100).filter(|_| correlator.allow("a", now)).count();
+        assert_eq!(said(&mut correlator, 0.0), 25);
+        assert!(correlator.allow("b", 0.0));
+        assert_eq!(
+            (said(&mut correlator, 299.0), said(&mut correlator, 301.0), said(&mut correlator, 1e9)),
+            (0, 1, 25)
+        );
     }
 
     #[test]
     fn from_the_tenth_text_with_one_reason_on_they_share_an_event() {
-        let mut past = Past::default();
-        let combined = |past: &mut Past, texts: std::ops::Range<u32>, now| -> Vec<bool> {
-            texts.map(|text| past.combines("a", &text.to_string(), now)).collect()
+        let mut correlator = EventCorrelator::default();
+        let combined = |correlator: &mut EventCorrelator, texts: std::ops::Range<u32>, now| -> Vec<bool> {
+            texts.map(|text| correlator.aggregates("a", &text.to_string(), now)).collect()
         };
-        assert_eq!(combined(&mut past, 0..9, 0.0), [false; 9]);
-        assert_eq!(combined(&mut past, 8..12, 600.0), [false, true, true, true]);
-        assert!(!past.combines("b", "12", 600.0));
-        assert_eq!(combined(&mut past, 12..13, 1201.0), [false]);
+        assert_eq!(combined(&mut correlator, 0..9, 0.0), [false; 9]);
+        assert_eq!(combined(&mut correlator, 8..12, 600.0), [false, true, true, true]);
+        assert!(!correlator.aggregates("b", "12", 600.0));
+        assert_eq!(combined(&mut correlator, 12..13, 1201.0), [false]);
     }
 }

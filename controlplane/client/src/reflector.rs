@@ -1,12 +1,10 @@
-//! The objects of a resource as they are and as they change.
-//!
-//! Owns [`Reflector`], one watch that never ends, and [`Change`], what it tells.
+//! Lists and watches one resource, as an endless stream of [`Change`]s.
 //!
 //! # Invariants
-//! - Everything that exists is told, then every change.
-//! - A watch that ends is taken up where it ended.
-//! - Where the server no longer knows that place, everything is told again, between [`Change::Restarted`] and [`Change::Synced`].
-//!   Where a server cannot begin a watch with what exists (`sendInitialEvents`), that is listed first.
+//! - All existing objects are delivered, then every change.
+//! - A closed watch resumes at its last resource version.
+//! - If that has expired, everything is relisted, between [`Change::Restarted`] and [`Change::Synced`].
+//! - A server without `sendInitialEvents` gets a paginated list first.
 //!
 //! Source: client-go `tools/cache/reflector.go`.
 
@@ -22,26 +20,24 @@ use serde_json::Value;
 
 use crate::api::Body;
 use crate::backoff::Backoff;
-use crate::client::{Client, JSON, METADATA, made};
+use crate::client::{Client, JSON, METADATA, null_as_empty};
 use crate::clock::Clock;
 use crate::error::ApiError;
 use crate::views::{Object, Reader};
 
-/// In the annotations of the bookmark that ends what a watch tells first.
+/// The annotation of the bookmark that ends the initial events.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 /// Objects of a page of a list.
 const PAGE: usize = 500;
 
-/// What is told of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Everything that exists is told from here on.
+    /// A list or relist begins.
     Restarted,
-    /// An object is there, or is another than it was.
+    /// An object was added or updated.
     Applied(Object),
-    /// An object is gone.
     Deleted(Object),
-    /// Everything has been told.
+    /// The list is complete.
     Synced,
 }
 
@@ -53,24 +49,24 @@ pub(crate) struct Reflector {
     reader: Reader,
     backoff: Backoff,
     cursor: Cursor,
-    /// What is to be told next.
+    /// Changes not yet delivered.
     ready: VecDeque<Change>,
     /// The events of the watch that is open.
     lines: Option<BoxStream<'static, Bytes>>,
 }
 
-/// How far a resource was told.
+/// The state of the list and watch.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Cursor {
-    /// Everything is to be told, by a watch that begins with it.
+    /// A watch with `sendInitialEvents` is to be opened.
     #[default]
-    Anew,
-    /// The same by a list, from this page on.
-    Listed(String),
-    /// A watch tells what exists.
+    Relist,
+    /// A paginated list, at this continue token.
+    Listing(String),
+    /// A watch is sending its initial events.
     Initial,
-    /// All changes up to this revision.
-    Told(u64),
+    /// All changes up to this resource version are delivered.
+    Watching(u64),
 }
 
 impl Reflector {
@@ -93,7 +89,7 @@ impl Reflector {
         }
     }
 
-    /// What is told next; there is always something.
+    /// The next change; retries until there is one.
     pub(crate) async fn next(&mut self) -> Change {
         loop {
             if let Some(change) = self.ready.pop_front() {
@@ -106,64 +102,65 @@ impl Reflector {
                 continue;
             };
             match lines.next().await {
-                Some(line) => self.hear(&line),
+                Some(line) => self.handle_line(&line),
                 None => self.lines = None,
             }
         }
     }
 
     async fn open(&mut self) -> Result<(), ApiError> {
-        if let Cursor::Listed(page) = &self.cursor
+        if let Cursor::Listing(page) = &self.cursor
             && !page.is_empty()
         {
             return self.list().await;
         }
-        // The first attempt is made at once, others after a time that grows until something is told.
+        // The backoff grows until a watch delivers something.
         self.backoff.wait().await;
         let begins = match &self.cursor {
-            Cursor::Listed(_) => return self.list().await,
-            Cursor::Anew | Cursor::Initial => {
+            Cursor::Listing(_) => return self.list().await,
+            Cursor::Relist | Cursor::Initial => {
                 "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan".to_owned()
             }
-            Cursor::Told(version) => format!("&resourceVersion={version}"),
+            Cursor::Watching(version) => format!("&resourceVersion={version}"),
         };
         let path = format!("{}?watch=1&allowWatchBookmarks=true{begins}{}", self.path, self.selection);
         match self.client.watch(&path, self.accept(METADATA)).await {
             Ok(body) => self.lines = Some(lines(body)),
             Err(error) => {
                 match (&self.cursor, error.code) {
-                    // It knows no such beginning.
-                    (Cursor::Anew | Cursor::Initial, 400 | 422) => {
-                        self.cursor = Cursor::Listed(String::new())
+                    // The server does not support `sendInitialEvents`.
+                    (Cursor::Relist | Cursor::Initial, 400 | 422) => {
+                        self.cursor = Cursor::Listing(String::new())
                     }
-                    (_, 410) => self.cursor = Cursor::Anew,
+                    (_, 410) => self.cursor = Cursor::Relist,
                     _ => {}
                 }
                 return Err(error);
             }
         }
-        if matches!(self.cursor, Cursor::Anew | Cursor::Initial) {
+        if matches!(self.cursor, Cursor::Relist | Cursor::Initial) {
             self.cursor = Cursor::Initial;
             self.ready.push_back(Change::Restarted);
         }
         Ok(())
     }
 
-    /// Reads a page of all that exists.
+    /// Reads one page of the list.
     async fn list(&mut self) -> Result<(), ApiError> {
-        let Cursor::Listed(page) = &self.cursor else { return Ok(()) };
+        let Cursor::Listing(page) = &self.cursor else { return Ok(()) };
         let mut path = format!("{}?limit={PAGE}{}", self.path, self.selection);
         if !page.is_empty() {
             path.push_str("&continue=");
             path.push_str(page);
         }
         let metadata = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-        let answer = self.client.get_bytes(&path, self.accept(metadata)).await;
-        let read = |answer: Bytes| self.read_page(&answer).map_err(|error| ApiError::new(error.to_string()));
-        let List { metadata, items } = match answer.and_then(read) {
+        let response = self.client.get_bytes(&path, self.accept(metadata)).await;
+        let read =
+            |response: Bytes| self.read_page(&response).map_err(|error| ApiError::new(error.to_string()));
+        let List { metadata, items } = match response.and_then(read) {
             Ok(list) => list,
             Err(error) => {
-                self.cursor = Cursor::Listed(String::new());
+                self.cursor = Cursor::Listing(String::new());
                 return Err(error);
             }
         };
@@ -174,32 +171,32 @@ impl Reflector {
         if metadata.r#continue.is_empty() {
             self.ready.push_back(Change::Synced);
             self.backoff.reset();
-            self.cursor = Cursor::Told(metadata.resource_version.parse().unwrap_or_default());
+            self.cursor = Cursor::Watching(metadata.resource_version.parse().unwrap_or_default());
         } else {
-            self.cursor = Cursor::Listed(metadata.r#continue);
+            self.cursor = Cursor::Listing(metadata.r#continue);
         }
         Ok(())
     }
 
-    /// The form in which objects are asked for.
+    /// The `Accept` header.
     fn accept(&self, metadata: &'static str) -> &'static str {
         if self.reader == Reader::Other { metadata } else { JSON }
     }
 
-    /// Reads an event. Of an object that does not fit its view the metadata are known, which is nothing to who looks for the view: one
-    /// strange object hides no others.
+    /// Decodes a watch event. An object that does not fit its view falls back to its metadata, which typed caches skip: one
+    /// malformed object hides no others.
     fn read(&self, line: &[u8]) -> serde_json::Result<WatchEvent<Object>> {
         self.reader.event(line).or_else(|error| {
             let event = Reader::Other.event(line)?;
-            tracing::error!(path = self.path, %error, "an object cannot be read and is left out");
+            tracing::error!(path = self.path, %error, "cannot decode an object; skipping it");
             Ok(event)
         })
     }
 
-    /// The same of a page.
-    fn read_page(&self, answer: &[u8]) -> serde_json::Result<List<Object>> {
-        self.reader.list(answer).or_else(|_| {
-            let List::<Value> { metadata, items } = serde_json::from_slice(answer)?;
+    /// Decodes a list page, with the same fallback.
+    fn read_page(&self, response: &[u8]) -> serde_json::Result<List<Object>> {
+        self.reader.list(response).or_else(|_| {
+            let List::<Value> { metadata, items } = serde_json::from_slice(response)?;
             let read = |item: Value| {
                 let event = self.read(format!(r#"{{"type":"ADDED","object":{item}}}"#).as_bytes())?;
                 Ok(event.object())
@@ -209,28 +206,28 @@ impl Reflector {
         })
     }
 
-    fn hear(&mut self, line: &[u8]) {
+    fn handle_line(&mut self, line: &[u8]) {
         match self.read(line) {
             Ok(event) => {
                 self.ready.extend(self.cursor.step(event));
-                // What exists may end with something that cannot be read.
-                if let Cursor::Told(_) = self.cursor {
+                // Not during the initial events, which may end in one that cannot be decoded.
+                if let Cursor::Watching(_) = self.cursor {
                     self.backoff.reset();
                 }
             }
             Err(error) => {
-                tracing::warn!(path = self.path, %error, "an event cannot be read; everything is read anew");
-                self.cursor = Cursor::Anew;
+                tracing::warn!(path = self.path, %error, "cannot decode a watch event; relisting");
+                self.cursor = Cursor::Relist;
             }
         }
-        if self.cursor == Cursor::Anew {
+        if self.cursor == Cursor::Relist {
             self.lines = None;
         }
     }
 }
 
 impl Cursor {
-    /// Goes on by an event; gives what there is to tell.
+    /// Advances by a watch event; returns the change to deliver.
     fn step(&mut self, event: WatchEvent<Object>) -> Option<Change> {
         let change = match event {
             WatchEvent::Added(object) | WatchEvent::Modified(object) => Change::Applied(object),
@@ -239,18 +236,20 @@ impl Cursor {
                 let is_end = metadata.annotations.contains_key(INITIAL_EVENTS_END);
                 let was_initial = *self == Cursor::Initial;
                 if !was_initial || is_end {
-                    *self = metadata.resource_version.parse().map_or(Cursor::Anew, Cursor::Told);
+                    *self = metadata.resource_version.parse().map_or(Cursor::Relist, Cursor::Watching);
                 }
                 return (was_initial && is_end).then_some(Change::Synced);
             }
-            // Mostly 410: the server has forgotten the place.
+            // Mostly 410: the resource version has expired.
             WatchEvent::Error(Status { message }) => {
-                tracing::debug!(message, "a watch has ended");
-                *self = Cursor::Anew;
+                tracing::debug!(message, "watch ended with an error; relisting");
+                *self = Cursor::Relist;
                 return None;
             }
         };
-        if let (Cursor::Told(version), Change::Applied(object) | Change::Deleted(object)) = (self, &change) {
+        if let (Cursor::Watching(version), Change::Applied(object) | Change::Deleted(object)) =
+            (self, &change)
+        {
             *version = object.metadata().resource_version;
         }
         Some(change)
@@ -292,7 +291,7 @@ pub(crate) struct Status {
 #[serde(bound(deserialize = "T: Deserialize<'de>"))]
 pub(crate) struct List<T> {
     metadata: ListMetadata,
-    #[serde(default = "Vec::new", deserialize_with = "made")]
+    #[serde(default = "Vec::new", deserialize_with = "null_as_empty")]
     items: Vec<T>,
 }
 
@@ -336,10 +335,10 @@ impl<T: Into<Object>> List<T> {
     }
 }
 
-/// The lines of an answer, however it is cut on its way.
+/// Splits a response into lines, however it is chunked.
 fn lines(body: Body) -> BoxStream<'static, Bytes> {
     let pieces = match body {
-        Body::Whole(bytes) => stream::once(future::ready(bytes)).boxed(),
+        Body::Full(bytes) => stream::once(future::ready(bytes)).boxed(),
         Body::Stream(pieces) => pieces,
     };
     let cut = |rest: &mut BytesMut, mut piece: Bytes| {
@@ -374,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_goes_on_where_it_was_and_begins_anew_where_that_is_forgotten() {
+    fn a_watch_resumes_and_relists_when_its_resource_version_expired() {
         let mut cursor = Cursor::Initial;
         assert!(matches!(step(&mut cursor, "ADDED", 3, ""), Some(Change::Applied(_))));
         assert!(matches!(step(&mut cursor, "DELETED", 9, ""), Some(Change::Deleted(_))));
@@ -385,11 +384,11 @@ mod tests {
         );
         let end = r#","annotations":{"k8s.io/initial-events-end":"true"}"#;
         assert_eq!(step(&mut cursor, "BOOKMARK", 10, end), Some(Change::Synced));
-        assert_eq!(cursor, Cursor::Told(10));
+        assert_eq!(cursor, Cursor::Watching(10));
         assert!(matches!(step(&mut cursor, "MODIFIED", 11, ""), Some(Change::Applied(_))));
-        assert_eq!(cursor, Cursor::Told(11));
-        assert_eq!((step(&mut cursor, "BOOKMARK", 15, ""), &cursor), (None, &Cursor::Told(15)));
-        assert_eq!((step(&mut cursor, "ERROR", 0, ""), &cursor), (None, &Cursor::Anew));
+        assert_eq!(cursor, Cursor::Watching(11));
+        assert_eq!((step(&mut cursor, "BOOKMARK", 15, ""), &cursor), (None, &Cursor::Watching(15)));
+        assert_eq!((step(&mut cursor, "ERROR", 0, ""), &cursor), (None, &Cursor::Relist));
     }
 
     #[test]

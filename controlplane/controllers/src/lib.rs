@@ -1,18 +1,17 @@
-//! The loops that make a cluster what its objects say.
+//! The built-in kube-controller-manager.
 //!
-//! Owns [`Controllers`], which runs them where this process leads. Each controller is a module under upstream's name, and a row
-//! of [`registry`].
+//! [`Controllers`] runs the controllers while this process is the leader. Each is a module under upstream's name, and a row of
+//! [`registry`].
 //!
 //! # Invariants
 //! - A controller reads and writes through the API, as the user and with the rights it has upstream, so any of them can be left
 //!   out and the real one run instead.
-//! - Those that make and remove pods, and what only one may write, give way to a kube-controller-manager that works
-//!   ([`Counterpart`]).
-//! - Each decides by what is there, never by what it was told, so an event more or less changes nothing.
+//! - Controllers that create and delete pods, or must be the only writer, yield to a running kube-controller-manager
+//!   ([`UpstreamComponent`]).
+//! - Controllers are level-driven, so an event more or less changes nothing.
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-controller-manager`.
 
-pub mod authority;
 mod bootstrap;
 mod certificates;
 mod clusterrole_aggregation;
@@ -36,6 +35,7 @@ mod replicaset;
 mod resource_quota;
 mod service_cidr;
 mod serviceaccount;
+pub mod signing;
 mod tainteviction;
 mod ttl;
 mod ttl_after_finished;
@@ -47,72 +47,67 @@ use std::time::Duration;
 use futures::future;
 use keelson_client::backoff::Backoff;
 use keelson_client::{
-    Api, Client, Clock, Controller, Counterpart, Informers, LeaderElector, Resource, Subscription, User,
-    controller, discovery,
+    Api, Client, Clock, Controller, Informers, LeaderElector, Resource, Subscription, UpstreamComponent,
+    User, controller, discovery,
 };
 use tokio::sync::Notify;
 
-use authority::Authority;
 use controller::Watched;
 use registry::Registration;
+use signing::ClusterSigner;
 
-/// The Lease of the one who runs the controllers. A real kube-controller-manager has its own: it must not wait for the end of one that
-/// does less.
+/// The leader lease. It is not kube-controller-manager's: the real one must not wait for a leader that does less.
 const LEASE: &str = "keelson-controllers";
-const COUNTERPART: &str = "kube-controller-manager";
+const UPSTREAM_LEASE: &str = "kube-controller-manager";
 const AGENT: &str = "kube-controller-manager/v1.37.0";
-/// Where users define resources, and where they name servers that have more.
-const DEFINING: [(&str, &str); 2] =
+/// Resources whose objects change discovery.
+const API_EXTENSIONS: [(&str, &str); 2] =
     [("apiextensions.k8s.io", "customresourcedefinitions"), ("apiregistration.k8s.io", "apiservices")];
-/// How long both are left to settle before it is asked what they add.
-const SETTLED_AFTER: Duration = Duration::from_secs(1);
-/// How often it is asked anyway, as upstream.
-const ASKED_EVERY: Duration = Duration::from_secs(30);
+/// The delay between such a change and the next discovery.
+const DISCOVERY_DEBOUNCE: Duration = Duration::from_secs(1);
+/// As upstream.
+const DISCOVERY_PERIOD: Duration = Duration::from_secs(30);
 
-/// What the program decides.
 #[derive(Clone)]
 pub struct Options {
-    /// The name under which this process leads: another for each, and the same after a restart.
+    /// The leader election identity: unique, and stable across restarts.
     pub identity: String,
-    /// Who signs for the cluster.
-    pub authority: Arc<dyn Authority>,
-    /// Which controllers run, as kube-controller-manager is told: `*` for all, a name, or `-` and a name for one that does not.
+    pub signer: Arc<dyn ClusterSigner>,
+    /// As `--controllers`: `*` for the default set, `name` to enable, `-name` to disable.
     pub enabled: Vec<String>,
-    /// Ranges from which nodes have the addresses of their pods, one of each family, as `--cluster-cidr`; none where something else
-    /// gives them.
+    /// As `--cluster-cidr`, one per IP family; empty if something else allocates pod CIDRs.
     pub cluster_cidrs: Vec<String>,
 }
 
 pub struct Controllers {
     leader: LeaderElector,
-    counterpart: Counterpart,
+    upstream: UpstreamComponent,
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
     options: Options,
 }
 
-/// What a controller is made of.
+/// The dependencies of a controller.
 struct Context {
-    /// Asks as the controller's own service account.
+    /// Acts as the controller's own service account.
     client: Client,
-    /// Asks as kube-controller-manager, whose right is to read everything, for accounts that may only write.
+    /// Acts as kube-controller-manager, which may read everything; for accounts that may only write.
     reader: Client,
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
-    authority: Arc<dyn Authority>,
+    signer: Arc<dyn ClusterSigner>,
     /// Everything that is served.
     resources: Arc<[Resource]>,
     /// See [`Options`].
     cluster_cidrs: Vec<String>,
 }
 
-/// The client that reads and leads for all controllers.
+/// The client for informers and leader election.
 pub fn client(api: Arc<dyn Api>) -> Client {
     Client::new(api, User::new("system:kube-controller-manager", []), AGENT)
 }
 
 impl Controllers {
-    /// Controllers that ask as `client` and know the cluster by `informers`.
     pub fn new(
         client: Client,
         informers: Arc<Informers>,
@@ -120,90 +115,94 @@ impl Controllers {
         options: Options,
     ) -> Controllers {
         let leader = LeaderElector::new(client, Arc::clone(&clock), LEASE, options.identity.clone());
-        let counterpart = Counterpart::new(&informers, &clock, COUNTERPART);
-        Controllers { leader, counterpart, informers, clock, options }
+        let upstream = UpstreamComponent::new(&informers, &clock, UPSTREAM_LEASE);
+        Controllers { leader, upstream, informers, clock, options }
     }
 
-    /// Runs them whenever this process has the lead; never ends.
+    /// Runs the controllers whenever this process is the leader; never returns.
     pub async fn run(&self) {
-        // Watches that are open are read whoever leads.
+        // Open watches are drained on followers too.
         future::join(self.informers.run(), self.leader.run(|| self.work())).await;
     }
 
-    /// Lets another have the lead, once nothing runs here any more.
-    pub async fn resign(&self) {
-        self.leader.resign().await;
+    /// Releases the leader lease. Call it after [`Self::run`] has been dropped.
+    pub async fn release_lease(&self) {
+        self.leader.release().await;
     }
 
-    /// Runs all that are to run.
     async fn work(&self) {
         let reader = self.leader.client();
         let resources = self.resources(&reader).await;
-        future::join(self.known(&reader, &resources), self.general(&reader, Arc::clone(&resources))).await;
+        future::join(
+            self.run_builtin(&reader, &resources),
+            self.run_dynamic(&reader, Arc::clone(&resources)),
+        )
+        .await;
     }
 
-    /// Runs those for kinds that every server has, and others once some give way or need not any more. Nodes that were silent for a while
-    /// are known here, so these go on whatever users do to the rest.
-    async fn known(&self, reader: &Client, resources: &Arc<[Resource]>) {
-        let mut gives_way = self.counterpart.works().await;
-        let mut held = Vec::new();
+    /// Runs the controllers of built-in kinds, and restarts them when a kube-controller-manager appears or disappears. Discovery
+    /// changes do not restart them, since that would reset the nodes' grace periods.
+    async fn run_builtin(&self, reader: &Client, resources: &Arc<[Resource]>) {
+        let mut is_yielding = self.upstream.is_active().await;
+        let mut watched = Vec::new();
         loop {
-            let is_due = |known: &Registration| !(known.is_general || gives_way && known.gives_way);
-            let run = self.run_those(reader, resources, is_due, &mut held);
+            let is_due =
+                |known: &Registration| !(known.is_dynamic || is_yielding && known.yields_to_upstream);
+            let run = self.run_selected(reader, resources, is_due, &mut watched);
             tokio::select! {
                 biased;
-                () = self.counterpart.until(!gives_way) => {}
+                () = self.upstream.until(!is_yielding) => {}
                 () = run => return,
             }
-            gives_way = !gives_way;
+            is_yielding = !is_yielding;
         }
     }
 
-    /// Runs those for whatever is served, and anew whenever users have changed that.
-    async fn general(&self, reader: &Client, mut resources: Arc<[Resource]>) {
-        let mut held = Vec::new();
+    /// Runs the controllers that depend on discovery, and restarts them when it changes.
+    async fn run_dynamic(&self, reader: &Client, mut resources: Arc<[Resource]>) {
+        let mut watched = Vec::new();
         loop {
-            let run = self.run_those(reader, &resources, |known| known.is_general, &mut held);
+            let run = self.run_selected(reader, &resources, |known| known.is_dynamic, &mut watched);
             let changed = tokio::select! {
                 biased;
-                changed = self.changed(reader, &resources) => changed,
+                changed = self.discovery_changed(reader, &resources) => changed,
                 () = run => return,
             };
             resources = changed;
         }
     }
 
-    /// Runs some of those that are enabled; `held` is what those before them were told of, and then what these are.
-    async fn run_those(
+    /// Runs the selected controllers. `watched` has the previous subscriptions, and receives the new ones.
+    async fn run_selected(
         &self,
         reader: &Client,
         resources: &Arc<[Resource]>,
-        are_meant: impl Fn(&Registration) -> bool,
-        held: &mut Vec<Watched>,
+        is_selected: impl Fn(&Registration) -> bool,
+        watched: &mut Vec<Watched>,
     ) {
-        let controllers = self.controllers(reader, resources, are_meant);
-        // Those before are dropped only when the new ones are there, so what both watch stays in the caches.
-        *held = controller::subscribe(&controllers, resources, &self.informers);
-        controller::run(&controllers, held, &self.informers, &*self.clock).await;
+        let controllers = self.controllers(reader, resources, is_selected);
+        // The old subscriptions are dropped after the new ones exist, so shared caches survive.
+        *watched = controller::subscribe(&controllers, resources, &self.informers);
+        controller::run(&controllers, watched, &self.informers, &*self.clock).await;
     }
 
-    /// What is served once that is not the same any more.
-    async fn changed(&self, client: &Client, known: &Arc<[Resource]>) -> Arc<[Resource]> {
-        let is_told = Arc::new(Notify::new());
+    /// Waits until discovery changes; returns the new resources.
+    async fn discovery_changed(&self, client: &Client, known: &Arc<[Resource]>) -> Arc<[Resource]> {
+        let notify = Arc::new(Notify::new());
         let defining =
-            known.iter().filter(|known| DEFINING.iter().any(|(group, name)| known.is(group, name)));
+            known.iter().filter(|known| API_EXTENSIONS.iter().any(|(group, name)| known.is(group, name)));
         let subscribe = |resource| {
-            let is_told = Arc::clone(&is_told);
-            self.informers.subscribe(resource, move |_| is_told.notify_one())
+            let notify = Arc::clone(&notify);
+            self.informers.subscribe(resource, move |_| notify.notify_one())
         };
         let _subscriptions: Vec<Subscription> = defining.map(subscribe).collect();
         loop {
             tokio::select! {
                 biased;
                 // They mostly come several at once, and each changes several times.
-                () = is_told.notified() => self.clock.sleep(SETTLED_AFTER).await,
-                // An extension server that is updated says nothing.
-                () = self.clock.sleep(ASKED_EVERY) => {}
+                () = notify.notified() => self.clock.sleep(DISCOVERY_DEBOUNCE).await,
+                // An upgraded extension server causes no event.
+                () = self.clock.sleep(DISCOVERY_PERIOD) => {}
             }
             let found = self.resources(client).await;
             if found != *known {
@@ -218,34 +217,33 @@ impl Controllers {
             backoff.wait().await;
             match discovery::discover(client).await {
                 Ok(discovered) => return discovered.resources.into(),
-                Err(error) => tracing::warn!(%error, "cannot find out what the API serves"),
+                Err(error) => tracing::warn!(%error, "API discovery failed; retrying"),
             }
         }
     }
 
-    /// Those that are enabled and meant.
     fn controllers(
         &self,
         reader: &Client,
         resources: &Arc<[Resource]>,
-        are_meant: impl Fn(&Registration) -> bool,
+        is_selected: impl Fn(&Registration) -> bool,
     ) -> Vec<Arc<dyn Controller>> {
         let make = |known: &registry::Registration| {
             (known.new)(&Context {
                 client: if known.account.is_empty() {
                     reader.clone()
                 } else {
-                    reader.as_account(known.account)
+                    reader.as_service_account(known.account)
                 },
                 reader: reader.clone(),
                 informers: Arc::clone(&self.informers),
                 clock: Arc::clone(&self.clock),
-                authority: Arc::clone(&self.options.authority),
+                signer: Arc::clone(&self.options.signer),
                 resources: Arc::clone(resources),
                 cluster_cidrs: self.options.cluster_cidrs.clone(),
             })
         };
         let enabled = registry::REGISTRY.iter().filter(|known| known.is_enabled(&self.options.enabled));
-        enabled.filter(|known| are_meant(known)).map(make).collect()
+        enabled.filter(|known| is_selected(known)).map(make).collect()
     }
 }

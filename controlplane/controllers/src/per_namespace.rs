@@ -1,11 +1,9 @@
-//! Objects that every namespace has.
-//!
-//! Owns [`PerNamespace`], once for the service account `default` ([`serviceaccount`]) and once for the ConfigMap
-//! `kube-root-ca.crt`, by which pods know the API server ([`root_ca_certificate_publisher`]).
+//! Controllers for the objects that every namespace has: the ServiceAccount `default` ([`serviceaccount`]) and the ConfigMap
+//! `kube-root-ca.crt` ([`root_ca_certificate_publisher`]).
 //!
 //! # Invariants
-//! - An object that is there and says what it should is left alone.
-//! - In a namespace on its way out nothing is made.
+//! - An up-to-date object is left alone.
+//! - Nothing is created in a terminating namespace.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount` (`serviceaccounts_controller.go`),
 //! `pkg/controller/certificates/rootcacertpublisher`.
@@ -29,11 +27,11 @@ pub(crate) struct PerNamespace {
     writer: Client,
     resource: &'static str,
     name: &'static str,
-    /// As it is made.
+    /// The object to create.
     object: Value,
-    /// Writes into one that is there what it should say.
-    settle: fn(&mut Value, &Value),
-    /// Those that stay.
+    /// Restores the managed fields of an existing object.
+    repair: fn(&mut Value, &Value),
+    /// The active namespaces.
     namespaces: Mutex<BTreeSet<Arc<str>>>,
     queue: WorkQueue<Arc<str>>,
 }
@@ -41,27 +39,27 @@ pub(crate) struct PerNamespace {
 /// The service account of pods that name none.
 pub(crate) fn serviceaccount(context: &Context) -> PerNamespace {
     let object = json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "name": "default" } });
-    // What people add to it is theirs.
+    // Users' changes to it are left alone.
     PerNamespace::new(context, ("serviceaccounts", "default"), object, |_, _| {})
 }
 
-/// The authority of the API server's certificate.
+/// Publishes the CA of the API server's certificate.
 pub(crate) fn root_ca_certificate_publisher(context: &Context) -> PerNamespace {
     let name = "kube-root-ca.crt";
     let object = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": { "name": name, "annotations": { "kubernetes.io/description": DESCRIPTION } },
-        "data": { "ca.crt": context.authority.known_by() },
+        "data": { "ca.crt": context.signer.ca_bundle() },
     });
-    let settle = |found: &mut Value, wanted: &Value| {
+    let repair = |found: &mut Value, wanted: &Value| {
         found["data"] = wanted["data"].clone();
-        let said = &mut found["metadata"]["annotations"]["kubernetes.io/description"];
-        if said.as_str().unwrap_or_default().is_empty() {
-            *said = DESCRIPTION.into();
+        let description = &mut found["metadata"]["annotations"]["kubernetes.io/description"];
+        if description.as_str().unwrap_or_default().is_empty() {
+            *description = DESCRIPTION.into();
         }
     };
-    PerNamespace::new(context, ("configmaps", name), object, settle)
+    PerNamespace::new(context, ("configmaps", name), object, repair)
 }
 
 impl PerNamespace {
@@ -69,7 +67,7 @@ impl PerNamespace {
         context: &Context,
         (resource, name): (&'static str, &'static str),
         object: Value,
-        settle: fn(&mut Value, &Value),
+        repair: fn(&mut Value, &Value),
     ) -> PerNamespace {
         PerNamespace {
             reader: context.reader.clone(),
@@ -77,7 +75,7 @@ impl PerNamespace {
             resource,
             name,
             object,
-            settle,
+            repair,
             namespaces: Mutex::default(),
             queue: WorkQueue::new(context.clock.clone()),
         }
@@ -98,12 +96,12 @@ impl PerNamespace {
                 {
                     Ok(())
                 }
-                made => made.map(drop),
+                created => created.map(drop),
             };
         };
-        let mut settled = found.clone();
-        (self.settle)(&mut settled, &self.object);
-        if settled == found { Ok(()) } else { self.writer.update(&one, &settled).await.map(drop) }
+        let mut repaired = found.clone();
+        (self.repair)(&mut repaired, &self.object);
+        if repaired == found { Ok(()) } else { self.writer.update(&one, &repaired).await.map(drop) }
     }
 }
 
@@ -120,9 +118,9 @@ impl Controller for PerNamespace {
             }
             return;
         }
-        let stays = matches!(event, Event::Applied { .. }) && !object.is_deleting();
+        let is_active = matches!(event, Event::Applied { .. }) && !object.is_deleting();
         let mut namespaces = self.namespaces.lock();
-        if !stays {
+        if !is_active {
             namespaces.remove(&object.name);
         } else if namespaces.insert(Arc::clone(&object.name)) {
             self.queue.add(Arc::clone(&object.name));

@@ -1,9 +1,7 @@
-//! Which controllers there are, and which of them run.
-//!
-//! Owns [`REGISTRY`], the one place where a controller is entered.
+//! The table of all controllers ([`REGISTRY`]), and their selection by name.
 //!
 //! # Invariants
-//! - Names, older names, accounts and what is off unless it is named are upstream's.
+//! - Names, aliases, service accounts and defaults are upstream's.
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-controller-manager` (`names`, `app`), k8s.io/controller-manager `app/helper.go`.
 
@@ -30,7 +28,7 @@ use crate::podgc::PodGc;
 use crate::replicaset::ReplicaSetController;
 use crate::resource_quota::ResourceQuotaController;
 use crate::service_cidr::ServiceCidrController;
-use crate::serviceaccount::{LegacyTokenCleaner, Tokens};
+use crate::serviceaccount::{LegacyTokenCleaner, TokensController};
 use crate::tainteviction::TaintEviction;
 use crate::ttl::Ttl;
 use crate::ttl_after_finished::TtlAfterFinished;
@@ -40,15 +38,15 @@ use crate::volume::{PvProtection, PvcProtection, VacProtection};
 pub struct Registration {
     /// As kube-controller-manager calls it.
     pub name: &'static str,
-    /// As it did before; empty if it never had another name.
+    /// Its legacy name; empty if it has none.
     pub alias: &'static str,
     /// Whether it runs without being named.
     pub by_default: bool,
-    /// Whether it stops while a kube-controller-manager works: two of its kind would undo each other's work. The others go on, since
-    /// that one may lack the keys or flags that they need there.
-    pub(crate) gives_way: bool,
-    /// Whether it looks after whatever is served, and begins anew when users change that.
-    pub(crate) is_general: bool,
+    /// Whether it stops while a kube-controller-manager runs, since two instances would undo each other's work. The others
+    /// continue, since that one may lack the keys or flags that they need.
+    pub(crate) yields_to_upstream: bool,
+    /// Whether it depends on discovery, and restarts when that changes.
+    pub(crate) is_dynamic: bool,
     /// Its service account; empty if it acts as kube-controller-manager itself.
     pub(crate) account: &'static str,
     pub(crate) new: fn(&Context) -> Arc<dyn Controller>,
@@ -61,27 +59,25 @@ const fn entry(
     account: &'static str,
     new: fn(&Context) -> Arc<dyn Controller>,
 ) -> Registration {
-    Registration { name, alias, by_default, gives_way: false, is_general: false, account, new }
+    Registration { name, alias, by_default, yields_to_upstream: false, is_dynamic: false, account, new }
 }
 
-/// One for whatever is served.
-const fn general(
+const fn dynamic(
     name: &'static str,
     alias: &'static str,
     account: &'static str,
     new: fn(&Context) -> Arc<dyn Controller>,
 ) -> Registration {
-    Registration { is_general: true, ..entry(name, alias, true, account, new) }
+    Registration { is_dynamic: true, ..entry(name, alias, true, account, new) }
 }
 
-/// One that gives way.
 const fn yielding(
     name: &'static str,
     alias: &'static str,
     account: &'static str,
     new: fn(&Context) -> Arc<dyn Controller>,
 ) -> Registration {
-    Registration { gives_way: true, ..entry(name, alias, true, account, new) }
+    Registration { yields_to_upstream: true, ..entry(name, alias, true, account, new) }
 }
 
 /// All controllers, by name.
@@ -99,7 +95,7 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(ClusterRoleAggregation::new(context))),
     yielding("deployment-controller", "deployment", "deployment-controller",
         |context| Arc::new(DeploymentController::new(context))),
-    general("disruption-controller", "disruption", "disruption-controller",
+    dynamic("disruption-controller", "disruption", "disruption-controller",
         |context| Arc::new(Disruption::new(context))),
     yielding("endpoints-controller", "endpoint", "endpoint-controller",
         |context| Arc::new(EndpointsController::new(context))),
@@ -107,11 +103,11 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(EndpointSliceController::new(context))),
     yielding("endpointslice-mirroring-controller", "endpointslicemirroring", "endpointslicemirroring-controller",
         |context| Arc::new(EndpointSliceMirroringController::new(context))),
-    general("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
+    dynamic("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
         |context| Arc::new(GarbageCollector::new(context))),
     entry("legacy-serviceaccount-token-cleaner-controller", "legacy-service-account-token-cleaner", true,
         "legacy-service-account-token-cleaner", |context| Arc::new(LegacyTokenCleaner::new(context))),
-    general("namespace-controller", "namespace", "namespace-controller",
+    dynamic("namespace-controller", "namespace", "namespace-controller",
         |context| Arc::new(NamespaceController::new(context))),
     yielding("node-ipam-controller", "nodeipam", "node-controller",
         |context| Arc::new(NodeIpam::new(context))),
@@ -127,7 +123,7 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(ReplicaSetController::<ReplicaSet>::new(context))),
     yielding("replicationcontroller-controller", "replicationcontroller", "replication-controller",
         |context| Arc::new(ReplicaSetController::<ReplicationController>::new(context))),
-    general("resourcequota-controller", "resourcequota", "resourcequota-controller",
+    dynamic("resourcequota-controller", "resourcequota", "resourcequota-controller",
         |context| Arc::new(ResourceQuotaController::new(context))),
     entry("root-ca-certificate-publisher-controller", "root-ca-cert-publisher", true, "root-ca-cert-publisher",
         |context| Arc::new(root_ca_certificate_publisher(context))),
@@ -136,7 +132,7 @@ pub const REGISTRY: &[Registration] = &[
     entry("serviceaccount-controller", "serviceaccount", true, "service-account-controller",
         |context| Arc::new(serviceaccount(context))),
     entry("serviceaccount-token-controller", "serviceaccount-token", true, "",
-        |context| Arc::new(Tokens::new(context))),
+        |context| Arc::new(TokensController::new(context))),
     yielding("taint-eviction-controller", "", "node-controller",
         |context| Arc::new(TaintEviction::new(context))),
     entry("token-cleaner-controller", "tokencleaner", false, "token-cleaner",
@@ -155,15 +151,14 @@ impl Registration {
         word == self.name || (word == self.alias && !word.is_empty())
     }
 
-    /// Whether it runs, by what was said: `*` for all that are usual, a name, or `-` and a name for one that does not. What is said
-    /// first of a controller counts.
-    pub(crate) fn is_enabled(&self, said: &[String]) -> bool {
-        let chosen = said.iter().find_map(|word| match word.strip_prefix('-') {
+    /// Evaluates `--controllers`: `*` for the default set, `name` to enable, `-name` to disable. The first match wins.
+    pub(crate) fn is_enabled(&self, flags: &[String]) -> bool {
+        let chosen = flags.iter().find_map(|word| match word.strip_prefix('-') {
             Some(word) if self.is(word) => Some(false),
             None if self.is(word) => Some(true),
             _ => None,
         });
-        chosen.unwrap_or_else(|| self.by_default && said.iter().any(|word| word == "*"))
+        chosen.unwrap_or_else(|| self.by_default && flags.iter().any(|word| word == "*"))
     }
 }
 
@@ -182,10 +177,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_first_counts_and_some_have_to_be_named() {
-        let runs = |said: &[&str], name: &str| {
-            let said: Vec<String> = said.iter().map(|word| (*word).to_owned()).collect();
-            REGISTRY.iter().find(|known| known.is(name)).unwrap().is_enabled(&said)
+    fn the_first_match_wins_and_some_are_disabled_by_default() {
+        let runs = |flags: &[&str], name: &str| {
+            let flags: Vec<String> = flags.iter().map(|word| (*word).to_owned()).collect();
+            REGISTRY.iter().find(|known| known.is(name)).unwrap().is_enabled(&flags)
         };
         let (namespaces, signer) = ("namespace-controller", "bootstrap-signer-controller");
         assert!(runs(&["*"], namespaces) && !runs(&["*"], signer));

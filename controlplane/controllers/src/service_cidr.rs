@@ -1,8 +1,8 @@
-//! Lets ranges of service addresses go only when nobody needs them.
+//! The ServiceCIDR controller: protects ranges in use from deletion.
 //!
 //! # Invariants
-//! - A range that stays has the finalizer and says that it is ready.
-//! - One that goes keeps it while it is the only one that has some service's address.
+//! - An active ServiceCIDR has the finalizer and is `Ready`.
+//! - A terminating one keeps the finalizer while it alone contains some Service's IP.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/servicecidrs`.
 
@@ -22,24 +22,23 @@ use crate::Context;
 
 const GROUP: &str = "networking.k8s.io";
 const ALL: &str = "/apis/networking.k8s.io/v1/servicecidrs";
-/// The addresses that services have, and not others for themselves.
+/// The IPAddresses of the Service IP allocator.
 const ADDRESSES: &str = "/apis/networking.k8s.io/v1/ipaddresses?labelSelector=ipaddress.kubernetes.io%2Fmanaged-by%3Dipallocator.k8s.io";
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 const MANAGER: &str = "service-cidr-controller";
-/// Until then a kube-apiserver beside us may still give addresses of it.
+/// For this long another kube-apiserver may still allocate from a terminating range.
 const GRACE: Duration = Duration::from_secs(10);
 const WORKERS: usize = 5;
 
 pub(crate) struct ServiceCidrController {
     client: Client,
     clock: Arc<dyn Clock>,
-    /// All there are, by name: each may be what another needs to go.
+    /// All ServiceCIDRs: a change of any may unblock the deletion of another.
     names: Mutex<BTreeSet<Arc<str>>>,
     queue: WorkQueue<Arc<str>>,
 }
 
-/// A range as others see it.
-struct Held {
+struct ServiceCidr {
     name: String,
     ranges: Vec<Cidr>,
 }
@@ -64,39 +63,41 @@ impl ServiceCidrController {
     async fn reconcile(&self, name: Arc<str>) -> Result<(), ApiError> {
         let path = format!("{ALL}/{name}");
         let Some(range) = self.client.find::<Value>(&path).await? else { return Ok(()) };
-        let mut finalizers: Vec<&str> = texts(&range["metadata"]["finalizers"]).collect();
+        let mut finalizers: Vec<&str> = strings(&range["metadata"]["finalizers"]).collect();
         let waits = finalizers.contains(&FINALIZER);
         let Some(since) = range["metadata"]["deletionTimestamp"].as_str() else {
             if !waits {
                 finalizers.push(FINALIZER);
-                self.finalize(&path, &range, &finalizers).await?;
+                self.set_finalizers(&path, &range, &finalizers).await?;
             }
-            return self.say(&path, &range, "True", "", "Kubernetes Service CIDR is ready").await;
+            return self
+                .set_ready_condition(&path, &range, "True", "", "Kubernetes Service CIDR is ready")
+                .await;
         };
         if !waits {
             return Ok(());
         }
         if self.is_needed(&name, &range).await? {
             let why = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
-            return self.say(&path, &range, "False", "Terminating", why).await;
+            return self.set_ready_condition(&path, &range, "False", "Terminating", why).await;
         }
         let end = Timestamp::parse(since).map(|since| since + GRACE);
         let left = end.map(|end| end.since(self.clock.now())).unwrap_or_default();
         if !left.is_zero() {
-            // Much may have happened then.
+            // Everything is checked again then.
             self.queue.add_after(name, left);
             return Ok(());
         }
         finalizers.retain(|finalizer| *finalizer != FINALIZER);
-        self.finalize(&path, &range, &finalizers).await
+        self.set_finalizers(&path, &range, &finalizers).await
     }
 
     /// Whether some service has an address that only this range has.
     async fn is_needed(&self, name: &str, range: &Value) -> Result<bool, ApiError> {
         let others = self.client.list::<Value>(ALL).await?;
-        let others = others.iter().map(Held::read);
-        let others: Vec<Held> = others.filter(|held| held.name != name).collect();
-        let own = Held::read(range);
+        let others = others.iter().map(ServiceCidr::read);
+        let others: Vec<ServiceCidr> = others.filter(|held| held.name != name).collect();
+        let own = ServiceCidr::read(range);
         let is_part =
             |range: &Cidr| others.iter().flat_map(|held| &held.ranges).any(|other| other.covers(range));
         if own.ranges.iter().all(is_part) {
@@ -107,15 +108,15 @@ impl ServiceCidrController {
         Ok(addresses.any(|address| own.has(address) && !others.iter().any(|held| held.has(address))))
     }
 
-    async fn finalize(&self, path: &str, range: &Value, finalizers: &[&str]) -> Result<(), ApiError> {
-        // Who else changed them is not overwritten.
+    async fn set_finalizers(&self, path: &str, range: &Value, finalizers: &[&str]) -> Result<(), ApiError> {
+        // A concurrent change of the finalizers must not be overwritten.
         let version = &range["metadata"]["resourceVersion"];
         let changed = json!({ "finalizers": finalizers, "resourceVersion": version });
         self.client.patch_metadata(path, changed).await.ignore_not_found().map(drop)
     }
 
-    /// Says whether addresses are given of it, unless that is said.
-    async fn say(
+    /// Applies the `Ready` condition, if it differs.
+    async fn set_ready_condition(
         &self,
         path: &str,
         range: &Value,
@@ -149,10 +150,10 @@ impl ServiceCidrController {
     }
 }
 
-impl Held {
-    fn read(range: &Value) -> Held {
+impl ServiceCidr {
+    fn read(range: &Value) -> ServiceCidr {
         let name = range["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        Held { name, ranges: texts(&range["spec"]["cidrs"]).filter_map(Cidr::parse).collect() }
+        ServiceCidr { name, ranges: strings(&range["spec"]["cidrs"]).filter_map(Cidr::parse).collect() }
     }
 
     fn has(&self, address: IpAddr) -> bool {
@@ -160,7 +161,7 @@ impl Held {
     }
 }
 
-fn texts(list: &Value) -> impl Iterator<Item = &str> {
+fn strings(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
@@ -169,7 +170,7 @@ impl Cidr {
     fn parse(text: &str) -> Option<Cidr> {
         let (address, prefix) = text.split_once('/')?;
         let (address, prefix): (IpAddr, u32) = (address.parse().ok()?, prefix.parse().ok()?);
-        // The network's own address and, in IPv4, the last one are nobody's.
+        // The network address and IPv4's broadcast address are not allocatable.
         let (first, last) = match address {
             IpAddr::V4(address) => {
                 let hosts = u32::MAX.checked_shr(prefix).unwrap_or(0);
@@ -213,7 +214,7 @@ impl Controller for ServiceCidrController {
                 names.remove(&range.metadata().name);
             }
             Event::Synced | Event::Deleted(_) => {}
-            // A new address keeps no range that does not go, and is looked at where one does.
+            // A new address matters only to a terminating range, whose sync lists the addresses anyway.
             Event::Applied { .. } => return,
         }
         names.iter().for_each(|name| self.queue.add(Arc::clone(name)));

@@ -1,6 +1,4 @@
-//! Tells nodes how long they may keep what they know of Secrets and ConfigMaps, by the size of the cluster.
-//!
-//! Owns [`Ttl`], an annotation of nodes.
+//! Annotates nodes with the TTL of their Secret and ConfigMap caches, by the size of the cluster.
 //!
 //! # Invariants
 //! - A cluster that grows and shrinks around a limit does not change all its nodes each time.
@@ -20,14 +18,14 @@ use crate::Context;
 
 const WORKERS: usize = 5;
 const ANNOTATION: &str = "node.alpha.kubernetes.io/ttl";
-/// The fewest and the most nodes for which a time in seconds is kept.
+/// Minimum nodes, maximum nodes, and the TTL in seconds. The ranges overlap for hysteresis.
 const STEPS: [(usize, usize, u32); 5] =
     [(0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, usize::MAX, 300)];
 
 pub(crate) struct Ttl {
     client: Client,
     nodes: Cache<Node>,
-    /// The place in [`STEPS`].
+    /// An index into [`STEPS`].
     step: AtomicUsize,
     queue: WorkQueue<Arc<str>>,
 }
@@ -55,7 +53,7 @@ impl Ttl {
 
     async fn reconcile(&self, name: Arc<str>) -> Result<(), ApiError> {
         let Some(node) = self.nodes.get("", &name) else { return Ok(()) };
-        if self.is_settled(&node) {
+        if self.is_up_to_date(&node) {
             return Ok(());
         }
         let annotations = json!({ ANNOTATION: self.seconds().to_string() });
@@ -67,7 +65,7 @@ impl Ttl {
         STEPS[self.step.load(Ordering::Relaxed)].2
     }
 
-    fn is_settled(&self, node: &Node) -> bool {
+    fn is_up_to_date(&self, node: &Node) -> bool {
         let held = node.metadata.annotations.get(ANNOTATION).and_then(|text| text.parse().ok());
         held == Some(self.seconds())
     }
@@ -83,7 +81,7 @@ impl Controller for Ttl {
         let step = next(self.step.load(Ordering::Relaxed), self.nodes.len());
         self.step.store(step, Ordering::Relaxed);
         if let Event::Applied { new: Object::Node(node), .. } = event
-            && !self.is_settled(node)
+            && !self.is_up_to_date(node)
         {
             self.queue.add(Arc::clone(&node.metadata.name));
         }

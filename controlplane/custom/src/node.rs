@@ -1,6 +1,4 @@
-//! A node of a schema.
-//!
-//! Owns [`Node`], what a schema says of one value, and [`Conditions`], what must be true of it.
+//! A node of a structural schema.
 //!
 //! # Invariants
 //! - Properties are sorted by name.
@@ -13,13 +11,13 @@ use keelson_cel::pattern;
 use keelson_schema::{Object, Text, Value};
 use regex::Regex;
 
-use crate::forms::Form;
-use crate::rules::Rule;
+use crate::cel::Rule;
+use crate::formats::KnownFormat;
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Whatever it is.
+pub(crate) enum SchemaType {
+    /// No `type` is given.
     #[default]
     Any,
     Array,
@@ -30,72 +28,71 @@ pub(crate) enum Kind {
     String,
 }
 
-impl Kind {
+impl SchemaType {
     /// The name in a schema.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Kind::Any => "",
-            Kind::Array => "array",
-            Kind::Boolean => "boolean",
-            Kind::Integer => "integer",
-            Kind::Number => "number",
-            Kind::Object => "object",
-            Kind::String => "string",
+            SchemaType::Any => "",
+            SchemaType::Array => "array",
+            SchemaType::Boolean => "boolean",
+            SchemaType::Integer => "integer",
+            SchemaType::Number => "number",
+            SchemaType::Object => "object",
+            SchemaType::String => "string",
         }
     }
 }
 
-/// How appliers and rules see a list.
+/// `x-kubernetes-list-type`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum ListType {
-    /// As one thing, since nothing else is said, or that.
+    /// The list is one value.
     #[default]
     Atomic,
-    /// Every item is there once.
+    /// Items are unique.
     Set,
-    /// Items are found by the values of these fields.
+    /// Items are identified by these keys.
     Map(Vec<Text>),
 }
 
-/// The schema of entries that have no property of their own.
+/// `additionalProperties`.
 #[derive(Debug)]
-pub(crate) enum Others {
-    /// They are allowed or not, and nothing is known of them.
+pub(crate) enum AdditionalProperties {
+    /// A boolean instead of a schema.
     Allowed(bool),
-    /// They have this schema.
     Schema(Box<Node>),
 }
 
-/// What a schema says of one value.
+/// The schema of one value.
 #[derive(Debug, Default)]
 pub(crate) struct Node {
-    pub(crate) kind: Kind,
+    pub(crate) kind: SchemaType,
     pub(crate) nullable: bool,
-    /// No format says that a text stands for something else; bytes are texts too.
-    pub(crate) is_plain_text: bool,
-    /// A whole number or a string.
+    /// `format` is unset or `byte`.
+    pub(crate) is_plain_string: bool,
+    /// `x-kubernetes-int-or-string`.
     pub(crate) int_or_string: bool,
-    /// Fields that are not in the schema are kept.
-    pub(crate) keeps_unknown: bool,
-    /// An object of Kubernetes, with metadata.
+    /// `x-kubernetes-preserve-unknown-fields`.
+    pub(crate) preserve_unknown_fields: bool,
+    /// `x-kubernetes-embedded-resource`.
     pub(crate) embedded: bool,
     pub(crate) default: Option<Value>,
     pub(crate) properties: Vec<(Text, Node)>,
-    pub(crate) others: Option<Others>,
+    pub(crate) additional_properties: Option<AdditionalProperties>,
     pub(crate) items: Option<Box<Node>>,
     pub(crate) list_type: ListType,
-    /// Appliers see the map as one thing.
+    /// `x-kubernetes-map-type: atomic`.
     pub(crate) atomic_map: bool,
-    /// What must be true of the value; none if nothing but its type.
-    pub(crate) conditions: Option<Box<Conditions>>,
+    /// None if only the type is constrained.
+    pub(crate) value_validation: Option<Box<ValueValidation>>,
     pub(crate) rules: Vec<Rule>,
     /// Whether there are rules here or anywhere below.
     pub(crate) has_rules: bool,
 }
 
-/// What must be true of a value beside its type.
+/// The constraints on a value besides its type.
 #[derive(Debug, Default)]
-pub(crate) struct Conditions {
+pub(crate) struct ValueValidation {
     pub(crate) format: Option<Format>,
     pub(crate) maximum: Option<Bound>,
     pub(crate) minimum: Option<Bound>,
@@ -110,17 +107,17 @@ pub(crate) struct Conditions {
     pub(crate) max_properties: Option<i64>,
     pub(crate) min_properties: Option<i64>,
     pub(crate) required: Vec<Text>,
-    /// The values that are allowed, if any are listed.
-    pub(crate) values: Vec<Value>,
+    /// Empty without an `enum`.
+    pub(crate) enum_values: Vec<Value>,
     pub(crate) all_of: Vec<Node>,
     pub(crate) any_of: Vec<Node>,
     pub(crate) one_of: Vec<Node>,
     pub(crate) not: Option<Node>,
 }
 
-impl Conditions {
-    /// Whatever it is.
-    pub(crate) const NONE: Conditions = Conditions {
+impl ValueValidation {
+    /// No constraints.
+    pub(crate) const NONE: ValueValidation = ValueValidation {
         format: None,
         maximum: None,
         minimum: None,
@@ -134,7 +131,7 @@ impl Conditions {
         max_properties: None,
         min_properties: None,
         required: Vec::new(),
-        values: Vec::new(),
+        enum_values: Vec::new(),
         all_of: Vec::new(),
         any_of: Vec::new(),
         one_of: Vec::new(),
@@ -145,45 +142,44 @@ impl Conditions {
 /// A format, and how the schema spells it.
 #[derive(Clone, Debug)]
 pub(crate) struct Format {
-    pub(crate) form: Form,
+    pub(crate) known: KnownFormat,
     pub(crate) name: Text,
 }
 
-/// The end of a range of numbers.
+/// A `minimum` or `maximum`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bound {
     pub(crate) number: f64,
-    /// Whether the number itself is outside.
     pub(crate) exclusive: bool,
 }
 
-/// A regular expression of Go, made ready when a value first needs it.
+/// A Go regular expression, compiled on first use.
 #[derive(Debug)]
 pub(crate) struct Pattern {
     pub(crate) text: String,
-    ready: OnceLock<Result<Regex, String>>,
+    compiled: OnceLock<Result<Regex, String>>,
 }
 
 impl Pattern {
     pub(crate) fn new(text: &str) -> Pattern {
-        Pattern { text: text.to_owned(), ready: OnceLock::new() }
+        Pattern { text: text.to_owned(), compiled: OnceLock::new() }
     }
 
-    /// Whether it is found in a text.
+    /// Whether it matches anywhere in a string.
     ///
     /// # Errors
-    /// It is no regular expression.
-    pub(crate) fn is_in(&self, text: &str) -> Result<bool, &str> {
-        let ready = self.ready.get_or_init(|| pattern(&self.text));
+    /// The pattern does not compile.
+    pub(crate) fn is_match(&self, text: &str) -> Result<bool, &str> {
+        let ready = self.compiled.get_or_init(|| pattern(&self.text));
         ready.as_ref().map(|pattern| pattern.is_match(text)).map_err(String::as_str)
     }
 }
 
 impl Node {
-    /// The schemas of all parts of the value.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &Node> {
+    /// The schemas of properties, additional properties and items.
+    pub(crate) fn children(&self) -> impl Iterator<Item = &Node> {
         let properties = self.properties.iter().map(|(_, node)| node);
-        properties.chain(self.other()).chain(self.items.as_deref())
+        properties.chain(self.additional_schema()).chain(self.items.as_deref())
     }
 
     /// The schema of a property.
@@ -192,26 +188,26 @@ impl Node {
         Some(&self.properties[at].1)
     }
 
-    /// The schema of entries without a property of their own.
-    pub(crate) fn other(&self) -> Option<&Node> {
-        match &self.others {
-            Some(Others::Schema(node)) => Some(node),
+    /// The schema of `additionalProperties`.
+    pub(crate) fn additional_schema(&self) -> Option<&Node> {
+        match &self.additional_properties {
+            Some(AdditionalProperties::Schema(node)) => Some(node),
             _ => None,
         }
     }
 
     /// The schema of an entry, whether it has a property of its own or not.
     pub(crate) fn entry(&self, name: &str) -> Option<&Node> {
-        self.property(name).or_else(|| self.other())
+        self.property(name).or_else(|| self.additional_schema())
     }
 }
 
-/// What identifies an object of Kubernetes, and its metadata.
+/// Whether a field belongs to the type or object metadata.
 pub(crate) fn is_meta(name: &str) -> bool {
     matches!(name, "apiVersion" | "kind" | "metadata")
 }
 
-/// Lets `keep` look at every entry of an object in order, and drops those that it does not want.
+/// Visits the entries in order and drops those for which `keep` is false.
 pub(crate) fn retain(object: &mut Object, mut keep: impl FnMut(&Text, &mut Value) -> bool) {
     let mut entries = std::mem::take(object).into_entries();
     entries.retain_mut(|(name, value)| keep(name, value));

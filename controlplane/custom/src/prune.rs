@@ -1,9 +1,7 @@
-//! Fields that a schema does not have.
-//!
-//! Owns what is dropped, and how that is told.
+//! Pruning of unknown fields.
 //!
 //! # Invariants
-//! - A field stays where the schema keeps what it does not know, but what it does know there is pruned all the same.
+//! - Under `x-kubernetes-preserve-unknown-fields` unknown fields stay, but specified properties are still pruned.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/pruning`.
 
@@ -11,12 +9,12 @@ use std::fmt::Write;
 
 use keelson_schema::{Object, Value};
 
-use crate::node::{Node, Others, is_meta, retain};
+use crate::node::{AdditionalProperties, Node, is_meta, retain};
 
-/// Drops what the schema does not have; gives the sorted paths of it.
-pub(crate) fn unknown(root: &Node, object: &mut Object) -> Vec<String> {
-    let mut walk = Walk::default();
-    if root.keeps_unknown {
+/// Drops unknown fields; returns their sorted paths.
+pub(crate) fn unknown_fields(root: &Node, object: &mut Object) -> Vec<String> {
+    let mut walk = Pruner::default();
+    if root.preserve_unknown_fields {
         walk.known_fields(root, true, object);
     } else {
         walk.fields(Some(root), true, object);
@@ -25,22 +23,22 @@ pub(crate) fn unknown(root: &Node, object: &mut Object) -> Vec<String> {
     walk.dropped
 }
 
-/// Whether the schema has all that a value has.
-pub(crate) fn is_known(node: &Node, value: &Value) -> bool {
-    let mut walk = Walk::default();
+/// Whether a value has no unknown fields.
+pub(crate) fn is_pruned(node: &Node, value: &Value) -> bool {
+    let mut walk = Pruner::default();
     walk.value(Some(node), &mut value.clone());
     walk.dropped.is_empty()
 }
 
 #[derive(Default)]
-struct Walk {
+struct Pruner {
     path: String,
     dropped: Vec<String>,
 }
 
-impl Walk {
+impl Pruner {
     /// Runs `run` with the path of a field.
-    fn at_field(&mut self, name: &str, run: impl FnOnce(&mut Walk)) {
+    fn at_field(&mut self, name: &str, run: impl FnOnce(&mut Pruner)) {
         let length = self.path.len();
         if length > 0 {
             self.path.push('.');
@@ -50,7 +48,7 @@ impl Walk {
         self.path.truncate(length);
     }
 
-    fn at_item(&mut self, at: usize, run: impl FnOnce(&mut Walk)) {
+    fn at_item(&mut self, at: usize, run: impl FnOnce(&mut Pruner)) {
         let length = self.path.len();
         write!(self.path, "[{at}]").expect("a string takes all");
         run(self);
@@ -58,7 +56,7 @@ impl Walk {
     }
 
     fn value(&mut self, node: Option<&Node>, value: &mut Value) {
-        if let Some(node) = node.filter(|node| node.keeps_unknown) {
+        if let Some(node) = node.filter(|node| node.preserve_unknown_fields) {
             return self.known(node, value);
         }
         match value {
@@ -73,22 +71,22 @@ impl Walk {
         }
     }
 
-    /// `embedded`: it is an object of Kubernetes.
+    /// `embedded`: the object is a resource, with type and object metadata.
     fn fields(&mut self, node: Option<&Node>, embedded: bool, object: &mut Object) {
         retain(object, |name, value| match schema_of(node, embedded, name) {
-            Known::Left => true,
-            Known::As(inner) => {
+            FieldSchema::Meta => true,
+            FieldSchema::Specified(inner) => {
                 self.at_field(name, |walk| walk.value(inner, value));
                 true
             }
-            Known::No => {
+            FieldSchema::Unknown => {
                 self.at_field(name, |walk| walk.dropped.push(walk.path.clone()));
                 false
             }
         });
     }
 
-    /// Inside of what is kept whole, only fields that the schema has are looked at.
+    /// Where unknown fields are preserved, only specified fields are visited.
     fn known(&mut self, node: &Node, value: &mut Value) {
         match (value, &node.items) {
             (Value::Object(object), _) => self.known_fields(node, node.embedded, object),
@@ -103,7 +101,7 @@ impl Walk {
 
     fn known_fields(&mut self, node: &Node, embedded: bool, object: &mut Object) {
         retain(object, |name, value| {
-            if let Known::As(inner) = schema_of(Some(node), embedded, name) {
+            if let FieldSchema::Specified(inner) = schema_of(Some(node), embedded, name) {
                 self.at_field(name, |walk| walk.value(inner, value));
             }
             true
@@ -111,25 +109,24 @@ impl Walk {
     }
 }
 
-/// What a schema says of a field.
-enum Known<'n> {
-    /// It is of every object of Kubernetes, and left alone.
-    Left,
-    /// It has a schema, or may have any name and nothing is known of it.
-    As(Option<&'n Node>),
-    /// There is no such field.
-    No,
+/// The result of looking up a field in a schema.
+enum FieldSchema<'n> {
+    /// `apiVersion`, `kind` or `metadata` of a resource: left alone.
+    Meta,
+    /// Its schema; none if `additionalProperties` is a boolean.
+    Specified(Option<&'n Node>),
+    Unknown,
 }
 
-fn schema_of<'n>(node: Option<&'n Node>, embedded: bool, name: &str) -> Known<'n> {
-    let Some(node) = node else { return Known::No };
+fn schema_of<'n>(node: Option<&'n Node>, embedded: bool, name: &str) -> FieldSchema<'n> {
+    let Some(node) = node else { return FieldSchema::Unknown };
     if embedded && is_meta(name) {
-        return Known::Left;
+        return FieldSchema::Meta;
     }
-    match (node.property(name), &node.others) {
-        (Some(property), _) => Known::As(Some(property)),
-        (None, Some(Others::Schema(inner))) => Known::As(Some(inner)),
-        (None, Some(Others::Allowed(_))) => Known::As(None),
-        (None, None) => Known::No,
+    match (node.property(name), &node.additional_properties) {
+        (Some(property), _) => FieldSchema::Specified(Some(property)),
+        (None, Some(AdditionalProperties::Schema(inner))) => FieldSchema::Specified(Some(inner)),
+        (None, Some(AdditionalProperties::Allowed(_))) => FieldSchema::Specified(None),
+        (None, None) => FieldSchema::Unknown,
     }
 }

@@ -1,6 +1,6 @@
 //! The cells of custom objects are those of upstream's tables: see `record/columns.go`.
 
-use keelson_custom::Printed;
+use keelson_custom::PrinterColumns;
 use keelson_kinds::columns::{Columns, Now};
 use keelson_schema::{Object, Schema, Text, Value, json};
 use serde_json::Value as Json;
@@ -13,10 +13,10 @@ fn shown(value: Value) -> Json {
     serde_json::from_slice(&json::encode_any(&value)).unwrap()
 }
 
-/// A version that asks for columns, as a definition is decoded.
+/// A decoded CRD version with printer columns.
 fn version(asked: &Json) -> Object {
     let schema = Schema::current();
-    let id = schema.table().named("apiextensions.v1", "CustomResourceDefinitionVersion").unwrap();
+    let id = schema.table().type_by_name("apiextensions.v1", "CustomResourceDefinitionVersion").unwrap();
     let text = serde_json::json!({ "additionalPrinterColumns": asked }).to_string();
     json::decode(schema, id, &text.into_bytes().into(), true).unwrap().object
 }
@@ -36,10 +36,10 @@ fn cells_of_custom_objects_are_upstreams() {
         .collect();
     let (mut cells, mut wrong) = (0, Vec::new());
     for line in lines {
-        let columns = Printed::of_version(&version(&line["asked"]));
+        let columns = PrinterColumns::of_version(&version(&line["asked"]));
         let about = |_: &'static str, field: &'static str| Text::from(field);
         let definitions = columns.definitions(&about).into_iter().map(|column| shown(Value::Object(column)));
-        // The words for names are the documentation's.
+        // The name column's description comes from the API documentation.
         let names = |columns: Vec<Json>| columns.into_iter().skip(1).collect::<Vec<_>>();
         let (ours, theirs) =
             (names(definitions.collect()), names(line["columns"].as_array().unwrap().clone()));

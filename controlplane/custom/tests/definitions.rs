@@ -1,9 +1,9 @@
-//! What upstream's validation says of the schemas of definitions is said here too: see `record/definitions.go`.
+//! Compares the validation of CRD schemas with upstream's: see `record/definitions.go`.
 
 use std::io::Read;
 use std::sync::LazyLock;
 
-use keelson_custom::faults_of_definition;
+use keelson_custom::validate_crd;
 use keelson_kinds::field::FieldError;
 use keelson_kinds::strategy::Part;
 use keelson_kinds::validate::metadata::subdomain_name;
@@ -13,8 +13,8 @@ use keelson_schema::{Object, Schema};
 use regex::Regex;
 use serde_json::Value as Json;
 
-/// What upstream says of a default that has another type than its schema wants: formats that it does not support are forgotten
-/// for objects, but not there. Here they are forgotten everywhere, and the type is told.
+/// Upstream's message for a default of the wrong type: it strips unsupported formats for objects, but not for defaults. Here they
+/// are stripped everywhere, and the error names the type.
 const FORMATS: [&str; 2] = ["in body must be of type float: ", "in body must be of type other: "];
 
 fn lines() -> Vec<Json> {
@@ -24,7 +24,7 @@ fn lines() -> Vec<Json> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// A definition with a schema, as it is kept.
+/// A CRD with this schema, in its storage version.
 fn definition(around: &Json, schema: &Json) -> Object {
     let mut whole = around.clone();
     whole["spec"]["validation"]["openAPIV3Schema"] = schema.clone();
@@ -33,14 +33,14 @@ fn definition(around: &Json, schema: &Json) -> Object {
         .object
 }
 
-fn told(errors: &[FieldError]) -> Vec<String> {
+fn messages(errors: &[FieldError]) -> Vec<String> {
     // The type of a value has a random name upstream.
     static TYPE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#"([^"])\bobject(\.[\w@-]+)*"#).unwrap());
     let told = |error: &FieldError| {
         let text = error.to_string();
         let text =
             if text.contains("compilation failed") { TYPE.replace_all(&text, "${1}T").into() } else { text };
-        format!("{}|{text}", error.fault.reason())
+        format!("{}|{text}", error.error_type.reason())
     };
     let mut texts: Vec<String> = errors.iter().map(told).collect();
     texts.sort();
@@ -49,7 +49,7 @@ fn told(errors: &[FieldError]) -> Vec<String> {
 }
 
 #[test]
-fn definitions_have_upstreams_faults() {
+fn crd_errors_match_upstream() {
     let mut lines = lines().into_iter();
     let around = lines.next().unwrap();
     let (mut equal, mut skipped, mut wrong) = (0, 0, Vec::new());
@@ -68,7 +68,7 @@ fn definitions_have_upstreams_faults() {
             skipped += 1;
             continue;
         }
-        let ours = told(&faults_of_definition(&object, old.as_ref()));
+        let ours = messages(&validate_crd(&object, old.as_ref()));
         if ours == theirs {
             equal += 1;
             continue;

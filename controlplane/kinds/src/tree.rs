@@ -1,6 +1,4 @@
-//! Short ways through the tree of an object.
-//!
-//! Owns what several aspects need to read and change nested fields.
+//! Helpers that read and change nested fields of an object.
 
 use keelson_schema::{Object, Text, Value};
 
@@ -17,7 +15,7 @@ pub(crate) fn items<'a>(
 }
 
 /// The struct or map at a path, to change it.
-pub(crate) fn below<'a>(object: &'a mut Object, path: &[&str]) -> Option<&'a mut Object> {
+pub(crate) fn object_at_mut<'a>(object: &'a mut Object, path: &[&str]) -> Option<&'a mut Object> {
     path.iter().try_fold(object, |object, name| object.get_mut(name)?.as_object_mut())
 }
 

@@ -1,12 +1,12 @@
-//! What changes of objects keep, drop and count. The beginnings of objects are recorded from a real server
-//! (`controlplane/apiserver/tests/exchanges.rs`); these are the rules of upstream's strategies for what follows.
+//! Update strategies: preserved fields, dropped fields and generations. Creates are recorded from a real server
+//! (`controlplane/apiserver/tests/exchanges.rs`).
 
 use bytes::Bytes;
-use keelson_kinds::strategy::{Part, Strategy, World};
+use keelson_kinds::strategy::{Part, Strategy, StrategyContext};
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, json};
 
-const WORLD: World<'_> = World {
+const WORLD: StrategyContext<'_> = StrategyContext {
     now: "2026-01-02T03:04:05Z",
     user: keelson_kinds::strategy::User { name: "", uid: "", groups: &[], extra: &[] },
     is_unlabelled: false,
@@ -23,7 +23,14 @@ fn check(of: (&str, &str, &str), part: Part, old: &str, new: &str, wanted: &str)
     let (group, version, kind) = of;
     let [(id, old), (_, mut object), (_, wanted)] =
         [old, new, wanted].map(|text| read(group, version, kind, text));
-    Strategy::of(group, kind).unwrap().update(Schema::current(), id, part, &mut object, &old, WORLD);
+    Strategy::of(group, kind).unwrap().prepare_for_update(
+        Schema::current(),
+        id,
+        part,
+        &mut object,
+        &old,
+        WORLD,
+    );
     let schema = Schema::current();
     let text = |object: &Object| String::from_utf8(json::encode(schema, id, object)).unwrap();
     assert_eq!(text(&object), text(&wanted), "{kind}");
@@ -77,7 +84,7 @@ fn a_service_of_another_type_loses_what_only_the_old_one_needed() {
     let new = old.replace("NodePort\"", "ClusterIP\"");
     let wanted = r#"{"spec":{"type":"ClusterIP","clusterIP":"10.0.0.1","clusterIPs":["10.0.0.1"],"ports":[{"port":80}]}}"#;
     check(SERVICE, Part::Main, old, &new, wanted);
-    // What the author changes as well is the author's, and for validation to refuse.
+    // A field that the update also changes is left for validation to reject.
     let changed = new.replace("30080", "30081");
     let wanted = changed.replace(r#","externalTrafficPolicy":"Cluster""#, "");
     check(SERVICE, Part::Main, old, &changed, &wanted);

@@ -1,4 +1,4 @@
-//! Plain values as Go prints them in errors.
+//! Unstructured values as Go prints them in errors.
 //!
 //! Source: Go `fmt`, `reflect`.
 
@@ -8,7 +8,7 @@ use keelson_schema::Value;
 use keelson_schema::go::float;
 
 /// The value as `%v` prints it: `map[a:1 b:[x y]]`.
-pub fn shown(value: &Value) -> String {
+pub fn format_value(value: &Value) -> String {
     let mut out = String::new();
     write(value, &mut out);
     out
@@ -22,7 +22,7 @@ fn write(value: &Value, out: &mut String) {
         Value::Uint(number) => write!(out, "{number}").expect("writing to a string"),
         Value::Float(number) => out.push_str(&float(*number)),
         Value::String(text) => out.push_str(text),
-        // Plain trees have neither.
+        // Unstructured objects have neither.
         Value::Bytes(bytes) | Value::Raw(bytes) => out.push_str(&String::from_utf8_lossy(bytes)),
         Value::List(items) => {
             out.push('[');
@@ -82,6 +82,6 @@ mod tests {
     fn values_are_printed_as_go_does() {
         let value =
             decode_any(&Bytes::from_static(br#"{"b":[1,"x",null,{}],"a":{"c":true,"d":0.5}}"#)).unwrap();
-        assert_eq!(shown(&value), "map[a:map[c:true d:0.5] b:[1 x <nil> map[]]]");
+        assert_eq!(format_value(&value), "map[a:map[c:true d:0.5] b:[1 x <nil> map[]]]");
     }
 }

@@ -1,8 +1,8 @@
 //! Nodes that run nothing.
 //!
 //! # Invariants
-//! - Nobody can tell their pods from real ones by the API, but for a label of the node.
-//! - Nobody may dial them.
+//! - In the API, only a label of the node distinguishes their pods from real ones.
+//! - They must never be dialled.
 
 use std::sync::Arc;
 
@@ -14,9 +14,9 @@ use keelson_schema::Object;
 
 use crate::agent::Agents;
 use crate::core::addresses::node_address;
-use crate::core::node::Description;
+use crate::core::node::NodeConfig;
+use crate::desired_count::DesiredCount;
 use crate::runtime::{DOMAIN, Simulated};
-use crate::wanted::Wanted;
 
 /// Beyond that they would share addresses of pods.
 pub const NODES_MAX: u32 = 16_384;
@@ -53,7 +53,7 @@ pub struct SimulatedNodes {
     nodes: Cache<Node>,
     runtime: Arc<Simulated>,
     agents: Arc<Agents>,
-    wanted: Wanted,
+    desired: DesiredCount,
     options: Options,
 }
 
@@ -74,55 +74,55 @@ impl SimulatedNodes {
         let (pods, nodes) = (informers.cache(), informers.cache());
         let runtime = Arc::new(Simulated::new(Arc::clone(&clock), pods.clone(), nodes.clone()));
         let admin = admin(&api);
-        let wanted = Wanted::new(admin.clone(), &informers, &clock);
+        let wanted = DesiredCount::new(admin.clone(), &informers, &clock);
         let agents = Agents::new(api, clock, admin, pods, nodes.clone(), runtime.clone());
-        SimulatedNodes { informers, nodes, runtime, agents, wanted, options }
+        SimulatedNodes { informers, nodes, runtime, agents, desired: wanted, options }
     }
 
-    /// Runs the nodes; never ends.
+    /// Runs the nodes; never returns.
     pub fn run(&self) -> BoxFuture<'_, ()> {
         let all = future::join3(self.informers.run(), self.agents.run(), self.keep_count());
         Box::pin(all.map(drop))
     }
 
-    /// Has as many nodes as are wanted; never ends.
+    /// Has as many nodes as are wanted; never returns.
     async fn keep_count(&self) {
         let usual = self.options.count;
         self.nodes.synced().await;
-        // As many as an earlier process had, where nobody can understand what is wanted.
-        let held = self.simulated().iter().map(|(number, _)| *number).max().unwrap_or(usual);
-        let mut count = self.wanted.next(usual, held).await;
+        // If the ConfigMap is invalid, the count of the earlier process stays.
+        let current = self.simulated().iter().map(|(number, _)| *number).max().unwrap_or(usual);
+        let mut count = self.desired.next(usual, current).await;
         self.resize(0, count);
         self.remove_others(count);
         loop {
-            let wanted = self.wanted.next(usual, count).await;
+            let wanted = self.desired.next(usual, count).await;
             self.resize(count, wanted);
             count = wanted;
         }
     }
 
     /// Adds nodes, or takes the last ones away, with their objects.
-    fn resize(&self, held: u32, wanted: u32) {
-        for number in held..wanted {
+    fn resize(&self, current: u32, wanted: u32) {
+        for number in current..wanted {
             let description = self.describe(number);
             self.runtime.boot(&description.name, number);
             self.agents.add(description);
         }
-        for number in wanted..held {
+        for number in wanted..current {
             let name = name(number).into();
             self.agents.remove(&name);
             self.runtime.power_off(&name);
         }
     }
 
-    fn describe(&self, number: u32) -> Description {
+    fn describe(&self, number: u32) -> NodeConfig {
         let Options { zones, cpu, memory_mib, pods, .. } = &self.options;
         let mut labels = vec![(format!("{DOMAIN}/{LABEL}"), "true".to_owned())];
         if !zones.is_empty() {
             let zone = &zones[number as usize % zones.len()];
             labels.push(("topology.kubernetes.io/zone".to_owned(), zone.clone()));
         }
-        Description {
+        NodeConfig {
             name: name(number).into(),
             address: node_address(number),
             labels,
@@ -147,13 +147,13 @@ impl SimulatedNodes {
     }
 }
 
-/// Who watches all pods, which no node may, and removes nodes, which none may either.
+/// The client that watches all pods and deletes Nodes; a node may do neither.
 fn admin(api: &Arc<dyn Api>) -> Client {
     let user = User::new("system:simulated-nodes", ["system:masters".to_owned()]);
     Client::new(Arc::clone(api), user, "simulated-nodes/v1.37.0")
 }
 
-/// People count from 1.
+/// Names count from 1.
 fn name(number: u32) -> String {
     format!("{PREFIX}{}", number + 1)
 }
@@ -163,8 +163,8 @@ fn number(name: &str) -> Option<u32> {
     name.strip_prefix(PREFIX)?.parse().ok()
 }
 
-/// Whether a node is simulated: whoever is at its addresses and those of its pods is a stranger, and nobody may dial them. A Node that
-/// is gone, whose pods may still be there for a while, is known by its name.
+/// Whether a node is simulated. Its addresses and those of its pods may belong to unrelated hosts and must not be dialled. A
+/// deleted Node, whose pods may remain for a while, is recognized by its name.
 pub fn is_simulated(name: &str, node: Option<&Object>) -> bool {
     let label = |node: &Object| {
         node.object("metadata")?.object("labels")?.get(&format!("{DOMAIN}/{LABEL}")).map(drop)

@@ -13,7 +13,7 @@ pub(crate) const MANIFEST: &str = "sources/Cargo.toml";
 
 /// The folders of the packages.
 pub(crate) fn of<const N: usize>(names: [&str; N], out: &Path) -> [PathBuf; N] {
-    let listed = ask(&out.join("sources"));
+    let listed = query_cargo(&out.join("sources"));
     names.map(|name| {
         let folders = listed.split("\"manifest_path\":\"").skip(1).filter_map(|rest| rest.split('"').next());
         let mut folders = folders.filter_map(|manifest| Path::new(manifest).parent());
@@ -26,8 +26,8 @@ pub(crate) fn of<const N: usize>(names: [&str; N], out: &Path) -> [PathBuf; N] {
     })
 }
 
-/// What cargo tells of a package that needs nothing but those.
-fn ask(folder: &Path) -> String {
+/// The `cargo metadata` of a scratch package that depends on those two alone.
+fn query_cargo(folder: &Path) -> String {
     let manifest = std::fs::read_to_string(MANIFEST).expect("read the manifest of the sources");
     let (_, wanted) = manifest.split_once("[build-dependencies]\n").expect("it has build dependencies");
     let wanted = wanted.split("\n[").next().unwrap_or_default();
@@ -47,7 +47,7 @@ fn ask(folder: &Path) -> String {
     })
 }
 
-/// Asks without a network; the problem where something is not there.
+/// Runs `cargo metadata` offline; its error output if it fails.
 fn metadata(folder: &Path) -> Result<String, String> {
     let target = std::env::var("HOST").expect("cargo sets it");
     let output = Command::new(std::env::var_os("CARGO").expect("cargo sets it"))

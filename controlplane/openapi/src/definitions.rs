@@ -1,8 +1,7 @@
-//! What an object looks like: the definition of a type, from the fields and rules of the schema's table.
+//! Builds a type's OpenAPI definition from the schema table.
 //!
 //! # Invariants
-//! - Both versions of OpenAPI say the same, as upstream: version 2 has no defaults and no alternatives, version 3 has nothing
-//!   beside a reference.
+//! - V2 and v3 differ as upstream's do: v2 has no `default` and no `oneOf`, v3 no siblings of `$ref`.
 //!
 //! Source: kube-openapi `generators/openapi.go`, `builder3/util`, `handler/default_pruning.go`.
 
@@ -16,53 +15,53 @@ use crate::texts::{Reader, describe};
 
 /// A version of OpenAPI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum OpenApiVersion {
     /// Swagger 2.0
     V2,
     /// OpenAPI 3.0
     V3,
 }
 
-impl Dialect {
+impl OpenApiVersion {
     /// A reference to a definition.
     pub(crate) fn reference(self, name: &str) -> Value {
         match self {
-            Dialect::V2 => json!({ "$ref": format!("#/definitions/{name}") }),
-            Dialect::V3 => json!({ "$ref": format!("#/components/schemas/{name}") }),
+            OpenApiVersion::V2 => json!({ "$ref": format!("#/definitions/{name}") }),
+            OpenApiVersion::V3 => json!({ "$ref": format!("#/components/schemas/{name}") }),
         }
     }
 }
 
-pub(crate) struct Definer<'a> {
+pub(crate) struct DefinitionBuilder<'a> {
     pub(crate) schema: Schema,
-    pub(crate) dialect: Dialect,
-    /// The groups and versions of the document: kinds that all of them have say so.
+    pub(crate) dialect: OpenApiVersion,
+    /// The document's groups and versions, listed on the kinds common to all of them.
     pub(crate) versions: &'a [(&'static str, &'static str)],
     pub(crate) texts: Reader,
-    /// What is said of the fields that every kind begins with.
-    pub(crate) of_kinds: Vec<(&'static str, String)>,
+    /// The descriptions of `kind` and `apiVersion`.
+    pub(crate) type_meta: Vec<(&'static str, String)>,
 }
 
-/// The fields that every kind begins with, and their texts, which stand beside one kind only.
-pub(crate) fn of_kinds() -> Vec<(&'static str, String)> {
+/// The descriptions of `kind` and `apiVersion`, which the sources have for one kind only.
+pub(crate) fn type_meta_descriptions() -> Vec<(&'static str, String)> {
     let text = |name| Some((name, describe("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions", name)?));
     ["kind", "apiVersion"].into_iter().filter_map(text).collect()
 }
 
-impl Definer<'_> {
+impl DefinitionBuilder<'_> {
     /// The definition of a type.
     pub(crate) fn define(&mut self, name: &str, model: Model) -> Value {
         let mut out = match model {
             Model::Special(special) => self.special(special),
             Model::Type(id) => self.structure(name, id),
         };
-        let text = self.texts.describe(name, "").or_else(|| text_of_list(name, ""));
-        set_text(&mut out, text);
+        let text = self.texts.describe(name, "").or_else(|| list_description(name, ""));
+        set_description(&mut out, text);
         Value::Object(out)
     }
 
     fn special(&self, special: Special) -> Map<String, Value> {
-        let v2 = self.dialect == Dialect::V2;
+        let v2 = self.dialect == OpenApiVersion::V2;
         let value = match special {
             Special::Time | Special::MicroTime => json!({ "type": "string", "format": "date-time" }),
             Special::Duration => json!({ "type": "string" }),
@@ -101,7 +100,7 @@ impl Definer<'_> {
             out.insert("x-kubernetes-group-version-kind".to_owned(), Value::Array(kinds));
         }
         let held = self.schema.table().type_of(id);
-        for word in held.words.split(' ') {
+        for word in held.markers.split(' ') {
             match word.strip_prefix("struct=") {
                 Some(kind) => drop(out.insert("x-kubernetes-map-type".to_owned(), Value::from(kind))),
                 None if word == "union" => {
@@ -135,19 +134,20 @@ impl Definer<'_> {
         }
     }
 
-    /// What a definition says of a field.
+    /// A field's schema.
     fn property(&mut self, name: &str, field: &'static Field) -> Value {
         let mut out = object(self.shape(field.shape));
-        let mut text = self.texts.describe(name, field.name).or_else(|| text_of_list(name, field.name));
+        let mut text = self.texts.describe(name, field.name).or_else(|| list_description(name, field.name));
         if text.is_none() && ["kind", "apiVersion"].contains(&field.name) {
-            text = self.of_kinds.iter().find(|(known, _)| *known == field.name).map(|(_, text)| text.clone());
+            text =
+                self.type_meta.iter().find(|(known, _)| *known == field.name).map(|(_, text)| text.clone());
         }
         if let Some(Value::Array(values)) = out.get("enum") {
             let listed: String = values.iter().map(|value| format!("\n - `{value}`")).collect();
             let known = text.map_or_else(String::new, |text| text + "\n\n");
             text = Some(format!("{known}Possible enum values:{listed}"));
         }
-        set_text(&mut out, text);
+        set_description(&mut out, text);
         let rules = [
             ("x-kubernetes-list-type", field.rule("list")),
             ("x-kubernetes-map-type", field.rule("map").or_else(|| field.rule("struct"))),
@@ -161,11 +161,11 @@ impl Definer<'_> {
             let keys: Vec<&str> = keys.split(',').collect();
             out.insert("x-kubernetes-list-map-keys".to_owned(), json!(keys));
         }
-        if self.dialect == Dialect::V3 {
+        if self.dialect == OpenApiVersion::V3 {
             if let Some(default) = self.default_of(field) {
                 out.insert("default".to_owned(), default);
             }
-            // A reference has nothing beside it.
+            // `$ref` must have no siblings.
             if out.len() > 1
                 && let Some(reference) = out.remove("$ref")
             {
@@ -183,7 +183,7 @@ impl Definer<'_> {
             Shape::Int64 | Shape::Uint32 | Shape::Uint64 => json!({ "type": "integer", "format": "int64" }),
             Shape::Uint8 => json!({ "type": "integer", "format": "byte" }),
             Shape::Float64 => json!({ "type": "number", "format": "double" }),
-            Shape::String => match self.schema.values(id) {
+            Shape::String => match self.schema.enum_values(id) {
                 Some(values) => json!({ "type": "string", "enum": values.collect::<Vec<_>>() }),
                 None => json!({ "type": "string" }),
             },
@@ -203,7 +203,7 @@ impl Definer<'_> {
         }
         let mut shape = self.schema.table().shape(field.shape);
         if let Shape::Struct(id) = shape {
-            // A struct around another one is that one.
+            // A struct that only embeds another type has that type's default.
             let fields = self.schema.table().fields(id);
             if let [only] = fields
                 && only.is_inline()
@@ -224,7 +224,7 @@ impl Definer<'_> {
     }
 }
 
-/// At most one of the fields of such a type is set; one of them may say which.
+/// An `x-kubernetes-unions` entry: at most one field is set, and a discriminator may name it.
 fn union(members: &[&Field]) -> Value {
     let names = members.iter().filter(|field| !is_discriminator(field));
     let names: Map<String, Value> =
@@ -240,8 +240,8 @@ fn is_discriminator(field: &Field) -> bool {
     field.rules.split(' ').any(|word| word == "discriminator")
 }
 
-/// What is said of a list whose documentation no package has.
-fn text_of_list(name: &str, field: &str) -> Option<String> {
+/// The fallback description of a list kind that the sources lack.
+fn list_description(name: &str, field: &str) -> Option<String> {
     let list = name.rsplit('.').next()?;
     let kind = list.strip_suffix("List")?;
     Some(match field {
@@ -252,7 +252,7 @@ fn text_of_list(name: &str, field: &str) -> Option<String> {
     })
 }
 
-fn set_text(out: &mut Map<String, Value>, text: Option<String>) {
+fn set_description(out: &mut Map<String, Value>, text: Option<String>) {
     if let Some(text) = text {
         out.insert("description".to_owned(), Value::String(text));
     }

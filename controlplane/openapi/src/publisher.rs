@@ -1,11 +1,10 @@
-//! The documents, made when they are asked for, and kept compressed.
-//!
-//! Owns [`Publisher`], [`Document`], and how what is served is told to this crate ([`Group`]).
+//! Builds the documents on demand and caches them compressed.
 //!
 //! # Invariants
 //! - A document is written into a compressor, never held as text.
-//! - All of them together are less than a megabyte. A document's tag is the hash of its JSON, for both forms, as upstream, whose
-//!   hash is longer.
+//! - A document's ETag is the hash of its JSON in both formats, as upstream, whose hash is longer.
+//!
+//! Cost: all cached documents together take less than a megabyte.
 //!
 //! Source: kube-openapi `pkg/handler`, `pkg/handler3`.
 
@@ -21,11 +20,11 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::custom::{self, Defined};
-use crate::document::{self, Part, Sink};
+use crate::custom::{self, PublishedCrd};
+use crate::document::{self, Sink, WebService};
 use crate::gnostic::{self, Encoder};
+use crate::gzip::{self, Gzipped, JsonWriter};
 use crate::merge;
-use crate::packed::{self, Text, Whole};
 
 /// A resource or subresource that is served.
 #[derive(Clone, Debug)]
@@ -38,10 +37,10 @@ pub struct Resource {
     pub id: TypeId,
     /// Whether its objects live in a namespace.
     pub namespaced: bool,
-    /// What can be done with it, parted by commas.
+    /// Its verbs, comma-separated.
     pub verbs: &'static str,
-    /// Whether a deletion says that it answers with the object, not with a Status.
-    pub is_returned: bool,
+    /// Whether a delete is documented as returning the object rather than a Status.
+    pub returns_deleted_object: bool,
 }
 
 /// A version of a group.
@@ -51,7 +50,7 @@ pub struct Version {
     pub group: &'static str,
     /// Its name.
     pub name: &'static str,
-    /// What it has.
+    /// Its resources and subresources.
     pub resources: Vec<Resource>,
 }
 
@@ -64,9 +63,9 @@ pub struct Group {
     pub versions: Vec<Version>,
 }
 
-/// The form of a document.
+/// A document's encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Form {
+pub enum DocumentFormat {
     /// JSON
     Json,
     /// gnostic's protobuf
@@ -77,76 +76,79 @@ pub enum Form {
 #[derive(Clone, Debug)]
 pub struct Document {
     /// The hash of its JSON.
-    pub tag: Arc<str>,
+    pub etag: Arc<str>,
     /// Its bytes, compressed by gzip.
-    pub packed: Bytes,
-    /// Their number when they are unpacked.
+    pub gzipped: Bytes,
+    /// The uncompressed size in bytes.
     pub length: usize,
 }
 
 impl Document {
-    pub(crate) fn new(tag: &str, whole: Whole) -> Document {
-        Document { tag: tag.into(), packed: whole.packed, length: whole.length }
+    pub(crate) fn new(tag: &str, whole: Gzipped) -> Document {
+        Document { etag: tag.into(), gzipped: whole.compressed, length: whole.length }
     }
 
-    /// The bytes for a client that does not unpack them.
-    pub fn unpacked(&self) -> Bytes {
+    /// The bytes for a client that does not accept gzip.
+    pub fn decompressed(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.length);
-        let read = GzDecoder::new(&*self.packed).read_to_end(&mut out);
-        debug_assert_eq!(read.ok(), Some(self.length), "we packed it");
+        let read = GzDecoder::new(&*self.gzipped).read_to_end(&mut out);
+        debug_assert_eq!(read.ok(), Some(self.length), "we compressed it");
         out.into()
     }
 }
 
 pub struct Publisher {
     pub(crate) schema: Schema,
-    /// What the documents call the program: `v1.37.0`.
+    /// The server version: `v1.37.0`.
     pub(crate) version: String,
     pub(crate) groups: Vec<Group>,
-    /// One look-up at a time, so that several clients that ask at once wait for one making.
-    kept: Mutex<Vec<Held>>,
-    /// The documents of version 2 with what users define now.
-    grown: Mutex<Vec<(Form, Document)>>,
-    /// The same with what extension servers serve now.
-    merged: Mutex<Vec<(Form, Document)>>,
+    /// Locked while a document is built, so that concurrent requests wait for one build.
+    cache: Mutex<Vec<CachedDocument>>,
+    /// The v2 documents with the current CRDs.
+    with_crds: Mutex<Vec<(DocumentFormat, Document)>>,
+    /// The same, merged with the current aggregated APIs.
+    merged: Mutex<Vec<(DocumentFormat, Document)>>,
 }
 
-/// A document that was made.
 #[derive(Clone)]
-struct Held {
+struct CachedDocument {
     /// Empty for the document of version 2.
     name: String,
-    form: Form,
-    tag: Arc<str>,
-    whole: Whole,
+    format: DocumentFormat,
+    etag: Arc<str>,
+    whole: Gzipped,
 }
 
-impl Held {
+impl CachedDocument {
     fn document(&self) -> Document {
-        Document { tag: Arc::clone(&self.tag), packed: self.whole.packed.clone(), length: self.whole.length }
+        Document {
+            etag: Arc::clone(&self.etag),
+            gzipped: self.whole.compressed.clone(),
+            length: self.whole.length,
+        }
     }
 }
 
 impl Publisher {
-    /// The documents of what is served.
+    /// A publisher for the served groups.
     pub fn new(schema: Schema, version: String, groups: Vec<Group>) -> Publisher {
         Publisher {
             schema,
             version,
             groups,
-            kept: Mutex::default(),
-            grown: Mutex::default(),
+            cache: Mutex::default(),
+            with_crds: Mutex::default(),
             merged: Mutex::default(),
         }
     }
 
-    /// The list of the documents of version 3: where each is, with its tag in the address.
+    /// The v3 discovery document: each document's URL, with its hash.
     pub fn index(&self) -> Bytes {
         let mut paths = Map::new();
-        for part in self.parts() {
+        for part in self.web_services() {
             let name = part.name();
-            if let Some(document) = self.v3(&name, Form::Json) {
-                let address = format!("/openapi/v3/{name}?hash={}", document.tag);
+            if let Some(document) = self.v3(&name, DocumentFormat::Json) {
+                let address = format!("/openapi/v3/{name}?hash={}", document.etag);
                 paths.insert(name, json!({ "serverRelativeURL": address }));
             }
         }
@@ -154,134 +156,148 @@ impl Publisher {
     }
 
     /// A document of version 3 by its name: `api/v1`, `apis/apps/v1`, `version`.
-    pub fn v3(&self, name: &str, form: Form) -> Option<Document> {
-        let part = self.parts().find(|part| part.name() == name)?;
-        let held = self.held(name, form, &|out| document::v3(self, part, out), &gnostic::v3::DOCUMENT);
-        Some(held.document())
+    pub fn v3(&self, name: &str, format: DocumentFormat) -> Option<Document> {
+        let part = self.web_services().find(|part| part.name() == name)?;
+        let cached =
+            self.get_or_build(name, format, &|out| document::v3(self, part, out), &gnostic::v3::DOCUMENT);
+        Some(cached.document())
     }
 
     /// The document of version 2.
-    pub fn v2(&self, form: Form) -> Document {
-        self.held_v2(form).document()
+    pub fn v2(&self, format: DocumentFormat) -> Document {
+        self.get_or_build_v2(format).document()
     }
 
-    /// The document of version 2 with what users define. `state` changes with their definitions, which are read only if they have
-    /// changed since the last time.
-    pub fn v2_with(&self, form: Form, state: &str, defined: impl FnOnce() -> Vec<Defined>) -> Document {
-        let held = self.held_v2(form);
-        let tag = packed::tag(Sha256::new().chain_update(&*held.tag).chain_update(state));
-        let mut grown = self.grown.lock();
-        if let Some(found) = known(&mut grown, form, &tag) {
+    /// The v2 document with CRDs. `state` changes whenever they do; only then is `crds` called.
+    pub fn v2_with_crds(
+        &self,
+        format: DocumentFormat,
+        state: &str,
+        crds: impl FnOnce() -> Vec<PublishedCrd>,
+    ) -> Document {
+        let cached = self.get_or_build_v2(format);
+        let tag = gzip::etag(Sha256::new().chain_update(&*cached.etag).chain_update(state));
+        let mut grown = self.with_crds.lock();
+        if let Some(found) = known(&mut grown, format, &tag) {
             return found;
         }
-        let more = match form {
-            Form::Json => {
-                let mut text = Text::added();
-                custom::v2(self.schema, &defined(), &mut text);
+        let more = match format {
+            DocumentFormat::Json => {
+                let mut text = JsonWriter::added();
+                custom::v2(self.schema, &crds(), &mut text);
                 text.finish().0
             }
-            Form::Protobuf => {
+            DocumentFormat::Protobuf => {
                 let mut encoder = Encoder::new(&gnostic::v2::DOCUMENT);
-                custom::v2(self.schema, &defined(), &mut encoder);
-                vec![packed::part(&encoder.bytes)]
+                custom::v2(self.schema, &crds(), &mut encoder);
+                vec![gzip::part(&encoder.bytes)]
             }
         };
-        let made = Document::new(&tag, packed::with(&held.whole.parts, &more));
-        grown.push((form, made.clone()));
+        let made = Document::new(&tag, gzip::splice(&cached.whole.parts, &more));
+        grown.push((format, made.clone()));
         made
     }
 
-    /// A document of version 2, `own` in JSON, with what other servers say of their paths. `state` changes with what they say, which is
-    /// read only if it has changed since the last time. While it is made, all of it is in memory.
+    /// The v2 document `own`, in JSON, merged with those of aggregated API servers. `state` changes whenever they do; only
+    /// then is `others` called. The whole document is in memory while it is built.
     pub fn v2_merged(
         &self,
-        form: Form,
+        format: DocumentFormat,
         own: &Document,
         state: &str,
         others: impl FnOnce() -> Vec<Arc<Value>>,
     ) -> Document {
         let tag = merged_tag(own, state);
         let mut merged = self.merged.lock();
-        if let Some(found) = known(&mut merged, form, &tag) {
+        if let Some(found) = known(&mut merged, format, &tag) {
             return found;
         }
-        let mut document: Value = serde_json::from_slice(&own.unpacked()).unwrap_or_default();
+        let mut document: Value = serde_json::from_slice(&own.decompressed()).unwrap_or_default();
         others().iter().for_each(|other| merge::merge(&mut document, other));
-        let parts = match form {
-            Form::Json => {
-                let mut text = Text::new();
+        let parts = match format {
+            DocumentFormat::Json => {
+                let mut text = JsonWriter::new();
                 merge::write(&document, &mut text);
                 text.finish().0
             }
-            Form::Protobuf => {
+            DocumentFormat::Protobuf => {
                 let mut encoder = Encoder::new(&gnostic::v2::DOCUMENT);
                 merge::write(&document, &mut encoder);
-                vec![packed::part(&encoder.bytes)]
+                vec![gzip::part(&encoder.bytes)]
             }
         };
-        let made = Document::new(&tag, packed::join(parts.iter()));
-        merged.push((form, made.clone()));
+        let made = Document::new(&tag, gzip::join(parts.iter()));
+        merged.push((format, made.clone()));
         made
     }
 
-    /// The same document if it was made before of the same.
-    pub fn v2_merged_before(&self, form: Form, own: &Document, state: &str) -> Option<Document> {
-        known(&mut self.merged.lock(), form, &merged_tag(own, state))
+    /// The merged document, if it is cached for these inputs.
+    pub fn v2_merged_cached(&self, format: DocumentFormat, own: &Document, state: &str) -> Option<Document> {
+        known(&mut self.merged.lock(), format, &merged_tag(own, state))
     }
 
-    fn held_v2(&self, form: Form) -> Held {
-        self.held("", form, &|out| document::v2(self, out), &gnostic::v2::DOCUMENT)
+    fn get_or_build_v2(&self, format: DocumentFormat) -> CachedDocument {
+        self.get_or_build("", format, &|out| document::v2(self, out), &gnostic::v2::DOCUMENT)
     }
 
-    /// What the documents of version 3 are about.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'_>> {
-        let named = self.groups.iter().filter(|group| !group.name.is_empty()).map(Part::Group);
-        let versions = self.groups.iter().flat_map(|group| &group.versions).map(Part::Version);
-        [Part::Core, Part::Groups, Part::Program].into_iter().chain(named).chain(versions)
+    /// The web services, each of which has a v3 document.
+    pub(crate) fn web_services(&self) -> impl Iterator<Item = WebService<'_>> {
+        let named = self.groups.iter().filter(|group| !group.name.is_empty()).map(WebService::Group);
+        let versions = self.groups.iter().flat_map(|group| &group.versions).map(WebService::Version);
+        [WebService::Core, WebService::Groups, WebService::ServerVersion]
+            .into_iter()
+            .chain(named)
+            .chain(versions)
     }
 
-    fn held(
+    fn get_or_build(
         &self,
         name: &str,
-        form: Form,
+        format: DocumentFormat,
         write: &dyn Fn(&mut dyn Sink),
         outline: &'static gnostic::Message,
-    ) -> Held {
-        let mut kept = self.kept.lock();
-        let known =
-            |kept: &[Held], form| kept.iter().find(|held| held.name == name && held.form == form).cloned();
-        if let Some(found) = known(&kept, form) {
+    ) -> CachedDocument {
+        let mut cache = self.cache.lock();
+        let known = |cache: &[CachedDocument], format| {
+            cache.iter().find(|cached| cached.name == name && cached.format == format).cloned()
+        };
+        if let Some(found) = known(&cache, format) {
             return found;
         }
-        let json = known(&kept, Form::Json).unwrap_or_else(|| {
-            let mut text = Text::new();
+        let json = known(&cache, DocumentFormat::Json).unwrap_or_else(|| {
+            let mut text = JsonWriter::new();
             write(&mut text);
             let (parts, tag) = text.finish();
-            let whole = packed::join(parts.iter());
-            let made = Held { name: name.to_owned(), form: Form::Json, tag: tag.into(), whole };
-            kept.push(made.clone());
+            let whole = gzip::join(parts.iter());
+            let made = CachedDocument {
+                name: name.to_owned(),
+                format: DocumentFormat::Json,
+                etag: tag.into(),
+                whole,
+            };
+            cache.push(made.clone());
             made
         });
-        if form == Form::Json {
+        if format == DocumentFormat::Json {
             return json;
         }
         let mut encoder = Encoder::new(outline);
         write(&mut encoder);
-        let whole = packed::join([packed::part(&encoder.bytes)].iter());
-        let made = Held { form, whole, ..json };
-        kept.push(made.clone());
+        let whole = gzip::join([gzip::part(&encoder.bytes)].iter());
+        let made = CachedDocument { format, whole, ..json };
+        cache.push(made.clone());
         made
     }
 }
 
 fn merged_tag(own: &Document, state: &str) -> String {
-    packed::tag(Sha256::new().chain_update(&*own.tag).chain_update(state))
+    gzip::etag(Sha256::new().chain_update(&*own.etag).chain_update(state))
 }
 
-/// A document in a form, if it was made of what is so now. Others are forgotten.
-fn known(made: &mut Vec<(Form, Document)>, form: Form, tag: &str) -> Option<Document> {
-    made.retain(|(_, found)| &*found.tag == tag);
-    made.iter().find(|(known, _)| *known == form).map(|(_, found)| found.clone())
+/// The cached document with this format and ETag. Evicts those with another ETag.
+fn known(made: &mut Vec<(DocumentFormat, Document)>, format: DocumentFormat, tag: &str) -> Option<Document> {
+    made.retain(|(_, found)| &*found.etag == tag);
+    made.iter().find(|(known, _)| *known == format).map(|(_, found)| found.clone())
 }
 
 impl fmt::Debug for Publisher {

@@ -1,11 +1,10 @@
-//! Pods that are equal in everything that a plugin reads.
-//!
-//! Owns [`Class`], [`Classes`], and [`Columns`], what plugins say of each node whatever its pods are.
+//! Equivalence classes of pods, and the cached per-node plugin results of each ([`Columns`]).
 //!
 //! # Invariants
-//! - Columns are those of a fresh computation.
-//! - Classes that were searched for last keep them, others compute them again. A class is found by the addresses of its parts,
-//!   which views share; where two equal parts have two addresses there are two classes, which costs memory and nothing else.
+//! - The pods of a class are equal in everything that a plugin reads.
+//! - Columns equal a fresh computation. The most recently used classes keep theirs; others recompute them.
+//! - A class is keyed by the addresses of its interned parts. Equal parts at two addresses make two classes, which only costs
+//!   memory.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -22,26 +21,22 @@ use crate::requests::PodRequests;
 
 /// As many classes keep their columns, of some 20 bytes a node each.
 const SEARCHED_MAX: usize = 32;
-/// As many classes are held without looking for ones that have no pods any more.
+/// Below this many classes, empty ones are not swept.
 const SWEPT_FROM: usize = 64;
 
-/// The place of a class.
 pub(crate) type ClassId = usize;
 
 #[derive(Debug)]
 pub(crate) struct Class {
-    /// What its pods share.
     pub(crate) spec: Arc<PodSpec>,
     /// Held so that their addresses, by which the class is found, stay theirs.
     _parts: (Option<Arc<Affinity>>, Vec<Arc<NodeSelector>>),
     /// The node that the pods name.
     pub(crate) node_name: Option<Arc<str>>,
-    /// Their requests.
     pub(crate) requests: PodRequests,
-    /// Their terms about nodes.
     pub(crate) node_affinity: NodeAffinity,
     volumes: Vec<NodeSelectorTerms>,
-    /// Why no node is looked for.
+    /// Why the pods are unschedulable on any node.
     pub(crate) blocked: Option<Arc<str>>,
 }
 
@@ -59,8 +54,8 @@ impl Class {
         }
     }
 
-    /// The first plugin that refuses a node whatever pods it has.
-    fn refusal(&self, node: &Node) -> Option<Plugin> {
+    /// The first plugin that rejects a node whatever pods it has.
+    fn rejected_by(&self, node: &Node) -> Option<Plugin> {
         let tolerations = &self.spec.tolerations;
         if !node_name::fits(self.node_name.as_deref(), &node.metadata.name) {
             Some(Plugin::NodeName)
@@ -87,14 +82,15 @@ impl Class {
     pub(crate) fn fits(&self, nodes: &Nodes, slot: Slot) -> bool {
         self.blocked.is_none()
             && self.has_room(nodes, slot)
-            && nodes.node[slot].as_ref().is_some_and(|node| self.refusal(node).is_none())
+            && nodes.node[slot].as_ref().is_some_and(|node| self.rejected_by(node).is_none())
     }
 }
 
 /// Which nodes reach the volumes of a pod, and why it cannot be tried.
 pub(crate) type Demands = (Vec<Arc<NodeSelector>>, Option<Arc<str>>);
 
-/// What a pod demands besides its spec. `volumes` are the nodes that reach its volumes, or the reason why it has to wait for them.
+/// What a pod demands besides its spec. `volumes` are the nodes that reach its volumes, or the reason why it has to wait for
+/// them.
 pub(crate) fn demands(pod: &Pod, volumes: Result<Vec<Arc<NodeSelector>>, String>) -> Demands {
     let unsupported = unsupported(pod).map(|field| format!("{field} is not supported yet"));
     let (selectors, blocked) = match volumes {
@@ -122,7 +118,7 @@ fn unsupported(pod: &Pod) -> Option<&'static str> {
     }
 }
 
-/// What plugins say of each node for one class, whatever pods the nodes have.
+/// Per-node plugin results for one class that do not depend on the nodes' pods.
 #[derive(Debug, Default)]
 pub(crate) struct Columns {
     /// [`Nodes::static_version`] of the last look at all nodes.
@@ -131,8 +127,8 @@ pub(crate) struct Columns {
     images: (u64, usize),
     /// [`Nodes::changed`] by slot, as of the last look at it.
     checked: Vec<u64>,
-    /// The plugin that refuses a node.
-    pub(crate) refusal: Vec<Option<Plugin>>,
+    /// The plugin that rejects a node.
+    pub(crate) rejected_by: Vec<Option<Plugin>>,
     /// Raw score of TaintToleration.
     pub(crate) taints: Vec<i32>,
     /// Raw score of NodeAffinity.
@@ -146,7 +142,7 @@ impl Columns {
     pub(crate) fn refresh(&mut self, class: &Class, nodes: &Nodes) {
         if self.version != nodes.static_version || self.checked.len() != nodes.len() {
             self.checked.resize(nodes.len(), 0);
-            self.refusal.resize(nodes.len(), None);
+            self.rejected_by.resize(nodes.len(), None);
             self.taints.resize(nodes.len(), 0);
             self.affinity.resize(nodes.len(), 0);
             self.image.resize(nodes.len(), 0);
@@ -174,7 +170,7 @@ impl Columns {
     fn check(&mut self, class: &Class, nodes: &Nodes, slot: Slot) {
         let Some(node) = &nodes.node[slot] else { return };
         let taints = taint_toleration::score(&class.spec.tolerations, &node.spec.taints);
-        self.refusal[slot] = class.refusal(node);
+        self.rejected_by[slot] = class.rejected_by(node);
         self.taints[slot] = i32::try_from(taints).unwrap_or(i32::MAX);
         self.affinity[slot] = i32::try_from(class.node_affinity.score(node)).unwrap_or(i32::MAX);
         self.checked[slot] = nodes.changed[slot];
@@ -200,27 +196,27 @@ impl Key {
 /// All classes.
 #[derive(Debug, Default)]
 pub(crate) struct Classes {
-    held: Slab<Held>,
+    entries: Slab<ClassEntry>,
     ids: HashMap<Key, ClassId>,
     /// Those with columns, the last searched for at the end.
     searched: VecDeque<ClassId>,
-    /// For classes that are blocked, of which nobody reads any.
+    /// Empty columns for blocked classes; never read.
     none: Columns,
     swept_at: usize,
 }
 
 #[derive(Debug)]
-struct Held {
+struct ClassEntry {
     class: Class,
     columns: Option<Box<Columns>>,
-    refused: Option<Refused>,
+    fit_error: Option<FitError>,
     /// Number of pods.
     pods: usize,
 }
 
 /// The last attempt of a class, which found no node. None has come free since, or this would be gone.
 #[derive(Clone, Debug)]
-pub(crate) struct Refused {
+pub(crate) struct FitError {
     /// [`Nodes::version`] at that time.
     pub(crate) version: u64,
     /// Message of the condition.
@@ -236,37 +232,36 @@ impl Classes {
             None => {
                 self.sweep();
                 let class = Class::new(pod, demands);
-                let id = self.held.insert(Held { class, columns: None, refused: None, pods: 0 });
+                let id = self.entries.insert(ClassEntry { class, columns: None, fit_error: None, pods: 0 });
                 self.ids.insert(key, id);
                 id
             }
         };
-        self.held[id].pods += 1;
+        self.entries[id].pods += 1;
         id
     }
 
     /// Removes a pod from its class.
     pub(crate) fn leave(&mut self, id: ClassId) {
-        self.held[id].pods -= 1;
+        self.entries[id].pods -= 1;
     }
 
-    /// A class.
     #[cfg(test)]
     pub(crate) fn get(&self, id: ClassId) -> &Class {
-        &self.held[id].class
+        &self.entries[id].class
     }
 
     /// How the last attempt of a class failed.
-    pub(crate) fn refused(&mut self, id: ClassId) -> &mut Option<Refused> {
-        &mut self.held[id].refused
+    pub(crate) fn fit_error(&mut self, id: ClassId) -> &mut Option<FitError> {
+        &mut self.entries[id].fit_error
     }
 
-    /// Forgets refusals that no longer hold, since a node has room now; gives their classes.
+    /// Clears the fit errors of the classes that fit a node now, and returns those classes.
     pub(crate) fn reopen(&mut self, nodes: &Nodes, slot: Slot) -> Vec<ClassId> {
         let mut opened = Vec::new();
-        for (id, held) in &mut self.held {
-            if held.pods > 0 && held.refused.is_some() && held.class.fits(nodes, slot) {
-                held.refused = None;
+        for (id, held) in &mut self.entries {
+            if held.pods > 0 && held.fit_error.is_some() && held.class.fits(nodes, slot) {
+                held.fit_error = None;
                 opened.push(id);
             }
         }
@@ -275,8 +270,8 @@ impl Classes {
 
     /// A class with columns as of now.
     pub(crate) fn searched(&mut self, id: ClassId, nodes: &Nodes) -> (&Class, &Columns) {
-        if self.held[id].class.blocked.is_some() {
-            return (&self.held[id].class, &self.none);
+        if self.entries[id].class.blocked.is_some() {
+            return (&self.entries[id].class, &self.none);
         }
         if self.searched.back() != Some(&id) {
             self.searched.retain(|held| *held != id);
@@ -284,10 +279,10 @@ impl Classes {
             if self.searched.len() > SEARCHED_MAX
                 && let Some(oldest) = self.searched.pop_front()
             {
-                self.held[oldest].columns = None;
+                self.entries[oldest].columns = None;
             }
         }
-        let Held { class, columns, .. } = &mut self.held[id];
+        let ClassEntry { class, columns, .. } = &mut self.entries[id];
         let columns = columns.get_or_insert_default();
         columns.refresh(class, nodes);
         (class, columns)
@@ -295,10 +290,10 @@ impl Classes {
 
     /// Forgets classes without pods, once there are twice as many classes as after the last time.
     fn sweep(&mut self) {
-        if self.held.len() < self.swept_at.max(SWEPT_FROM) {
+        if self.entries.len() < self.swept_at.max(SWEPT_FROM) {
             return;
         }
-        let Classes { held, ids, searched, swept_at, .. } = self;
+        let Classes { entries: held, ids, searched, swept_at, .. } = self;
         held.retain(|_, held| held.pods > 0);
         ids.retain(|_, id| held.contains(*id));
         searched.retain(|id| held.contains(*id));

@@ -1,10 +1,11 @@
 //! Decides which pod goes to which node.
 //!
-//! Events of the API go in; bindings and reports come out. Invariants:
+//! Informer events go in; bindings and reports come out.
 //!
+//! # Invariants
 //! - Time is given with each call; there is no IO and no randomness.
 //! - A pod takes its share of a node from the decision on, until it is gone or its binding fails.
-//! - A class that was refused fits no node: whenever a node gets room, the classes that fit it now are found, and tried again.
+//! - A class with a fit error fits no node: whenever a node gets room, the classes that fit it now are retried.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler` (`schedule_one.go`, `eventhandlers.go`).
 
@@ -17,7 +18,7 @@ use keelson_client::views::{
     NamespacedName, Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, Uid,
 };
 
-use crate::class::{Class, ClassId, Classes, Columns, Refused, demands};
+use crate::class::{Class, ClassId, Classes, Columns, FitError, demands};
 use crate::framework::{Explanation, Search};
 use crate::nodes::{Nodes, Slot};
 use crate::plugins::scheduling_gates::is_gated;
@@ -27,10 +28,10 @@ use crate::volumes::Volumes;
 
 /// Pods with another `schedulerName` are none of ours.
 const SCHEDULER_NAME: &str = "default-scheduler";
-/// An unchanged message is told again after this time, since events are deleted after an hour.
+/// An unchanged message is reported again after this time, since Events expire after an hour.
 const REPEATED_AFTER: Duration = Duration::from_secs(30 * 60);
-/// After so many refusals in a row others have a turn: whoever renews the lead, for one.
-const REFUSED_IN_A_ROW: usize = 64;
+/// After so many unschedulable pods in a row other tasks get to run, such as the renewal of the leader lease.
+const FAILURES_PER_YIELD: usize = 64;
 
 /// A pod and the node that was chosen for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +85,7 @@ pub struct Core {
     reported: HashMap<Uid, Reported>,
 }
 
-/// What people know of a pending pod.
+/// The last report about a pending pod.
 #[derive(Debug)]
 struct Reported {
     reason: &'static str,
@@ -92,13 +93,13 @@ struct Reported {
     at: Duration,
     is_changed: bool,
     is_pending: bool,
-    /// It could not be written, since the pod is another than it is known here.
+    /// The write conflicted, since the cached pod is stale.
     is_stale: bool,
 }
 
 impl Core {
-    /// A scheduler of an empty cluster. `percentage_of_nodes_to_score` ends a search when so many nodes are feasible; 100 looks at
-    /// all nodes, 0 adapts the percentage to their number.
+    /// A scheduler of an empty cluster. `percentage_of_nodes_to_score` ends a search when so many nodes are feasible; 100 looks
+    /// at all nodes, 0 adapts the percentage to their number.
     pub fn new(percentage_of_nodes_to_score: usize) -> Core {
         Core { percentage: percentage_of_nodes_to_score, ..Core::default() }
     }
@@ -126,11 +127,11 @@ impl Core {
     /// Decides on pending pods until one finds a node, or many have found none. A binding must end with [`Self::bound`] or
     /// [`Self::not_bound`].
     pub fn next_binding(&mut self, now: Duration) -> Option<Binding> {
-        for _ in 0..REFUSED_IN_A_ROW {
+        for _ in 0..FAILURES_PER_YIELD {
             let uid = self.queue.pop(now)?;
             let queued = self.queue.get(&uid).expect("a pod that was popped is in flight");
             let (pod, class) = (Arc::clone(&queued.pod), queued.class);
-            debug_assert!(!pod.metadata.is_deleting(), "a pod on its way out is not queued");
+            debug_assert!(!pod.metadata.is_deleting(), "a terminating pod is not queued");
             match self.decide(&pod, class) {
                 Ok(slot) => {
                     let usage = self.usage(&pod);
@@ -142,8 +143,8 @@ impl Core {
                     return Some(Binding { pod, node });
                 }
                 Err(message) => {
-                    self.queue.refused(&uid, now);
-                    self.tell(uid, "Unschedulable", message, now);
+                    self.queue.add_unschedulable(&uid, now);
+                    self.queue_report(uid, "Unschedulable", message, now);
                 }
             }
         }
@@ -155,7 +156,7 @@ impl Core {
         self.dequeue(pod, now);
     }
 
-    /// A binding was refused or failed. The pod is tried again after its back-off, if it still has no node.
+    /// A binding was rejected or failed. The pod is tried again after its back-off, if it still has no node.
     pub fn not_bound(&mut self, pod: &Uid, error: &str, now: Duration) {
         if self.assigned.get(pod).is_some_and(|assigned| assigned.is_assumed) {
             self.unassign(pod, now);
@@ -163,12 +164,12 @@ impl Core {
         let Some(queued) = self.queue.get(pod).map(|queued| Arc::clone(&queued.pod)) else { return };
         self.queue.failed(pod, now);
         let message = format!("running Bind plugin \"DefaultBinder\": {error}");
-        self.tell(pod.clone(), "SchedulerError", message.into(), now);
+        self.queue_report(pod.clone(), "SchedulerError", message.into(), now);
         // It may have changed while it was in flight.
         self.apply_pod(&queued, now);
     }
 
-    /// The next thing that people should know of a pending pod.
+    /// The next report to write.
     pub fn next_report(&mut self) -> Option<Report> {
         while let Some(uid) = self.reports.pop_front() {
             let (Some(reported), Some(queued)) = (self.reported.get_mut(&uid), self.queue.get(&uid)) else {
@@ -195,8 +196,8 @@ impl Core {
         self.reported.remove(pod);
     }
 
-    /// A report was not written because the pod was another than at this version. It is made again once that is known here.
-    pub fn is_stale(&mut self, pod: &Uid, version: u64) {
+    /// A report conflicted at this resource version. It is repeated once the cache has a newer one.
+    pub fn mark_stale(&mut self, pod: &Uid, version: u64) {
         let (Some(reported), Some(queued)) = (self.reported.get_mut(pod), self.queue.get(pod)) else {
             return;
         };
@@ -216,8 +217,8 @@ impl Core {
     }
 
     /// When [`Self::next_binding`] has something to do next, if no event comes before.
-    pub fn next_turn(&self) -> Option<Duration> {
-        self.queue.next_turn()
+    pub fn next_wakeup(&self) -> Option<Duration> {
+        self.queue.next_wakeup()
     }
 
     /// How a pod would be decided on now. Nothing changes.
@@ -233,27 +234,27 @@ impl Core {
     fn decide(&mut self, pod: &Pod, class: ClassId) -> Result<Slot, Arc<str>> {
         let version = self.nodes.version();
         let nominated = pod.status.nominated_node_name.as_deref();
-        if let Some(refused) = self.classes.refused(class)
-            && refused.version == version
+        if let Some(fit_error) = self.classes.fit_error(class)
+            && fit_error.version == version
         {
-            return Err(Arc::clone(&refused.message));
+            return Err(Arc::clone(&fit_error.message));
         }
         let (found, columns) = self.classes.searched(class, &self.nodes);
         let search = Search { nodes: &self.nodes, class: found, columns, percentage: self.percentage };
         let decision = search.run(&mut self.start, nominated).map_err(Arc::<str>::from);
-        *self.classes.refused(class) =
-            decision.as_ref().err().map(|message| Refused { version, message: Arc::clone(message) });
+        *self.classes.fit_error(class) =
+            decision.as_ref().err().map(|message| FitError { version, message: Arc::clone(message) });
         decision
     }
 
-    fn tell(&mut self, pod: Uid, reason: &'static str, message: Arc<str>, now: Duration) {
+    fn queue_report(&mut self, pod: Uid, reason: &'static str, message: Arc<str>, now: Duration) {
         let known = self.reported.get(&pod);
         let is_same = known.is_some_and(|known| known.message == message && known.reason == reason);
         if known.is_some_and(|known| is_same && now < known.at + REPEATED_AFTER) {
             return;
         }
         let is_pending = known.is_some_and(|known| known.is_pending);
-        // A change that nobody was told of stays one.
+        // An unreported change stays a change.
         let is_changed = !is_same || known.is_some_and(|known| known.is_changed);
         if !is_pending {
             self.reports.push_back(pod.clone());
@@ -265,7 +266,7 @@ impl Core {
     fn apply_pod(&mut self, pod: &Arc<Pod>, now: Duration) {
         let uid = &pod.metadata.uid;
         match &pod.node_name {
-            _ if pod.has_ended() => self.delete_pod(uid, now),
+            _ if pod.is_terminal() => self.delete_pod(uid, now),
             Some(node) => {
                 self.assign(pod, node, now);
                 self.dequeue(uid, now);
@@ -287,7 +288,7 @@ impl Core {
         if let Some(slot) = self.nodes.apply(node) {
             self.reopen(slot, now);
         }
-        // What people were told, that there are no nodes, holds no longer.
+        // The message that there are no nodes is out of date.
         if is_first {
             self.queue.wake_all(now);
         }
@@ -398,10 +399,10 @@ impl Core {
         }
     }
 
-    /// Sees to it that one pod of a class is due as long as the class may fit a node: pods of a class are tried one after the other, and
-    /// the first refusal holds for all.
+    /// Keeps one pod of a class due while the class may fit a node: its pods are tried one after the other, and the first failure
+    /// holds for all.
     fn relay(&mut self, class: ClassId, now: Duration) {
-        if self.classes.refused(class).is_none() && !self.queue.is_due(class) {
+        if self.classes.fit_error(class).is_none() && !self.queue.is_due(class) {
             self.queue.wake(class, now);
         }
     }

@@ -1,7 +1,7 @@
 //! Events of the scheduler, in the form of `events.k8s.io`.
 //!
 //! # Invariants
-//! - An event that cannot be made is dropped.
+//! - An Event that cannot be created is dropped.
 //! - Notes end after 1024 bytes.
 //!
 //! Source: client-go `tools/events`, k8s.io/kubernetes `pkg/scheduler/schedule_one.go`.
@@ -30,18 +30,16 @@ impl Events {
         Events { client, clock, instance: format!("{CONTROLLER}-{identity}") }
     }
 
-    /// Tells that a pod has a node.
     pub(crate) async fn scheduled(&self, pod: &Pod, node: &str) {
         let note = format!("Successfully assigned {} to {node}", pod.metadata.key());
-        self.make(pod, ["Normal", "Scheduled", "Binding"], &note).await;
+        self.record(pod, ["Normal", "Scheduled", "Binding"], &note).await;
     }
 
-    /// Tells why a pod waits.
     pub(crate) async fn failed(&self, pod: &Pod, message: &str) {
-        self.make(pod, ["Warning", "FailedScheduling", "Scheduling"], message).await;
+        self.record(pod, ["Warning", "FailedScheduling", "Scheduling"], message).await;
     }
 
-    async fn make(&self, pod: &Pod, [kind, reason, action]: [&str; 3], note: &str) {
+    async fn record(&self, pod: &Pod, [kind, reason, action]: [&str; 3], note: &str) {
         let mut random = [0; 8];
         self.clock.random(&mut random);
         let (name, namespace) = (&pod.metadata.name, &pod.metadata.namespace);
@@ -67,7 +65,7 @@ impl Events {
         });
         let path = format!("/apis/events.k8s.io/v1/namespaces/{namespace}/events");
         if let Err(error) = self.client.create(&path, &event).await {
-            tracing::debug!(%error, reason, "cannot make an event");
+            tracing::debug!(%error, reason, "cannot create an Event");
         }
     }
 }

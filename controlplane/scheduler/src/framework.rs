@@ -1,9 +1,7 @@
-//! The steps of one decision: prefilter, filter, score, choice.
-//!
-//! Owns [`Search`], and [`Explanation`], the same steps with what each plugin said.
+//! The scheduling cycle: prefilter, filter, score, select. An [`Explanation`] has each plugin's result.
 //!
 //! # Invariants
-//! - Filters run in upstream's order and the first refusal of a node counts.
+//! - Filters run in upstream's order and the first rejection of a node counts.
 //! - Scores are whole numbers, summed by weight.
 //! - Of equal nodes the one is chosen that a heap of upstream's would give.
 //!
@@ -48,7 +46,7 @@ pub struct Explanation {
 pub struct NodeExplanation {
     /// Name of the node.
     pub name: Arc<str>,
-    /// Refusal or scores.
+    /// Rejection or scores.
     pub verdict: Verdict,
 }
 
@@ -57,8 +55,8 @@ pub struct NodeExplanation {
 pub enum Verdict {
     /// The pod names other nodes, so no filter runs.
     Ineligible,
-    /// A plugin refuses the node.
-    Refused {
+    /// A plugin rejects the node.
+    Rejected {
         /// The first that does.
         plugin: Plugin,
         /// Its reasons.
@@ -156,13 +154,13 @@ impl Search<'_> {
 
     /// Whether a node passes all filters.
     fn fits(&self, slot: Slot) -> bool {
-        self.columns.refusal[slot].is_none() && self.class.has_room(self.nodes, slot)
+        self.columns.rejected_by[slot].is_none() && self.class.has_room(self.nodes, slot)
     }
 
-    /// The first plugin that refuses a node, its reasons, and whether fewer pods on the node could change that.
-    fn refusal(&self, slot: Slot) -> Option<(Plugin, Vec<Cow<'static, str>>, bool)> {
+    /// The first plugin that rejects a node, its reasons, and whether fewer pods on the node could change that.
+    fn rejection(&self, slot: Slot) -> Option<(Plugin, Vec<Cow<'static, str>>, bool)> {
         let fixed = |plugin, reason: &'static str| Some((plugin, vec![reason.into()], false));
-        match self.columns.refusal[slot] {
+        match self.columns.rejected_by[slot] {
             Some(Plugin::NodeName) => return fixed(Plugin::NodeName, node_name::REASON),
             Some(Plugin::NodeUnschedulable) => {
                 return fixed(Plugin::NodeUnschedulable, node_unschedulable::REASON);
@@ -178,7 +176,7 @@ impl Search<'_> {
         if !short.reasons.is_empty() {
             return Some((Plugin::NodeResourcesFit, short.reasons, !short.is_unresolvable));
         }
-        self.columns.refusal[slot].and_then(|plugin| fixed(plugin, volume_binding::REASON))
+        self.columns.rejected_by[slot].and_then(|plugin| fixed(plugin, volume_binding::REASON))
     }
 
     /// Why none of the searched nodes fits. Source: `FitError.Error`.
@@ -188,7 +186,7 @@ impl Search<'_> {
         let mut resolvable = Vec::new();
         for &slot in searched {
             let (_, reasons, is_resolvable) =
-                self.refusal(slot).expect("a node that is not feasible is refused");
+                self.rejection(slot).expect("a node that is not feasible is refused");
             reasons.into_iter().for_each(|reason| *counts.entry(reason).or_default() += 1);
             resolvable.extend(is_resolvable.then_some(slot));
         }
@@ -270,9 +268,9 @@ impl Search<'_> {
         let feasible: Vec<Slot> =
             order.iter().copied().filter(|slot| is_eligible(slot) && self.fits(*slot)).collect();
         let highest = self.highest(&feasible);
-        let verdict = |slot: Slot| match self.refusal(slot) {
+        let verdict = |slot: Slot| match self.rejection(slot) {
             _ if !is_eligible(&slot) => Verdict::Ineligible,
-            Some((plugin, reasons, _)) => Verdict::Refused { plugin, reasons },
+            Some((plugin, reasons, _)) => Verdict::Rejected { plugin, reasons },
             None => {
                 let scores = self.scores(slot, highest);
                 let mut named = SCORERS;
@@ -306,8 +304,8 @@ fn number_to_find(nodes: usize, percentage: usize) -> usize {
 
 /// Whether a place of a binary heap comes before another in pre-order: a node, its left half, its right half.
 ///
-/// Upstream makes a heap of the feasible nodes and takes its top. A child replaces its parent only if it is better, and the right one
-/// only if it is better than the left one; so of equal nodes the first in this order wins.
+/// Upstream makes a heap of the feasible nodes and takes its top. A child replaces its parent only if it is better, and the right
+/// one only if it is better than the left one; so of equal nodes the first in this order wins.
 fn is_before(one: usize, other: usize) -> bool {
     // Counted from 1, the digits of a place are the way to it from the top.
     let (one, other) = (one + 1, other + 1);

@@ -1,6 +1,4 @@
-//! Resource requests of pods.
-//!
-//! Owns [`Resource`], amounts by name; [`PodRequests`] of a pending pod, and [`Usage`] of an assigned one.
+//! Resource requests of pending pods ([`PodRequests`]) and assigned ones ([`Usage`]).
 //!
 //! # Invariants
 //! - Pure functions of the pod.
@@ -11,7 +9,7 @@
 
 use std::sync::Arc;
 
-use keelson_client::views::{Container, GivenResources, Pod, PodSpec, ResourceList};
+use keelson_client::views::{Container, ContainerResources, Pod, PodSpec, ResourceList};
 
 use crate::plugins::node_ports::{HostPort, host_ports};
 
@@ -118,7 +116,7 @@ impl Usage {
     /// Usage of a pod. During a resize it is the maximum of desired, allocated and actual resources.
     pub(crate) fn of(pod: &Pod) -> Usage {
         let status = Status {
-            given: &pod.status.given,
+            given: &pod.status.container_resources,
             is_infeasible: pod
                 .condition("PodResizePending")
                 .is_some_and(|pending| pending.reason() == "Infeasible"),
@@ -141,7 +139,7 @@ impl Usage {
 /// Resources in the status of a pod.
 #[derive(Clone, Copy)]
 struct Status<'a> {
-    given: &'a [GivenResources],
+    given: &'a [ContainerResources],
     /// The node can never grant the pending resize.
     is_infeasible: bool,
 }
@@ -185,7 +183,8 @@ fn pod_level(spec: &PodSpec) -> impl Iterator<Item = (&Arc<str>, i64)> {
     spec.resources.requests.iter().filter(move |(name, _)| is_supported(name))
 }
 
-/// Total requests of a pod. `defaults` replace missing requests of containers; `has_pod_level` lets pod-level requests replace both.
+/// Total requests of a pod. `defaults` replace missing requests of containers; `has_pod_level` lets pod-level requests replace
+/// both.
 fn sum(spec: &PodSpec, status: Option<Status<'_>>, defaults: &[(&str, i64)], has_pod_level: bool) -> Amounts {
     let desired = |container: &Container| Some(container.resources.requests.clone());
     let mut total = aggregate(spec, defaults, desired);

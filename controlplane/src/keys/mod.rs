@@ -1,25 +1,24 @@
-//! The keys that Secrets are sealed with where nobody gives others.
+//! Generated keys that encrypt Secrets at rest when there is no `--encryption-provider-config`.
 //!
-//! Owns [`OwnKeys`]: a file beside the certificates, which is an EncryptionConfiguration that a real kube-apiserver takes too,
-//! and a value of the store that says which key is the newest ([`ring`]).
+//! They are in a file beside the certificates, an EncryptionConfiguration that kube-apiserver accepts too. A value in the store
+//! says which key is the newest ([`ring`]).
 //!
 //! ```text
 //! first start     file: [a]        ring: a{a}        everything is written with a
-//! rotate          file: [b a]      ring: a{b a}      everything is written with b; who knows a learns b
-//!   all rewritten                  ring: b{b a}      a opens nothing that is newer
+//! rotate          file: [b a]      ring: a{b a}      everything is written with b; holders of a learn b
+//!   all rewritten                  ring: b{b a}      a decrypts nothing that is newer
 //! ```
 //!
 //! # Invariants
-//! - No key is in the store but sealed.
-//! - Whoever writes a Secret proves in the same transaction that its key is the newest, so none is written with an old one once
-//!   that was replaced, on any server.
-//! - A server without the keys is handed them by another ([`handover`]), never by the store alone.
+//! - Keys are in the store only in encrypted form.
+//! - Each write of a Secret checks in its transaction that its key is the newest, so no server writes with a replaced key.
+//! - A server without the keys gets them from another server ([`handover`]), never from the store alone.
 
 mod handover;
 mod ring;
 mod rotate;
 
-pub use handover::stay;
+pub use handover::serve_keys;
 pub use rotate::{Rotated, rotate};
 
 use std::path::{Path, PathBuf};
@@ -28,107 +27,111 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use keelson_apiserver::server::Ambient;
-use keelson_apiserver::store::sealed::{KeySource, Rules};
-use keelson_apiserver::store::{Store, StoreError, Then, Write};
+use keelson_apiserver::store::encryption::{KeySource, Rules};
+use keelson_apiserver::store::{Store, StoreError, Write, WriteOp};
 use parking_lot::Mutex;
 
-use crate::ambient::World;
+use crate::ambient::SystemClock;
 use crate::certificates;
-use ring::Ring;
+use ring::KeyRing;
 
 /// The file, in the folder of the certificates.
 const FILE: &str = "encryption.yaml";
-/// Where the store has the newest keys, sealed.
-const PLACE: &str = "/keelson/encryption-keys";
+/// The store key of the encrypted key ring.
+const RING_KEY: &str = "/keelson/encryption-keys";
 
-pub struct OwnKeys {
+pub struct GeneratedKeys {
     file: PathBuf,
-    held: Mutex<Ring>,
+    held: Mutex<KeyRing>,
 }
 
-impl OwnKeys {
+impl GeneratedKeys {
     /// The keys of a folder; none yet if it has no such file.
     ///
     /// # Errors
     /// A file that cannot be read, or that holds something else.
-    pub fn open(folder: &Path) -> Result<OwnKeys, StoreError> {
+    pub fn open(folder: &Path) -> Result<GeneratedKeys, StoreError> {
         let file = folder.join(FILE);
         let held = Mutex::new(read(&file)?);
-        Ok(OwnKeys { file, held })
+        Ok(GeneratedKeys { file, held })
     }
 
-    fn held(&self) -> Ring {
+    fn held(&self) -> KeyRing {
         self.held.lock().clone()
     }
 
-    /// Keeps keys, durably before anybody uses them, and gives them with all others that were ever known here, which open
-    /// snapshots of the store. None of those may go: of two who learn at once the later one may know less, and the command that
-    /// changes keys writes the same file.
-    fn keep(&self, ring: &Ring) -> Result<Ring, StoreError> {
+    /// Persists keys before they are used, and returns them merged with all keys ever known here, which snapshots of the store
+    /// need. None may be dropped: of two concurrent callers the later may know fewer, and `keelson secrets rotate` writes the
+    /// same file.
+    fn persist(&self, ring: &KeyRing) -> Result<KeyRing, StoreError> {
         let mut held = self.held.lock();
         let written = read(&self.file).unwrap_or_default();
-        let ring = ring.and(&held).and(&written);
+        let ring = ring.merged_with(&held).merged_with(&written);
         if ring != written {
             let folder = self.file.parent().unwrap_or(Path::new("."));
             let written = certificates::write(folder, vec![(self.file.clone(), ring.as_file())]);
-            written.map_err(|error| StoreError::Failed(format!("keep the keys of Secrets: {error}")))?;
+            written.map_err(|error| StoreError::Failed(format!("save the encryption keys: {error}")))?;
         }
         held.clone_from(&ring);
         Ok(ring)
     }
 
     /// The newest keys, and the revision at which they are.
-    async fn ring(&self, store: &dyn Store) -> Result<(Ring, u64), StoreError> {
+    async fn ring(&self, store: &dyn Store) -> Result<(KeyRing, u64), StoreError> {
         loop {
-            let Some(kept) = store.get(PLACE).await?.found else {
+            let Some(stored) = store.get(RING_KEY).await?.found else {
                 let held = self.held();
-                let first = self.keep(&if held.is_empty() { held.with_new(&World) } else { held })?;
-                // Whoever was faster made the keys of all.
-                store.put(PLACE, 0, first.sealed(&first, &World).await?).await?;
+                let first =
+                    self.persist(&if held.is_empty() { held.with_new_key(&SystemClock) } else { held })?;
+                // If another server wins this race, its keys are the cluster's.
+                store.put(RING_KEY, 0, first.encrypt(&first, &SystemClock).await?).await?;
                 continue;
             };
-            if let Some(ring) = self.learn(&kept.value).await? {
-                return Ok((ring, kept.revision));
+            if let Some(ring) = self.learn(&stored.value).await? {
+                return Ok((ring, stored.revision));
             }
-            // The command that changes keys writes the file of this machine.
-            let given = match read(&self.file)?.open(&kept.value).await {
+            // `keelson secrets rotate` may have written newer keys to this machine's file.
+            let given = match read(&self.file)?.decrypt(&stored.value).await {
                 Some(written) => written,
-                None => handover::ask(store, &World).await?,
+                None => handover::request_keys(store, &SystemClock).await?,
             };
-            self.keep(&given)?;
+            self.persist(&given)?;
         }
     }
 
-    /// Takes the keys of a value of the store; none if no key that is known opens it.
-    async fn learn(&self, value: &Bytes) -> Result<Option<Ring>, StoreError> {
-        let newest = self.held().open(value).await;
-        newest.map(|newest| self.keep(&newest)).transpose()
+    /// Adopts a stored key ring; `None` if no known key decrypts it.
+    async fn learn(&self, value: &Bytes) -> Result<Option<KeyRing>, StoreError> {
+        let newest = self.held().decrypt(value).await;
+        newest.map(|newest| self.persist(&newest)).transpose()
     }
 }
 
 /// The keys of a file; none if there is no such file.
-fn read(file: &Path) -> Result<Ring, StoreError> {
+fn read(file: &Path) -> Result<KeyRing, StoreError> {
     match std::fs::read(file) {
-        Ok(text) => Ring::of_file(&text).ok_or_else(|| {
-            StoreError::Failed(format!("{} is no file of keys that was made here", file.display()))
+        Ok(text) => KeyRing::of_file(&text).ok_or_else(|| {
+            StoreError::Failed(format!(
+                "{} is not an encryption key file generated by Keelson",
+                file.display()
+            ))
         }),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Ring::default()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(KeyRing::default()),
         Err(error) => Err(StoreError::Failed(format!("read {}: {error}", file.display()))),
     }
 }
 
 #[async_trait]
-impl KeySource for OwnKeys {
+impl KeySource for GeneratedKeys {
     async fn newest(&self, store: &dyn Store) -> Result<Rules, StoreError> {
         let (ring, revision) = self.ring(store).await?;
-        let condition = Write { key: PLACE.to_owned(), after: revision, then: Then::Keep };
-        Ok(ring.rules().under(condition))
+        let condition = Write { key: RING_KEY.to_owned(), mod_revision: revision, op: WriteOp::Compare };
+        Ok(ring.rules().with_condition(condition))
     }
 }
 
-/// What the rules of own keys need of the world: nothing.
+/// The system's clock and randomness, which encryption rules require.
 fn world() -> Arc<dyn Ambient> {
-    Arc::new(World)
+    Arc::new(SystemClock)
 }
 
 #[cfg(test)]
@@ -136,15 +139,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_knows_less_takes_no_key_away() {
+    fn persisting_an_older_ring_drops_no_key() {
         let folder = tempfile::tempdir().unwrap();
-        let keys = OwnKeys::open(folder.path()).unwrap();
-        let first = Ring::default().with_new(&World);
-        let second = first.with_new(&World);
-        keys.keep(&second).unwrap();
-        keys.keep(&first).unwrap();
-        for held in [keys.held(), OwnKeys::open(folder.path()).unwrap().held()] {
-            assert_eq!(held.and(&second), held, "it has all keys of the second");
+        let keys = GeneratedKeys::open(folder.path()).unwrap();
+        let first = KeyRing::default().with_new_key(&SystemClock);
+        let second = first.with_new_key(&SystemClock);
+        keys.persist(&second).unwrap();
+        keys.persist(&first).unwrap();
+        for held in [keys.held(), GeneratedKeys::open(folder.path()).unwrap().held()] {
+            assert_eq!(held.merged_with(&second), held, "it has all keys of the second");
         }
     }
 }

@@ -8,14 +8,14 @@ use axum::Router;
 use axum::body::Body;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
+use keelson_edge::listener::{ConnectionInfo, RemoteAddress};
+use keelson_edge::tls::PeerIdentity;
 use parking_lot::Mutex;
 use tower::ServiceExt;
 
 use super::*;
 use crate::edge::http::source::ReadResult;
-use crate::edge::listener::{ConnectionInfo, RemoteAddress};
 use crate::edge::metrics::{EtcdMetrics, Registry};
-use crate::edge::tls::PeerIdentity;
 
 /// A server whose every property a test can set.
 #[derive(Default)]

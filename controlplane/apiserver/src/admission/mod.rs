@@ -1,26 +1,27 @@
-//! Admission: what a cluster wants of objects beyond the rules of their kinds.
+//! Admission control: the [`Plugin`] and [`Allocator`] traits, and the chain that runs them.
 //!
-//! Owns [`Plugin`], [`Allocator`] and the order in which they are asked ([`Admission`]).
+//! The order is upstream's: mutating plugins, allocators, the kind's strategy and validation, and validating plugins just before
+//! the write.
 //!
 //! # Invariants
-//! - Whatever a decision relied on or takes away goes into the transaction that writes the object, or is reserved before it
-//!   ([`Companions`]).
-//! - If one of those keys is another by then, all begins again, so decisions are exact however many servers there are.
+//! - Everything that a decision read or consumes joins the transaction that writes the object, or is reserved before it
+//!   ([`TxnExtras`]).
+//! - If one of those keys has changed, the request is retried from the start, so decisions are exact with any number of servers.
 //!
 //! Source: k8s.io/apiserver `admission`; k8s.io/kubernetes `pkg/kubeapiserver/options/plugins.go`.
 
 mod allocators;
-mod attempt;
-mod companions;
+mod attributes;
 pub mod configuration;
 mod expressions;
 mod matching;
 mod plugins;
 mod policies;
-mod rounds;
-mod seen;
+mod reinvocation;
 mod settings;
 pub(crate) mod tree;
+mod txn_extras;
+mod versioned;
 mod webhooks;
 
 use std::fmt;
@@ -29,186 +30,186 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use keelson_schema::Object;
 
-pub use attempt::{Annotations, Operation};
-pub(crate) use attempt::{Attempt, Held};
-pub(crate) use companions::Companions;
+pub(crate) use attributes::{AdmissionAttributes, ReadObject};
+pub use attributes::{Annotations, Operation};
 pub use plugins::settings::{
     EventLimit, EventScope, ImagePolicy, Limited, PodSecurityLevel, PodSecuritySettings, PodSecurityTarget,
     PodSecurityVersion, Policy, TolerationSettings,
 };
-pub(crate) use rounds::Rounds;
+pub(crate) use reinvocation::Reinvocation;
 pub use settings::Settings;
+pub(crate) use txn_extras::TxnExtras;
 
-use crate::Refusal;
-use crate::kept::Readings;
+use crate::StatusError;
+use crate::storage_codec::ParseCache;
 
-/// One of upstream's admission plugins, or what users add.
+/// An admission plugin.
 ///
 /// To ensure correctness:
-/// - a plugin is asked again, from the start, when the transaction did not hold; it keeps nothing between two questions
-/// - what a decision relied on in the store is added to `along`, unless upstream's is as loose
+/// - a plugin runs again from the start after a transaction conflict; it keeps no state between runs
+/// - store reads that a decision relied on are added to `extras`, unless upstream's plugin is as loose
 #[async_trait]
 pub(crate) trait Plugin: Send + Sync {
-    /// Whether it has anything to do here. Cheap: asked for every write.
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool;
+    /// Whether the plugin handles this request. Must be cheap: it runs for every write.
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool;
 
-    /// Changes or refuses what a client sent. `object` is none for deletions, `old` for creations. Who has nothing to say to
-    /// deletions and adds nothing to `along` has [`Plugin::change`] instead.
+    /// The mutating phase. `object` is `None` on delete, `old` on create. A plugin that ignores deletions and needs no `extras`
+    /// implements [`Plugin::admit_object`] instead.
     async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&mut Object>,
         old: Option<&Object>,
-        _along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        _along: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(object) = object else { return Ok(()) };
-        self.change(attempt, object, old).await
+        self.admit_object(attributes, object, old).await
     }
 
-    /// Changes or refuses an object that a client sent.
-    async fn change(
+    /// Mutates or rejects the object of a request.
+    async fn admit_object(
         &self,
-        _attempt: &Attempt<'_>,
+        _attempt: &AdmissionAttributes<'_>,
         _object: &mut Object,
         _old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         Ok(())
     }
 
-    /// Refuses what would be written, complete as it is now; or has [`Plugin::check`] do so, as above.
+    /// The validating phase, on the final object. By default it calls [`Plugin::validate_object`].
     async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        _along: &mut Companions,
-    ) -> Result<(), Refusal> {
+        _along: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
         let Some(object) = object else { return Ok(()) };
-        self.check(attempt, object, old).await
+        self.validate_object(attributes, object, old).await
     }
 
-    /// Refuses an object that would be written.
-    async fn check(
+    /// Accepts or rejects the final object.
+    async fn validate_object(
         &self,
-        _attempt: &Attempt<'_>,
+        _attempt: &AdmissionAttributes<'_>,
         _object: &Object,
         _old: Option<&Object>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), StatusError> {
         Ok(())
     }
 }
 
-/// What gives objects something of which there is one only, such as an address. No option turns it off.
+/// Allocates unique values to objects, such as addresses. It cannot be disabled.
 #[async_trait]
 pub(crate) trait Allocator: Send + Sync {
-    /// Whether it has anything to do here. Cheap: asked for every write.
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool;
+    /// Whether the allocator handles this request. Must be cheap: it runs for every write.
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool;
 
-    /// Between the plugins' changes and the rules of the kind. `old` is none for creations.
+    /// Runs after mutating admission and before the kind's strategy. `old` is `None` on create.
     async fn allocate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal>;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError>;
 
-    /// When an object really goes, by a deletion or with its last finalizer.
+    /// Runs when an object is removed from the store, by a deletion or with its last finalizer.
     async fn release(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         old: &Object,
-        along: &mut Companions,
-    ) -> Result<(), Refusal>;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError>;
 }
 
-/// Objects whose reading is remembered at most.
-const READ_MAX: usize = 1000;
+/// Limit on cached decoded objects.
+const CACHED_MAX: usize = 1000;
 
-/// Who is asked, in order.
+/// The admission chain.
 pub struct Admission {
     plugins: Vec<Box<dyn Plugin>>,
     allocators: Vec<Box<dyn Allocator>>,
-    /// What the objects say that decisions rest on: namespaces, classes, limits.
-    readings: Readings<Arc<Object>>,
+    /// Cache of the objects that plugins read: namespaces, classes, limit ranges.
+    decoded: ParseCache<Arc<Object>>,
 }
 
 impl Admission {
     /// The plugins that are on, and all allocators.
     pub(crate) fn new(settings: &Settings) -> Admission {
-        let on = plugins::ALL.iter().filter(|entry| settings.is_on(entry.name, entry.is_usual));
+        let on = plugins::ALL.iter().filter(|entry| settings.is_on(entry.name, entry.is_default));
         let plugins = on.map(|entry| (entry.make)(settings)).collect();
-        Admission { plugins, allocators: allocators::all(), readings: Readings::new(READ_MAX) }
+        Admission { plugins, allocators: allocators::all(), decoded: ParseCache::new(CACHED_MAX) }
     }
 
-    /// Whether anybody wants to see what is tried.
-    pub(crate) fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        self.plugins.iter().any(|plugin| plugin.concerns(attempt))
+    /// Whether any plugin handles the request.
+    pub(crate) fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        self.plugins.iter().any(|plugin| plugin.handles(attributes))
     }
 
-    /// Everybody's changes; all are asked a second time if a policy or a webhook changed what they had seen.
+    /// The mutating phase; all plugins are reinvoked once if a policy or webhook changed the object.
     pub(crate) async fn admit(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         mut object: Option<&mut Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        self.admit_once(attempt, object.as_deref_mut(), old, along).await?;
-        if attempt.rounds.next() {
-            self.admit_once(attempt, object, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        self.admit_once(attributes, object.as_deref_mut(), old, extras).await?;
+        if attributes.reinvocation.next() {
+            self.admit_once(attributes, object, old, extras).await?;
         }
         Ok(())
     }
 
     async fn admit_once(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         mut object: Option<&mut Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for plugin in self.plugins.iter().filter(|plugin| plugin.concerns(attempt)) {
-            plugin.admit(attempt, object.as_deref_mut(), old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for plugin in self.plugins.iter().filter(|plugin| plugin.handles(attributes)) {
+            plugin.admit(attributes, object.as_deref_mut(), old, extras).await?;
         }
         Ok(())
     }
 
-    /// Everybody's judgement.
+    /// The validating phase.
     pub(crate) async fn validate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: Option<&Object>,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for plugin in self.plugins.iter().filter(|plugin| plugin.concerns(attempt)) {
-            plugin.validate(attempt, object, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for plugin in self.plugins.iter().filter(|plugin| plugin.handles(attributes)) {
+            plugin.validate(attributes, object, old, extras).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn allocate(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         object: &mut Object,
         old: Option<&Object>,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for allocator in self.allocators.iter().filter(|allocator| allocator.concerns(attempt)) {
-            allocator.allocate(attempt, object, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for allocator in self.allocators.iter().filter(|allocator| allocator.handles(attributes)) {
+            allocator.allocate(attributes, object, old, extras).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn release(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         old: &Object,
-        along: &mut Companions,
-    ) -> Result<(), Refusal> {
-        for allocator in self.allocators.iter().filter(|allocator| allocator.concerns(attempt)) {
-            allocator.release(attempt, old, along).await?;
+        extras: &mut TxnExtras,
+    ) -> Result<(), StatusError> {
+        for allocator in self.allocators.iter().filter(|allocator| allocator.handles(attributes)) {
+            allocator.release(attributes, old, extras).await?;
         }
         Ok(())
     }

@@ -1,10 +1,8 @@
-//! What extension servers serve, for the documents that tell of all groups.
-//!
-//! Owns [`Told`], what one of them has told, [`learn`], and the place of their groups among all.
+//! Fetches the discovery documents of extension servers and merges them into this server's.
 //!
 //! # Invariants
-//! - Who asks what there is waits for no extension server.
-//! - One that does not answer is listed with what it told before, as stale.
+//! - A discovery request never waits for an extension server.
+//! - An unresponsive server is listed with its previous resources, marked stale.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/apiserver/handler_discovery.go`, `pkg/controllers/openapiv3`; k8s.io/apiserver
 //! `endpoints/discovery/aggregated`.
@@ -19,72 +17,76 @@ use keelson_schema::codec::{self, Format};
 use keelson_schema::table::groups;
 use keelson_schema::{Object, Schema, Text, Value};
 
-use super::remote::Remote;
-use super::{Aggregation, GROUP, older};
-use crate::answer::word;
+use super::remote::ExtensionServer;
+use super::{Aggregation, GROUP, legacy_discovery};
 use crate::catalog::{Catalog, Group, Version};
-use crate::definitions::age;
+use crate::crd::version_priority;
+use crate::response::header_value;
 use crate::server::Server;
 
-const FORM: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Of groups that nobody gave any.
-const PRIORITIES: (i64, i64) = (1000, 100);
+const ACCEPT_AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Group and version priority, where none is configured.
+const DEFAULT_PRIORITIES: (i64, i64) = (1000, 100);
 
-/// What an extension server has told of itself.
+/// The last discovery result of an extension server.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Told {
-    /// Its version, as the document of all groups has it.
+pub(super) struct CachedDiscovery {
+    /// Its entry in aggregated discovery.
     version: Option<Object>,
-    /// Whether that is what it says now.
+    /// Whether the last refresh succeeded.
     is_current: bool,
     tag: String,
     /// Names of its OpenAPI documents, and where they are.
     documents: Vec<(String, String)>,
 }
 
-impl Told {
+impl CachedDiscovery {
     /// Whether an OpenAPI document is its own.
-    pub(super) fn describes(&self, name: &str) -> bool {
+    pub(super) fn has_document(&self, name: &str) -> bool {
         self.documents.iter().any(|(known, _)| known == name)
     }
 }
 
-/// Asks an extension server what it serves, if it answers at all; gives whether that is known now.
-pub(super) async fn learn(server: &Server, remote: &Remote, is_available: bool) -> bool {
-    let before = remote.told();
+/// Refreshes the discovery of an available extension server. Returns whether the cache is current.
+pub(super) async fn refresh(server: &Server, remote: &ExtensionServer, is_available: bool) -> bool {
+    let before = remote.discovery();
     let resources = if is_available { resources(server, remote, &before).await } else { None };
     let documents = if is_available { documents(server, remote).await } else { None };
     let is_current = resources.is_some();
     let (version, tag) = resources.unwrap_or_else(|| (before.version.clone(), before.tag.clone()));
     let documents = documents.unwrap_or_else(|| before.documents.clone());
-    remote.tells(Told { version, is_current, tag, documents });
+    remote.set_discovery(CachedDiscovery { version, is_current, tag, documents });
     is_current
 }
 
-/// The resources of its version, and the tag of the document that tells them.
-async fn resources(server: &Server, remote: &Remote, before: &Told) -> Option<(Option<Object>, String)> {
+/// The resources of its version, and the ETag of their document.
+async fn resources(
+    server: &Server,
+    remote: &ExtensionServer,
+    before: &CachedDiscovery,
+) -> Option<(Option<Object>, String)> {
     let ask = async |path: &str, headers: &[_]| {
         let url = remote.url(server, path).await.ok()?;
-        remote.ask(server, &url, headers, PATIENCE).await.ok()
+        remote.get(server, &url, headers, DISCOVERY_TIMEOUT).await.ok()
     };
     let tag = Some((header::IF_NONE_MATCH, before.tag.as_str())).filter(|(_, tag)| !tag.is_empty());
-    let headers: Vec<_> = [(header::ACCEPT, FORM)].into_iter().chain(tag).collect();
-    let answer = ask("/apis", &headers).await?;
+    let headers: Vec<_> = [(header::ACCEPT, ACCEPT_AGGREGATED)].into_iter().chain(tag).collect();
+    let response = ask("/apis", &headers).await?;
     let schema = server.catalog.schema();
-    let kind = word(answer.headers(), header::CONTENT_TYPE.as_str());
-    match answer.status() {
+    let kind = header_value(response.headers(), header::CONTENT_TYPE.as_str());
+    match response.status() {
         StatusCode::NOT_MODIFIED => Some((before.version.clone(), before.tag.clone())),
         StatusCode::SERVICE_UNAVAILABLE => None,
         StatusCode::OK if kind.contains("as=APIGroupDiscoveryList") && kind.contains("v=v2;") => {
-            let tag = word(answer.headers(), header::ETAG.as_str()).to_owned();
-            Some((version_in(schema, answer.body(), remote)?, tag))
+            let tag = header_value(response.headers(), header::ETAG.as_str()).to_owned();
+            Some((version_in(schema, response.body(), remote)?, tag))
         }
-        // It is from before there was such a document.
+        // The server predates aggregated discovery.
         _ => {
-            let answer = ask(&remote.root(), &[(header::ACCEPT, "application/json")]).await?;
-            let list = (answer.status() == StatusCode::OK).then(|| decoded(schema, answer.body()))??;
-            Some((Some(older::version(remote.said.version, &list)?), String::new()))
+            let response = ask(&remote.root(), &[(header::ACCEPT, "application/json")]).await?;
+            let list = (response.status() == StatusCode::OK).then(|| decoded(schema, response.body()))??;
+            Some((Some(legacy_discovery::version(remote.spec.version, &list)?), String::new()))
         }
     }
 }
@@ -97,19 +99,19 @@ pub(super) fn objects(list: &[Value]) -> impl Iterator<Item = &Object> {
     list.iter().filter_map(Value::as_object)
 }
 
-/// The version of an extension server in its document of all groups; none if it does not serve it.
-fn version_in(schema: Schema, body: &Bytes, remote: &Remote) -> Option<Option<Object>> {
+/// The APIService's version in the server's aggregated discovery; the inner none if it is not served.
+fn version_in(schema: Schema, body: &Bytes, remote: &ExtensionServer) -> Option<Option<Object>> {
     let document = decoded(schema, body)?;
     let name = |group: &Object| group.at(&["metadata", "name"]).and_then(Value::as_str).map(str::to_owned);
     let group = objects(document.list("items"))
-        .find(|group| name(group).unwrap_or_default() == remote.said.group)
+        .find(|group| name(group).unwrap_or_default() == remote.spec.group)
         .cloned()
         .unwrap_or_default();
-    let found = objects(group.list("versions")).find(|held| held.str("version") == Some(remote.said.version));
+    let found = objects(group.list("versions")).find(|held| held.str("version") == Some(remote.spec.version));
     Some(found.cloned().map(with_kinds))
 }
 
-/// Clients from 1.26 rely on a kind where there is none.
+/// Fills in an empty `responseKind`, which 1.26 clients rely on.
 fn with_kinds(mut version: Object) -> Object {
     let named = |mut object: Object| {
         if object.get("responseKind").is_none() {
@@ -140,15 +142,15 @@ pub(super) fn kind(group: &str, version: &str, kind: &str) -> Value {
 }
 
 /// The OpenAPI documents of its group and version, from its own list.
-async fn documents(server: &Server, remote: &Remote) -> Option<Vec<(String, String)>> {
+async fn documents(server: &Server, remote: &ExtensionServer) -> Option<Vec<(String, String)>> {
     let url = remote.url(server, "/openapi/v3").await.ok()?;
-    let answer = remote.ask(server, &url, &[], PATIENCE).await.ok()?;
-    if answer.status() != StatusCode::OK {
+    let response = remote.get(server, &url, &[], DISCOVERY_TIMEOUT).await.ok()?;
+    if response.status() != StatusCode::OK {
         return None;
     }
-    let list: serde_json::Value = serde_json::from_slice(answer.body()).ok()?;
-    let group = format!("apis/{}", remote.said.group);
-    let own = [format!("{group}/{}", remote.said.version), group];
+    let list: serde_json::Value = serde_json::from_slice(response.body()).ok()?;
+    let group = format!("apis/{}", remote.spec.group);
+    let own = [format!("{group}/{}", remote.spec.version), group];
     let address = |name: String| {
         let address = list["paths"][&name]["serverRelativeURL"].as_str()?.to_owned();
         Some((name, address))
@@ -159,15 +161,15 @@ async fn documents(server: &Server, remote: &Remote) -> Option<Vec<(String, Stri
 impl Aggregation {
     /// OpenAPI documents of extension servers: names and addresses.
     pub(crate) fn documents(&self) -> Vec<(String, String)> {
-        self.remotes().iter().flat_map(|remote| remote.told().documents.clone()).collect()
+        self.remotes().iter().flat_map(|remote| remote.discovery().documents.clone()).collect()
     }
 
-    /// Everything that is served here, with what is served elsewhere. A version that an extension server has is its own.
-    pub(crate) fn joined(&self, here: &Catalog) -> Catalog {
+    /// The local catalog plus the aggregated versions, which replace local ones of the same name.
+    pub(crate) fn merged_catalog(&self, here: &Catalog) -> Catalog {
         let remotes = self.remotes();
         let mut all = here.groups().to_vec();
         for remote in remotes.iter() {
-            let (name, version) = (remote.said.group, remote.version());
+            let (name, version) = (remote.spec.group, remote.version());
             match all.iter_mut().find(|group| group.name == name) {
                 Some(group) => {
                     group.versions.retain(|held| held.name != version.name);
@@ -179,7 +181,9 @@ impl Aggregation {
         let priorities = |group: &str, version: &str| priorities(&remotes, group, version);
         for group in &mut all {
             let name = group.name;
-            group.versions.sort_by_key(|held| Reverse((priorities(name, held.name).1, age(held.name))));
+            group
+                .versions
+                .sort_by_key(|held| Reverse((priorities(name, held.name).1, version_priority(held.name))));
         }
         all.sort_by_key(|group| {
             let highest = group.versions.iter().map(|held| priorities(group.name, held.name).0).max();
@@ -190,10 +194,11 @@ impl Aggregation {
 }
 
 impl Aggregation {
-    /// Groups in the order of their older list. Of two with the same priority that one is first whose APIService is first by name, and
-    /// such names begin with the version: `v1.b.example.com` stands before `v1beta1.a.example.com`. Source: k8s.io/kube-aggregator
-    /// `pkg/apis/apiregistration/v1/helper` (`SortedByGroupAndVersion`).
-    pub(crate) fn by_services<'a>(&self, groups: &'a [Group]) -> Vec<&'a Group> {
+    /// Groups in the order of legacy discovery. Equal priorities are ordered by APIService name, which begins with the version:
+    /// `v1.b.example.com` comes before `v1beta1.a.example.com`.
+    ///
+    /// Source: k8s.io/kube-aggregator `pkg/apis/apiregistration/v1/helper` (`SortedByGroupAndVersion`).
+    pub(crate) fn sorted_by_api_service<'a>(&self, groups: &'a [Group]) -> Vec<&'a Group> {
         let remotes = self.remotes();
         let mut all: Vec<&Group> = groups.iter().collect();
         all.sort_by_cached_key(|group| {
@@ -207,20 +212,20 @@ impl Aggregation {
     }
 }
 
-fn priorities(remotes: &[Arc<Remote>], group: &str, version: &str) -> (i64, i64) {
-    let remote = remotes.iter().find(|remote| (remote.said.group, remote.said.version) == (group, version));
+fn priorities(remotes: &[Arc<ExtensionServer>], group: &str, version: &str) -> (i64, i64) {
+    let remote = remotes.iter().find(|remote| (remote.spec.group, remote.spec.version) == (group, version));
     let own = || groups::priority(group, version).map(|(group, version)| (group.into(), version.into()));
-    remote.map(|remote| remote.said.priorities).or_else(own).unwrap_or(PRIORITIES)
+    remote.map(|remote| remote.spec.priorities).or_else(own).unwrap_or(DEFAULT_PRIORITIES)
 }
 
-impl Remote {
-    /// What discovery tells of it.
+impl ExtensionServer {
+    /// Its entry in discovery.
     fn version(&self) -> Version {
-        debug_assert_ne!(self.said.group, GROUP);
-        let told = self.told();
-        let mut document = told.version.clone().unwrap_or_default();
-        document.set("version", Value::from(self.said.version));
-        document.set("freshness", Value::from(if told.is_current { "Current" } else { "Stale" }));
-        Version { name: self.said.version, resources: Vec::new(), elsewhere: Some(Arc::new(document)) }
+        debug_assert_ne!(self.spec.group, GROUP);
+        let cached = self.discovery();
+        let mut document = cached.version.clone().unwrap_or_default();
+        document.set("version", Value::from(self.spec.version));
+        document.set("freshness", Value::from(if cached.is_current { "Current" } else { "Stale" }));
+        Version { name: self.spec.version, resources: Vec::new(), remote_discovery: Some(Arc::new(document)) }
     }
 }

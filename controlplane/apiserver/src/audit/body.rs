@@ -1,16 +1,16 @@
-//! What an answer says, read from its bytes.
+//! Decodes response bodies for audit events.
 //!
 //! # Invariants
-//! - An answer in any form is written down as the JSON that it would have been.
-//! - What cannot be read is left out.
+//! - A response in any encoding is logged as JSON.
+//! - An undecodable body is omitted.
 
 use bytes::Bytes;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, Value, json, proto};
 
-/// The fields of a Status that are written down; all of them are short.
+/// The fields of a Status that are logged; all are short.
 const OF_STATUS: [&str; 5] = ["status", "message", "reason", "details", "code"];
-/// Where an object says its kind, in JSON with or without lines.
+/// The prefix of a JSON object, compact or indented, that contains its `kind`.
 const HEAD_BYTES: usize = 64;
 
 fn format(media_type: &str) -> Option<Format> {
@@ -22,12 +22,12 @@ fn has_early(body: &[u8], word: &[u8]) -> bool {
     body[..body.len().min(HEAD_BYTES)].windows(word.len()).any(|found| found == word)
 }
 
-/// The Status that a body is, if it is one.
+/// The body as a Status, if it is one.
 pub(super) fn status(schema: Schema, media_type: &str, body: &Bytes) -> Option<Object> {
     let format = format(media_type)?;
     let is_one = match format {
         Format::Json => has_early(body, b"\"Status\""),
-        Format::Protobuf => proto::open(body).is_ok_and(|envelope| *envelope.kind == *"Status"),
+        Format::Protobuf => proto::parse_envelope(body).is_ok_and(|envelope| *envelope.kind == *"Status"),
         Format::Yaml => body.split(|byte| *byte == b'\n').any(|line| line == b"kind: Status"),
     };
     if !is_one {
@@ -46,18 +46,23 @@ pub(super) fn status(schema: Schema, media_type: &str, body: &Bytes) -> Option<O
     Some(status)
 }
 
-/// A body as JSON; `owners` says whether it shows who owns which field.
-pub(super) fn as_json(schema: Schema, media_type: &str, body: &Bytes, owners: bool) -> Option<Bytes> {
+/// A body as JSON.
+pub(super) fn as_json(
+    schema: Schema,
+    media_type: &str,
+    body: &Bytes,
+    with_managed_fields: bool,
+) -> Option<Bytes> {
     let format = format(media_type)?;
-    if format == Format::Json && owners {
-        // Other documents are no objects: versions, OpenAPI.
+    if format == Format::Json && with_managed_fields {
+        // Documents such as the version or OpenAPI are not API objects.
         return has_early(body, b"\"kind\"").then(|| body.clone());
     }
     let mut decoded = codec::decode(schema, format, body, None, false).ok()?;
-    if !owners {
-        disown(&mut decoded.object);
+    if !with_managed_fields {
+        strip_managed_fields(&mut decoded.object);
         for item in decoded.object.get_mut("items").and_then(items).into_iter().flatten() {
-            item.as_object_mut().into_iter().for_each(disown);
+            item.as_object_mut().into_iter().for_each(strip_managed_fields);
         }
     }
     let mut text = Vec::new();
@@ -69,8 +74,7 @@ fn items(value: &mut Value) -> Option<&mut Vec<Value>> {
     if let Value::List(items) = value { Some(items) } else { None }
 }
 
-/// Leaves out who owns which field.
-pub(super) fn disown(object: &mut Object) {
+pub(super) fn strip_managed_fields(object: &mut Object) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");
     }

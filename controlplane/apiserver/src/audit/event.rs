@@ -1,9 +1,7 @@
-//! One event, as it is written.
-//!
-//! Owns [`Event`] and its two forms: an object of `audit.k8s.io/v1` in a line of JSON, and the older line of words.
+//! An audit event and its two formats: a line of `audit.k8s.io/v1` JSON, and the legacy text line.
 //!
 //! # Invariants
-//! - Bytes are those of upstream's encoder.
+//! - The bytes equal those of upstream's encoder.
 //!
 //! Source: k8s.io/apiserver `apis/audit/v1/types.go`, `audit/format.go`.
 
@@ -22,7 +20,7 @@ pub enum Format {
     /// An object per line.
     #[default]
     Json,
-    /// Words, without objects and annotations.
+    /// One line of text, without objects and annotations.
     Legacy,
 }
 
@@ -34,11 +32,11 @@ pub(super) struct Event {
     pub(super) verb: String,
     pub(super) user: Identity,
     pub(super) impersonated: Option<Identity>,
-    /// By which verb somebody might act as another, where that is not the older one.
+    /// The verb of constrained impersonation; empty for the legacy mode.
     pub(super) constraint: String,
-    pub(super) sources: Vec<String>,
-    pub(super) agent: String,
-    pub(super) about: Option<About>,
+    pub(super) source_ips: Vec<String>,
+    pub(super) user_agent: String,
+    pub(super) object_ref: Option<ObjectRef>,
     /// A Status.
     pub(super) status: Option<Object>,
     /// JSON.
@@ -51,7 +49,7 @@ pub(super) struct Event {
 
 /// The object a request is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct About {
+pub(super) struct ObjectRef {
     pub(super) resource: String,
     pub(super) namespace: String,
     pub(super) name: String,
@@ -63,15 +61,15 @@ pub(super) struct About {
 }
 
 impl Event {
-    /// The event as a line with its end.
+    /// The event as a line, including the newline.
     pub(super) fn line(&self, format: Format, schema: Schema, stage: Stage, time: &str) -> Vec<u8> {
         match format {
             Format::Json => self.json(schema, stage, time),
-            Format::Legacy => self.words(stage).into_bytes(),
+            Format::Legacy => self.legacy(stage).into_bytes(),
         }
     }
 
-    /// The same without what clients sent and were sent.
+    /// The event truncated: without request and response objects.
     pub(super) fn without_objects(&self) -> Event {
         let mut event = Event { request: None, response: None, ..self.clone() };
         event.annotations.insert("audit.k8s.io/truncated".to_owned(), "true".to_owned());
@@ -94,9 +92,9 @@ impl Event {
         if !self.constraint.is_empty() {
             out.object("authenticationMetadata", |out| out.text("impersonationConstraint", &self.constraint));
         }
-        out.list("sourceIPs", &self.sources);
-        out.some("userAgent", &self.agent);
-        if let Some(about) = &self.about {
+        out.list("sourceIPs", &self.source_ips);
+        out.some("userAgent", &self.user_agent);
+        if let Some(about) = &self.object_ref {
             out.object("objectRef", |out| about.write(out));
         }
         if let Some(status) = &self.status {
@@ -118,7 +116,7 @@ impl Event {
         out.end()
     }
 
-    fn words(&self, stage: Stage) -> String {
+    fn legacy(&self, stage: Stage) -> String {
         let or = |text: &str, other: &str| quoted(if text.is_empty() { other } else { text });
         let groups = |groups: &[String], other: &str| match groups {
             [] => quoted(other),
@@ -134,21 +132,21 @@ impl Event {
             self.received,
             quoted(&self.id),
             quoted(stage.name()),
-            or(self.sources.first().map_or("", String::as_str), "<unknown>"),
+            or(self.source_ips.first().map_or("", String::as_str), "<unknown>"),
             quoted(&self.verb),
             or(&self.user.user, "<none>"),
             groups(own_groups, "<none>"),
             acting.map_or_else(|| quoted("<self>"), |acting| quoted(&acting.user)),
             groups(acting.map_or(&[][..], |acting| &acting.groups), "<lookup>"),
-            quoted(&self.agent),
-            or(self.about.as_ref().map_or("", |about| &about.namespace), "<none>"),
+            quoted(&self.user_agent),
+            or(self.object_ref.as_ref().map_or("", |about| &about.namespace), "<none>"),
             quoted(&self.uri),
             code.map_or_else(|| "<deferred>".to_owned(), |code| code.to_string()),
         )
     }
 }
 
-impl About {
+impl ObjectRef {
     fn write(&self, out: &mut Writer) {
         out.some("resource", &self.resource);
         out.some("namespace", &self.namespace);
@@ -202,7 +200,7 @@ impl Writer {
         self.raw(name, |out| json::write_string(text, out));
     }
 
-    /// A text that is left out if it is empty.
+    /// A string field that is omitted if empty.
     fn some(&mut self, name: &str, text: &str) {
         if !text.is_empty() {
             self.text(name, text);

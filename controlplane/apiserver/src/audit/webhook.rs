@@ -1,10 +1,8 @@
-//! Events sent to somebody else, in batches or one by one.
-//!
-//! Owns [`Webhook`], a [`Sink`], and the loop behind it.
+//! The audit webhook backend, batched or blocking.
 //!
 //! # Invariants
-//! - In batches no request waits, whatever becomes of them: what finds no room is lost, which is told.
-//! - Batches under way are bounded, as are the events that wait.
+//! - In batch mode no request waits: events that overflow the buffer are dropped, with a log line.
+//! - Buffered events and batches in flight are bounded.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/audit/{webhook,buffered,truncate}`; the numbers are those of `server/options/audit.go`.
 
@@ -18,123 +16,123 @@ use futures::future::{self, Either};
 use http::{Method, Request, header};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::pace::Pace;
+use super::throttle::Throttle;
 use super::{Delivery, Sink};
 use crate::outgoing::{Network, Outgoing, Peer};
 use crate::server::Ambient;
 
-/// How long an answer may take; upstream's client tells whom it asks.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
-/// How often a batch is sent until somebody takes it.
+/// Timeout of one call; upstream's client also sends it in the query.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Attempts per batch.
 const ATTEMPTS: usize = 5;
-/// Batches under way at once. Upstream has no limit, and its own note that it should: with the usual pauses a batch that nobody
-/// takes is there for minutes, ten new ones every second.
-const UNDER_WAY_MAX: u32 = 16;
-/// What an event alone begins with and one in a list does not.
+/// Limit on batches in flight. Upstream has none, and notes that it should: with the default backoff a failing batch lives for
+/// minutes, while ten new ones start every second.
+const IN_FLIGHT_MAX: u32 = 16;
+/// The prefix of a standalone event, which list items omit.
 const KIND: &[u8] = br#"{"kind":"Event","apiVersion":"audit.k8s.io/v1","#;
 const LIST: &[u8] = br#"{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":["#;
 
-/// Whom events are sent to, and how.
+/// The configuration of the audit webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookSettings {
-    /// Where.
+    /// The webhook's URL.
     pub url: String,
-    /// How they are known.
+    /// TLS settings and credentials.
     pub peer: Peer,
-    /// The first pause after a failure; later ones grow.
-    pub pause: Duration,
+    /// Delay before the first retry; later delays grow.
+    pub initial_backoff: Duration,
     /// Whether requests wait.
     pub mode: Mode,
     /// The largest event, in bytes; of a larger one objects are left out. None for any size.
     pub event_bytes_max: Option<usize>,
 }
 
-/// Who waits for whom.
+/// `--audit-webhook-mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Nobody waits.
-    Batch(Batches),
-    /// A request waits until its events are taken, or nobody takes them.
+    /// Events are buffered; requests do not wait.
+    Batch(BatchConfig),
+    /// A request waits until its events are delivered or have failed.
     Blocking,
-    /// The same, and a request whose beginning nobody takes is not done.
+    /// As `Blocking`, and a request fails if its `RequestReceived` event does.
     BlockingStrict,
 }
 
-/// How events are put together.
+/// The settings of batch mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Batches {
-    /// Events that wait at most.
-    pub waiting_max: usize,
-    /// Events of a batch at most.
+pub struct BatchConfig {
+    /// Maximum number of buffered events.
+    pub buffer_size: usize,
+    /// Maximum events per batch.
     pub events_max: usize,
-    /// After this time a batch is sent however few it has.
+    /// Maximum wait before a partial batch is sent.
     pub time_max: Duration,
-    /// The time of one batch, and how many come at once after a pause; none for any number.
-    pub pace: Option<(Duration, u32)>,
+    /// Interval between batches, and burst; `None` for no throttling.
+    pub throttle: Option<(Duration, u32)>,
 }
 
-impl Default for Batches {
-    fn default() -> Batches {
+impl Default for BatchConfig {
+    fn default() -> BatchConfig {
         let time_max = Duration::from_secs(30);
-        Batches {
-            waiting_max: 10_000,
+        BatchConfig {
+            buffer_size: 10_000,
             events_max: 400,
             time_max,
-            pace: Some((Duration::from_millis(100), 15)),
+            throttle: Some((Duration::from_millis(100), 15)),
         }
     }
 }
 
 pub struct Webhook {
-    caller: Arc<Caller>,
+    backend: Arc<Backend>,
     mode: Mode,
-    waiting: Option<mpsc::Sender<Waiting>>,
-    /// Whether it was told that events are lost.
-    loses: AtomicBool,
+    waiting: Option<mpsc::Sender<Queued>>,
+    /// Whether the current overflow has been logged.
+    is_dropping: AtomicBool,
 }
 
-enum Waiting {
+enum Queued {
     Event(Bytes),
-    /// Somebody wants to know when everything before was sent.
-    Last(oneshot::Sender<()>),
+    /// Signals when all earlier events are sent.
+    Flush(oneshot::Sender<()>),
 }
 
-struct Caller {
+struct Backend {
     outgoing: Outgoing,
     ambient: Arc<dyn Ambient>,
     settings: WebhookSettings,
 }
 
 impl Webhook {
-    /// Begins to send; must be called where tasks can run.
+    /// Starts the backend; needs a Tokio runtime.
     pub fn new(settings: WebhookSettings, network: Arc<dyn Network>, ambient: Arc<dyn Ambient>) -> Webhook {
         let mode = settings.mode;
-        let caller = Arc::new(Caller { outgoing: Outgoing::new(network), ambient, settings });
+        let backend = Arc::new(Backend { outgoing: Outgoing::new(network), ambient, settings });
         let waiting = match mode {
             Mode::Batch(batches) => {
-                let (sender, receiver) = mpsc::channel(batches.waiting_max.max(1));
-                tokio::spawn(run(Arc::clone(&caller), batches, receiver));
+                let (sender, receiver) = mpsc::channel(batches.buffer_size.max(1));
+                tokio::spawn(run(Arc::clone(&backend), batches, receiver));
                 Some(sender)
             }
             Mode::Blocking | Mode::BlockingStrict => None,
         };
-        Webhook { caller, mode, waiting, loses: AtomicBool::new(false) }
+        Webhook { backend, mode, waiting, is_dropping: AtomicBool::new(false) }
     }
 }
 
 impl Sink for Webhook {
     fn take(&self, line: &[u8]) -> Option<Delivery> {
-        let event = self.caller.fitting(line)?;
+        let event = self.backend.fitting(line)?;
         let Some(waiting) = &self.waiting else {
-            let (caller, is_strict) = (Arc::clone(&self.caller), self.mode == Mode::BlockingStrict);
-            return Some(async move { caller.deliver(vec![event]).await || !is_strict }.boxed());
+            let (backend, is_strict) = (Arc::clone(&self.backend), self.mode == Mode::BlockingStrict);
+            return Some(async move { backend.deliver(vec![event]).await || !is_strict }.boxed());
         };
-        match waiting.try_send(Waiting::Event(event)) {
-            Ok(()) => self.loses.store(false, Ordering::Relaxed),
-            Err(_) if !self.loses.swap(true, Ordering::Relaxed) => {
+        match waiting.try_send(Queued::Event(event)) {
+            Ok(()) => self.is_dropping.store(false, Ordering::Relaxed),
+            Err(_) if !self.is_dropping.swap(true, Ordering::Relaxed) => {
                 tracing::error!(
-                    url = self.caller.settings.url,
-                    "audit events are lost: too many wait to be sent"
+                    url = self.backend.settings.url,
+                    "dropping audit events: the webhook buffer is full"
                 );
             }
             Err(_) => {}
@@ -143,31 +141,31 @@ impl Sink for Webhook {
     }
 
     fn line_bytes_max(&self) -> usize {
-        self.caller.settings.event_bytes_max.unwrap_or(usize::MAX)
+        self.backend.settings.event_bytes_max.unwrap_or(usize::MAX)
     }
 
     fn finish(&self) -> Delivery {
         let Some(waiting) = self.waiting.clone() else { return future::ready(true).boxed() };
         async move {
             let (last, sent) = oneshot::channel();
-            waiting.send(Waiting::Last(last)).await.is_ok() && sent.await.is_ok()
+            waiting.send(Queued::Flush(last)).await.is_ok() && sent.await.is_ok()
         }
         .boxed()
     }
 }
 
-/// Puts events together and sends them, until nobody writes any more.
-async fn run(caller: Arc<Caller>, batches: Batches, mut waiting: mpsc::Receiver<Waiting>) {
-    let under_way = Arc::new(Semaphore::new(UNDER_WAY_MAX as usize));
-    let mut pace = batches.pace.map(|(each, burst)| Pace::new(each, burst));
+/// Batches and sends events until the channel closes.
+async fn run(backend: Arc<Backend>, batches: BatchConfig, mut waiting: mpsc::Receiver<Queued>) {
+    let under_way = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
+    let mut pace = batches.throttle.map(|(each, burst)| Throttle::new(each, burst));
     let mut goes_on = true;
     while goes_on {
-        let mut time = caller.ambient.sleep(batches.time_max);
+        let mut time = backend.ambient.sleep(batches.time_max);
         let (mut events, mut last) = (Vec::new(), None);
         while events.len() < batches.events_max.max(1) && last.is_none() {
             match future::select(std::pin::pin!(waiting.recv()), &mut time).await {
-                Either::Left((Some(Waiting::Event(event)), _)) => events.push(event),
-                Either::Left((Some(Waiting::Last(told)), _)) => last = Some(told),
+                Either::Left((Some(Queued::Event(event)), _)) => events.push(event),
+                Either::Left((Some(Queued::Flush(told)), _)) => last = Some(told),
                 Either::Left((None, _)) => {
                     goes_on = false;
                     break;
@@ -177,31 +175,31 @@ async fn run(caller: Arc<Caller>, batches: Batches, mut waiting: mpsc::Receiver<
         }
         if !events.is_empty() {
             if let Some(pace) = &mut pace {
-                caller.ambient.sleep(pace.step(caller.ambient.uptime())).await;
+                backend.ambient.sleep(pace.reserve(backend.ambient.uptime())).await;
             }
             let place = Arc::clone(&under_way).acquire_owned().await.expect("it is never closed");
-            let caller = Arc::clone(&caller);
+            let backend = Arc::clone(&backend);
             tokio::spawn(async move {
-                caller.deliver(events).await;
+                backend.deliver(events).await;
                 drop(place);
             });
         }
         if let Some(last) = last {
-            drop(under_way.acquire_many(UNDER_WAY_MAX).await);
-            // Whoever asked may be gone.
+            drop(under_way.acquire_many(IN_FLIGHT_MAX).await);
+            // The waiter may be gone.
             let _ = last.send(());
         }
     }
 }
 
-impl Caller {
+impl Backend {
     /// An event as it is sent; none where even without its objects it is too large.
     fn fitting(&self, line: &[u8]) -> Option<Bytes> {
         let most = self.settings.event_bytes_max.unwrap_or(usize::MAX);
         if line.len() > most {
             tracing::error!(
                 bytes = line.len(),
-                "an audit event is lost: it is too large even without its objects"
+                "dropping audit event: it is too large even without its objects"
             );
             return None;
         }
@@ -209,17 +207,17 @@ impl Caller {
         Some(line.strip_prefix(KIND).map_or(line.to_vec(), |rest| [b"{", rest].concat()).into())
     }
 
-    /// Sends events until somebody takes them; says whether somebody did.
+    /// Sends a batch with retries; returns whether it was accepted.
     async fn deliver(&self, events: Vec<Bytes>) -> bool {
         let body = Bytes::from([LIST, &events.join(&b","[..]), b"]}\n"].concat());
-        let mut pause = self.settings.pause;
+        let mut pause = self.settings.initial_backoff;
         for attempt in 1.. {
             let why = match self.send(body.clone()).await {
                 Ok(()) => return true,
                 Err(why) => why,
             };
             if attempt == ATTEMPTS {
-                tracing::error!(events = events.len(), why, "audit events are lost: nobody takes them");
+                tracing::error!(events = events.len(), why, "dropping audit events: the webhook failed");
                 break;
             }
             self.ambient.sleep(pause).await;
@@ -238,8 +236,8 @@ impl Caller {
             .header(header::USER_AGENT, "Go-http-client/1.1")
             .body(body)
             .map_err(|error| error.to_string())?;
-        let answer = self.outgoing.send(&*self.ambient, peer, request, ANSWER_TIME).await;
+        let answer = self.outgoing.send(&*self.ambient, peer, request, TIMEOUT).await;
         let status = answer.map_err(|error| error.to_string())?.status();
-        if status.is_success() { Ok(()) } else { Err(format!("it answers {status}")) }
+        if status.is_success() { Ok(()) } else { Err(format!("the webhook returned {status}")) }
     }
 }

@@ -1,9 +1,7 @@
-//! Discovery document by document: `/api`, `/apis`, `/apis/GROUP`, `/apis/GROUP/VERSION`.
-//!
-//! Owns the four documents.
+//! Legacy discovery: the documents `/api`, `/apis`, `/apis/GROUP` and `/apis/GROUP/VERSION`.
 //!
 //! # Invariants
-//! - As upstream, the core ones do not say their version.
+//! - As upstream, the core documents have no `apiVersion`.
 //!
 //! Source: k8s.io/apiserver `endpoints/discovery`; kube-aggregator `pkg/apiserver/handler_apis.go`.
 
@@ -12,8 +10,8 @@ use base64::engine::general_purpose::STANDARD;
 use keelson_schema::{Object, Text, Value};
 use sha2::{Digest, Sha256};
 
-use super::{document, set_words};
-use crate::catalog::{Catalog, Group, Kind, Served, Version};
+use super::{document, set_string_list};
+use crate::catalog::{Catalog, Group, Kind, ServedResource, Version};
 
 /// `/api`: the versions of the core group, and where the server is reached.
 pub fn versions(catalog: &Catalog, address: &str) -> Object {
@@ -66,11 +64,11 @@ pub fn resources(group: &Group, version: &Version) -> Object {
     object
 }
 
-fn resource(served: &Served) -> Value {
+fn resource(served: &ServedResource) -> Value {
     let resource = served.resource;
     let mut object = Object::new();
     object.set("name", Value::from(resource.name));
-    object.set("singularName", Value::from(resource.word("singular").unwrap_or_default()));
+    object.set("singularName", Value::from(resource.attribute("singular").unwrap_or_default()));
     object.set("namespaced", Value::Bool(resource.namespaced));
     if (served.kind.group, served.kind.version) != (resource.group, resource.version) {
         for (name, value) in [("group", served.kind.group), ("version", served.kind.version)] {
@@ -81,20 +79,20 @@ fn resource(served: &Served) -> Value {
     }
     object.set("kind", Value::from(served.kind.kind));
     object.set("verbs", Value::List(served.verbs().map(Value::from).collect()));
-    set_words(&mut object, "shortNames", resource.word("short"));
-    set_words(&mut object, "categories", resource.word("categories"));
+    set_string_list(&mut object, "shortNames", resource.attribute("short"));
+    set_string_list(&mut object, "categories", resource.attribute("categories"));
     if let Some(stored) = &served.stored {
         object.set("storageVersionHash", Value::from(hash(&stored.kind).as_str()));
     }
     Value::Object(object)
 }
 
-/// Group and version in one word.
+/// `GROUP/VERSION`, or `VERSION` for the core group.
 fn group_version(group: &str, version: &str) -> String {
     if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") }
 }
 
-/// By which clients see that another version is kept: the beginning of a digest of its name.
+/// The `storageVersionHash`, by which clients notice a new storage version.
 fn hash(kind: &Kind) -> String {
     let digest = Sha256::digest(format!("{}/{}/{}", kind.group, kind.version, kind.kind));
     STANDARD.encode(&digest[..8])

@@ -1,6 +1,4 @@
-//! What a client learns of the server before it asks for objects.
-//!
-//! Owns the legacy documents ([`legacy`]), one per group and version, and the aggregated ones ([`aggregated`]), one for all.
+//! API discovery: [`legacy`] has one document per group and version, [`aggregated`] one for all.
 //!
 //! # Invariants
 //! - Documents follow from the catalog alone.
@@ -21,7 +19,7 @@ fn document(kind: &'static str, api_version: &'static str) -> Object {
 }
 
 /// Sets a field to a list of strings, unless there are none.
-fn set_words(object: &mut Object, name: &'static str, words: Option<&str>) {
+fn set_string_list(object: &mut Object, name: &'static str, words: Option<&str>) {
     if let Some(words) = words {
         object.set(Text::fixed(name), Value::List(words.split(',').map(Value::from).collect()));
     }

@@ -1,7 +1,7 @@
-//! One connection, from its first byte to its last.
+//! Serves one HTTP connection.
 //!
 //! # Invariants
-//! - A connection that does nothing, or whose client does not take its answers, ends.
+//! - A connection is closed when it is idle, or when its client does not read its responses.
 //!
 //! Source: k8s.io/apiserver `server/secure_serving.go`.
 
@@ -17,29 +17,29 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Edge;
-use super::sent::{Sent, Ticket};
-use super::traffic::{Fate, Traffic};
+use super::response_body::{RequestGuard, ResponseBody};
+use super::traffic::{Disposition, Traffic};
 use crate::access::Identity;
 
-/// A box, because the compiler would make all that is behind it again for each kind of stream, in the crate that has it.
+/// Boxed, or the compiler would instantiate the whole handler for each stream type, in the caller's crate.
 #[inline(never)]
-fn answered(
+fn handle_boxed(
     edge: Arc<Edge>,
     request: Request<Incoming>,
-    ticket: Ticket,
-) -> BoxFuture<'static, Response<Sent>> {
-    Box::pin(async move { edge.answer(request, ticket).await })
+    guard: RequestGuard,
+) -> BoxFuture<'static, Response<ResponseBody>> {
+    Box::pin(async move { edge.handle(request, guard).await })
 }
 
 impl Edge {
-    /// Serves HTTP/1.1 or HTTP/2, whichever the client speaks, until the connection ends. `who` is at its other end, if
-    /// that is known. The stream is readable text: TLS is the caller's.
+    /// Serves HTTP/1.1 or HTTP/2 until the connection ends. `user` is the peer's identity, if known. The stream is plaintext: the
+    /// caller terminates TLS.
     ///
-    /// Once [`crate::server::Server::leave`] was called, the connection ends with the last answer under way.
+    /// Once the server is shutting down, the connection closes after its last pending response.
     ///
     /// # Cancel safety
     /// Dropping it ends the connection and all requests on it.
-    pub async fn serve<S>(self: Arc<Edge>, stream: S, who: Option<Identity>)
+    pub async fn serve<S>(self: Arc<Edge>, stream: S, user: Option<Identity>)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -48,49 +48,49 @@ impl Edge {
         let service = service_fn({
             let (edge, traffic) = (Arc::clone(&self), Arc::clone(&traffic));
             move |mut request: Request<Incoming>| {
-                if let Some(who) = &who {
-                    request.extensions_mut().insert(who.clone());
+                if let Some(user) = &user {
+                    request.extensions_mut().insert(user.clone());
                 }
-                // Before anything is awaited: a request may be taken back before it is looked at.
+                // Before any await: a request may be reset before it is first polled.
                 let due = edge.server.ambient.uptime() + 2 * edge.limits.request_time;
-                let ticket = Ticket::new(Arc::clone(&edge.server), Some(traffic.begin(due)));
-                let answer = answered(Arc::clone(&edge), request, ticket);
-                async move { Ok::<_, Infallible>(answer.await) }
+                let guard = RequestGuard::new(Arc::clone(&edge.server), Some(traffic.begin(due)));
+                let response = handle_boxed(Arc::clone(&edge), request, guard);
+                async move { Ok::<_, Infallible>(response.await) }
             }
         });
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        let mut left = pin!(self.server.left());
-        let mut look = ambient.sleep(limits.first_request_time);
-        let (mut leaves, mut told, mut seen) = (false, false, 0);
+        let mut shutdown = pin!(self.server.shutdown_signal());
+        let mut next_check = ambient.sleep(limits.first_request_time);
+        let (mut is_draining, mut saw_shutdown, mut seen) = (false, false, 0);
         loop {
-            let fate = tokio::select! {
+            let disposition = tokio::select! {
                 ended = connection.as_mut() => {
                     if let Err(error) = ended {
-                        tracing::debug!(%error, "a connection broke off");
+                        tracing::debug!(%error, "connection closed with an error");
                     }
                     return;
                 }
-                fate = traffic.doomed(), if !leaves => fate,
-                () = &mut left, if !told => {
-                    told = true;
-                    // Who comes now may ask once: whether the server is ready, for one.
-                    if traffic.has_begun() { Fate::Leaves } else { Fate::Stays }
+                disposition = traffic.closing(), if !is_draining => disposition,
+                () = &mut shutdown, if !saw_shutdown => {
+                    saw_shutdown = true;
+                    // A new connection still gets one request, such as a readiness probe.
+                    if traffic.has_begun() { Disposition::Drain } else { Disposition::KeepOpen }
                 }
-                () = &mut look => {
-                    look = ambient.sleep(limits.idle_time);
-                    traffic.look(ambient.uptime(), &mut seen)
+                () = &mut next_check => {
+                    next_check = ambient.sleep(limits.idle_time);
+                    traffic.check_timeouts(ambient.uptime(), &mut seen)
                 }
             };
-            match fate {
-                Fate::Stays => {}
-                // It was asked to leave, had the time for it, and does nothing.
-                Fate::Leaves if leaves => return,
-                Fate::Leaves => {
-                    leaves = true;
+            match disposition {
+                Disposition::KeepOpen => {}
+                // Still idle after the time it had to drain.
+                Disposition::Drain if is_draining => return,
+                Disposition::Drain => {
+                    is_draining = true;
                     connection.as_mut().graceful_shutdown();
-                    look = ambient.sleep(limits.first_request_time);
+                    next_check = ambient.sleep(limits.first_request_time);
                 }
-                Fate::Ends => return,
+                Disposition::Close => return,
             }
         }
     }

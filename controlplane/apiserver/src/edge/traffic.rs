@@ -1,9 +1,7 @@
-//! What happens on one connection, as far as its limits need it.
-//!
-//! Owns [`Traffic`] and [`Passage`], the way of one request through it.
+//! Tracks the requests of one connection, for its timeouts and its limit on resets.
 //!
 //! # Invariants
-//! - A passage that ends before its answer was taken was abandoned by the client.
+//! - A request that ends before its response was delivered counts as abandoned by the client.
 //!
 //! Source: CVE-2023-44487 (rapid reset).
 
@@ -14,16 +12,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// What is to become of a connection.
+/// The decision about a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fate {
-    /// It stays.
+pub(super) enum Disposition {
     #[default]
-    Stays,
-    /// It takes no more requests and ends with the last answer.
-    Leaves,
-    /// It ends at once.
-    Ends,
+    KeepOpen,
+    /// Accept no more requests, and close after the last response.
+    Drain,
+    /// Close at once.
+    Close,
 }
 
 pub(super) struct Traffic {
@@ -36,12 +33,12 @@ pub(super) struct Traffic {
 struct State {
     /// Requests that came so far.
     begun: u64,
-    /// Those whose answers are not taken yet, and when that must have happened; none for answers that go on.
+    /// Requests with undelivered responses, and their deadlines; none for long-running ones.
     open: BTreeMap<u64, Option<Duration>>,
     /// Abandoned requests that are not forgiven yet, and until when they were counted.
     abandoned: u32,
     forgiven: Duration,
-    fate: Fate,
+    disposition: Disposition,
 }
 
 impl Traffic {
@@ -49,13 +46,13 @@ impl Traffic {
         Arc::new(Traffic { state: Mutex::default(), changed: Notify::new(), abandoned_max })
     }
 
-    /// Lets a request in, whose answer must be taken by `due`.
-    pub(super) fn begin(self: &Arc<Traffic>, due: Duration) -> Passage {
+    /// Registers a request whose response must be delivered by `due`.
+    pub(super) fn begin(self: &Arc<Traffic>, due: Duration) -> OpenRequest {
         let mut state = self.state.lock();
         state.begun += 1;
         let number = state.begun;
         state.open.insert(number, Some(due));
-        Passage { traffic: Arc::clone(self), number, taken: false }
+        OpenRequest { traffic: Arc::clone(self), number, delivered: false }
     }
 
     /// Whether there was a request.
@@ -63,34 +60,34 @@ impl Traffic {
         self.state.lock().begun > 0
     }
 
-    /// Completes when the connection is to leave or to end.
-    pub(super) async fn doomed(&self) -> Fate {
+    /// Completes when the connection is to be drained or closed.
+    pub(super) async fn closing(&self) -> Disposition {
         loop {
             let changed = self.changed.notified();
-            let fate = self.state.lock().fate;
-            if fate != Fate::Stays {
-                return fate;
+            let disposition = self.state.lock().disposition;
+            if disposition != Disposition::KeepOpen {
+                return disposition;
             }
             changed.await;
         }
     }
 
-    /// Looks whether anything lasts too long. `seen` is how many requests there had been at the last look.
-    pub(super) fn look(&self, now: Duration, seen: &mut u64) -> Fate {
+    /// Checks for overdue responses and idleness. `seen` is the request count at the previous check.
+    pub(super) fn check_timeouts(&self, now: Duration, seen: &mut u64) -> Disposition {
         let state = self.state.lock();
         let late = state.open.values().flatten().any(|due| *due < now);
         let idle = state.open.is_empty() && state.begun == *seen;
         *seen = state.begun;
-        match (late || state.fate == Fate::Ends, idle) {
-            (true, _) => Fate::Ends,
-            (false, true) => Fate::Leaves,
-            (false, false) => Fate::Stays,
+        match (late || state.disposition == Disposition::Close, idle) {
+            (true, _) => Disposition::Close,
+            (false, true) => Disposition::Drain,
+            (false, false) => Disposition::KeepOpen,
         }
     }
 
-    fn doom(&self, fate: Fate) {
+    fn escalate(&self, disposition: Disposition) {
         let mut state = self.state.lock();
-        state.fate = state.fate.max(fate);
+        state.disposition = state.disposition.max(disposition);
         self.changed.notify_one();
     }
 
@@ -104,40 +101,40 @@ impl Traffic {
         }
         state.abandoned += 1;
         if state.abandoned > self.abandoned_max {
-            state.fate = Fate::Ends;
+            state.disposition = Disposition::Close;
             self.changed.notify_one();
         }
     }
 }
 
-/// A request under way.
-pub(super) struct Passage {
+/// A request in flight.
+pub(super) struct OpenRequest {
     traffic: Arc<Traffic>,
     number: u64,
-    taken: bool,
+    delivered: bool,
 }
 
-impl Passage {
-    /// The answer goes on as long as the client wants.
-    pub(super) fn goes_on(&self) {
+impl OpenRequest {
+    /// Removes the response's deadline.
+    pub(super) fn mark_long_running(&self) {
         self.traffic.state.lock().open.insert(self.number, None);
     }
 
-    /// The client has the whole answer.
-    pub(super) fn taken(&mut self) {
-        self.taken = true;
+    /// Records that the client has the whole response.
+    pub(super) fn delivered(&mut self) {
+        self.delivered = true;
     }
 
-    /// The connection is to take no more requests.
-    pub(super) fn is_last(&self) {
-        self.traffic.doom(Fate::Leaves);
+    /// Stops the connection from accepting more requests.
+    pub(super) fn drain_connection(&self) {
+        self.traffic.escalate(Disposition::Drain);
     }
 
-    /// Ends at a time.
+    /// Unregisters the request.
     pub(super) fn end(&self, now: Duration) {
         let mut state = self.traffic.state.lock();
         state.open.remove(&self.number);
-        if !self.taken {
+        if !self.delivered {
             self.traffic.abandon(&mut state, now);
         }
     }
@@ -154,36 +151,36 @@ mod tests {
         let traffic = Traffic::new(200);
         let abandon = |times: u32, now: Duration| {
             (0..times).for_each(|_| traffic.begin(now + SECOND).end(now));
-            traffic.state.lock().fate
+            traffic.state.lock().disposition
         };
-        assert_eq!(abandon(200, SECOND), Fate::Stays);
-        assert_eq!(abandon(20, 11 * SECOND), Fate::Stays, "two are forgiven each second");
-        assert_eq!(abandon(1, 11 * SECOND), Fate::Ends);
+        assert_eq!(abandon(200, SECOND), Disposition::KeepOpen);
+        assert_eq!(abandon(20, 11 * SECOND), Disposition::KeepOpen, "two are forgiven each second");
+        assert_eq!(abandon(1, 11 * SECOND), Disposition::Close);
     }
 
     #[test]
-    fn answers_that_are_taken_are_not_abandoned() {
+    fn delivered_responses_are_not_abandoned() {
         let traffic = Traffic::new(1);
         for _ in 0..100 {
-            let mut passage = traffic.begin(SECOND);
-            passage.taken();
-            passage.end(SECOND);
+            let mut open_request = traffic.begin(SECOND);
+            open_request.delivered();
+            open_request.end(SECOND);
         }
-        assert_eq!(traffic.state.lock().fate, Fate::Stays);
+        assert_eq!(traffic.state.lock().disposition, Disposition::KeepOpen);
     }
 
     #[test]
-    fn what_lies_idle_leaves_and_what_is_not_taken_ends() {
+    fn idle_connections_drain_and_stalled_ones_close() {
         let traffic = Traffic::new(10);
         let mut seen = 0;
-        assert_eq!(traffic.look(SECOND, &mut seen), Fate::Leaves, "no request came");
-        let passage = traffic.begin(5 * SECOND);
-        assert_eq!(traffic.look(SECOND, &mut seen), Fate::Stays);
-        assert_eq!(traffic.look(4 * SECOND, &mut seen), Fate::Stays);
-        assert_eq!(traffic.look(6 * SECOND, &mut seen), Fate::Ends);
-        passage.goes_on();
-        assert_eq!(traffic.look(60 * SECOND, &mut seen), Fate::Stays);
-        passage.end(SECOND);
-        assert_eq!(traffic.look(60 * SECOND, &mut seen), Fate::Leaves);
+        assert_eq!(traffic.check_timeouts(SECOND, &mut seen), Disposition::Drain, "no request came");
+        let open_request = traffic.begin(5 * SECOND);
+        assert_eq!(traffic.check_timeouts(SECOND, &mut seen), Disposition::KeepOpen);
+        assert_eq!(traffic.check_timeouts(4 * SECOND, &mut seen), Disposition::KeepOpen);
+        assert_eq!(traffic.check_timeouts(6 * SECOND, &mut seen), Disposition::Close);
+        open_request.mark_long_running();
+        assert_eq!(traffic.check_timeouts(60 * SECOND, &mut seen), Disposition::KeepOpen);
+        open_request.end(SECOND);
+        assert_eq!(traffic.check_timeouts(60 * SECOND, &mut seen), Disposition::Drain);
     }
 }

@@ -1,11 +1,9 @@
-//! Requests that the server sends to others: to webhooks, to whoever issues tokens, and those that extension servers answer.
-//!
-//! Owns [`Network`], what they take from the world, [`Peer`], who is asked, and [`Outgoing`], the client.
+//! The HTTP client for webhooks, OIDC issuers and aggregated API servers.
 //!
 //! # Invariants
-//! - An answer is bounded in size and time, unless it is passed on to a client as it comes.
-//! - A redirection is an answer like any other, since whoever is asked must not choose whom this server talks to.
-//! - What is sent and what comes back stands in no log.
+//! - A response is bounded in size and time, unless it is streamed on to a client.
+//! - Redirects are not followed, since a peer must not choose where this server connects.
+//! - Requests and responses are never logged.
 //!
 //! Source: k8s.io/apiserver `util/webhook`.
 
@@ -16,17 +14,17 @@ mod review;
 mod service;
 mod simulated;
 mod target;
-mod trust;
+mod tls;
 
 pub use connect::Stream;
 pub use credentials::{Credentials, CredentialsError, Login};
 pub use failure::CallError;
-pub(crate) use review::{Form, PAUSE};
-pub(crate) use service::{Reference, SERVICE, lot, slices};
+pub(crate) use review::{INITIAL_BACKOFF, ReviewKind};
+pub(crate) use service::{SERVICE, ServiceReference, random_index, slices};
 pub use simulated::IsSimulated;
 pub(crate) use simulated::{never, reason};
-pub(crate) use target::{Caller, Target};
-pub use trust::TrustError;
+pub(crate) use target::{Target, WebhookClient};
+pub use tls::TrustError;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -45,135 +43,135 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
-use crate::answer::BrokenOff;
+use crate::response::ResponseAborted;
 use crate::server::Ambient;
 use connect::Connector;
 
-/// The largest answer that is read: a patch of all that a request may carry, in base64, and some words.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Peers whose connections are kept at most, as upstream's.
+/// The largest response that is read: a base64 patch of the maximum request size, plus a margin.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// Limit on peers with pooled connections, as upstream's.
 const PEERS_MAX: usize = 200;
-/// Connections to one peer that are kept while nobody needs them.
+/// Limit on idle connections per peer.
 const IDLE_MAX: usize = 8;
-/// How long they are kept; Go's client has the same.
+/// Idle timeout, as in Go's client.
 const IDLE_TIME: Duration = Duration::from_secs(90);
 
-/// What the client takes from the world.
+/// The client's interface to the network.
 pub trait Network: Send + Sync {
-    /// Connects to a port of a host, which is a name or an address. A name that nobody knows is `NotFound`.
+    /// Connects to a host, given by name or address. An unresolvable name is `NotFound`.
     fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>;
 
-    /// The authorities that this machine trusts, for peers that nobody names any for.
-    fn authorities(&self) -> Vec<CertificateDer<'static>>;
+    /// The system's root CAs, for peers without a CA bundle.
+    fn system_roots(&self) -> Vec<CertificateDer<'static>>;
 }
 
-/// A world without others.
+/// A network in which every host is unreachable.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Nowhere;
+pub struct NoNetwork;
 
-impl Network for Nowhere {
+impl Network for NoNetwork {
     fn connect(&self, _: &str, _: u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
         Box::pin(future::ready(Err(io::ErrorKind::NetworkUnreachable.into())))
     }
 
-    fn authorities(&self) -> Vec<CertificateDer<'static>> {
+    fn system_roots(&self) -> Vec<CertificateDer<'static>> {
         Vec::new()
     }
 }
 
-/// How somebody is reached, and known to be the one.
+/// The connection settings for one remote server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Peer {
-    /// Who may have signed the certificate, as PEM; without any, those whom the machine trusts.
-    pub authorities: Bytes,
-    /// What the certificate must be for, where it is not the host of the URL.
-    pub name: String,
+    /// CA certificates as PEM; if empty, the system's roots.
+    pub ca_bundle: Bytes,
+    /// TLS server name; if empty, the host of the URL.
+    pub server_name: String,
     /// Host and port to connect to, where they are not those of the URL.
     pub address: Option<(String, u16)>,
-    /// Whether anybody there is taken for the one.
-    pub is_unchecked: bool,
-    /// Who this server says it is.
+    /// Whether any server certificate is accepted.
+    pub skip_tls_verify: bool,
+    /// This server's client credentials.
     pub login: Arc<Login>,
 }
 
-/// The body of a request on its way to somebody else.
-pub(crate) type Rest = UnsyncBoxBody<Bytes, BrokenOff>;
+/// The body of an outgoing request.
+pub(crate) type OutgoingBody = UnsyncBoxBody<Bytes, ResponseAborted>;
 
 pub struct Outgoing {
     network: Arc<dyn Network>,
-    clients: Mutex<HashMap<Peer, Client<Connector, Rest>>>,
+    clients: Mutex<HashMap<Peer, Client<Connector, OutgoingBody>>>,
 }
 
 impl Default for Outgoing {
     fn default() -> Outgoing {
-        Outgoing::new(Arc::new(Nowhere))
+        Outgoing::new(Arc::new(NoNetwork))
     }
 }
 
 impl Outgoing {
-    /// A client in a world.
+    /// Creates a client on a network.
     pub fn new(network: Arc<dyn Network>) -> Outgoing {
         Outgoing { network, clients: Mutex::default() }
     }
 
-    /// Sends a request and gives the whole answer, whatever its status.
+    /// Sends a request and returns the whole response, whatever its status.
     ///
     /// # Errors
-    /// Nobody there, somebody else there, an answer that is too long or comes too late.
+    /// Connection or TLS failure, an oversized response, or a timeout.
     pub async fn send(
         &self,
         ambient: &dyn Ambient,
         peer: &Peer,
         mut request: Request<Bytes>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Response<Bytes>, CallError> {
-        // What is secret is not told in the open; client-go leaves it out, too.
+        // Credentials are not sent over plain HTTP; client-go omits them too.
         if request.uri().scheme_str() != Some("http") {
             peer.login.add_to(request.headers_mut());
         }
-        let asked = failure::Asked::of(&request);
+        let asked = failure::RequestLabel::of(&request);
         let client = self.client(peer).map_err(|error| asked.failed(&error))?;
         let (parts, body) = request.into_parts();
         let answered = async {
-            let answer = client.request(Request::from_parts(parts, whole(body))).await;
-            let (parts, body) = answer.map_err(|error| asked.failed(&error))?.into_parts();
-            match Limited::new(body, ANSWER_BYTES_MAX).collect().await {
+            let response = client.request(Request::from_parts(parts, full_body(body))).await;
+            let (parts, body) = response.map_err(|error| asked.failed(&error))?.into_parts();
+            match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
                 Ok(body) => Ok(Response::from_parts(parts, body.to_bytes())),
                 Err(error) => Err(asked.broken(&*error)),
             }
         };
         let answered = std::pin::pin!(answered);
-        match future::select(answered, ambient.sleep(within)).await {
+        match future::select(answered, ambient.sleep(timeout)).await {
             Either::Left((answered, _)) => answered,
-            Either::Right(_) => Err(asked.late()),
+            Either::Right(_) => Err(asked.timed_out()),
         }
     }
 
-    /// Sends a request whose body may still be on its way, and gives the answer as soon as it begins.
+    /// Sends a request with a streaming body; returns as soon as the response headers arrive.
     ///
     /// # Errors
-    /// Why there is none, in Go's words.
+    /// The failure, with Go's message.
     /// # Cancel safety
-    /// Dropping it, or the answer before its end, ends the connection.
-    pub(crate) async fn pass(
+    /// Dropping the future, or the response before its end, closes the connection.
+    pub(crate) async fn send_streaming(
         &self,
         peer: &Peer,
-        request: Request<Rest>,
+        request: Request<OutgoingBody>,
     ) -> Result<Response<Incoming>, String> {
         let client = self.client(peer).map_err(|error| error.to_string())?;
         client.request(request).await.map_err(|error| failure::cause(&error))
     }
 
     /// The client for a peer, with the connections it has.
-    fn client(&self, peer: &Peer) -> Result<Client<Connector, Rest>, TrustError> {
+    fn client(&self, peer: &Peer) -> Result<Client<Connector, OutgoingBody>, TrustError> {
         if let Some(client) = self.clients.lock().get(peer) {
             return Ok(client.clone());
         }
-        let settings = trust::settings(peer, || self.network.authorities())?;
+        let settings = tls::settings(peer, || self.network.system_roots())?;
         let connector = Connector {
             network: Arc::clone(&self.network),
             settings: Arc::new(settings),
-            name: peer.name.clone(),
+            name: peer.server_name.clone(),
             address: peer.address.clone(),
         };
         let client = Client::builder(TokioExecutor::new())
@@ -190,8 +188,8 @@ impl Outgoing {
     }
 }
 
-/// A body that is there.
-pub(crate) fn whole(body: Bytes) -> Rest {
+/// A body that is already in memory.
+pub(crate) fn full_body(body: Bytes) -> OutgoingBody {
     Full::new(body).map_err(|never| match never {}).boxed_unsync()
 }
 

@@ -1,10 +1,8 @@
-//! A question to somebody else: an object is sent, and comes back with an answer.
-//!
-//! Owns [`Outgoing::ask`] and what is said of answers that are none.
+//! Review calls to webhooks: an object is posted, and returned with a status or response.
 //!
 //! # Invariants
-//! - The object that comes back has the kind that was sent.
-//! - The words for everything else are those of upstream's client.
+//! - The returned object has the kind that was sent.
+//! - Anything else is an error with the message of upstream's client.
 //!
 //! Source: client-go `rest/request.go`; k8s.io/apimachinery `api/errors` (`NewGenericServerResponse`).
 
@@ -17,29 +15,29 @@ use keelson_schema::json::TypeMeta;
 use keelson_schema::{Object, Schema, Value};
 
 use super::{CallError, Outgoing, Peer};
-use crate::answer::word;
 use crate::metadata;
+use crate::response::header_value;
 use crate::server::Ambient;
 use keelson_schema::go::quoted;
 
-/// So much of an answer in words is told on.
-const WORDS_BYTES_MAX: usize = 2048;
+/// Bytes of a text response that are quoted in an error.
+const ERROR_BODY_BYTES_MAX: usize = 2048;
 
-/// How often somebody is asked who fails.
+/// Attempts per review, including retries.
 const ATTEMPTS: usize = 5;
-/// How long the first pause is where nothing else is said.
-pub(crate) const PAUSE: Duration = Duration::from_millis(500);
+/// Default delay before the first retry.
+pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 
-/// The kind of a question.
+/// Group, version and kind of a review.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Form {
+pub(crate) struct ReviewKind {
     pub(crate) group: &'static str,
     pub(crate) version: &'static str,
     pub(crate) kind: &'static str,
 }
 
-impl Form {
-    /// As whom upstream asks.
+impl ReviewKind {
+    /// Upstream's user agent for this kind.
     fn agent(self) -> &'static str {
         match self.group {
             "admission.k8s.io" | "apiextensions.k8s.io" => "kube-apiserver-admission",
@@ -48,9 +46,9 @@ impl Form {
         }
     }
 
-    /// An object that says its kind.
+    /// The object with `apiVersion` and `kind` set.
     fn of(self, object: &Object) -> Object {
-        let Form { group, version, kind } = self;
+        let ReviewKind { group, version, kind } = self;
         let mut object = object.clone();
         metadata::set(&mut object, "kind", kind);
         metadata::set(&mut object, "apiVersion", &format!("{group}/{version}"));
@@ -58,27 +56,27 @@ impl Form {
     }
 }
 
-/// An answer that is none.
+/// A failed review call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum AskError {
-    /// Nobody answered.
+pub(crate) enum ReviewError {
+    /// No response.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// Another status than success, or something that is no such object.
+    /// An error status, or a body that is not the expected object.
     #[error("{text}")]
-    Refused { status: u16, text: String },
+    BadResponse { status: u16, text: String },
 }
 
 impl Outgoing {
-    /// Sends an object to a URL and gives the one that comes back.
-    pub(crate) async fn ask(
+    /// Posts a review and returns the decoded response.
+    pub(crate) async fn review(
         &self,
         ambient: &dyn Ambient,
         peer: &Peer,
         url: &str,
-        question: (Form, &Object),
-        within: Duration,
-    ) -> Result<Object, AskError> {
+        question: (ReviewKind, &Object),
+        timeout: Duration,
+    ) -> Result<Object, ReviewError> {
         let (form, object) = question;
         let schema = Schema::current();
         let id = schema.kind(form.group, form.version, form.kind).expect("the schema has all questions");
@@ -89,51 +87,52 @@ impl Outgoing {
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::USER_AGENT, form.agent())
             .body(Bytes::from(codec::encode(schema, Format::Json, id, &form.of(object))));
-        let request = request
-            .map_err(|error| AskError::Refused { status: 0, text: format!("Unparsable URL: {error}") })?;
-        let answer = self.send(ambient, peer, request, within).await?;
-        read(schema, form, &answer)
+        let request = request.map_err(|error| ReviewError::BadResponse {
+            status: 0,
+            text: format!("Unparsable URL: {error}"),
+        })?;
+        let response = self.send(ambient, peer, request, timeout).await?;
+        read(schema, form, &response)
     }
 
-    /// The same several times while there is hope, with pauses that grow from the first.
-    pub(crate) async fn insist(
+    /// As [`Outgoing::review`], with retries of transient errors and exponential backoff from `pause`.
+    pub(crate) async fn review_with_retries(
         &self,
         ambient: &dyn Ambient,
         peer: &Peer,
         url: &str,
-        question: (Form, &Object),
-        within: Duration,
+        question: (ReviewKind, &Object),
+        timeout: Duration,
         mut pause: Duration,
-    ) -> Result<Object, AskError> {
+    ) -> Result<Object, ReviewError> {
         for _ in 1..ATTEMPTS {
-            match self.ask(ambient, peer, url, question, within).await {
-                Err(error) if error.may_pass() => ambient.sleep(pause).await,
+            match self.review(ambient, peer, url, question, timeout).await {
+                Err(error) if error.is_retriable() => ambient.sleep(pause).await,
                 answered => return answered,
             }
             pause = pause * 3 / 2;
         }
-        self.ask(ambient, peer, url, question, within).await
+        self.review(ambient, peer, url, question, timeout).await
     }
 }
 
-impl AskError {
-    /// Whether somebody who asks again may be answered.
-    fn may_pass(&self) -> bool {
+impl ReviewError {
+    fn is_retriable(&self) -> bool {
         match self {
-            AskError::Call(error) => error.is_reset,
-            AskError::Refused { status, .. } => matches!(status, 429 | 500 | 504),
+            ReviewError::Call(error) => error.is_reset,
+            ReviewError::BadResponse { status, .. } => matches!(status, 429 | 500 | 504),
         }
     }
 }
 
-fn read(schema: Schema, form: Form, answer: &Response<Bytes>) -> Result<Object, AskError> {
-    let (status, body) = (answer.status(), answer.body());
-    let refused = |text| AskError::Refused { status: status.as_u16(), text };
+fn read(schema: Schema, form: ReviewKind, response: &Response<Bytes>) -> Result<Object, ReviewError> {
+    let (status, body) = (response.status(), response.body());
+    let refused = |text| ReviewError::BadResponse { status: status.as_u16(), text };
     if !(StatusCode::OK..=StatusCode::PARTIAL_CONTENT).contains(&status) {
-        return Err(refused(said(schema, body).unwrap_or_else(|| unexpected(answer))));
+        return Err(refused(status_message(schema, body).unwrap_or_else(|| unexpected(response))));
     }
-    let media_type =
-        Some(word(answer.headers(), header::CONTENT_TYPE.as_str())).filter(|found| !found.is_empty());
+    let media_type = Some(header_value(response.headers(), header::CONTENT_TYPE.as_str()))
+        .filter(|found| !found.is_empty());
     if body.is_empty() {
         return Err(refused(format!(
             "0-length response with status code: {} and content type: {}",
@@ -142,7 +141,7 @@ fn read(schema: Schema, form: Form, answer: &Response<Bytes>) -> Result<Object, 
         )));
     }
     let default = TypeMeta { group: form.group.into(), version: form.version.into(), kind: form.kind.into() };
-    // What does not say that it is JSON may be YAML.
+    // A body that is not declared as JSON may be YAML.
     let is_json = media_type.is_none_or(|found| found.starts_with("application/json"));
     let format =
         if is_json || body.trim_ascii_start().starts_with(b"{") { Format::Json } else { Format::Yaml };
@@ -156,27 +155,27 @@ fn read(schema: Schema, form: Form, answer: &Response<Bytes>) -> Result<Object, 
     Ok(decoded.object)
 }
 
-/// Upstream's client names its list of kinds by the line that made it.
+/// Upstream names its scheme after the source line that created it.
 fn undecodable(why: String) -> String {
     let is_unknown = why.starts_with("no kind ") || why.starts_with("no version ");
     if is_unknown { format!(r#"{why} in scheme "pkg/runtime/scheme.go:111""#) } else { why }
 }
 
-/// The message of an answer that is a Status of its own.
-fn said(schema: Schema, body: &Bytes) -> Option<String> {
+/// The message of a response that is a failure Status.
+fn status_message(schema: Schema, body: &Bytes) -> Option<String> {
     let default = TypeMeta { group: String::new(), version: "v1".to_owned(), kind: String::new() };
     let decoded = codec::decode(schema, Format::Json, body, Some(&default), false).ok()?;
     let failed = decoded.meta.kind == "Status" && decoded.object.str("status") == Some("Failure");
     failed.then(|| decoded.object.get("message").and_then(Value::as_str).unwrap_or_default().to_owned())
 }
 
-/// What is said of an answer with a status that nobody expects.
-fn unexpected(answer: &Response<Bytes>) -> String {
-    let media_type = word(answer.headers(), header::CONTENT_TYPE.as_str());
+/// Upstream's generic message for an unexpected status code.
+fn unexpected(response: &Response<Bytes>) -> String {
+    let media_type = header_value(response.headers(), header::CONTENT_TYPE.as_str());
     let is_text = media_type.is_empty() || media_type.starts_with("text/");
-    let body = &answer.body()[..answer.body().len().min(WORDS_BYTES_MAX)];
+    let body = &response.body()[..response.body().len().min(ERROR_BODY_BYTES_MAX)];
     let words = if is_text { String::from_utf8_lossy(body).trim().to_owned() } else { "unknown".to_owned() };
-    let known = match answer.status().as_u16() {
+    let known = match response.status().as_u16() {
         400 => "the server rejected our request for an unknown reason",
         401 => "the server has asked for the client to provide credentials",
         403 | 415 => return words,

@@ -1,20 +1,17 @@
-//! Where those are who stand behind a service.
-//!
-//! Owns [`Reference`] and the way to an address, and the [`slices`] it leads by.
+//! Resolves a Service to an endpoint address.
 //!
 //! # Invariants
-//! - A request goes to one of the endpoints that are ready, of the first family of addresses if there is one, so it arrives
-//!   without any forwarding of the service's own address.
-//! - Where there is none, that is said at once.
+//! - A request goes straight to a ready endpoint, preferably of the first IP family, so the cluster IP need not be routable.
+//! - Without a ready endpoint the call fails at once.
 //!
 //! Source: k8s.io/apiserver `util/proxy` (`ResolveEndpoint`).
 
 use keelson_schema::{Object, Schema, Value};
 
-use super::Caller;
+use super::WebhookClient;
 use crate::catalog::Kind;
-use crate::kept;
 use crate::server::Ambient;
+use crate::storage_codec;
 use crate::store::{Filter, Keys, Range, Store, StoreError};
 
 pub(crate) const SERVICE: Kind = Kind { group: "", version: "v1", kind: "Service" };
@@ -22,28 +19,29 @@ const SLICE: Kind = Kind { group: "discovery.k8s.io", version: "v1", kind: "Endp
 
 /// A service that a webhook names.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reference<'a> {
+pub(crate) struct ServiceReference<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) name: &'a str,
     pub(crate) port: u16,
 }
 
-impl Reference<'_> {
-    /// The name under which its certificate is made out.
+impl ServiceReference<'_> {
+    /// The DNS name that its certificate must have.
     pub(crate) fn host(&self) -> String {
         format!("{}.{}.svc", self.name, self.namespace)
     }
 
-    /// Somebody behind the service.
+    /// The address of a ready endpoint.
     ///
     /// # Errors
-    /// Upstream's words for a service without anybody.
-    pub(crate) async fn address(&self, caller: &Caller) -> Result<(String, u16), String> {
-        let Reference { namespace, name, port } = *self;
+    /// Upstream's message for a missing service, port or endpoint.
+    pub(crate) async fn address(&self, caller: &WebhookClient) -> Result<(String, u16), String> {
+        let ServiceReference { namespace, name, port } = *self;
         let key = format!("/registry/services/specs/{namespace}/{name}");
         let found = caller.store.get(&key).await.map_err(|error| error.to_string())?.found;
         let found = found.ok_or_else(|| format!("service {} not found", keelson_schema::go::quoted(name)))?;
-        let service = kept::open(caller.schema, &found, SERVICE).map_err(|refusal| refusal.message)?;
+        let service =
+            storage_codec::decode(caller.schema, &found, SERVICE).map_err(|refusal| refusal.message)?;
         let spec = service.object("spec").cloned().unwrap_or_default();
         if spec.str("type") == Some("ExternalName") {
             return Ok((spec.str("externalName").unwrap_or_default().to_owned(), port));
@@ -59,7 +57,7 @@ impl Reference<'_> {
             .map_err(|error| error.to_string())?;
         let family = spec.list("ipFamilies").first().and_then(Value::as_str).unwrap_or_default();
         slices.sort_by_key(|slice| slice.str("addressType") != Some(family));
-        let lot = lot(&*caller.ambient);
+        let lot = random_index(&*caller.ambient);
         let found = slices.iter().find_map(|slice| endpoint(slice, port_name, lot));
         let Endpoint { address, port, node } =
             found.ok_or_else(|| format!("no endpoints available for service {quoted}"))?;
@@ -70,31 +68,35 @@ impl Reference<'_> {
     }
 }
 
-/// The slices with the endpoints of a service.
+/// The EndpointSlices of a service.
 pub(crate) async fn slices(
     schema: Schema,
     store: &dyn Store,
     namespace: &str,
     service: &str,
 ) -> Result<Vec<Object>, StoreError> {
-    let keys = Keys::Under(format!("/registry/endpointslices/{namespace}/"));
-    let range = Range { filter: Some(Filter::with(&[service])), ..Range::of(keys) };
-    let found = store.list(range).await?.found.kept;
+    let keys = Keys::Prefix(format!("/registry/endpointslices/{namespace}/"));
+    let range = Range { filter: Some(Filter::containing(&[service])), ..Range::of(keys) };
+    let found = store.list(range).await?.found.items;
     let of_service = |slice: &Object| {
         let owner = slice.at(&["metadata", "labels", "kubernetes.io/service-name"]);
         owner.and_then(Value::as_str) == Some(service)
     };
-    Ok(found.iter().filter_map(|kept| kept::open(schema, kept, SLICE).ok()).filter(of_service).collect())
+    Ok(found
+        .iter()
+        .filter_map(|kept| storage_codec::decode(schema, kept, SLICE).ok())
+        .filter(of_service)
+        .collect())
 }
 
-/// A number by which one of several is taken.
-pub(crate) fn lot(ambient: &dyn Ambient) -> usize {
+/// A random number for choosing an endpoint.
+pub(crate) fn random_index(ambient: &dyn Ambient) -> usize {
     let mut lot = [0; 4];
     ambient.random(&mut lot);
     u32::from_le_bytes(lot) as usize
 }
 
-/// Somebody behind a service.
+/// A ready endpoint of a service.
 struct Endpoint<'a> {
     address: &'a str,
     port: u16,

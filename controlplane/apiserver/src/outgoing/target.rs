@@ -1,9 +1,7 @@
-//! Where a webhook is, and the way there.
-//!
-//! Owns [`Target`], as configurations and definitions name one, and [`Caller`], with which one is asked.
+//! The `clientConfig` of an admission or conversion webhook, and its resolution to a URL and a peer.
 //!
 //! # Invariants
-//! - A caller outlives the request that made it, since watches ask, too.
+//! - A [`WebhookClient`] can outlive the request that created it, since watches call webhooks too.
 //!
 //! Source: k8s.io/apiserver `util/webhook/client.go`.
 
@@ -13,7 +11,7 @@ use bytes::Bytes;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Schema, Value};
 
-use super::{Credentials, IsSimulated, Outgoing, Peer, Reference};
+use super::{Credentials, IsSimulated, Outgoing, Peer, ServiceReference};
 use crate::server::{Ambient, Server};
 use crate::store::Store;
 
@@ -24,9 +22,9 @@ pub(crate) enum Target {
     Service { namespace: String, name: String, port: u16, path: String },
 }
 
-/// What it takes to ask somebody.
+/// The parts of the server that a webhook call needs.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct WebhookClient {
     pub(crate) schema: Schema,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) ambient: Arc<dyn Ambient>,
@@ -36,9 +34,8 @@ pub(crate) struct Caller {
 }
 
 impl Server {
-    /// Who asks others in the name of this server.
-    pub(crate) fn caller(&self) -> Caller {
-        Caller {
+    pub(crate) fn webhook_client(&self) -> WebhookClient {
+        WebhookClient {
             schema: self.catalog.schema(),
             store: Arc::clone(&self.store),
             ambient: Arc::clone(&self.ambient),
@@ -50,7 +47,7 @@ impl Server {
 }
 
 impl Target {
-    /// Reads a `clientConfig`, and who may have signed the certificate there.
+    /// Reads a `clientConfig`: the target and its CA bundle.
     pub(crate) fn read(client: &Object) -> (Target, Bytes) {
         let authorities = match client.get("caBundle") {
             Some(Value::Bytes(bytes)) => bytes.clone(),
@@ -69,18 +66,18 @@ impl Target {
         (target, authorities)
     }
 
-    /// The URL, which ends with `query`, and who must be there.
+    /// The URL, which ends with `query`, and the connection settings.
     ///
     /// # Errors
-    /// There is nobody.
-    pub(crate) async fn reach(
+    /// The URL is malformed, or the service cannot be resolved.
+    pub(crate) async fn resolve(
         &self,
-        caller: &Caller,
+        caller: &WebhookClient,
         authorities: &Bytes,
         query: &str,
     ) -> Result<(String, Peer), String> {
         let peer = |host: &str, port, address| Peer {
-            authorities: authorities.clone(),
+            ca_bundle: authorities.clone(),
             address,
             login: caller.credentials.login(host, port),
             ..Peer::default()
@@ -94,7 +91,7 @@ impl Target {
                 Ok((url, peer(host, port, None)))
             }
             Target::Service { namespace, name, port, path } => {
-                let service = Reference { namespace, name, port: *port };
+                let service = ServiceReference { namespace, name, port: *port };
                 let host = service.host();
                 let url = format!("https://{host}:{port}{}{query}", tidy(path));
                 let address = service.address(caller).await;

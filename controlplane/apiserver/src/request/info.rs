@@ -1,7 +1,7 @@
 //! Path and method of a request as verb, group, version, namespace, resource, name and subresource.
 //!
 //! # Invariants
-//! - No table of kinds is asked.
+//! - No table of kinds is consulted: authorization depends on the result, so it equals upstream's for every path, served or not.
 //!
 //! Source: k8s.io/apiserver `endpoints/request` (`RequestInfoFactory.NewRequestInfo`).
 
@@ -12,13 +12,13 @@ use crate::names;
 use super::options::ListOptions;
 use super::query::Query;
 
-/// What a request asks for. Fields are empty where the path does not say.
+/// The attributes of a request. Fields that the path does not set are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo {
     /// Whether it is about a resource rather than a path of its own such as `/version`.
     pub is_resource: bool,
-    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; the method in small letters if
-    /// it is about no resource; empty for a method without a meaning.
+    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; the lowercase method for a non-resource
+    /// request; empty for an unknown method.
     pub verb: String,
     /// `api` or `apis`.
     pub prefix: String,
@@ -36,7 +36,7 @@ pub struct RequestInfo {
     pub subresource: String,
     /// Name of the object; for a list, the one its field selector demands.
     pub name: String,
-    /// The path behind group, version and namespace.
+    /// The path segments after group, version and namespace.
     pub parts: Vec<String>,
     /// The field selector of a list, watch or deletecollection, as it came.
     pub field_selector: String,
@@ -44,8 +44,8 @@ pub struct RequestInfo {
     pub label_selector: String,
 }
 
-/// Below which `status` and `finalize` are subresources of a namespace and no resources in it.
-const OF_NAMESPACES: [&str; 2] = ["status", "finalize"];
+/// Subresources of a Namespace, as opposed to resources in it.
+const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 
 impl RequestInfo {
     /// Reads a request. `path` is decoded.
@@ -82,7 +82,7 @@ impl RequestInfo {
         }
         if let ["namespaces", namespace, rest @ ..] = parts {
             info.namespace = (*namespace).to_owned();
-            if rest.first().is_some_and(|first| !OF_NAMESPACES.contains(first)) {
+            if rest.first().is_some_and(|first| !NAMESPACE_SUBRESOURCES.contains(first)) {
                 parts = rest;
                 info.namespaced = true;
             }
@@ -93,7 +93,7 @@ impl RequestInfo {
         if info.verb != "proxy" {
             info.subresource = parts.get(2).copied().unwrap_or_default().to_owned();
         }
-        info.settle_verb(query);
+        info.resolve_verb(query);
         if !by_path && matches!(info.verb.as_str(), "list" | "watch" | "deletecollection") {
             info.field_selector = query.first("fieldSelector").unwrap_or_default().to_owned();
             info.label_selector = query.first("labelSelector").unwrap_or_default().to_owned();
@@ -101,15 +101,15 @@ impl RequestInfo {
         Ok(info)
     }
 
-    /// Without a name, a get is a list or a watch, and a delete is one of many.
-    fn settle_verb(&mut self, query: Query<'_>) {
+    /// Without a name, `get` becomes `list` or `watch`, and `delete` becomes `deletecollection`.
+    fn resolve_verb(&mut self, query: Query<'_>) {
         if !self.name.is_empty() {
             return;
         }
         match self.verb.as_str() {
             "delete" => self.verb = "deletecollection".to_owned(),
             "get" => {
-                // Options that cannot be read make a list without a name, but still a watch if they say so.
+                // Malformed options yield no name, but `watch` still counts.
                 self.verb = if query.flag("watch") == Some(true) { "watch" } else { "list" }.to_owned();
                 let options = ListOptions::parse(query).unwrap_or_default();
                 if let Some(name) = options.fields.exact("metadata.name")

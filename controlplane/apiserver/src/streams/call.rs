@@ -1,7 +1,7 @@
-//! One request to somebody else, on a connection of its own.
+//! One request to a backend, on a connection of its own.
 //!
 //! # Invariants
-//! - The connection ends with the answer, or becomes what the answer makes of it.
+//! - The connection ends with the response, unless that upgrades it.
 //!
 //! Source: k8s.io/apimachinery `util/proxy/dial.go`.
 
@@ -11,41 +11,41 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 
-use super::guest::Rest;
 use super::network::Network;
 use super::pods::Location;
+use super::proxied::OutgoingBody;
 
-/// Why there is no answer, in Go's words where it has any.
+/// A failed request, with Go's message where there is one.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// Nobody is there, or somebody else.
+    /// The backend is unreachable, or failed verification.
     #[error("{0}")]
-    Unreached(String),
-    /// What came was no answer.
+    Dial(String),
+    /// The backend sent no valid response.
     #[error("{}", broken(.0))]
-    Broken(#[source] hyper::Error),
+    Http(#[source] hyper::Error),
 }
 
 fn broken(error: &hyper::Error) -> String {
     if error.is_incomplete_message() { "EOF".to_owned() } else { error.to_string() }
 }
 
-/// Asks somebody, and gives the head of the answer with its body still to come.
+/// Sends a request, and returns once the response headers have arrived.
 ///
 /// # Errors
 /// See [`CallError`].
 /// # Cancel safety
-/// Dropping it, or the answer, ends the connection.
+/// Dropping the future, or the response, closes the connection.
 pub(super) async fn send(
     network: &dyn Network,
     location: &Location,
     method: Method,
     mut headers: HeaderMap,
-    body: Rest,
+    body: OutgoingBody,
 ) -> Result<Response<Incoming>, CallError> {
-    let stream = network.connect(&location.peer).await.map_err(CallError::Unreached)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(CallError::Broken)?;
-    // It ends by itself: with the body of the answer, which is the client's to drop.
+    let stream = network.connect(&location.peer).await.map_err(CallError::Dial)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(CallError::Http)?;
+    // The task ends when the response body is dropped.
     tokio::spawn(connection.with_upgrades());
     if !headers.contains_key(HOST)
         && let Ok(host) = HeaderValue::from_str(&location.peer.address())
@@ -56,7 +56,6 @@ pub(super) async fn send(
     *request.method_mut() = method;
     *request.headers_mut() = headers;
     let target = location.target.parse();
-    *request.uri_mut() =
-        target.map_err(|error: http::uri::InvalidUri| CallError::Unreached(error.to_string()))?;
-    sender.send_request(request).await.map_err(CallError::Broken)
+    *request.uri_mut() = target.map_err(|error: http::uri::InvalidUri| CallError::Dial(error.to_string()))?;
+    sender.send_request(request).await.map_err(CallError::Http)
 }

@@ -1,4 +1,4 @@
-//! Clients that mean no good: each costs itself more than the server, and others notice nothing.
+//! Abusive clients: each spends more than the server does, and other clients are unaffected.
 //!
 //! Source: the list of attacks in CVE-2023-44487 (resets), CVE-2019-9512 and its kin, CVE-2019-11253 (deep documents).
 
@@ -18,7 +18,7 @@ async fn loopback(limits: Limits) -> Loopback {
 }
 
 #[tokio::test]
-async fn who_sends_no_whole_request_is_cut_off() {
+async fn an_incomplete_request_is_cut_off() {
     let loopback =
         loopback(Limits { first_request_time: Duration::from_millis(200), ..Limits::default() }).await;
     for beginning in ["", "GET /version HTTP/1.1\r\nHost: x\r\nA: ", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {

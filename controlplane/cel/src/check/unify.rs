@@ -1,4 +1,4 @@
-//! Whether a value of one type may stand where another is wanted, and what that says of types that are open.
+//! Type assignability, and the substitution of type variables.
 //!
 //! # Invariants
 //! - An attempt that fails leaves no trace.
@@ -10,22 +10,22 @@ use std::sync::Arc;
 
 use crate::types::Type;
 
-/// What is known of the types of calls, by number.
+/// The substitutions of type variables, by index.
 #[derive(Debug, Default)]
 pub(super) struct Bindings {
     bound: Vec<Option<Type>>,
-    /// What was bound before, in order, to go back.
+    /// The undo log.
     changes: Vec<(u32, Option<Type>)>,
 }
 
 impl Bindings {
-    /// A type that nothing is known of.
+    /// An unbound type variable.
     pub(super) fn fresh(&mut self) -> Type {
         self.bound.push(None);
         Type::Variable(self.bound.len() as u32 - 1)
     }
 
-    /// Whether all types fit, one by one; if so, what follows from it is kept.
+    /// Whether the types are pairwise assignable; if so, the resulting substitutions are committed.
     pub(super) fn assignable(&mut self, wanted: &[&Type], given: &[&Type]) -> bool {
         let fits = self.all_fit(wanted, given);
         let changes = std::mem::take(&mut self.changes);
@@ -37,7 +37,7 @@ impl Bindings {
         fits
     }
 
-    /// The type with everything in it that is known by now; `closed` makes what is open dynamic.
+    /// Applies the substitutions; `closed` turns unbound variables into `dyn`.
     pub(super) fn resolved(&self, of: &Type, closed: bool) -> Type {
         let inner = |one: &Type| self.resolved(one, closed);
         match of {
@@ -71,14 +71,14 @@ impl Bindings {
 
     fn fits(&mut self, one: &Type, other: &Type) -> bool {
         if other.is_open() {
-            match self.stands_for(one, other) {
+            match self.try_substitute(one, other) {
                 Fit::Yes => return true,
                 Fit::Never => return false,
                 Fit::Unknown => {}
             }
         }
         if one.is_open() {
-            return matches!(self.stands_for(other, one), Fit::Yes);
+            return matches!(self.try_substitute(other, one), Fit::Yes);
         }
         if one.is_dyn() || other.is_dyn() || *one == Type::Error || *other == Type::Error {
             return true;
@@ -104,8 +104,8 @@ impl Bindings {
         }
     }
 
-    /// Whether an open type can be `of`; if nothing was known of it, that is known then.
-    fn stands_for(&mut self, of: &Type, open: &Type) -> Fit {
+    /// Whether the type variable `open` can be `of`; binds it if it is unbound.
+    fn try_substitute(&mut self, of: &Type, open: &Type) -> Fit {
         if of == open {
             return Fit::Yes;
         }
@@ -140,17 +140,17 @@ impl Bindings {
 
 enum Fit {
     Yes,
-    /// It is known to be something else.
+    /// It is bound to another type.
     Never,
     Unknown,
 }
 
-/// Of two types that fit, the one that says less.
+/// The more general of two assignable types.
 pub(super) fn most_general<'a>(one: &'a Type, other: &'a Type) -> &'a Type {
-    if says_no_more(one, other) { one } else { other }
+    if is_equal_or_less_specific(one, other) { one } else { other }
 }
 
-fn says_no_more(one: &Type, other: &Type) -> bool {
+fn is_equal_or_less_specific(one: &Type, other: &Type) -> bool {
     if one.is_dyn() || one.is_open() {
         return true;
     }
@@ -161,9 +161,11 @@ fn says_no_more(one: &Type, other: &Type) -> bool {
         (Type::Type(_), Type::Type(_)) => true,
         (Type::List(_), Type::List(_))
         | (Type::Map(_), Type::Map(_))
-        | (Type::Optional(_), Type::Optional(_)) => {
-            one.parameters().iter().zip(other.parameters()).all(|(one, other)| says_no_more(one, other))
-        }
+        | (Type::Optional(_), Type::Optional(_)) => one
+            .parameters()
+            .iter()
+            .zip(other.parameters())
+            .all(|(one, other)| is_equal_or_less_specific(one, other)),
         _ => one == other,
     }
 }

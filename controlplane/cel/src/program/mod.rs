@@ -1,16 +1,14 @@
 //! Expressions that are ready to run.
 //!
-//! Owns [`Program`] and its steps; who gives variables their values ([`Scope`]).
-//!
 //! # Invariants
 //! - A program is made once and shared.
-//! - What it costs is counted step by step as upstream counts it, and it ends when that is too much.
+//! - Cost is tracked step by step as upstream does, and evaluation stops at the limit.
 //!
 //! Source: cel-go, interpreter; cel/program.go.
 
+mod attributes;
 mod cost;
 mod evaluate;
-mod path;
 mod plan;
 
 use std::sync::Arc;
@@ -18,31 +16,31 @@ use std::sync::Arc;
 use keelson_schema::Text;
 use regex::Regex;
 
-pub(crate) use self::cost::{PATTERN, QUESTION, READING, is_plain};
+pub(crate) use self::cost::{AUTHZ_CHECK_COST, REGEX_LENGTH_FACTOR, STRING_TRAVERSAL_FACTOR, has_unit_cost};
 pub(crate) use self::plan::plan;
-use crate::declare::Overload;
-use crate::value::{Outcome, Value};
+use crate::environment::Overload;
+use crate::value::{Value, ValueResult};
 
-/// What one evaluation may cost.
-pub const COST_MOST: u64 = 1_000_000;
+/// The cost limit of one evaluation.
+pub const PER_CALL_COST_LIMIT: u64 = 1_000_000;
 
 /// Gives variables their values.
-pub trait Scope<'a> {
+pub trait CelActivation<'a> {
     /// The value of a variable of the environment.
     fn value(&self, name: &str) -> Option<Value<'a>>;
 
     /// The value of a variable of the policy, for `variables.name`; none if it has no such variable.
-    fn variable(&self, _name: &str) -> Option<Outcome<'a>> {
+    fn variable(&self, _name: &str) -> Option<ValueResult<'a>> {
         None
     }
 }
 
-/// What came of an evaluation.
+/// The result and cost of an evaluation.
 #[derive(Debug)]
 pub struct Evaluation<'a> {
     /// The value, or why there is none.
-    pub outcome: Outcome<'a>,
-    /// What it cost.
+    pub outcome: ValueResult<'a>,
+    /// The actual cost.
     pub cost: u64,
 }
 
@@ -54,8 +52,8 @@ pub struct Program {
 
 impl Program {
     /// Evaluates the expression.
-    pub fn run<'a>(&self, scope: &dyn Scope<'a>, cost_most: u64) -> Evaluation<'a> {
-        let evaluator = evaluate::Evaluator::new(scope, cost_most);
+    pub fn run<'a>(&self, scope: &dyn CelActivation<'a>, cost_limit: u64) -> Evaluation<'a> {
+        let evaluator = evaluate::Evaluator::new(scope, cost_limit);
         let outcome = evaluator.evaluate(&self.start, None);
         Evaluation { outcome, cost: evaluator.spent() }
     }
@@ -64,7 +62,7 @@ impl Program {
 #[derive(Debug)]
 enum Step {
     Constant(Value<'static>),
-    Path(Box<Path>),
+    Attribute(Box<Attribute>),
     /// `||`, or `&&` if `stops_at` is false.
     Logic {
         stops_at: bool,
@@ -75,7 +73,7 @@ enum Step {
         terms: Box<[Step; 2]>,
     },
     /// `or` and `orValue`: the second is evaluated only if the first has no value.
-    Otherwise {
+    OptionalOr {
         unwraps: bool,
         terms: Box<[Step; 2]>,
     },
@@ -83,32 +81,32 @@ enum Step {
     /// Membership in a list of constants.
     Member(Box<(Step, Value<'static>)>),
     List(Vec<(Step, bool)>),
-    /// Key, value, and whether it is there only if it has a value.
+    /// Key, value, and whether the entry is optional.
     Map(Vec<(Step, Step, bool)>),
     Object(Box<(Text, Vec<Field>)>),
-    Loop(Box<Loop>),
+    Fold(Box<Fold>),
 }
 
-/// The name and value of a field, and whether it is there only if it has a value.
+/// A field's name and value, and whether it is optional.
 type Field = (Text, Step, bool);
 
-/// A value and a way into it.
+/// A root value and a chain of qualifiers.
 #[derive(Debug)]
-struct Path {
+struct Attribute {
     root: Root,
-    then: Vec<Key>,
-    /// Whether only the presence of the last is asked for.
-    tests: bool,
+    qualifiers: Vec<Qualifier>,
+    /// Whether the last qualifier is a presence test.
+    test_only: bool,
 }
 
 #[derive(Debug)]
 enum Root {
     Input(Text),
-    /// A variable of the loop so many loops outside.
+    /// A comprehension variable, so many frames out.
     Local(usize, Local),
     Step(Step),
     /// `condition ? one : other`
-    Choice(Box<[Step; 3]>),
+    Conditional(Box<[Step; 3]>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -119,7 +117,7 @@ enum Local {
 }
 
 #[derive(Debug)]
-struct Key {
+struct Qualifier {
     step: Step,
     optional: bool,
 }
@@ -133,12 +131,12 @@ struct Call {
     arguments: Vec<Step>,
     /// The pattern, if it is constant.
     pattern: Option<Arc<Regex>>,
-    /// Takes errors for what they are.
-    lenient: bool,
+    /// Whether it accepts errors as arguments.
+    non_strict: bool,
 }
 
 #[derive(Debug)]
-struct Loop {
+struct Fold {
     range: Step,
     has_second: bool,
     start: Step,

@@ -1,10 +1,9 @@
-//! The state machine of the grammar, as upstream's generated parser has it.
+//! The grammar's state machine (ATN), as in upstream's ANTLR parser.
 //!
-//! Owns [`Grammar`] and which tokens can come next.
+//! Upstream's syntax errors name the tokens that this machine expects and skips, so matching them takes the same machine.
 //!
 //! # Invariants
-//! - Read once from `data/grammar.txt`, never changed. Errors of syntax name the tokens that this machine expects, and what it
-//!   drops to go on, so that the machine itself is the rule they follow from.
+//! - Read once from `data/grammar.txt`, never changed.
 //!
 //! Source: cel-go, parser/gen/cel_parser.go; antlr4-go, atn_deserializer.go, ll1_analyzer.go.
 
@@ -18,26 +17,26 @@ pub(super) const END_OF_RULE: Tokens = 1 << 63;
 pub(super) type StateId = u16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum StateType {
     /// A step, or the end of a block.
     Plain,
-    /// Where alternatives part, or a part may be left out.
+    /// The start of alternatives or of an optional part.
     Block,
-    /// Where the inner part of a repetition begins: of one that can be empty,
+    /// The start of the body of `(...)*`.
     StarBlock,
-    /// and of one that cannot.
+    /// The start of the body of `(...)+`.
     PlusBlock,
     LoopEntry,
-    /// Behind the inner part of a repetition that can be empty.
+    /// The loop-back state of `(...)*`.
     StarBack,
-    /// Behind the inner part of one that cannot.
+    /// The loop-back state of `(...)+`.
     PlusBack,
     RuleStop,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Label {
-    Nothing,
+    Epsilon,
     /// Leads back out of a rule; whether from the outermost call of a left-recursive one, and which.
     Return {
         outermost: Option<u8>,
@@ -54,12 +53,12 @@ pub(super) enum Label {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Edge {
+pub(super) struct Transition {
     pub(super) label: Label,
     pub(super) target: StateId,
 }
 
-impl Edge {
+impl Transition {
     fn consumes(&self) -> bool {
         matches!(self.label, Label::Tokens(_))
     }
@@ -67,23 +66,23 @@ impl Edge {
 
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) shape: Shape,
+    pub(super) shape: StateType,
     pub(super) rule: u8,
-    pub(super) edges: Vec<Edge>,
+    pub(super) edges: Vec<Transition>,
     pub(super) decision: Option<u8>,
-    /// What can come next within the rule.
+    /// The tokens that can follow within the rule.
     pub(super) next: Tokens,
 }
 
 impl State {
     /// Whether nothing is consumed here.
-    pub(super) fn is_passage(&self) -> bool {
+    pub(super) fn is_epsilon_only(&self) -> bool {
         !self.edges.is_empty() && !self.edges[0].consumes()
     }
 
     /// The loop of a left-recursive rule: it goes on as long as the precedence allows.
     pub(super) fn is_precedence_loop(&self) -> bool {
-        self.shape == Shape::LoopEntry && LEFT_RECURSIVE.contains(&self.rule)
+        self.shape == StateType::LoopEntry && LEFT_RECURSIVE.contains(&self.rule)
     }
 }
 
@@ -124,19 +123,19 @@ impl Grammar {
                     take();
                 }
                 let shape = match kind {
-                    TYPE_BLOCK => Shape::Block,
-                    TYPE_STAR_BLOCK => Shape::StarBlock,
-                    TYPE_PLUS_BLOCK => Shape::PlusBlock,
-                    TYPE_RULE_STOP => Shape::RuleStop,
-                    TYPE_STAR_BACK => Shape::StarBack,
-                    TYPE_LOOP_ENTRY => Shape::LoopEntry,
-                    TYPE_PLUS_BACK => Shape::PlusBack,
-                    _ => Shape::Plain,
+                    TYPE_BLOCK => StateType::Block,
+                    TYPE_STAR_BLOCK => StateType::StarBlock,
+                    TYPE_PLUS_BLOCK => StateType::PlusBlock,
+                    TYPE_RULE_STOP => StateType::RuleStop,
+                    TYPE_STAR_BACK => StateType::StarBack,
+                    TYPE_LOOP_ENTRY => StateType::LoopEntry,
+                    TYPE_PLUS_BACK => StateType::PlusBack,
+                    _ => StateType::Plain,
                 };
                 State { shape, rule, edges: Vec::new(), decision: None, next: 0 }
             })
             .collect();
-        // Loops that take as little as they can, left-recursive rules, where rules begin, and modes: known otherwise.
+        // Skips non-greedy states, left-recursive rules, rule starts and modes, which are known otherwise.
         for _ in 0..4 {
             for _ in 0..take() {
                 take();
@@ -155,7 +154,7 @@ impl Grammar {
             let mut target = to as StateId;
             let label = match kind {
                 // An action of the grammar takes no token either.
-                1 | 6 => Label::Nothing,
+                1 | 6 => Label::Epsilon,
                 3 => {
                     target = one as StateId;
                     returns.push((two as u8, three, to as StateId));
@@ -167,15 +166,16 @@ impl Grammar {
                 10 => Label::Precedence(one as u8),
                 kind => unreachable!("the grammar has no transitions of kind {kind}"),
             };
-            states[from as usize].edges.push(Edge { label, target });
+            states[from as usize].edges.push(Transition { label, target });
         }
         for (decision, state) in (0..take()).map(|at| (at, take())).collect::<Vec<_>>() {
             states[state as usize].decision = Some(decision as u8);
         }
         for (rule, precedence, follow) in returns {
-            let stop = states.iter_mut().find(|state| state.shape == Shape::RuleStop && state.rule == rule);
+            let stop =
+                states.iter_mut().find(|state| state.shape == StateType::RuleStop && state.rule == rule);
             let outermost = (LEFT_RECURSIVE.contains(&rule) && precedence == 0).then_some(rule);
-            let edge = Edge { label: Label::Return { outermost }, target: follow };
+            let edge = Transition { label: Label::Return { outermost }, target: follow };
             stop.expect("every rule ends").edges.push(edge);
         }
         let next: Vec<Tokens> = (0..states.len()).map(|at| next(&states, at, &mut Vec::new())).collect();
@@ -186,10 +186,10 @@ impl Grammar {
     }
 }
 
-/// What can come behind a state without leaving its rule. No rule of this grammar can be empty, so what follows a called
-/// rule never counts.
+/// The tokens that can follow a state within its rule. No rule of this grammar can be empty, so the tokens after a called
+/// rule never count.
 fn next(states: &[State], at: usize, seen: &mut Vec<usize>) -> Tokens {
-    if states[at].shape == Shape::RuleStop {
+    if states[at].shape == StateType::RuleStop {
         return END_OF_RULE;
     }
     if seen.contains(&at) {

@@ -1,14 +1,12 @@
 //! Cuts an expression into tokens.
 //!
-//! Owns [`Token`] and the forms of literals.
-//!
 //! # Invariants
 //! - The longest token wins.
-//! - What is no token is reported with the character that ended the attempt, and left out.
+//! - Unrecognized input is reported, including the character that ended the attempt, and skipped.
 //!
 //! Source: cel-go, parser/gen/CEL.g4.
 
-use crate::source::{Findings, Source};
+use crate::source::{Errors, Source};
 
 /// The kind of a token, numbered as in upstream's grammar, whose state machine speaks of these numbers; 0 is the end.
 pub(super) type Kind = u8;
@@ -39,7 +37,7 @@ pub(super) mod kind {
     pub(in crate::syntax) const QUOTED_NAME: Kind = 37;
 }
 
-/// How errors call the kinds.
+/// The display names of token kinds.
 pub(super) const NAMES: [&str; 38] = [
     "<EOF>",
     "'=='",
@@ -81,7 +79,7 @@ pub(super) const NAMES: [&str; 38] = [
     "ESC_IDENTIFIER",
 ];
 
-/// Signs and words with a kind of their own; of two that begin alike the longer stands first.
+/// Operators and punctuation; of two with the same prefix the longer comes first.
 const FIXED: [(&str, Kind); 24] = [
     ("==", 1),
     ("!=", 2),
@@ -128,7 +126,7 @@ impl Token<'_> {
 }
 
 /// All tokens, spaces and the end included.
-pub(super) fn tokens<'a>(text: &'a str, source: &Source<'_>, findings: &mut Findings) -> Vec<Token<'a>> {
+pub(super) fn tokens<'a>(text: &'a str, source: &Source<'_>, errors: &mut Errors) -> Vec<Token<'a>> {
     let (mut tokens, mut rest, mut offset) = (Vec::new(), text, 0);
     while !rest.is_empty() {
         let (kind, length) = match next(rest) {
@@ -138,8 +136,8 @@ pub(super) fn tokens<'a>(text: &'a str, source: &Source<'_>, findings: &mut Find
         let (piece, after) = rest.split_at(length);
         match kind {
             Some(kind) => tokens.push(Token { kind, text: piece, offset }),
-            None => findings
-                .add(source.place(offset), format!("Syntax error: token recognition error at: '{piece}'")),
+            None => errors
+                .add(source.location(offset), format!("Syntax error: token recognition error at: '{piece}'")),
         }
         offset += piece.chars().count() as i32;
         rest = after;

@@ -1,9 +1,9 @@
-//! From text to tree.
+//! Parses an expression into its AST.
 //!
 //! # Invariants
 //! - Every limit of upstream's parser holds.
-//! - A text that is wrong gives upstream's report, which takes upstream's grammar, its way of telling alternatives apart and its
-//!   way back from errors: these are `grammar.rs`, `predict.rs` and `machine.rs`.
+//! - A syntax error gives upstream's report. That takes upstream's grammar, prediction and error recovery: `grammar.rs`,
+//!   `predict.rs` and `parser.rs`.
 //!
 //! Source: cel-go, parser/parser.go.
 
@@ -11,46 +11,46 @@ mod build;
 mod escape;
 mod grammar;
 mod lexer;
-mod machine;
 mod macros;
+mod parser;
 mod predict;
 
-use crate::expression::Expression;
-use crate::source::{Findings, Issues, Place, Source};
+use crate::ast::Expression;
+use crate::source::{Errors, Issues, Location, Source};
 
 pub use build::RESERVED;
 pub(crate) use macros::RESULT;
 
-/// A longer text is not read.
-const CHARACTERS_MOST: usize = 100_000;
+/// Maximum length of an expression.
+const CODE_POINTS_MAX: usize = 100_000;
 
-/// A tree, and where its nodes stand in the text.
+/// An AST and the locations of its nodes.
 #[derive(Debug)]
 pub(crate) struct Parsed {
     pub(crate) tree: Expression,
-    /// By number of the node.
-    pub(crate) places: Vec<Place>,
+    /// By node ID.
+    pub(crate) locations: Vec<Location>,
 }
 
-/// What a text says.
+/// Parses an expression.
 ///
 /// # Errors
-/// Everything that is wrong with it.
+/// All syntax errors.
 pub(crate) fn parse(text: &str, binds: bool) -> Result<Parsed, Issues> {
     let source = Source::new(text);
-    let mut findings = Findings::default();
+    let mut errors = Errors::default();
     let length = text.chars().count();
-    if length > CHARACTERS_MOST {
+    if length > CODE_POINTS_MAX {
         let text =
-            format!("expression code point size exceeds limit: size: {length}, limit {CHARACTERS_MOST}");
-        findings.add(Place::NOWHERE, text);
+            format!("expression code point size exceeds limit: size: {length}, limit {CODE_POINTS_MAX}");
+        errors.add(Location::NONE, text);
     }
-    findings.report(&source)?;
-    let mut findings = Findings::default();
-    let tokens = lexer::tokens(text, &source, &mut findings);
-    let parsed = machine::Machine::new(&tokens, &source, &mut findings)
+    errors.report(&source)?;
+    let mut errors = Errors::default();
+    let tokens = lexer::tokens(text, &source, &mut errors);
+    let parsed = parser::Parser::new(&tokens, &source, &mut errors)
         .run()
-        .and_then(|tree| build::Builder::new(&tree, &source, &mut findings, binds).build());
-    findings.report(&source)?;
+        .and_then(|tree| build::Builder::new(&tree, &source, &mut errors, binds).build());
+    errors.report(&source)?;
     parsed.ok_or_else(|| unreachable!("what cannot be built has been reported"))
 }

@@ -1,21 +1,18 @@
-//! Objects as their users see them: small, read once for all, and shared.
-//!
-//! Owns [`Object`], an object of any resource that is watched, and [`View`], what the kinds have in common; a struct for each
-//! kind.
+//! Views: compact typed forms of API objects, decoded once and shared by all users of a cache.
 //!
 //! # Invariants
-//! - A view has the fields that some user decides by, under upstream's names, and no others.
-//! - Whoever changes an object reads it whole. A field that is missing here is added here, and nowhere else is there another
-//!   `Pod`.
+//! - A view has only the fields that some user reads, under upstream's names.
+//! - An update starts from the full object, never from a view.
+//! - There is one view per kind: a missing field is added here.
 //!
 //! Source: k8s.io/api.
 
 mod affinity;
+mod common;
 mod metadata;
 mod network;
 mod node;
 mod others;
-mod parts;
 mod pod;
 mod storage;
 mod template;
@@ -26,11 +23,11 @@ use std::sync::Arc;
 use crate::discovery::path;
 use crate::reflector::{List, WatchEvent};
 pub use affinity::*;
+pub use common::{Condition, ResourceList, condition};
 pub use metadata::{Labels, Metadata, NamespacedName, OwnerReference, Uid};
 pub use network::*;
 pub use node::*;
 pub use others::*;
-pub use parts::{Condition, ResourceList, condition};
 pub use pod::*;
 pub use storage::*;
 pub use template::PodTemplate;
@@ -43,7 +40,6 @@ pub trait View: Sized + Send + Sync + 'static {
     /// Whether its objects are in namespaces.
     const NAMESPACED: bool;
 
-    /// What all objects have.
     fn metadata(&self) -> &Metadata;
 
     /// The view in an object, if it is of this kind.
@@ -66,11 +62,10 @@ macro_rules! views {
                 $view(Arc<$view>),
             )*
             /// An object of a kind that has no view.
-            Other(Arc<Partial>),
+            Other(Arc<PartialObjectMetadata>),
         }
 
         impl Object {
-            /// What all objects have.
             pub fn metadata(&self) -> &Metadata {
                 match self {
                     $(Object::$view(object) => &object.metadata,)*
@@ -123,7 +118,7 @@ macro_rules! views {
             pub(crate) fn event(self, text: &[u8]) -> serde_json::Result<WatchEvent<Object>> {
                 match self {
                     $(Reader::$view => serde_json::from_slice(text).map(WatchEvent::<$view>::shared),)*
-                    Reader::Other => serde_json::from_slice(text).map(WatchEvent::<Partial>::shared),
+                    Reader::Other => serde_json::from_slice(text).map(WatchEvent::<PartialObjectMetadata>::shared),
                 }
             }
 
@@ -131,15 +126,15 @@ macro_rules! views {
             pub(crate) fn list(self, text: &[u8]) -> serde_json::Result<List<Object>> {
                 match self {
                     $(Reader::$view => serde_json::from_slice(text).map(List::<$view>::shared),)*
-                    Reader::Other => serde_json::from_slice(text).map(List::<Partial>::shared),
+                    Reader::Other => serde_json::from_slice(text).map(List::<PartialObjectMetadata>::shared),
                 }
             }
         }
     };
 }
 
-impl From<Partial> for Object {
-    fn from(object: Partial) -> Object {
+impl From<PartialObjectMetadata> for Object {
+    fn from(object: PartialObjectMetadata) -> Object {
         Object::Other(Arc::new(object))
     }
 }

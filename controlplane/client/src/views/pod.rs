@@ -1,8 +1,8 @@
 //! Pods.
 //!
 //! # Invariants
-//! - What the template of a controller says is shared by all pods made from it ([`PodSpec`]).
-//! - What differs between them is beside it, so a pod takes some hundred bytes.
+//! - Pods of one template share one interned [`PodSpec`].
+//! - Per-pod fields are outside it, so a pod takes some hundred bytes.
 //!
 //! Source: k8s.io/api `core/v1`.
 
@@ -15,112 +15,88 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, IntoDeserializer, MapAccess, Visitor};
 
 use super::affinity::{Affinity, Toleration, TopologySpreadConstraint};
+use super::common::{Condition, ResourceList, condition};
 use super::metadata::{Labels, Metadata, NamespacedName};
-use super::parts::{Condition, ResourceList, condition};
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Written")]
+#[serde(from = "RawPod")]
 pub struct Pod {
-    /// What all objects have.
     pub metadata: Metadata,
     /// What does not differ between the pods of a template.
     pub spec: Arc<PodSpec>,
-    /// Where it may run and where it would rather. Beside the spec, since each pod of a DaemonSet names its node here.
+    /// Outside the spec, since each pod of a DaemonSet names its node here.
     pub affinity: Option<Arc<Affinity>>,
     /// The PersistentVolumeClaims that it mounts. Beside the spec, since each pod of a StatefulSet has its own.
     pub claims: Arc<Vec<Claim>>,
     /// Its node, once it has one.
     pub node_name: Option<Arc<str>>,
-    /// The name that it has in DNS, if it has one.
     pub hostname: Option<Arc<str>>,
-    /// What its node and others say of it.
     pub status: PodStatus,
 }
 
-/// See [`Pod`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodStatus {
-    /// How far it is.
     pub phase: PodPhase,
     /// Why, in one word, such as `Evicted`.
     pub reason: Option<Arc<str>>,
-    /// Whether it is ready, scheduled, and so on.
     pub conditions: Box<[Condition]>,
     /// Its addresses, that of the first family first.
     pub pod_ips: Box<[IpAddr]>,
     /// When its node accepted it.
     pub start_time: Option<Timestamp>,
-    /// The node on which others make room for it.
     pub nominated_node_name: Option<Arc<str>>,
-    /// How often one of its containers has begun again at most, and one of those that begin before them and stay.
+    /// The highest restart count among the regular containers, and among the sidecars.
     pub restarts: [u32; 2],
-    /// What its containers were given, by their names; differs from the spec while a resize is under way.
-    pub given: Arc<Vec<GivenResources>>,
+    /// Allocated and actual resources; they differ from the spec during a resize.
+    pub container_resources: Arc<Vec<ContainerResources>>,
 }
 
-/// How far a pod is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 pub enum PodPhase {
-    /// Some container has not begun yet, or it has no node.
     #[default]
     Pending,
-    /// All containers have begun.
     Running,
-    /// All have ended well.
     Succeeded,
-    /// All have ended, and some not well.
     Failed,
-    /// Its node is silent.
     #[serde(other)]
     Unknown,
 }
 
-/// What the template of a pod says, as far as it matters to whoever does not run it.
+/// The part of a pod's spec that controllers and the scheduler read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodSpec {
-    /// What runs.
     pub containers: Vec<Container>,
-    /// What runs before, one after the other; those that stay have the restart policy `Always`.
+    /// Sidecars have the restart policy `Always`.
     pub init_containers: Vec<Container>,
-    /// What it takes besides its containers.
     pub overhead: ResourceList,
-    /// What the pod as a whole asks for.
-    pub resources: Requirements,
+    /// Pod-level resources.
+    pub resources: ResourceRequirements,
     /// Labels that its node must have.
     pub node_selector: Labels,
-    /// Taints that it bears.
     pub tolerations: Vec<Toleration>,
-    /// How pods like it are to be spread.
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
-    /// Higher ones go first.
     pub priority: i32,
-    /// `Never`, or whatever means that others may have to go for it.
+    /// Anything but `Never` allows preemption.
     #[serde(deserialize_with = "name")]
     pub preemption_policy: Arc<str>,
-    /// Who is to find a node for it.
     #[serde(deserialize_with = "name")]
     pub scheduler_name: Arc<str>,
-    /// What has to happen before that is looked for.
-    pub scheduling_gates: Vec<Gate>,
+    pub scheduling_gates: Vec<SchedulingGate>,
     /// Conditions that must hold before it is ready.
     pub readiness_gates: Vec<ReadinessGate>,
     /// `Always`, `OnFailure` or `Never`.
     #[serde(deserialize_with = "name")]
     pub restart_policy: Arc<str>,
-    /// Whom it runs as in the cluster.
     #[serde(deserialize_with = "name")]
     pub service_account_name: Arc<str>,
     /// The domain of its name in DNS: that of a headless service.
     #[serde(deserialize_with = "name")]
     pub subdomain: Arc<str>,
-    /// Whether it has its node's addresses and ports.
     pub host_network: bool,
-    /// How many seconds it may take to stop.
     pub termination_grace_period_seconds: Option<u64>,
-    /// How many seconds it may run.
     pub active_deadline_seconds: Option<i64>,
     /// Devices that it uses.
     pub resource_claims: Vec<ResourceClaim>,
@@ -129,71 +105,58 @@ pub struct PodSpec {
     pub image_volumes: Vec<Box<str>>,
 }
 
-/// One container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Container {
     /// Unique in its pod.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
-    /// What it runs.
     #[serde(deserialize_with = "name")]
     pub image: Arc<str>,
-    /// Where it listens.
     pub ports: Vec<ContainerPort>,
-    /// What it asks for.
-    pub resources: Requirements,
+    pub resources: ResourceRequirements,
     /// Empty for that of the pod.
     #[serde(deserialize_with = "name")]
     pub restart_policy: Arc<str>,
 }
 
-/// A port of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ContainerPort {
-    /// Services may name it so.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
-    /// Its number.
     pub container_port: u16,
     /// `TCP`, `UDP` or `SCTP`.
     #[serde(deserialize_with = "name")]
     pub protocol: Arc<str>,
-    /// A port of the node that leads to it; 0 for none.
+    /// 0 for none.
     pub host_port: u16,
-    /// The address of the node at which it does; empty for all.
+    /// Empty for all addresses.
     #[serde(rename = "hostIP", deserialize_with = "name")]
     pub host_ip: Arc<str>,
 }
 
-/// What somebody asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default)]
-pub struct Requirements {
-    /// What there must be.
+pub struct ResourceRequirements {
     pub requests: ResourceList,
-    /// What it may take at most.
     pub limits: ResourceList,
 }
 
-/// What a container was given.
+/// The resources in a container's status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct GivenResources {
-    /// Its name.
+pub struct ContainerResources {
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
     /// What its node has set aside.
     pub allocated_resources: Option<ResourceList>,
     /// What it runs with.
-    pub resources: Option<Requirements>,
+    pub resources: Option<ResourceRequirements>,
 }
 
-/// A reason not to look for a node yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
-pub struct Gate {
-    /// Its name.
+pub struct SchedulingGate {
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
 }
@@ -202,7 +165,6 @@ pub struct Gate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReadinessGate {
-    /// Its type.
     #[serde(deserialize_with = "name")]
     pub condition_type: Arc<str>,
 }
@@ -211,33 +173,29 @@ pub struct ReadinessGate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ResourceClaim {
-    /// What containers call it.
     #[serde(deserialize_with = "name")]
     pub name: Arc<str>,
-    /// The claim, if it is there already.
     pub resource_claim_name: Option<Arc<str>>,
-    /// That from which it is made.
     pub resource_claim_template_name: Option<Arc<str>>,
 }
 
 /// A PersistentVolumeClaim that a pod mounts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Claim {
-    /// Its name.
     pub name: Arc<str>,
-    /// Whether it was made for this pod, and goes with it.
+    /// Whether it belongs to a generic ephemeral volume, and is deleted with the pod.
     pub is_ephemeral: bool,
 }
 
 impl Pod {
-    /// Whether all its containers have ended for good.
-    pub fn has_ended(&self) -> bool {
+    /// Whether the phase is `Succeeded` or `Failed`.
+    pub fn is_terminal(&self) -> bool {
         matches!(self.status.phase, PodPhase::Succeeded | PodPhase::Failed)
     }
 
-    /// Whether it counts as one that runs or will: it has not ended and stays.
+    /// Whether the pod is neither terminal nor terminating.
     pub fn is_active(&self) -> bool {
-        !self.has_ended() && !self.metadata.is_deleting()
+        !self.is_terminal() && !self.metadata.is_deleting()
     }
 
     /// The keys of the PersistentVolumeClaims that it mounts.
@@ -253,7 +211,6 @@ impl Pod {
         condition(&self.status.conditions, kind)
     }
 
-    /// Whether it takes requests.
     pub fn is_ready(&self) -> bool {
         self.condition("Ready").is_some_and(Condition::is_true)
     }
@@ -267,10 +224,10 @@ impl Pod {
     }
 }
 
-interned!(PodSpec, Affinity, Vec<Claim>, Vec<GivenResources>);
+interned!(PodSpec, Affinity, Vec<Claim>, Vec<ContainerResources>);
 
 #[derive(Deserialize)]
-struct Written {
+struct RawPod {
     #[serde(default)]
     metadata: Metadata,
     #[serde(default)]
@@ -279,22 +236,22 @@ struct Written {
     status: Status,
 }
 
-/// A spec, apart from what differs between the pods of a template.
+/// A spec, split into per-pod and shared fields.
 #[derive(Default)]
 struct Spec {
-    own: Own,
+    own: PerPodFields,
     shared: PodSpec,
 }
 
 #[derive(Default)]
-struct Own {
+struct PerPodFields {
     affinity: Option<Affinity>,
     volumes: Vec<Volume>,
     node_name: Name,
     hostname: Name,
 }
 
-/// A text that is shared, if it is there and not empty.
+/// An interned string; empty means absent.
 #[derive(Default, Deserialize)]
 #[serde(transparent)]
 struct Name(#[serde(deserialize_with = "name")] Arc<str>);
@@ -354,7 +311,7 @@ struct ContainerStatus {
     name: Arc<str>,
     restart_count: i64,
     allocated_resources: Option<ResourceList>,
-    resources: Option<Requirements>,
+    resources: Option<ResourceRequirements>,
 }
 
 impl<'de> Deserialize<'de> for Spec {
@@ -369,8 +326,9 @@ impl<'de> Deserialize<'de> for Spec {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Spec, A::Error> {
-                let mut own = Own::default();
-                let shared = PodSpec::deserialize(MapAccessDeserializer::new(Others { map, own: &mut own }))?;
+                let mut own = PerPodFields::default();
+                let shared =
+                    PodSpec::deserialize(MapAccessDeserializer::new(SharedFields { map, own: &mut own }))?;
                 Ok(Spec { own, shared })
             }
         }
@@ -379,13 +337,13 @@ impl<'de> Deserialize<'de> for Spec {
     }
 }
 
-/// The entries of a map that are no one pod's own; those are read on the way.
-struct Others<'a, A> {
+/// Yields the shared fields of a spec, and collects the per-pod ones on the way.
+struct SharedFields<'a, A> {
     map: A,
-    own: &'a mut Own,
+    own: &'a mut PerPodFields,
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Others<'_, A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for SharedFields<'_, A> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
@@ -406,8 +364,8 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Others<'_, A> {
     }
 }
 
-impl From<Written> for Pod {
-    fn from(Written { metadata, spec: Spec { own, shared: mut spec }, status }: Written) -> Pod {
+impl From<RawPod> for Pod {
+    fn from(RawPod { metadata, spec: Spec { own, shared: mut spec }, status }: RawPod) -> Pod {
         let images = own.volumes.iter().filter_map(|volume| volume.image.as_ref());
         spec.image_volumes = images.map(|image| image.reference.clone()).collect();
         let claim = |volume: Volume| match volume {
@@ -421,7 +379,7 @@ impl From<Written> for Pod {
             _ => None,
         };
         let claims: Vec<Claim> = own.volumes.into_iter().filter_map(claim).collect();
-        let stays = |name: &str| {
+        let is_sidecar = |name: &str| {
             let is_it = |container: &&Container| *container.name == *name;
             spec.init_containers.iter().find(is_it).is_some_and(|found| &*found.restart_policy == "Always")
         };
@@ -431,11 +389,11 @@ impl From<Written> for Pod {
             u32::try_from(most).unwrap_or_default()
         };
         let restarts =
-            [most(&status.container_statuses, &|_| true), most(&status.init_container_statuses, &stays)];
+            [most(&status.container_statuses, &|_| true), most(&status.init_container_statuses, &is_sidecar)];
         let given = status.container_statuses.into_iter().chain(status.init_container_statuses);
         let given = given.filter(|status| status.allocated_resources.is_some() || status.resources.is_some());
         let given = given.map(|ContainerStatus { name, allocated_resources, resources, .. }| {
-            GivenResources { name, allocated_resources, resources }
+            ContainerResources { name, allocated_resources, resources }
         });
         Pod {
             status: PodStatus {
@@ -446,7 +404,7 @@ impl From<Written> for Pod {
                 start_time: status.start_time,
                 nominated_node_name: status.nominated_node_name.some(),
                 restarts,
-                given: intern(given.collect::<Vec<_>>()),
+                container_resources: intern(given.collect::<Vec<_>>()),
             },
             affinity: own.affinity.map(intern),
             claims: intern(claims),

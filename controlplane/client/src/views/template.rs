@@ -1,9 +1,9 @@
-//! Templates of pods, for whoever has to know whether two mean the same.
+//! Pod templates, reduced to their labels and a digest for comparison.
 //!
 //! # Invariants
-//! - A template is summed up while it is read and not kept: a Deployment has eleven of them, and whoever makes a pod reads the
-//!   whole object. Equal are those with the same fields, whatever their order, and with the same quantities, however they are
-//!   written.
+//! - A template is hashed while it is decoded, not cached: a Deployment has eleven of them, and pod creation reads the full
+//!   object.
+//! - Equality ignores the order of fields and the spelling of quantities.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/util` (`EqualIgnoreHash`).
 
@@ -11,7 +11,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use keelson_kinds::quota::Amount;
+use keelson_kinds::quota::Quantity;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
@@ -22,16 +22,15 @@ use crate::interned::shared;
 const HASH_LABEL: &str = "pod-template-hash";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Written")]
+#[serde(from = "RawTemplate")]
 pub struct PodTemplate {
-    /// What its pods are labelled with.
     pub labels: Arc<Labels>,
-    /// Sums up everything else.
+    /// A digest of all other fields.
     rest: u64,
 }
 
 impl PodTemplate {
-    /// Whether two say the same, but for the label that a Deployment gives the pods of each of its ReplicaSets.
+    /// Whether two templates are equal apart from the label `pod-template-hash`.
     pub fn is_same_without_hash(&self, other: &PodTemplate) -> bool {
         let own = |template: &PodTemplate| -> Labels {
             template.labels.iter().filter(|(name, _)| *name != HASH_LABEL).collect()
@@ -41,7 +40,7 @@ impl PodTemplate {
 }
 
 #[derive(Deserialize)]
-struct Written {
+struct RawTemplate {
     #[serde(default)]
     metadata: TemplateMetadata,
     #[serde(default)]
@@ -56,19 +55,19 @@ struct TemplateMetadata {
     others: Digest,
 }
 
-impl From<Written> for PodTemplate {
-    fn from(Written { metadata, spec }: Written) -> PodTemplate {
+impl From<RawTemplate> for PodTemplate {
+    fn from(RawTemplate { metadata, spec }: RawTemplate) -> PodTemplate {
         PodTemplate { labels: metadata.labels, rest: digest((metadata.others.0, spec.0)) }
     }
 }
 
-/// Sums up a value; 0 for one that is absent or null.
+/// The hash of a value; 0 if it is absent or null.
 #[derive(Clone, Copy, Default)]
 struct Digest(u64);
 
 impl<'de> Deserialize<'de> for Digest {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Digest, D::Error> {
-        from.deserialize_any(Part { is_quantity: false }).map(Digest)
+        from.deserialize_any(DigestVisitor { is_quantity: false }).map(Digest)
     }
 }
 
@@ -80,12 +79,12 @@ fn digest(value: impl Hash) -> u64 {
 
 /// Reads a part of a template.
 #[derive(Clone, Copy)]
-struct Part {
+struct DigestVisitor {
     /// Whether its texts are quantities: `1Gi` is `1024Mi`.
     is_quantity: bool,
 }
 
-impl<'de> DeserializeSeed<'de> for Part {
+impl<'de> DeserializeSeed<'de> for DigestVisitor {
     type Value = u64;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<u64, D::Error> {
@@ -93,7 +92,7 @@ impl<'de> DeserializeSeed<'de> for Part {
     }
 }
 
-impl<'de> Visitor<'de> for Part {
+impl<'de> Visitor<'de> for DigestVisitor {
     type Value = u64;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -129,9 +128,9 @@ impl<'de> Visitor<'de> for Part {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
-        let amount = Some(text).filter(|_| self.is_quantity).and_then(Amount::parse);
+        let amount = Some(text).filter(|_| self.is_quantity).and_then(Quantity::parse);
         Ok(match amount {
-            Some(amount) => digest(("quantity", amount.thousandths())),
+            Some(amount) => digest(("quantity", amount.milli_value())),
             None => digest(("text", text)),
         })
     }
@@ -150,7 +149,8 @@ impl<'de> Visitor<'de> for Part {
         while let Some(name) = fields.next_key::<String>()? {
             let has_quantities =
                 matches!(&*name, "requests" | "limits" | "overhead" | "sizeLimit" | "divisor");
-            let value = fields.next_value_seed(Part { is_quantity: self.is_quantity || has_quantities })?;
+            let value =
+                fields.next_value_seed(DigestVisitor { is_quantity: self.is_quantity || has_quantities })?;
             if value != 0 {
                 sum = sum.wrapping_add(digest((name, value)));
             }

@@ -1,6 +1,4 @@
-//! Signs what the cluster says of itself with the tokens of nodes that are to join, so that they can trust it.
-//!
-//! Owns [`BootstrapSigner`], the signatures in the ConfigMap `cluster-info`.
+//! Signs the ConfigMap `cluster-info` with each bootstrap token, so that joining nodes can trust it.
 //!
 //! # Invariants
 //! - Each token that may sign has its signature there and no other has.
@@ -17,11 +15,11 @@ use futures::future::BoxFuture;
 use keelson_client::{ApiError, Client, Clock, Controller, Event, IgnoreNotFound, Resource, WorkQueue};
 use serde_json::{Value, json};
 
-use super::{SECRETS, TYPE, end, is_token};
+use super::{SECRETS, TYPE, expiration, is_token};
 use crate::{Context, data};
 
 const MAP: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
-/// Before the id of the token in the name of its signature.
+/// The prefix of a signature's key; the token id follows.
 const SIGNATURE: &str = "jws-kubeconfig-";
 
 pub(crate) struct BootstrapSigner {
@@ -59,23 +57,23 @@ impl BootstrapSigner {
     async fn tokens(&self) -> Result<BTreeMap<String, String>, ApiError> {
         let secrets: Vec<Value> = self.client.list(&format!("{SECRETS}?fieldSelector=type%3D{TYPE}")).await?;
         let now = self.clock.now();
-        let ends = secrets.iter().filter_map(end).filter(|end| *end > now);
+        let ends = secrets.iter().filter_map(expiration).filter(|end| *end > now);
         if let Some(next) = ends.min() {
             self.queue.add_after((), next.since(now));
         }
         let token = |secret: &Value| {
-            let said = |name: &str| data::text(&secret["data"][name]);
-            let (id, key) = (said("token-id"), said("token-secret"));
+            let value_of = |name: &str| data::text(&secret["data"][name]);
+            let (id, key) = (value_of("token-id"), value_of("token-secret"));
             let is_named = secret["metadata"]["name"] == format!("bootstrap-token-{id}") && id.len() == 6;
-            let may_sign =
-                said("usage-bootstrap-signing") == "true" && end(secret).is_none_or(|end| end > now);
+            let may_sign = value_of("usage-bootstrap-signing") == "true"
+                && expiration(secret).is_none_or(|end| end > now);
             (is_named && may_sign && !key.is_empty()).then_some((id, key))
         };
         Ok(secrets.iter().filter_map(token).collect())
     }
 }
 
-/// A signature (JWS, HS256) without the content.
+/// A detached JWS (HS256).
 fn signature(content: &str, id: &str, secret: &str) -> String {
     let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
     let header = encode(json!({ "alg": "HS256", "kid": id }).to_string().as_bytes());

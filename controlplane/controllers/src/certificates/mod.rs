@@ -1,9 +1,7 @@
-//! Certificates for who asks the cluster for one.
-//!
-//! Owns [`CsrApproving`] and [`CsrSigning`], which look at a request whenever it changes, and [`CsrCleaner`].
+//! Controllers that approve, sign and clean up CertificateSigningRequests.
 //!
 //! # Invariants
-//! - Nothing is signed that nobody approved.
+//! - Only approved requests are signed.
 //! - A request that has its certificate is left alone.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates`.
@@ -15,7 +13,7 @@ mod signer;
 use std::sync::Arc;
 
 use keelson_client::{ApiError, Client, Event, Resource, WorkQueue};
-use keelson_kinds::requests::Request;
+use keelson_kinds::csr::CertificateRequest;
 use serde_json::{Value, json};
 
 pub(crate) use approver::CsrApproving;
@@ -28,20 +26,19 @@ const WORKERS: usize = 5;
 const GROUP: &str = "certificates.k8s.io";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
-/// Requests that are to be looked at.
-struct Requests {
+struct CsrQueue {
     client: Client,
     /// By name.
     queue: WorkQueue<Arc<str>>,
 }
 
-impl Requests {
-    fn new(context: &Context) -> Requests {
-        Requests { client: context.client.clone(), queue: WorkQueue::new(Arc::clone(&context.clock)) }
+impl CsrQueue {
+    fn new(context: &Context) -> CsrQueue {
+        CsrQueue { client: context.client.clone(), queue: WorkQueue::new(Arc::clone(&context.clock)) }
     }
 
     /// A request, if it is there and has no certificate yet.
-    async fn open(&self, name: &str) -> Result<Option<Value>, ApiError> {
+    async fn get_unissued(&self, name: &str) -> Result<Option<Value>, ApiError> {
         let request = self.client.find::<Value>(&format!("{REQUESTS}/{name}")).await?;
         Ok(request.filter(|request| request["status"]["certificate"].is_null()))
     }
@@ -57,11 +54,10 @@ fn is_watched(resource: &Resource) -> bool {
     resource.is(GROUP, "certificatesigningrequests")
 }
 
-/// Why a request has to be looked at again.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Api(#[from] ApiError),
     #[error("{0}")]
     Other(String),
 }
@@ -72,22 +68,20 @@ fn condition<'a>(request: &'a Value, kind: &str) -> Option<&'a Value> {
     conditions.find(|condition| condition["type"] == kind)
 }
 
-/// Adds a condition.
-fn note(request: &mut Value, condition: Value) {
+fn add_condition(request: &mut Value, condition: Value) {
     if !request["status"]["conditions"].is_array() {
         request["status"]["conditions"] = json!([]);
     }
     request["status"]["conditions"].as_array_mut().expect("it was made one").push(condition);
 }
 
-/// What is asked for.
-fn asked(request: &Value) -> Result<Request, Error> {
-    Request::read(&data::bytes(&request["spec"]["request"])).map_err(|why| {
+fn parse_csr(request: &Value) -> Result<CertificateRequest, Error> {
+    CertificateRequest::read(&data::bytes(&request["spec"]["request"])).map_err(|why| {
         let name = request["metadata"]["name"].as_str().unwrap_or_default();
         Error::Other(format!("unable to parse csr {name:?}: {why}"))
     })
 }
 
-fn texts(values: &Value) -> Vec<String> {
+fn strings(values: &Value) -> Vec<String> {
     values.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -1,11 +1,10 @@
-//! What a ReplicaSet has from its Deployment: name, labels, annotations and number.
-//!
-//! Owns [`replica_set`], a new one, and [`annotate`], which keeps the annotations of one up to date.
+//! Name, labels, annotations and revision of a Deployment's ReplicaSets.
 //!
 //! # Invariants
 //! - Pure.
-//! - The name follows from the template, so that a ReplicaSet is made once, however often that is tried. Its hash is not
-//!   upstream's, which is one of Go structures and another in each version; nothing compares by it.
+//! - The name follows from the template, so creation is idempotent.
+//!
+//! The hash is not upstream's, which hashes Go structs and differs between versions; nothing compares by it.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/deployment/sync.go` (`getNewReplicaSet`), `util/deployment_util.go`
 //! (`SetNewReplicaSetAnnotations`).
@@ -13,18 +12,18 @@
 use keelson_client::views::OwnerReference;
 use serde_json::{Map, Value, json};
 
-use super::sets::{DESIRED_REPLICAS, Limits, MAX_REPLICAS, REVISION};
+use super::replica_sets::{DESIRED_REPLICAS, Limits, MAX_REPLICAS, REVISION};
 
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
-/// The numbers that a ReplicaSet had before.
+/// The earlier revisions of a ReplicaSet.
 const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
 /// Asks for the template of an older revision, as clients of older versions do.
 pub(super) const ROLLBACK_TO: &str = "deprecated.deployment.rollback.to";
-/// As long as the list of those numbers may be.
+/// The longest revision history, in bytes.
 const HISTORY_MAX: usize = 2000;
 const NAME_MAX: usize = 253;
-/// What an object and those made from it do not have in common.
-const OWN: [&str; 6] = [
+/// Annotations that are not copied between a Deployment and its ReplicaSets.
+const ANNOTATIONS_TO_SKIP: [&str; 6] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
     REVISION_HISTORY,
@@ -34,21 +33,25 @@ const OWN: [&str; 6] = [
 ];
 
 /// Annotations that a Deployment and its ReplicaSets have in common.
-pub(super) fn common(annotations: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    annotations.as_object().into_iter().flatten().filter(|(name, _)| !OWN.contains(&name.as_str()))
+pub(super) fn copied_annotations(annotations: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    annotations
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(name, _)| !ANNOTATIONS_TO_SKIP.contains(&name.as_str()))
 }
 
-/// Gives a ReplicaSet the annotations of its Deployment, and its number if that is too low; tells whether anything has changed.
+/// Copies the Deployment's annotations and raises the revision; returns whether anything changed.
 pub(super) fn annotate(set: &mut Map<String, Value>, deployment: &Value, revision: i64) -> bool {
     let mut is_changed = false;
-    for (name, value) in common(deployment) {
+    for (name, value) in copied_annotations(deployment) {
         if set.get(name) != Some(value) {
             set.insert(name.clone(), value.clone());
             is_changed = true;
         }
     }
-    let held = set.get(REVISION).and_then(Value::as_str).map(str::to_owned);
-    let number = match held.as_deref() {
+    let current = set.get(REVISION).and_then(Value::as_str).map(str::to_owned);
+    let number = match current.as_deref() {
         None | Some("") => 0,
         Some(text) => match text.parse::<i64>() {
             Ok(number) => number,
@@ -59,17 +62,17 @@ pub(super) fn annotate(set: &mut Map<String, Value>, deployment: &Value, revisio
         return is_changed;
     }
     set.insert(REVISION.to_owned(), revision.to_string().into());
-    if let Some(held) = held {
+    if let Some(current) = current {
         let history = set.get(REVISION_HISTORY).and_then(Value::as_str).unwrap_or_default();
-        if let Some(history) = remembered(history, &held) {
+        if let Some(history) = append_history(history, &current) {
             set.insert(REVISION_HISTORY.to_owned(), history.into());
         }
     }
     true
 }
 
-/// A list of numbers with another one; the oldest are forgotten where it grows too long.
-fn remembered(history: &str, number: &str) -> Option<String> {
+/// Appends a revision to the history, dropping the oldest if it grows too long.
+fn append_history(history: &str, number: &str) -> Option<String> {
     if history.is_empty() {
         return Some(number.to_owned());
     }
@@ -83,7 +86,7 @@ fn remembered(history: &str, number: &str) -> Option<String> {
 /// Notes in a ReplicaSet for which size of its Deployment its own was chosen.
 pub(super) fn annotate_size(set: &mut Map<String, Value>, limits: Limits) {
     set.insert(DESIRED_REPLICAS.to_owned(), limits.replicas.to_string().into());
-    set.insert(MAX_REPLICAS.to_owned(), limits.most().to_string().into());
+    set.insert(MAX_REPLICAS.to_owned(), limits.max_total().to_string().into());
 }
 
 /// A new ReplicaSet for the template of a Deployment, as it was read.
@@ -131,13 +134,14 @@ pub(super) fn restore(deployment: &mut Value, set: &Value) {
         labels.remove(HASH_LABEL);
     }
     deployment["spec"]["template"] = template;
-    let held = deployment["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    let own = held.into_iter().filter(|(name, _)| OWN.contains(&name.as_str()));
-    let restored = common(&set["metadata"]["annotations"]).map(|(name, value)| (name.clone(), value.clone()));
+    let current = deployment["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    let own = current.into_iter().filter(|(name, _)| ANNOTATIONS_TO_SKIP.contains(&name.as_str()));
+    let restored = copied_annotations(&set["metadata"]["annotations"])
+        .map(|(name, value)| (name.clone(), value.clone()));
     deployment["metadata"]["annotations"] = own.chain(restored).collect::<Map<_, _>>().into();
 }
 
-/// A short text for a template and the number of names that were taken: FNV-1a of its JSON, whose fields are sorted.
+/// The `pod-template-hash`: FNV-1a of the template's JSON, whose fields are sorted, and the collision count.
 fn template_hash(template: &Value, collisions: Option<i32>) -> String {
     const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
     let mut text = template.to_string().into_bytes();
@@ -175,9 +179,9 @@ mod tests {
     fn the_history_has_an_end() {
         let long = (100..600).map(|number| number.to_string()).collect::<Vec<_>>().join(",");
         assert_eq!(long.len(), 1999);
-        let next = remembered(&long, "7000").unwrap();
+        let next = append_history(&long, "7000").unwrap();
         assert!(next.len() <= HISTORY_MAX && next.starts_with("101,") && next.ends_with(",599,7000"));
-        assert_eq!(remembered("", "1").unwrap(), "1");
+        assert_eq!(append_history("", "1").unwrap(), "1");
     }
 
     #[test]

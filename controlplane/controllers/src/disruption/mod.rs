@@ -1,10 +1,8 @@
-//! Says how many pods may go at once.
-//!
-//! Owns [`Disruption`], the status of PodDisruptionBudgets, and conditions of pods that were to go and did not.
+//! The disruption controller: computes the status of PodDisruptionBudgets, and clears stale `DisruptionTarget` conditions.
 //!
 //! # Invariants
 //! - A budget that cannot be computed allows nothing.
-//! - What evictions have noted in a status stays until the pod goes or its time is over.
+//! - An entry of `disruptedPods` stays until the pod is deleted or the entry times out.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/disruption`.
 
@@ -27,8 +25,8 @@ use serde_json::{Value, json};
 use crate::Context;
 
 const WORKERS: usize = 5;
-/// So long a pod that is to go may stay, and count as gone; then its condition is taken back.
-const LATE_AFTER: Duration = Duration::from_secs(120);
+/// How long an evicted pod may stay undeleted and count as disrupted; then its condition is cleared.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Disruption {
     /// Reads pods; the account below has no right to.
@@ -46,16 +44,16 @@ pub(crate) struct Disruption {
 enum Work {
     /// The status of a budget.
     Budget(NamespacedName),
-    /// The condition of a pod that was to go.
+    /// A pod's `DisruptionTarget` condition.
     Pod(NamespacedName),
-    /// A pod for which several budgets are, and the first of them.
+    /// A pod that matches several budgets, and the first of them.
     Shared(NamespacedName, Arc<str>),
 }
 
-/// Since when a pod is to go, if whoever said so should have deleted it.
-fn is_to_go_since(pod: &Pod) -> Option<Timestamp> {
+/// Since when a pod that should have been deleted has the `DisruptionTarget` condition.
+fn disruption_target_since(pod: &Pod) -> Option<Timestamp> {
     let condition = pod.condition("DisruptionTarget").filter(|condition| condition.is_true())?;
-    // Its node does that at its own pace.
+    // The kubelet terminates pods at its own pace.
     let is_by_node = condition.reason() == "TerminationByKubelet";
     condition.last_transition_time.filter(|_| pod.is_active() && !is_by_node)
 }
@@ -76,19 +74,19 @@ impl Disruption {
 
     async fn reconcile(&self, work: Work) -> Result<(), ApiError> {
         match work {
-            Work::Budget(key) => self.budget(key).await,
-            Work::Pod(key) => self.late(key).await,
-            Work::Shared(key, budget) => self.shared(&key, &budget).await,
+            Work::Budget(key) => self.sync_budget(key).await,
+            Work::Pod(key) => self.sync_stale_pod_disruption(key).await,
+            Work::Shared(key, budget) => self.warn_multiple_budgets(&key, &budget).await,
         }
     }
 
-    async fn budget(&self, key: NamespacedName) -> Result<(), ApiError> {
+    async fn sync_budget(&self, key: NamespacedName) -> Result<(), ApiError> {
         let path = PodDisruptionBudget::path(&key.namespace, &key.name);
         let Some(budget) = self.client.find::<Value>(&path).await? else { return Ok(()) };
         let wanted = match self.status(&budget, &key).await {
             Err(error) if error.is_conflict() => return Err(error),
             Err(error) => {
-                tracing::debug!(budget = %key, %error, "cannot tell how many pods may go");
+                tracing::debug!(budget = %key, %error, "cannot sync PodDisruptionBudget");
                 status::failed(&budget, &error.message, self.clock.now())
             }
             Ok(wanted) => wanted,
@@ -125,17 +123,17 @@ impl Disruption {
             self.events.event(budget, EventType::Warning, "UnmanagedPods", &message).await;
         }
         let now = self.clock.now();
-        let going = status::going(budget, &pods, now);
-        for pod in &going.late {
+        let disrupted = status::disrupted_pods(budget, &pods, now);
+        for pod in &disrupted.not_deleted {
             // Upstream says the namespace twice.
             let why = format!("Pod was expected by PDB {0}/{0} to be deleted but it wasn't", key.namespace);
             self.events.event(&***pod, EventType::Warning, "NotDeleted", &why).await;
         }
-        if let Some(until) = going.until {
+        if let Some(until) = disrupted.recheck_at {
             let left = (until + Duration::from_secs(1)).since(now);
             self.queue.add_after(Work::Budget(key.clone()), left);
         }
-        Ok(status::computed(budget, &pods, &expected, going.noted, self.clock.now()))
+        Ok(status::computed(budget, &pods, &expected, disrupted.evicted_at, self.clock.now()))
     }
 
     /// The pods that a budget is for.
@@ -144,14 +142,14 @@ impl Disruption {
         budget.spec.selector.map(|selector| self.pods.select(&key.namespace, &selector)).unwrap_or_default()
     }
 
-    /// Takes back that a pod is to go, where nobody deleted it.
-    async fn late(&self, key: NamespacedName) -> Result<(), ApiError> {
+    /// Clears the `DisruptionTarget` condition of a pod that was not deleted in time.
+    async fn sync_stale_pod_disruption(&self, key: NamespacedName) -> Result<(), ApiError> {
         let (all, path) = (Pod::path(&key.namespace, ""), Pod::path(&key.namespace, &key.name));
         let Some(mut object) = self.reader.find_listed(&all, &key.name).await? else { return Ok(()) };
-        let Some(since) = is_to_go_since(&Pod::deserialize(&object).unwrap_or_default()) else {
+        let Some(since) = disruption_target_since(&Pod::deserialize(&object).unwrap_or_default()) else {
             return Ok(());
         };
-        let left = (since + LATE_AFTER).since(self.clock.now());
+        let left = (since + DELETION_TIMEOUT).since(self.clock.now());
         if !left.is_zero() {
             self.queue.add_after(Work::Pod(key), left);
             return Ok(());
@@ -169,8 +167,8 @@ impl Disruption {
         self.client.update(&format!("{path}/status"), &object).await.map(drop)
     }
 
-    /// Tells that a pod has more than one budget, so that it cannot be evicted.
-    async fn shared(&self, key: &NamespacedName, budget: &str) -> Result<(), ApiError> {
+    /// Warns that a pod matches several budgets and so cannot be evicted.
+    async fn warn_multiple_budgets(&self, key: &NamespacedName, budget: &str) -> Result<(), ApiError> {
         let NamespacedName { namespace, name } = key;
         if let Some(pod) = self.pods.get(namespace, name) {
             let why = format!(
@@ -195,8 +193,8 @@ impl Disruption {
         if let (false, [_, _, ..], Some(first)) = (is_gone, &budgets[..], first) {
             self.queue.add(Work::Shared(pod.metadata.key(), Arc::clone(first)));
         }
-        if !is_gone && let Some(since) = is_to_go_since(pod) {
-            let left = (since + LATE_AFTER).since(self.clock.now());
+        if !is_gone && let Some(since) = disruption_target_since(pod) {
+            let left = (since + DELETION_TIMEOUT).since(self.clock.now());
             self.queue.add_after(Work::Pod(pod.metadata.key()), left);
         }
     }
@@ -214,7 +212,7 @@ impl Controller for Disruption {
             }
             Event::Applied { new: Object::Pod(pod), .. } => self.on_pod(pod, false),
             Event::Deleted(Object::Pod(pod)) => self.on_pod(pod, true),
-            // Budgets may be known now that were not when their pods were told.
+            // Some pod events may have arrived before their budgets were cached.
             Event::Synced => {
                 let budgets = self.budgets.list();
                 budgets.iter().for_each(|budget| self.queue.add(Work::Budget(budget.metadata.key())));

@@ -1,11 +1,10 @@
-//! Says where the services lead that select pods.
+//! The EndpointSlice controller, for Services with a selector, and helpers shared with the Endpoints controller.
 //!
-//! Owns [`EndpointSliceController`], the EndpointSlices of services with a selector; and what it has in common with the
-//! controller of Endpoints. Absent on purpose: hints by the annotation `topology-mode`, which `trafficDistribution` replaces.
+//! Absent on purpose: hints by the annotation `topology-mode`, which `trafficDistribution` replaces.
 //!
 //! # Invariants
-//! - A turn begins only when the writes of the last one are seen, so a Ready that flaps is never lost.
-//! - Slices of others are left alone.
+//! - A sync starts only when the cache has the previous one's writes, so flapping readiness is never lost.
+//! - Slices of other managers are left alone.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/endpointslice`; k8s.io/endpointslice.
 
@@ -36,7 +35,7 @@ use tracker::{TriggerTimeTracker, WriteTracker};
 
 const WORKERS: usize = 5;
 const ZONE: &str = "topology.kubernetes.io/zone";
-/// When what had changed for which an object was written; latencies are measured from it.
+/// The time of the change that triggered a write; latencies are measured from it.
 pub(crate) const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
 pub(crate) struct EndpointSliceController {
@@ -77,12 +76,12 @@ impl EndpointSliceController {
             return Ok(());
         };
         let Some(selector) = selected_by(&service) else { return Ok(()) };
-        if !self.writes.is_seen(&key, self.slices.revision()) {
+        if !self.writes.is_observed(&key, self.slices.revision()) {
             return Ok(());
         }
         let pods = self.pods.select(&key.namespace, selector);
         let mut slices = self.slices.controlled_by(&service.metadata.uid);
-        // Those that a backup brought back lead to pods of then.
+        // Ownerless slices restored from a backup point at stale pods.
         slices.extend(self.orphans.of(&key.namespace, &self.slices));
         slices.retain(|slice| {
             !slice.metadata.is_deleting() && service_of(slice, MANAGER).as_ref() == Some(&key)
@@ -109,7 +108,7 @@ impl EndpointSliceController {
                 continue;
             }
             match self.write_slice(service, &slice, trigger_time).await {
-                Ok(written) => self.writes.note(&key, &written),
+                Ok(written) => self.writes.record(&key, &written),
                 Err(error) if error.is_namespace_terminating() => return Ok(()),
                 Err(error) => return Err(failed(&slice, &key, &error)),
             }
@@ -131,7 +130,7 @@ impl EndpointSliceController {
         }
     }
 
-    /// Gives the slice as it is then.
+    /// Creates or updates a slice; returns the stored object.
     async fn write_slice(
         &self,
         service: &Service,
@@ -141,11 +140,11 @@ impl EndpointSliceController {
         let (namespace, labels) = (&service.metadata.namespace, json!(reconciler::labels(service)));
         let endpoints: Vec<Value> = slice.endpoints.iter().map(endpoint).collect();
         let (path, mut object) = match &slice.origin {
-            Origin::Changed(held) => {
-                let path = EndpointSlice::path(namespace, &held.metadata.name);
+            Origin::Changed(current) => {
+                let path = EndpointSlice::path(namespace, &current.metadata.name);
                 let mut object: Value = self.client.get(&path).await?;
-                // Its endpoints were decided by what the cache shows.
-                object["metadata"]["resourceVersion"] = held.metadata.resource_version.to_string().into();
+                // The decision rests on the cached version, so that is the precondition.
+                object["metadata"]["resourceVersion"] = current.metadata.resource_version.to_string().into();
                 object["metadata"]["labels"] = labels;
                 object["endpoints"] = endpoints.into();
                 (Some(path), object)
@@ -158,7 +157,7 @@ impl EndpointSliceController {
                 object["endpoints"] = endpoints.into();
                 object["ports"] = slice.ports.iter().map(port).collect();
                 match &slice.origin {
-                    Origin::Recycled(held) => (Some(rename(&mut object, held)), object),
+                    Origin::Recycled(current) => (Some(rename(&mut object, current)), object),
                     _ => (None, object),
                 }
             }
@@ -170,7 +169,7 @@ impl EndpointSliceController {
         }
     }
 
-    /// Notes the services of pods whose node has come or is in another zone.
+    /// Enqueues the Services of the pods on a node that is new or changed its zone.
     fn on_node(&self, old: Option<&Node>, new: &Node) {
         let zone = |node: &Node| node.metadata.labels.get(ZONE).map(str::to_owned);
         if old.is_some_and(|old| zone(old) == zone(new)) {
@@ -182,7 +181,7 @@ impl EndpointSliceController {
     }
 }
 
-/// What selects the pods of a service; none if others say where it leads.
+/// A Service's selector; none if its endpoints are not ours to manage.
 pub(crate) fn selected_by(service: &Service) -> Option<&Selector> {
     service.spec.selector.as_deref().filter(|_| &*service.spec.kind != "ExternalName")
 }
@@ -211,12 +210,12 @@ pub(crate) fn new_slice((kind, name, uid): (&str, &str, &Value), address_type: &
     })
 }
 
-/// Puts a new slice in the place of one that is there, whose name it takes; gives its path.
-pub(crate) fn rename(object: &mut Value, held: &EndpointSlice) -> String {
+/// Makes a new slice replace an existing one; returns its path.
+pub(crate) fn rename(object: &mut Value, current: &EndpointSlice) -> String {
     let metadata = object["metadata"].as_object_mut().expect("a slice has metadata");
-    metadata.insert("name".to_owned(), json!(held.metadata.name));
-    metadata.insert("resourceVersion".to_owned(), held.metadata.resource_version.to_string().into());
-    EndpointSlice::path(&held.metadata.namespace, &held.metadata.name)
+    metadata.insert("name".to_owned(), json!(current.metadata.name));
+    metadata.insert("resourceVersion".to_owned(), current.metadata.resource_version.to_string().into());
+    EndpointSlice::path(&current.metadata.namespace, &current.metadata.name)
 }
 
 /// Deletes a slice, unless it is gone.
@@ -241,8 +240,8 @@ pub(crate) fn set_annotation(object: &mut Value, name: &str, value: Option<Strin
 fn failed(slice: &Slice, service: &NamespacedName, error: &ApiError) -> ApiError {
     let what = match &slice.origin {
         Origin::New => "create EndpointSlice".to_owned(),
-        Origin::Changed(held) | Origin::Recycled(held) => {
-            format!("update {} EndpointSlice", held.metadata.name)
+        Origin::Changed(current) | Origin::Recycled(current) => {
+            format!("update {} EndpointSlice", current.metadata.name)
         }
     };
     ApiError { message: format!("failed to {what} for Service {service}: {error}"), ..error.clone() }
@@ -327,7 +326,7 @@ impl Controller for EndpointSliceController {
                 service_of(slice, MANAGER).into_iter().for_each(|service| self.queue.add(service));
             }
             (Event::Synced, _) if resource.is("discovery.k8s.io", "endpointslices") => {
-                self.writes.take_unseen().into_iter().for_each(|service| self.queue.add(service));
+                self.writes.take_unobserved().into_iter().for_each(|service| self.queue.add(service));
             }
             _ => {}
         }

@@ -1,7 +1,4 @@
-//! What is remembered of a service between two turns.
-//!
-//! Owns [`WriteTracker`], by which a controller sees its own writes before it decides again, and [`TriggerTimeTracker`], which
-//! finds the change that a write is for.
+//! Per-Service state between syncs: the controller's unobserved writes, and trigger times.
 //!
 //! Source: k8s.io/endpointslice `util/endpointslice_tracker.go`, `util/trigger_time_tracker.go`.
 
@@ -15,14 +12,14 @@ use serde_json::Value;
 
 /// The revision of the last write for each key.
 ///
-/// Ready can change faster than a watch tells what was written for it. A controller that compares pods with an older object than
-/// its own last one finds nothing to do, and leaves a ready pod out for hours.
+/// Readiness can change faster than a watch delivers the resulting write. A controller that compares pods with an object older
+/// than its own last write finds nothing to do, and leaves a ready pod out for hours.
 #[derive(Default)]
 pub(crate) struct WriteTracker(Mutex<HashMap<NamespacedName, u64>>);
 
 impl WriteTracker {
-    /// An object was written for a key; `written` is the answer.
-    pub(crate) fn note(&self, key: &NamespacedName, written: &Value) {
+    /// Records a write; `written` is the response.
+    pub(crate) fn record(&self, key: &NamespacedName, written: &Value) {
         let revision =
             written["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse::<u64>().ok());
         if let Some(revision) = revision {
@@ -32,9 +29,8 @@ impl WriteTracker {
         }
     }
 
-    /// Whether a cache that is at `revision` shows all that was written for a key. If not, the event of the write gives the next
-    /// turn.
-    pub(crate) fn is_seen(&self, key: &NamespacedName, revision: u64) -> bool {
+    /// Whether a cache at `revision` has all writes for a key. If not, the write's event requeues the key.
+    pub(crate) fn is_observed(&self, key: &NamespacedName, revision: u64) -> bool {
         let mut writes = self.0.lock();
         let is_seen = writes.get(key).is_none_or(|last| *last <= revision);
         if is_seen {
@@ -43,16 +39,15 @@ impl WriteTracker {
         is_seen
     }
 
-    /// Gives the keys whose writes were not seen and forgets them, after everything was listed: an object that was deleted before
-    /// that has no event any more.
-    pub(crate) fn take_unseen(&self) -> Vec<NamespacedName> {
+    /// Drains the keys with unobserved writes after a relist: an object deleted before it produces no event.
+    pub(crate) fn take_unobserved(&self) -> Vec<NamespacedName> {
         let mut unseen: Vec<_> = self.0.lock().drain().map(|(key, _)| key).collect();
         unseen.sort_unstable();
         unseen
     }
 }
 
-/// When pods and services changed that were seen last.
+/// The last observed change times of Services and their pods.
 #[derive(Default)]
 pub(crate) struct TriggerTimeTracker(Mutex<HashMap<NamespacedName, Seen>>);
 
@@ -78,7 +73,7 @@ impl TriggerTimeTracker {
             return created;
         };
         let is_new = |(name, time): &&(Arc<str>, Timestamp)| {
-            let at = last.pods.binary_search_by(|(held, _)| held.cmp(name));
+            let at = last.pods.binary_search_by(|(current, _)| current.cmp(name));
             at.map_or(true, |at| last.pods[at].1 < *time)
         };
         let pods = seen.pods.iter().filter(is_new).map(|(_, time)| *time);
@@ -122,13 +117,15 @@ mod tests {
     #[test]
     fn nothing_is_decided_before_the_last_write_is_seen() {
         let (tracker, key) = (WriteTracker::default(), NamespacedName::new("n", "s"));
-        assert!(tracker.is_seen(&key, 0));
+        assert!(tracker.is_observed(&key, 0));
         for revision in ["7", "5"] {
-            tracker.note(&key, &json!({ "metadata": { "resourceVersion": revision } }));
+            tracker.record(&key, &json!({ "metadata": { "resourceVersion": revision } }));
         }
-        assert!(!tracker.is_seen(&key, 6) && tracker.is_seen(&key, 7) && tracker.is_seen(&key, 0));
-        tracker.note(&key, &json!({ "metadata": { "resourceVersion": "9" } }));
-        assert_eq!(tracker.take_unseen(), std::slice::from_ref(&key));
-        assert!(tracker.is_seen(&key, 0));
+        assert!(
+            !tracker.is_observed(&key, 6) && tracker.is_observed(&key, 7) && tracker.is_observed(&key, 0)
+        );
+        tracker.record(&key, &json!({ "metadata": { "resourceVersion": "9" } }));
+        assert_eq!(tracker.take_unobserved(), std::slice::from_ref(&key));
+        assert!(tracker.is_observed(&key, 0));
     }
 }

@@ -1,12 +1,11 @@
-//! Who depends on whom, in the whole cluster.
-//!
-//! Owns [`Graph`]: every object that was told of, and the dependents of each id, be its object known or not.
+//! The ownership graph of the cluster: every observed object, and the dependents of each UID, observed or not.
 //!
 //! # Invariants
 //! - Pure.
-//! - An object costs a few words here, since all that is said of it is shared with the caches. Whatever changes gives the ids of
-//!   the objects to look at again; what the graph cannot tell for sure (an owner it does not know, or knows by another name) is
-//!   to be asked of the server, and nothing is deleted on the graph's word alone.
+//! - Each change returns the UIDs to requeue.
+//! - Nothing is deleted on the graph's word alone: an unknown or mismatched owner is checked with the API server.
+//!
+//! An object costs a few words, since its data is shared with the caches.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/garbagecollector/graph_builder.go`; there an owner that is not known has a "virtual"
 //! node, here its dependents are known without one.
@@ -15,17 +14,16 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use keelson_client::views::{Metadata, NamespacedName, Object, OwnerReference, Uid};
 
-/// Marks an object whose dependents go before it.
+/// The finalizer of foreground deletion.
 pub(super) const FOREGROUND: &str = "foregroundDeletion";
-/// Marks an object whose dependents stay.
+/// The finalizer of a deletion that orphans dependents.
 pub(super) const ORPHAN: &str = "orphan";
-/// Ids of owners that left dependents behind, which are remembered for dependents that are told of later.
+/// How many orphaning owners are remembered, for dependents that are observed late.
 const ORPHANED_MAX: usize = 4096;
 
-/// Where an object is, and of what kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
-    /// Which of the resources that are watched.
+pub(super) struct ObjectRef {
+    /// An index into the watched resources.
     pub(super) resource: usize,
     pub(super) key: NamespacedName,
 }
@@ -38,8 +36,8 @@ struct Node {
 }
 
 impl Node {
-    fn place(&self) -> Place {
-        Place { resource: self.resource, key: self.object.metadata().key() }
+    fn object_ref(&self) -> ObjectRef {
+        ObjectRef { resource: self.resource, key: self.object.metadata().key() }
     }
 
     fn owners(&self) -> &[OwnerReference] {
@@ -47,28 +45,25 @@ impl Node {
     }
 }
 
-/// What becomes of an object.
+/// The deletion state of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Stays,
-    /// It goes, and nobody here has to do anything for that.
-    Leaves,
-    /// Its dependents go first.
-    Foreground,
-    /// Its dependents are to forget it first.
-    Orphans,
+    Active,
+    /// Terminating, without a finalizer of the garbage collector.
+    Deleting,
+    DeletingDependents,
+    Orphaning,
 }
 
-/// What there is to do about an object.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Duty {
+pub(super) enum Action {
     Nothing,
-    /// Some of its owners may not be there: ask.
-    CheckOwners(Place),
-    /// Take it out of the owners of these, then let it go.
-    Orphan(Place, Vec<(Uid, Place)>),
-    /// It can go: nothing holds it up.
-    Finish(Place),
+    /// Some owners may be missing: check with the API server.
+    CheckOwners(ObjectRef),
+    /// Remove its owner reference from these dependents, then its finalizer.
+    Orphan(ObjectRef, Vec<(Uid, ObjectRef)>),
+    /// No dependent blocks its foreground deletion any more.
+    RemoveFinalizer(ObjectRef),
 }
 
 #[derive(Debug, Default)]
@@ -85,17 +80,17 @@ impl Graph {
         Graph { kinds, ..Graph::default() }
     }
 
-    /// An object is as told.
+    /// An object was added or updated.
     pub(super) fn applied(&mut self, resource: usize, object: &Object) -> Vec<Uid> {
         let metadata = object.metadata();
         let (uid, state) = (metadata.uid.clone(), State::of(metadata));
         let node = Node { resource, object: object.clone(), state };
         let old = self.nodes.insert(uid.clone(), node);
         let (old_owners, old_state) =
-            old.as_ref().map_or((&[][..], State::Stays), |old| (old.owners(), old.state));
+            old.as_ref().map_or((&[][..], State::Active), |old| (old.owners(), old.state));
         let mut affected = Vec::new();
         for owner in old_owners.iter().filter(|owner| !metadata.owner_references.contains(owner)) {
-            self.part(&uid, owner, &metadata.owner_references);
+            self.remove_edge(&uid, owner, &metadata.owner_references);
             affected.extend(self.awaited_by(&owner.uid));
         }
         let mut is_doubtful = false;
@@ -107,60 +102,58 @@ impl Graph {
             affected.push(uid.clone());
         }
         if old.is_none() {
-            // Those who named it, and meant another.
+            // Dependents whose reference has this UID but does not match the object.
             let wrong = self.dependents_of(&uid).filter(|dependent| !self.has_solid_owners(dependent));
             affected.extend(wrong.cloned().collect::<Vec<_>>());
         }
-        if state != old_state && state == State::Foreground {
+        if state != old_state && state == State::DeletingDependents {
             affected.extend(self.dependents_of(&uid).cloned().collect::<Vec<_>>());
             affected.push(uid);
-        } else if state != old_state && state == State::Orphans {
+        } else if state != old_state && state == State::Orphaning {
             self.remember_orphans(&uid);
             affected.push(uid);
         }
         affected
     }
 
-    /// An object is gone.
     pub(super) fn deleted(&mut self, uid: &Uid) -> Vec<Uid> {
         let mut affected: Vec<Uid> = self.dependents_of(uid).cloned().collect();
         for owner in self.nodes.remove(uid).iter().flat_map(Node::owners) {
-            self.part(uid, owner, &[]);
+            self.remove_edge(uid, owner, &[]);
             affected.extend(self.awaited_by(&owner.uid));
         }
         affected
     }
 
-    /// All objects of a resource have been told: an owner that came and went while nobody listened is known by its dependents
-    /// alone.
+    /// After a list, the dependents of unknown owners: an owner created and deleted while the watch was down left no event.
     pub(super) fn synced(&self) -> Vec<Uid> {
         let unknown = self.dependents.iter().filter(|(owner, _)| !self.nodes.contains_key(*owner));
         unknown.flat_map(|(_, dependents)| dependents).cloned().collect()
     }
 
-    /// What there is to do about an object.
-    pub(super) fn duty(&self, uid: &Uid) -> Duty {
-        let Some(node) = self.nodes.get(uid) else { return Duty::Nothing };
-        let place = node.place();
+    pub(super) fn action(&self, uid: &Uid) -> Action {
+        let Some(node) = self.nodes.get(uid) else { return Action::Nothing };
+        let place = node.object_ref();
         let dependents = || self.dependents_of(uid).filter_map(|uid| Some((uid, self.nodes.get(uid)?)));
         match node.state {
-            State::Leaves => Duty::Nothing,
-            State::Stays if self.has_solid_owners(uid) => Duty::Nothing,
-            State::Stays => Duty::CheckOwners(place),
-            State::Orphans => {
-                Duty::Orphan(place, dependents().map(|(uid, node)| (uid.clone(), node.place())).collect())
-            }
-            State::Foreground => {
+            State::Deleting => Action::Nothing,
+            State::Active if self.has_solid_owners(uid) => Action::Nothing,
+            State::Active => Action::CheckOwners(place),
+            State::Orphaning => Action::Orphan(
+                place,
+                dependents().map(|(uid, node)| (uid.clone(), node.object_ref())).collect(),
+            ),
+            State::DeletingDependents => {
                 let blocks =
                     |owner: &OwnerReference| owner.uid == *uid && owner.block_owner_deletion == Some(true);
-                // Those who have to go before have been looked at, and each that goes makes this one be looked at again.
+                // Blocking dependents were enqueued already, and each deletion requeues this owner.
                 let is_held_up = dependents().any(|(_, node)| node.owners().iter().any(blocks));
-                if is_held_up { Duty::Nothing } else { Duty::Finish(place) }
+                if is_held_up { Action::Nothing } else { Action::RemoveFinalizer(place) }
             }
         }
     }
 
-    /// Whether an object went, and left what it owned.
+    /// Whether an owner was deleted with the `Orphan` policy.
     pub(super) fn has_left_orphans(&self, owner: &Uid) -> bool {
         self.orphaned.contains(owner)
     }
@@ -169,19 +162,20 @@ impl Graph {
         self.dependents.contains_key(uid)
     }
 
-    /// Whether something that depends on an object waits for its own dependents, perhaps for that very object.
-    pub(super) fn may_be_in_circle(&self, uid: &Uid) -> bool {
-        let waits = |uid: &Uid| self.nodes.get(uid).is_some_and(|node| node.state == State::Foreground);
+    /// Whether a dependent is in foreground deletion itself, perhaps waiting for this very object.
+    pub(super) fn may_be_in_cycle(&self, uid: &Uid) -> bool {
+        let waits =
+            |uid: &Uid| self.nodes.get(uid).is_some_and(|node| node.state == State::DeletingDependents);
         self.dependents_of(uid).any(waits)
     }
 
-    /// The namespace of an object that is known, if an object of another one cannot have it as its owner.
-    pub(super) fn is_elsewhere(&self, dependent: &Uid, owner: &Uid) -> bool {
+    /// Whether the owner is in another namespace, which makes the reference invalid.
+    pub(super) fn is_cross_namespace(&self, dependent: &Uid, owner: &Uid) -> bool {
         let place = |uid| self.nodes.get(uid).map(|node| &node.object.metadata().namespace);
         matches!((place(dependent), place(owner)), (Some(own), Some(other)) if !other.is_empty() && own != other)
     }
 
-    /// Dependents that are told of only when their owner is gone must not be taken for garbage.
+    /// Dependents observed only after their owner's deletion must not be taken for garbage.
     fn remember_orphans(&mut self, owner: &Uid) {
         self.orphaned.push_back(owner.clone());
         if self.orphaned.len() > ORPHANED_MAX {
@@ -195,11 +189,11 @@ impl Graph {
 
     /// The owner, if it may have waited for a dependent.
     fn awaited_by(&self, owner: &Uid) -> Option<Uid> {
-        (self.nodes.get(owner)?.state == State::Foreground).then(|| owner.clone())
+        (self.nodes.get(owner)?.state == State::DeletingDependents).then(|| owner.clone())
     }
 
-    /// An object does not name an owner any more, unless it still does in `others`.
-    fn part(&mut self, uid: &Uid, owner: &OwnerReference, others: &[OwnerReference]) {
+    /// Removes the edge to an owner, unless `others` still reference it.
+    fn remove_edge(&mut self, uid: &Uid, owner: &OwnerReference, others: &[OwnerReference]) {
         if others.iter().any(|other| other.uid == owner.uid) {
             return;
         }
@@ -215,27 +209,27 @@ impl Graph {
         self.nodes.get(uid).is_none_or(|node| node.owners().iter().all(|owner| self.is_solid(uid, owner)))
     }
 
-    /// Whether an owner is known to be there, by all its names, and to wait for nobody.
+    /// Whether the owner exists, matches the reference, and is not in foreground deletion.
     fn is_solid(&self, dependent: &Uid, owner: &OwnerReference) -> bool {
         let Some(node) = self.nodes.get(&owner.uid) else { return false };
         let (api_version, kind) = &self.kinds[node.resource];
-        node.state != State::Foreground
+        node.state != State::DeletingDependents
             && node.object.metadata().name == owner.name
             && (&**api_version, &**kind) == (&*owner.api_version, &*owner.kind)
-            && !self.is_elsewhere(dependent, &owner.uid)
+            && !self.is_cross_namespace(dependent, &owner.uid)
     }
 }
 
 impl State {
     fn of(object: &Metadata) -> State {
         if !object.is_deleting() {
-            State::Stays
+            State::Active
         } else if object.has_finalizer(ORPHAN) {
-            State::Orphans
+            State::Orphaning
         } else if object.has_finalizer(FOREGROUND) {
-            State::Foreground
+            State::DeletingDependents
         } else {
-            State::Leaves
+            State::Deleting
         }
     }
 }
@@ -245,7 +239,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use keelson_client::views::Partial;
+    use keelson_client::views::PartialObjectMetadata;
 
     fn object(uid: &str, owners: &[&str], finalizer: Option<&str>) -> Object {
         let owner = |uid: &&str| json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": uid, "uid": uid, "blockOwnerDeletion": true });
@@ -257,7 +251,7 @@ mod tests {
             "finalizers": Vec::from_iter(finalizer),
             "ownerReferences": owners.iter().map(owner).collect::<Vec<_>>(),
         });
-        serde_json::from_value::<Partial>(json!({ "metadata": metadata })).unwrap().into()
+        serde_json::from_value::<PartialObjectMetadata>(json!({ "metadata": metadata })).unwrap().into()
     }
 
     fn graph() -> Graph {
@@ -272,18 +266,18 @@ mod tests {
     }
 
     #[test]
-    fn who_names_somebody_unknown_is_looked_at_and_who_does_not_is_left_alone() {
+    fn only_dependents_of_unknown_owners_are_checked() {
         let mut graph = graph();
         assert_eq!(texts(graph.applied(0, &object("child", &["owner"], None))), ["child"]);
-        assert!(matches!(graph.duty(&"child".into()), Duty::CheckOwners(_)));
+        assert!(matches!(graph.action(&"child".into()), Action::CheckOwners(_)));
         assert_eq!(graph.applied(0, &object("owner", &[], None)), []);
-        assert_eq!(graph.duty(&"child".into()), Duty::Nothing);
+        assert_eq!(graph.action(&"child".into()), Action::Nothing);
         assert_eq!(graph.applied(0, &object("other", &["owner"], None)), []);
         assert_eq!(texts(graph.deleted(&"owner".into())), ["child", "other"]);
     }
 
     #[test]
-    fn what_vanished_while_nobody_listened_is_found() {
+    fn dependents_of_missed_owners_are_found() {
         let mut graph = graph();
         for object in
             [object("a", &[], None), object("b", &["a"], None), object("c", &["never told of"], None)]
@@ -292,24 +286,24 @@ mod tests {
         }
         assert_eq!(texts(graph.deleted(&"a".into())), ["b"]);
         assert_eq!(texts(graph.synced()), ["b", "c"]);
-        assert_eq!(graph.duty(&"a".into()), Duty::Nothing);
+        assert_eq!(graph.action(&"a".into()), Action::Nothing);
     }
 
     #[test]
-    fn one_in_the_foreground_waits_for_those_who_hold_it_up() {
+    fn foreground_deletion_waits_for_blocking_dependents() {
         let mut graph = graph();
         graph.applied(0, &object("a", &[], None));
         graph.applied(0, &object("b", &["a"], None));
         assert_eq!(texts(graph.applied(0, &object("a", &[], Some(FOREGROUND)))), ["a", "b"]);
-        assert_eq!(graph.duty(&"a".into()), Duty::Nothing);
-        assert!(matches!(graph.duty(&"b".into()), Duty::CheckOwners(_)), "its owner waits for it");
+        assert_eq!(graph.action(&"a".into()), Action::Nothing);
+        assert!(matches!(graph.action(&"b".into()), Action::CheckOwners(_)), "its owner waits for it");
         assert_eq!(texts(graph.deleted(&"b".into())), ["a"]);
-        assert!(matches!(graph.duty(&"a".into()), Duty::Finish(_)));
+        assert!(matches!(graph.action(&"a".into()), Action::RemoveFinalizer(_)));
     }
 
     /// Upstream deletes them: its graph forgets the owner with its policy.
     #[test]
-    fn orphans_that_are_told_of_late_are_known_as_such() {
+    fn orphans_observed_late_are_recognized() {
         let mut graph = graph();
         graph.applied(0, &object("a", &[], None));
         graph.applied(0, &object("a", &[], Some(ORPHAN)));

@@ -1,10 +1,10 @@
-//! Deletes what depends on objects that are gone.
+//! The garbage collector: deletes objects whose owners are gone.
 //!
 //! # Invariants
-//! - An object is deleted only if the server, asked just then, has none of its owners, or has them waiting for it.
-//! - And only as the very object with the very owners that were looked at. A deletion in the foreground waits for dependents that
-//!   say so; one that orphans takes the owner out of its dependents first. An object of the whole cluster cannot depend on one in
-//!   a namespace, so nothing follows from that.
+//! - An object is deleted only if live reads find each of its owners missing or in foreground deletion.
+//! - The deletion applies only to the UID and owner references that were checked.
+//! - Foreground deletion waits for dependents with `blockOwnerDeletion`; orphaning removes the owner references first.
+//! - A cluster-scoped object with a namespaced owner is invalid and is never collected.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/garbagecollector`.
 
@@ -22,9 +22,9 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::Context;
-use graph::{Duty, FOREGROUND, Graph, ORPHAN, Place};
+use graph::{Action, FOREGROUND, Graph, ORPHAN, ObjectRef};
 
-/// Objects that are looked at at the same time, as upstream.
+/// As upstream.
 const WORKERS: usize = 20;
 
 pub(crate) struct GarbageCollector {
@@ -35,27 +35,26 @@ pub(crate) struct GarbageCollector {
     queue: WorkQueue<Uid>,
 }
 
-/// Why an object has to be looked at again.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Refused(#[from] ApiError),
+    Api(#[from] ApiError),
     #[error("no resource of kind {0} is served")]
     UnknownKind(String),
-    #[error("the server of {0} does not answer, so its objects cannot be left without an owner")]
-    Away(String),
+    #[error("cannot orphan dependents: the APIService of {0} is unavailable")]
+    Unavailable(String),
 }
 
-/// What the server says of the owners of an object.
+/// An object's owner references, classified by live reads.
 #[derive(Default)]
 struct Owners {
-    /// They are there.
+    /// Owners that exist and are not waiting.
     solid: usize,
-    /// They are not, or the object must not hold them up.
-    passed: Vec<Uid>,
-    /// Some wait for the object to go.
+    /// Owners that are missing or in foreground deletion.
+    dangling_or_waiting: Vec<Uid>,
+    /// Some owner is in foreground deletion.
     is_awaited: bool,
-    /// Some went and left it behind.
+    /// Some owner orphaned the object.
     is_orphan: bool,
 }
 
@@ -71,26 +70,27 @@ impl GarbageCollector {
         }
     }
 
-    fn path(&self, Place { resource, key }: &Place) -> String {
+    fn path(&self, ObjectRef { resource, key }: &ObjectRef) -> String {
         self.resources[*resource].path(&key.namespace, &key.name)
     }
 
     async fn reconcile(&self, uid: Uid) -> Result<(), Error> {
-        let duty = self.graph.lock().duty(&uid);
-        match duty {
-            Duty::Nothing => Ok(()),
-            Duty::Finish(place) => self.finish(&uid, &place, FOREGROUND).await,
-            Duty::Orphan(place, dependents) => {
-                // What it has there would be found without its owner later, and deleted.
-                let is_away = |resource: &&Resource| resource.is_away && resource.takes("delete");
-                if let Some(away) = self.resources.iter().find(is_away) {
-                    return Err(Error::Away(format!("{}, Kind={}", away.api_version(), away.kind)));
+        let action = self.graph.lock().action(&uid);
+        match action {
+            Action::Nothing => Ok(()),
+            Action::RemoveFinalizer(item) => self.remove_finalizer(&uid, &item, FOREGROUND).await,
+            Action::Orphan(item, dependents) => {
+                // Dependents on an unavailable extension server would later be found without their owner, and deleted.
+                let is_stale = |resource: &&Resource| resource.is_stale && resource.has_verb("delete");
+                if let Some(stale) = self.resources.iter().find(is_stale) {
+                    return Err(Error::Unavailable(format!("{}, Kind={}", stale.api_version(), stale.kind)));
                 }
-                let forget = |(dependent, place): (Uid, Place)| self.forget(dependent, place, &uid);
+                let forget =
+                    |(dependent, item): (Uid, ObjectRef)| self.orphan_dependent(dependent, item, &uid);
                 try_join_all(dependents.into_iter().map(forget)).await?;
-                self.finish(&uid, &place, ORPHAN).await
+                self.remove_finalizer(&uid, &item, ORPHAN).await
             }
-            Duty::CheckOwners(place) => self.check_owners(&uid, &place).await,
+            Action::CheckOwners(item) => self.check_owners(&uid, &item).await,
         }
     }
 
@@ -100,9 +100,8 @@ impl GarbageCollector {
         Ok(found.filter(|found| found.uid == *uid))
     }
 
-    /// Takes a finalizer away that was ours to wait for.
-    async fn finish(&self, uid: &Uid, place: &Place, finalizer: &str) -> Result<(), Error> {
-        let path = self.path(place);
+    async fn remove_finalizer(&self, uid: &Uid, item: &ObjectRef, finalizer: &str) -> Result<(), Error> {
+        let path = self.path(item);
         let Some(object) = self.latest(&path, uid).await? else { return Ok(()) };
         if !waits_for(&object, finalizer) {
             return Ok(());
@@ -112,16 +111,20 @@ impl GarbageCollector {
         Ok(self.client.patch_metadata(&path, change(&object, "finalizers", json!(others))).await?)
     }
 
-    /// Takes an owner out of an object.
-    async fn forget(&self, uid: Uid, place: Place, owner: &Uid) -> Result<(), Error> {
-        let path = self.path(&place);
+    async fn orphan_dependent(&self, uid: Uid, item: ObjectRef, owner: &Uid) -> Result<(), Error> {
+        let path = self.path(&item);
         match self.latest(&path, &uid).await? {
-            Some(object) => self.without_owners(&path, &object, std::slice::from_ref(owner)).await,
+            Some(object) => self.remove_owner_references(&path, &object, std::slice::from_ref(owner)).await,
             None => Ok(()),
         }
     }
 
-    async fn without_owners(&self, path: &str, object: &Metadata, owners: &[Uid]) -> Result<(), Error> {
+    async fn remove_owner_references(
+        &self,
+        path: &str,
+        object: &Metadata,
+        owners: &[Uid],
+    ) -> Result<(), Error> {
         let others: Vec<&OwnerReference> =
             object.owner_references.iter().filter(|owner| !owners.contains(&owner.uid)).collect();
         if others.len() == object.owner_references.len() {
@@ -133,22 +136,22 @@ impl GarbageCollector {
     }
 
     /// Deletes an object that has no owner any more, or whose owner waits for that.
-    async fn check_owners(&self, uid: &Uid, place: &Place) -> Result<(), Error> {
-        let path = self.path(place);
+    async fn check_owners(&self, uid: &Uid, item: &ObjectRef) -> Result<(), Error> {
+        let path = self.path(item);
         let Some(object) = self.latest(&path, uid).await? else { return Ok(()) };
         if object.owner_references.is_empty() {
             return Ok(());
         }
-        let Some(owners) = self.owners(uid, place, &object).await? else { return Ok(()) };
+        let Some(owners) = self.classify_references(uid, item, &object).await? else { return Ok(()) };
         if owners.solid > 0 || owners.is_orphan {
-            return self.without_owners(&path, &object, &owners.passed).await;
+            return self.remove_owner_references(&path, &object, &owners.dangling_or_waiting).await;
         }
-        let (has_dependents, is_in_circle) = {
+        let (has_dependents, is_in_cycle) = {
             let graph = self.graph.lock();
-            (graph.has_dependents(uid), graph.may_be_in_circle(uid))
+            (graph.has_dependents(uid), graph.may_be_in_cycle(uid))
         };
         let policy = if owners.is_awaited && has_dependents {
-            if is_in_circle {
+            if is_in_cycle {
                 // Each would wait for the other for ever.
                 self.unblock(&path, &object).await?;
                 return self.delete(&path, &object, "Foreground", false).await;
@@ -164,8 +167,13 @@ impl GarbageCollector {
         self.delete(&path, &object, policy, true).await
     }
 
-    /// Asks for the owners of an object; none if they say nothing about it.
-    async fn owners(&self, uid: &Uid, place: &Place, object: &Metadata) -> Result<Option<Owners>, Error> {
+    /// Looks up an object's owners; none for a cluster-scoped object with a namespaced owner.
+    async fn classify_references(
+        &self,
+        uid: &Uid,
+        item: &ObjectRef,
+        object: &Metadata,
+    ) -> Result<Option<Owners>, Error> {
         let mut found = Owners::default();
         for reference in object.owner_references.iter() {
             let named = |resource: &&Resource| {
@@ -177,9 +185,9 @@ impl GarbageCollector {
                     reference.api_version, reference.kind
                 )));
             };
-            let is_elsewhere = self.graph.lock().is_elsewhere(uid, &reference.uid);
+            let is_elsewhere = self.graph.lock().is_cross_namespace(uid, &reference.uid);
             if is_elsewhere {
-                let resource = &self.resources[place.resource];
+                let resource = &self.resources[item.resource];
                 warning::send(&self.events, resource, object, reference).await;
             }
             if resource.namespaced && object.namespace.is_empty() {
@@ -194,12 +202,12 @@ impl GarbageCollector {
                 Some(_) => found.is_awaited = true,
                 None => found.is_orphan |= self.graph.lock().has_left_orphans(&reference.uid),
             }
-            found.passed.push(reference.uid.clone());
+            found.dangling_or_waiting.push(reference.uid.clone());
         }
         Ok(Some(found))
     }
 
-    /// Says that nobody has to wait for an object.
+    /// Clears `blockOwnerDeletion` in an object's owner references.
     async fn unblock(&self, path: &str, object: &Metadata) -> Result<(), Error> {
         let mut owners = Vec::clone(&object.owner_references);
         owners
@@ -208,7 +216,7 @@ impl GarbageCollector {
         Ok(self.client.patch_metadata(path, change(object, "ownerReferences", json!(owners))).await?)
     }
 
-    /// Deletes an object if it still has the owners that were asked for.
+    /// Deletes an object if it still has the owners that were checked.
     async fn delete(
         &self,
         path: &str,
@@ -216,12 +224,16 @@ impl GarbageCollector {
         policy: &'static str,
         exactly: bool,
     ) -> Result<(), Error> {
-        let mut options = DeleteOptions { policy, uid: Some(object.uid.clone()), ..DeleteOptions::default() };
+        let mut options = DeleteOptions {
+            propagation_policy: policy,
+            uid: Some(object.uid.clone()),
+            ..DeleteOptions::default()
+        };
         if exactly {
             options.resource_version = Some(object.resource_version).filter(|version| *version != 0);
         }
         let Err(error) = self.client.delete(path, &options).await.ignore_not_found() else { return Ok(()) };
-        // Something else may change it all the time, and must not keep it.
+        // Frequent unrelated updates must not keep it alive.
         let is_same = |latest: &Metadata| latest.owner_references == object.owner_references;
         if exactly
             && error.is_conflict()
@@ -233,19 +245,19 @@ impl GarbageCollector {
     }
 }
 
-/// Whether an object goes, and somebody has to do something before.
+/// Whether an object is terminating and has a finalizer.
 fn waits_for(object: &Metadata, finalizer: &str) -> bool {
     object.is_deleting() && object.has_finalizer(finalizer)
 }
 
-/// Another value for a field of the metadata, if the object is still as it was read.
+/// A patch of one metadata field, conditional on the resource version.
 fn change(object: &Metadata, field: &str, value: serde_json::Value) -> serde_json::Value {
     json!({ "resourceVersion": object.resource_version.to_string(), field: value })
 }
 
 impl Controller for GarbageCollector {
     fn watches(&self, resource: &Resource) -> bool {
-        // Events go by themselves, and there are many.
+        // Events expire by themselves, and there are many.
         !(resource.is("", "events") || resource.is("events.k8s.io", "events"))
     }
 
@@ -262,7 +274,7 @@ impl Controller for GarbageCollector {
         affected.into_iter().for_each(|uid| self.queue.add(uid));
     }
 
-    fn is_for_all_kinds(&self) -> bool {
+    fn watches_all_resources(&self) -> bool {
         true
     }
 

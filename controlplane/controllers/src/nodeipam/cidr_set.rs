@@ -1,8 +1,8 @@
-//! Equal parts of a range of addresses, and who has which.
+//! Allocates subnets of equal size from a cluster CIDR.
 //!
 //! # Invariants
 //! - Pure.
-//! - A part has one owner, and one that is reserved has none.
+//! - A subnet that is in use or reserved is never allocated.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodeipam/ipam/cidrset`.
 
@@ -10,24 +10,22 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
-/// The longest prefix of parts of an IPv6 range is longer than that of the range by no more than this.
+/// The largest difference between the node's and the cluster's mask size in IPv6.
 const BITS_MAX: u8 = 16;
 
 #[derive(Debug)]
 pub(super) struct CidrSet {
-    range: Cidr,
-    /// Prefix length of a part.
-    part: u8,
-    /// How often each part is in use; people can give the same one to two nodes.
+    cluster_cidr: Cidr,
+    node_mask_size: u8,
+    /// A use count per subnet; users can assign the same one to two nodes.
     used: BTreeMap<usize, usize>,
     reserved: Vec<RangeInclusive<usize>>,
     next: usize,
 }
 
-/// A range of addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cidr {
-    /// The first address, at the upper end.
+    /// The first address, left-aligned.
     first: u128,
     prefix: u8,
     is_v6: bool,
@@ -62,7 +60,7 @@ fn mask(prefix: u8) -> u128 {
 }
 
 impl CidrSet {
-    /// The parts of a range that have a prefix length.
+    /// Divides a range into subnets of a prefix length.
     ///
     /// # Errors
     /// Upstream's words for a range that cannot be divided so.
@@ -73,40 +71,45 @@ impl CidrSet {
         if range.is_v6 && part - range.prefix > BITS_MAX {
             return Err("New CIDR set failed; the node CIDR size is too big");
         }
-        Ok(CidrSet { range, part, used: BTreeMap::new(), reserved: Vec::new(), next: 0 })
+        Ok(CidrSet {
+            cluster_cidr: range,
+            node_mask_size: part,
+            used: BTreeMap::new(),
+            reserved: Vec::new(),
+            next: 0,
+        })
     }
 
     fn len(&self) -> usize {
-        1 << (self.part - self.range.prefix)
+        1 << (self.node_mask_size - self.cluster_cidr.prefix)
     }
 
-    /// The parts that share addresses with a range.
-    pub(super) fn parts(&self, range: Cidr) -> Option<RangeInclusive<usize>> {
-        let common = mask(range.prefix.min(self.range.prefix));
-        if range.is_v6 != self.range.is_v6 || (range.first ^ self.range.first) & common != 0 {
+    /// The indexes of the subnets that overlap a range.
+    pub(super) fn overlapping(&self, range: Cidr) -> Option<RangeInclusive<usize>> {
+        let common = mask(range.prefix.min(self.cluster_cidr.prefix));
+        if range.is_v6 != self.cluster_cidr.is_v6 || (range.first ^ self.cluster_cidr.first) & common != 0 {
             return None;
         }
-        if range.prefix <= self.range.prefix {
+        if range.prefix <= self.cluster_cidr.prefix {
             return Some(0..=self.len() - 1);
         }
         let index = |address: u128| {
-            let offset = (address & !mask(self.range.prefix)).checked_shr(128 - u32::from(self.part));
+            let offset =
+                (address & !mask(self.cluster_cidr.prefix)).checked_shr(128 - u32::from(self.node_mask_size));
             usize::try_from(offset.unwrap_or_default()).expect("there are no more parts")
         };
         Some(index(range.first)..=index(range.first | !mask(range.prefix)))
     }
 
-    /// Gives no part that shares addresses with one of these ranges.
+    /// Excludes the subnets that overlap these ranges.
     pub(super) fn reserve(&mut self, ranges: &[Cidr]) {
-        self.reserved = ranges.iter().filter_map(|range| self.parts(*range)).collect();
+        self.reserved = ranges.iter().filter_map(|range| self.overlapping(*range)).collect();
     }
 
-    /// Somebody has these parts.
     pub(super) fn occupy(&mut self, parts: RangeInclusive<usize>) {
         parts.for_each(|part| *self.used.entry(part).or_default() += 1);
     }
 
-    /// Nobody has them any more.
     pub(super) fn release(&mut self, parts: RangeInclusive<usize>) {
         for part in parts {
             if let Some(count) = self.used.get_mut(&part) {
@@ -118,7 +121,7 @@ impl CidrSet {
         }
     }
 
-    /// A free part, which is none any more; none if all are in use. The one that was given last is taken again last.
+    /// Allocates the next free subnet, round-robin; none if all are in use.
     pub(super) fn allocate(&mut self) -> Option<Cidr> {
         let all = self.len();
         let is_free = |part: &usize| {
@@ -127,8 +130,13 @@ impl CidrSet {
         let part = (0..all).map(|offset| (self.next + offset) % all).find(is_free)?;
         self.next = (part + 1) % all;
         self.occupy(part..=part);
-        let offset = u128::try_from(part).expect("a usize fits").checked_shl(128 - u32::from(self.part));
-        Some(Cidr { first: self.range.first | offset.unwrap_or_default(), prefix: self.part, ..self.range })
+        let offset =
+            u128::try_from(part).expect("a usize fits").checked_shl(128 - u32::from(self.node_mask_size));
+        Some(Cidr {
+            first: self.cluster_cidr.first | offset.unwrap_or_default(),
+            prefix: self.node_mask_size,
+            ..self.cluster_cidr
+        })
     }
 }
 
@@ -145,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_given_in_order_and_each_once() {
+    fn subnets_are_allocated_in_order_and_once() {
         let mut parts = set("10.244.0.0/22", 24);
         let mut next = || parts.allocate().map(|cidr| cidr.to_string());
         assert_eq!(next().as_deref(), Some("10.244.0.0/24"));
         assert_eq!(next().as_deref(), Some("10.244.1.0/24"));
-        let first = parts.parts(cidr("10.244.0.0/24")).unwrap();
+        let first = parts.overlapping(cidr("10.244.0.0/24")).unwrap();
         parts.release(first.clone());
-        parts.occupy(parts.parts(cidr("10.244.3.0/24")).unwrap());
+        parts.occupy(parts.overlapping(cidr("10.244.3.0/24")).unwrap());
         let given: Vec<_> = std::iter::from_fn(|| parts.allocate()).map(|cidr| cidr.to_string()).collect();
         assert_eq!(given, ["10.244.2.0/24", "10.244.0.0/24"]);
         parts.occupy(first.clone());
@@ -185,7 +193,7 @@ mod tests {
         }
         assert_eq!(parts.allocate().unwrap().to_string(), "fd00:1:2:1::/68");
         assert_eq!(parts.allocate().unwrap().to_string(), "fd00:1:2:1:1000::/68");
-        assert_eq!(parts.parts(cidr("fd00:1:2:1:1000::/68")), Some(17..=17));
+        assert_eq!(parts.overlapping(cidr("fd00:1:2:1:1000::/68")), Some(17..=17));
         assert!(
             CidrSet::new(cidr("fd00::/48"), 80).is_err() && CidrSet::new(cidr("10.0.0.0/24"), 16).is_err()
         );

@@ -1,8 +1,9 @@
 //! In which order and how fast pods are evicted from nodes that are not ready.
 //!
 //! # Invariants
-//! - Pure. A zone in which most nodes are not ready is slower, since it may be the network; while no zone has a ready node none
-//!   is evicted from, since it is probably the control plane that is cut off.
+//! - Pure.
+//! - A zone in which most nodes are not ready evicts more slowly, since the network may be at fault.
+//! - While no zone has a ready node, evictions stop, since the control plane is probably cut off.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodelifecycle` (`handleDisruption`, `ComputeZoneState`),
 //! `scheduler/rate_limited_queue.go`.
@@ -12,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Between two nodes of a zone; `--node-eviction-rate` is 0.1 a second.
-const EVERY: Duration = Duration::from_secs(10);
+const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// The same in a large zone that is partly down; `--secondary-node-eviction-rate` is 0.01 a second.
-const EVERY_SECONDARY: Duration = Duration::from_secs(100);
+const SECONDARY_EVICTION_INTERVAL: Duration = Duration::from_secs(100);
 /// Zones with more nodes are large; `--large-cluster-size-threshold`.
 const LARGE_FROM: usize = 50;
 /// From this share of nodes on that are not ready, in percent, a zone is partly down; `--unhealthy-zone-threshold`.
@@ -33,7 +34,6 @@ struct Zone {
     waiting: VecDeque<Arc<str>>,
 }
 
-/// How a zone is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Initial,
@@ -51,14 +51,13 @@ pub(super) struct Observed {
     pub(super) waiting: VecDeque<Arc<str>>,
 }
 
-/// Whose turn it is.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    /// This node's.
+pub(super) enum NextEviction {
+    /// This node, now.
     Node(Arc<str>),
-    /// Somebody's, at this time.
+    /// Some node, at this time.
     At(Duration),
-    /// Nobody's, until more is observed.
+    /// None until the zones are updated.
     Never,
 }
 
@@ -74,17 +73,19 @@ impl Observed {
         }
     }
 
-    fn pace(&self, state: State) -> Option<Duration> {
+    fn eviction_interval(&self, state: State) -> Option<Duration> {
         match state {
-            State::PartialDisruption if self.ready + self.not_ready > LARGE_FROM => Some(EVERY_SECONDARY),
+            State::PartialDisruption if self.ready + self.not_ready > LARGE_FROM => {
+                Some(SECONDARY_EVICTION_INTERVAL)
+            }
             State::PartialDisruption => None,
-            _ => Some(EVERY),
+            _ => Some(EVICTION_INTERVAL),
         }
     }
 }
 
 impl Zones {
-    /// Takes note of all zones. Whether evictions go on that had stopped: then every node has its whole grace period again.
+    /// Updates all zones. Returns whether evictions resume: then every node gets its whole grace period again.
     pub(super) fn observe(&mut self, observed: BTreeMap<Arc<str>, Observed>, now: Duration) -> bool {
         self.zones.retain(|name, _| observed.contains_key(name));
         // Nodes that are not counted say nothing about their zone.
@@ -97,7 +98,7 @@ impl Zones {
         for (name, seen) in observed {
             let first = || Zone {
                 state: State::Initial,
-                limiter: Limiter::new(EVERY, now),
+                limiter: Limiter::new(EVICTION_INTERVAL, now),
                 waiting: VecDeque::new(),
             };
             let zone = self.zones.entry(name).or_insert_with(first);
@@ -105,7 +106,7 @@ impl Zones {
             if self.is_stopped {
                 zone.limiter.change(None, now);
             } else if is_resumed || zone.state != state {
-                zone.limiter.change(seen.pace(state), now);
+                zone.limiter.change(seen.eviction_interval(state), now);
             }
             (zone.state, zone.waiting) = (state, seen.waiting);
         }
@@ -117,19 +118,19 @@ impl Zones {
         self.is_stopped
     }
 
-    /// Takes the node whose turn it is.
-    pub(super) fn next(&mut self, now: Duration) -> Turn {
-        let mut next = Turn::Never;
+    /// Pops the next node to taint.
+    pub(super) fn next(&mut self, now: Duration) -> NextEviction {
+        let mut next = NextEviction::Never;
         for zone in self.zones.values_mut().filter(|zone| !zone.waiting.is_empty()) {
             match zone.limiter.due() {
                 Some(at) if at <= now => {
                     zone.limiter.take(now);
-                    return Turn::Node(zone.waiting.pop_front().expect("somebody waits"));
+                    return NextEviction::Node(zone.waiting.pop_front().expect("somebody waits"));
                 }
                 Some(at) => {
                     next = match next {
-                        Turn::At(earlier) if earlier <= at => next,
-                        _ => Turn::At(at),
+                        NextEviction::At(earlier) if earlier <= at => next,
+                        _ => NextEviction::At(at),
                     }
                 }
                 None => {}
@@ -142,9 +143,9 @@ impl Zones {
 /// Lets one pass at a time: a token bucket for a single token.
 #[derive(Debug)]
 struct Limiter {
-    /// None if nobody passes.
+    /// None for a rate of zero.
     every: Option<Duration>,
-    /// When the next one may.
+    /// When the next token is available.
     due: Duration,
 }
 
@@ -161,7 +162,7 @@ impl Limiter {
         self.due = now + self.every.unwrap_or_default();
     }
 
-    /// Changes the pace. Who had to wait has to wait for the new one.
+    /// Changes the rate. An empty bucket stays empty for one new interval.
     fn change(&mut self, every: Option<Duration>, now: Duration) {
         if every == self.every {
             return;
@@ -197,8 +198,8 @@ mod tests {
         let (mut now, mut turns) = (seconds(from), Vec::new());
         loop {
             match zones.next(now) {
-                Turn::Node(node) => turns.push((now.as_secs(), node.to_string())),
-                Turn::At(at) if at <= seconds(until) => now = at,
+                NextEviction::Node(node) => turns.push((now.as_secs(), node.to_string())),
+                NextEviction::At(at) if at <= seconds(until) => now = at,
                 _ => return turns,
             }
         }
@@ -233,7 +234,7 @@ mod tests {
         observe(&mut zones, &[[3, 0], [0, 3], [3, 0]], 0);
         assert_eq!(times(&turns(&mut zones, 0, 0)), [0]);
         assert!(!observe(&mut zones, &[[0, 3], [0, 2], [0, 3]], 5) && zones.is_stopped());
-        assert_eq!(zones.next(seconds(1000)), Turn::Never);
+        assert_eq!(zones.next(seconds(1000)), NextEviction::Never);
         assert!(!observe(&mut zones, &[[0, 3], [0, 2], [0, 3]], 1000) && zones.is_stopped());
         assert!(observe(&mut zones, &[[1, 2], [0, 2], [0, 3]], 1005) && !zones.is_stopped());
         assert_eq!(

@@ -1,10 +1,10 @@
-//! Keeps as many pods as ReplicaSets and ReplicationControllers want.
+//! The controller of ReplicaSets and ReplicationControllers.
 //!
-//! Owns [`ReplicaSetController`], which works for both kinds. Invariants:
-//!
-//! - There are never more active pods than wanted by its doing: it decides only by a cache that has everything it has written, and
-//!   everything that another leader wrote before it ([`ConsistencyStore`]).
-//! - Pods are made in batches that double, so that what fails for all is tried by few; what nodes reject is tried ever later.
+//! # Invariants
+//! - It never creates more active pods than desired: it acts only on a cache that has its own writes and those of the previous
+//!   leader ([`ConsistencyStore`]).
+//! - Slow start: pods are created in batches that double, so that a general failure costs few requests.
+//! - Pods that nodes reject are replaced with backoff.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/replicaset`, `pkg/controller/replication`.
 
@@ -33,29 +33,26 @@ use crate::controller_ref::{Orphans, claim, reference};
 use status::Status;
 
 const WORKERS: usize = 5;
-/// As many pods are made or deleted in one turn; the next one begins when they are seen.
+/// The most pods created or deleted in one sync; the next starts when the cache has them.
 const BURST_REPLICAS: usize = 500;
-/// A turn looks at all pods of a set, so what happens to them waits the longer for more to happen, the more there are.
-const MERGED_PER_POD: Duration = Duration::from_micros(50);
+/// A sync scans all pods of a set, so pod events are batched the longer, the more pods there are.
+const DEBOUNCE_PER_POD: Duration = Duration::from_micros(50);
 /// The longest name that an object can have.
 const NAME_MAX: usize = 253;
 
-/// A kind that keeps as many pods as it wants.
+/// A ReplicaSet or a ReplicationController.
 pub(crate) trait Replicated: View {
-    /// The name under which its controller tells people what it does.
+    /// The source component of its controller's Events.
     const COMPONENT: &'static str;
-    /// Whether its status counts pods on their way out.
+    /// Whether its status has `terminatingReplicas`.
     const COUNTS_TERMINATING: bool;
 
-    /// How many pods are wanted.
     fn replicas(&self) -> i32;
-    /// Which are its own; none if that cannot be told.
+    /// None if the selector is absent or invalid.
     fn selector(&self) -> Option<&Arc<Selector>>;
     /// How long a pod is ready before it is available.
     fn min_ready_seconds(&self) -> u32;
-    /// What its pods are made from.
     fn template(&self) -> &PodTemplate;
-    /// What it says of them.
     fn status(&self) -> &Replicas;
 }
 
@@ -98,7 +95,7 @@ pub(crate) struct ReplicaSetController<T> {
     sets: Cache<T>,
     pods: Cache<Pod>,
     orphans: Orphans,
-    written: ConsistencyStore<Pod>,
+    consistency: ConsistencyStore<Pod>,
     queue: WorkQueue<NamespacedName>,
 }
 
@@ -130,7 +127,7 @@ impl<T: Replicated> ReplicaSetController<T> {
             clock: Arc::clone(&context.clock),
             sets: context.informers.cache(),
             orphans: Orphans::default(),
-            written: ConsistencyStore::new(&context.client, &context.clock, &pods),
+            consistency: ConsistencyStore::new(&context.client, &context.clock, &pods),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
             pods,
         }
@@ -142,21 +139,21 @@ impl<T: Replicated> ReplicaSetController<T> {
         let mut pods = self.pods.controlled_by(&set.metadata().uid);
         pods.extend(self.orphans.of(&key.namespace, &self.pods));
         let (active, mut others): (Vec<_>, Vec<_>) = pods.into_iter().partition(|pod| pod.is_active());
-        // Nobody claims what ends.
+        // Inactive pods are neither adopted nor released.
         others.retain(|pod| {
             let metadata = &pod.metadata;
             metadata.controller().is_some() && selector.matches(|name| metadata.labels.get(name))
         });
         let active = claim(&self.client, &*set, selector, active).await?;
-        let terminating = others.iter().filter(|pod| !pod.has_ended()).count();
+        let terminating = others.iter().filter(|pod| !pod.is_terminal()).count();
         let managed = match set.metadata().is_deleting() {
             true => Some(Ok(())),
-            false => self.manage(&set, selector, &active, &others).await?,
+            false => self.manage_replicas(&set, selector, &active, &others).await?,
         };
         let now = self.clock.now();
         let status = Status::new(&*set, &active, terminating, managed.as_ref(), now);
-        if !status.is_told(&*set) {
-            self.write(&set, &status).await?;
+        if !status.is_up_to_date(&*set) {
+            self.update_status(&set, &status).await?;
         }
         if managed.is_none() {
             self.queue.add_after(key, RECHECKED_AFTER);
@@ -169,8 +166,8 @@ impl<T: Replicated> ReplicaSetController<T> {
         managed.unwrap_or(Ok(()))
     }
 
-    /// Makes or deletes pods; none if that has to wait for what was written before.
-    async fn manage(
+    /// Creates or deletes pods; none if the cache has to catch up first.
+    async fn manage_replicas(
         &self,
         set: &Arc<T>,
         selector: &Selector,
@@ -182,11 +179,12 @@ impl<T: Replicated> ReplicaSetController<T> {
             return Ok(Some(Ok(())));
         }
         if let (Step::Create(_), Some(next)) = (step, rejected::next_attempt(pods, ended, now)) {
-            self.tell(set, EventType::Warning, "BackOff", "Back-off making pods that nodes reject").await;
+            self.record_event(set, EventType::Warning, "BackOff", "Back-off creating pods that nodes reject")
+                .await;
             self.queue.add_after(set.metadata().key(), next.since(now));
             return Ok(Some(Ok(())));
         }
-        if !self.written.ensure_ready(set.metadata(), selector).await? {
+        if !self.consistency.ensure_ready(set.metadata(), selector).await? {
             return Ok(None);
         }
         match step {
@@ -220,20 +218,32 @@ impl<T: Replicated> ReplicaSetController<T> {
             return Err(ApiError::new("unable to create pods, no labels"));
         }
         match self.client.create(&Pod::path(namespace, ""), pod).await {
-            Ok(made) => {
-                let name = made["metadata"]["name"].as_str().unwrap_or_default();
-                let version = made["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
-                self.written.wrote(uid, Write::Applied(name.into(), version.unwrap_or_default()));
-                self.tell(set, EventType::Normal, "SuccessfulCreate", &format!("Created pod: {name}")).await;
+            Ok(created) => {
+                let name = created["metadata"]["name"].as_str().unwrap_or_default();
+                let version =
+                    created["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
+                self.consistency.wrote(uid, Write::Applied(name.into(), version.unwrap_or_default()));
+                self.record_event(
+                    set,
+                    EventType::Normal,
+                    "SuccessfulCreate",
+                    &format!("Created pod: {name}"),
+                )
+                .await;
                 Ok(())
             }
-            // Nothing can be made there any more, and nothing has to be.
             Err(error) if error.is_namespace_terminating() => Ok(()),
             Err(error) => {
-                if may_be_done(&error) {
-                    self.written.lost(uid);
+                if may_have_succeeded(&error) {
+                    self.consistency.invalidate(uid);
                 }
-                self.tell(set, EventType::Warning, "FailedCreate", &format!("Error creating: {error}")).await;
+                self.record_event(
+                    set,
+                    EventType::Warning,
+                    "FailedCreate",
+                    &format!("Error creating: {error}"),
+                )
+                .await;
                 Err(error)
             }
         }
@@ -243,33 +253,46 @@ impl<T: Replicated> ReplicaSetController<T> {
         let Metadata { namespace, name, uid, .. } = &pod.metadata;
         let options = DeleteOptions { uid: Some(uid.clone()), ..Default::default() };
         let done = self.client.delete(&Pod::path(namespace, name), &options).await;
-        let gone = || self.written.wrote(&set.metadata().uid, Write::Deleted(Arc::clone(name), uid.clone()));
+        let gone =
+            || self.consistency.wrote(&set.metadata().uid, Write::Deleted(Arc::clone(name), uid.clone()));
         match done {
             Ok(()) => {
                 gone();
-                self.tell(set, EventType::Normal, "SuccessfulDelete", &format!("Deleted pod: {name}")).await;
+                self.record_event(
+                    set,
+                    EventType::Normal,
+                    "SuccessfulDelete",
+                    &format!("Deleted pod: {name}"),
+                )
+                .await;
                 Ok(())
             }
-            // Somebody else was faster; another of its name may be there.
+            // Deleted already, and perhaps recreated.
             Err(error) if error.is_not_found() || error.is_conflict() => {
                 gone();
                 Ok(())
             }
             Err(error) => {
-                if may_be_done(&error) {
-                    self.written.lost(&set.metadata().uid);
+                if may_have_succeeded(&error) {
+                    self.consistency.invalidate(&set.metadata().uid);
                 }
-                self.tell(set, EventType::Warning, "FailedDelete", &format!("Error deleting: {error}")).await;
+                self.record_event(
+                    set,
+                    EventType::Warning,
+                    "FailedDelete",
+                    &format!("Error deleting: {error}"),
+                )
+                .await;
                 Err(ApiError { message: format!("unable to delete pods: {error}"), ..error })
             }
         }
     }
 
-    async fn tell(&self, set: &Arc<T>, kind: EventType, reason: &str, message: &str) {
+    async fn record_event(&self, set: &Arc<T>, kind: EventType, reason: &str, message: &str) {
         self.events.event(&**set, kind, reason, message).await;
     }
 
-    async fn write(&self, set: &Arc<T>, status: &Status) -> Result<(), ApiError> {
+    async fn update_status(&self, set: &Arc<T>, status: &Status) -> Result<(), ApiError> {
         let Metadata { namespace, name, uid, .. } = set.metadata();
         let path = T::path(namespace, name);
         let Some(mut whole) = self.client.find::<Value>(&path).await? else { return Ok(()) };
@@ -297,14 +320,13 @@ impl<T: Replicated> ReplicaSetController<T> {
         pods.into_values().collect()
     }
 
-    /// Gives a turn to the set that a reference means.
-    fn wake(&self, namespace: &str, owner: &OwnerReference) {
+    fn enqueue_owner(&self, namespace: &str, owner: &OwnerReference) {
         if *owner.kind == *T::RESOURCE[3]
             && let Some(set) = self.sets.get(namespace, &owner.name)
             && set.metadata().uid == owner.uid
         {
             let pods = u32::try_from(set.replicas()).unwrap_or_default();
-            self.queue.add_after(set.metadata().key(), MERGED_PER_POD * pods);
+            self.queue.add_after(set.metadata().key(), DEBOUNCE_PER_POD * pods);
         }
     }
 
@@ -313,11 +335,11 @@ impl<T: Replicated> ReplicaSetController<T> {
         let was = old.and_then(|old| old.metadata.controller());
         let owner = metadata.controller();
         if let Some(was) = was.filter(|was| owner.is_none_or(|owner| owner.uid != was.uid)) {
-            self.wake(&metadata.namespace, was);
+            self.enqueue_owner(&metadata.namespace, was);
         }
         self.orphans.applied(metadata);
         if let Some(owner) = owner {
-            self.wake(&metadata.namespace, owner);
+            self.enqueue_owner(&metadata.namespace, owner);
             return;
         }
         if old.is_some_and(|old| was.is_none() && old.metadata.labels == metadata.labels) {
@@ -332,11 +354,11 @@ impl<T: Replicated> ReplicaSetController<T> {
 }
 
 /// Whether a request may have been done although it failed.
-fn may_be_done(error: &ApiError) -> bool {
+fn may_have_succeeded(error: &ApiError) -> bool {
     error.code == 0 || error.code >= 500
 }
 
-/// Makes `count` of something in batches of 1, 2, 4, ..., up to the first that fails.
+/// Calls `create` `count` times in batches of 1, 2, 4, ..., and stops after the first batch with a failure.
 async fn slow_start<F>(count: usize, create: impl Fn() -> F) -> Result<(), ApiError>
 where
     F: Future<Output = Result<(), ApiError>>,
@@ -344,8 +366,8 @@ where
     let (mut left, mut batch) = (count, 1);
     while left > 0 {
         let size = batch.min(left);
-        let made: Vec<_> = future::join_all((0..size).map(|_| create())).await;
-        made.into_iter().collect::<Result<(), ApiError>>()?;
+        let created: Vec<_> = future::join_all((0..size).map(|_| create())).await;
+        created.into_iter().collect::<Result<(), ApiError>>()?;
         left -= size;
         batch *= 2;
     }
@@ -378,11 +400,11 @@ impl<T: Replicated> Controller for ReplicaSetController<T> {
             Event::Deleted(Object::Pod(pod)) => {
                 self.orphans.deleted(&pod.metadata);
                 if let Some(owner) = pod.metadata.controller() {
-                    self.wake(&pod.metadata.namespace, owner);
+                    self.enqueue_owner(&pod.metadata.namespace, owner);
                 }
             }
             Event::Applied { new, .. } => self.queue.add(new.metadata().key()),
-            Event::Deleted(set) => self.written.clear(&set.metadata().uid),
+            Event::Deleted(set) => self.consistency.clear(&set.metadata().uid),
             Event::Synced => {}
         }
     }
@@ -425,10 +447,13 @@ mod tests {
     #[test]
     fn a_pod_has_what_its_template_says() {
         let template = json!({ "metadata": { "name": "no", "labels": { "a": "b" } }, "spec": { "x": 1 } });
-        let made = pod(&template, "web", &OwnerReference::default());
-        assert_eq!((&made["metadata"]["generateName"], &made["spec"]["x"]), (&json!("web-"), &json!(1)));
+        let created = pod(&template, "web", &OwnerReference::default());
         assert_eq!(
-            (&made["metadata"]["labels"]["a"], &made["metadata"]["name"]),
+            (&created["metadata"]["generateName"], &created["spec"]["x"]),
+            (&json!("web-"), &json!(1))
+        );
+        assert_eq!(
+            (&created["metadata"]["labels"]["a"], &created["metadata"]["name"]),
             (&json!("b"), &Value::Null)
         );
         let long = "x".repeat(NAME_MAX);

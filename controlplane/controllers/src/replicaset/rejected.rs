@@ -1,10 +1,11 @@
-//! Pods that their nodes reject, again and again.
+//! Backoff for replacing pods that kubelet admission keeps rejecting.
 //!
 //! # Invariants
 //! - Pure.
-//! - What nodes reject once or twice is replaced at once, as upstream does, and what they go on rejecting after a time that
-//!   doubles. Without it a template that no node can run (a port that is taken, a node named by hand) leaves thousands of failed
-//!   pods in a minute.
+//! - The first rejected pods are replaced at once, as upstream does, later ones after a delay that doubles.
+//!
+//! Without it a template that no node can run (a host port in use, a fixed `nodeName`) leaves thousands of failed pods in a
+//! minute.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,28 +16,28 @@ use keelson_client::views::{Pod, PodPhase};
 
 /// So many rounds are replaced at once.
 const ROUNDS_FREE: u32 = 3;
-/// What was rejected longer ago is forgotten.
+/// Older rejections do not count.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// When new pods are worth an attempt, by the pods of a set, those that have ended apart; none for at once.
+/// When to create pods next, by a set's active and inactive pods; none for at once.
 pub(super) fn next_attempt(active: &[Arc<Pod>], ended: &[Arc<Pod>], now: Timestamp) -> Option<Timestamp> {
-    let made = |pod: &Arc<Pod>| pod.metadata.creation_timestamp;
-    // Where a node has taken one since, another may be taken, too.
-    let taken = active.iter().filter(|pod| pod.condition("Initialized").is_some()).filter_map(made).max();
-    // Pods of one round are made in one second, however many they are.
+    let created = |pod: &Arc<Pod>| pod.metadata.creation_timestamp;
+    // A pod admitted since resets the backoff.
+    let taken = active.iter().filter(|pod| pod.condition("Initialized").is_some()).filter_map(created).max();
+    // Pods of one round are created in one second, however many they are.
     let rounds: BTreeSet<Timestamp> = ended
         .iter()
         .filter(|pod| is_rejected(pod))
-        .filter_map(made)
-        .filter(|made| now.since(*made) < FORGOTTEN_AFTER && Some(*made) > taken)
+        .filter_map(created)
+        .filter(|created| now.since(*created) < FORGOTTEN_AFTER && Some(*created) > taken)
         .collect();
     let more = u32::try_from(rounds.len()).unwrap_or(u32::MAX).checked_sub(ROUNDS_FREE)?;
     let wait = Duration::from_secs(1 << more.min(16)).min(LONGEST);
     Some(*rounds.last()? + wait).filter(|next| *next > now)
 }
 
-/// Whether a node has refused a pod before anything of it began.
+/// Whether a pod failed kubelet admission.
 fn is_rejected(pod: &Pod) -> bool {
     pod.status.phase == PodPhase::Failed
         && pod.status.reason.is_some()
@@ -49,12 +50,12 @@ mod tests {
 
     use super::*;
 
-    fn pod(made: i64, reason: &str, conditions: &[&str]) -> Arc<Pod> {
+    fn pod(created: i64, reason: &str, conditions: &[&str]) -> Arc<Pod> {
         let conditions: Vec<_> =
             conditions.iter().map(|kind| json!({ "type": kind, "status": "True" })).collect();
-        let made = Timestamp::from_seconds(made);
+        let created = Timestamp::from_seconds(created);
         let text = json!({
-            "metadata": { "name": "p", "creationTimestamp": made },
+            "metadata": { "name": "p", "creationTimestamp": created },
             "status": { "phase": "Failed", "reason": reason, "conditions": conditions },
         });
         Arc::new(serde_json::from_str(&text.to_string()).unwrap())
@@ -66,8 +67,8 @@ mod tests {
 
     #[test]
     fn only_what_is_rejected_again_and_again_waits() {
-        let rounds = |made: &[i64]| -> Vec<_> {
-            made.iter().map(|made| pod(*made, "OutOfcpu", &["PodScheduled"])).collect()
+        let rounds = |created: &[i64]| -> Vec<_> {
+            created.iter().map(|created| pod(*created, "OutOfcpu", &["PodScheduled"])).collect()
         };
         assert_eq!(wait(&rounds(&[10, 10, 10, 10, 10, 11]), 11), None);
         assert_eq!(wait(&rounds(&[10, 11, 12]), 12), Some(1));

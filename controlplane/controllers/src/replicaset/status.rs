@@ -1,6 +1,4 @@
-//! The status of a ReplicaSet.
-//!
-//! Owns [`Status`], what it should say, and how that is written into the object.
+//! The status of a ReplicaSet or ReplicationController.
 //!
 //! # Invariants
 //! - Pure.
@@ -25,18 +23,18 @@ pub(super) struct Status {
     fully_labeled: i32,
     ready: i32,
     available: i32,
-    /// None for a kind that does not tell.
+    /// None for a ReplicationController.
     terminating: Option<i32>,
     generation: i64,
     failure: Failure,
 }
 
-/// What becomes of the condition that pods could not be made or deleted.
+/// The change of the `ReplicaFailure` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Failure {
-    /// It stays as it is: nothing was tried, or it says so already.
-    Kept,
-    Gone,
+    /// Nothing was tried, or the condition is right already.
+    Unchanged,
+    Cleared,
     New {
         reason: &'static str,
         message: String,
@@ -44,7 +42,7 @@ enum Failure {
 }
 
 impl Status {
-    /// The status by the active pods and the number of those on their way out. `managed` is what came of making and deleting pods;
+    /// The status by the active pods and the number of terminating ones. `managed` is the result of creating and deleting pods;
     /// none if that has to wait.
     pub(super) fn new<T: Replicated>(
         set: &T,
@@ -63,12 +61,12 @@ impl Status {
         let has_failed = condition(&set.status().conditions, FAILURE).is_some();
         let replicas = count(&|_| true);
         let failure = match managed {
-            Some(Ok(())) if has_failed => Failure::Gone,
+            Some(Ok(())) if has_failed => Failure::Cleared,
             Some(Err(error)) if !has_failed => Failure::New {
                 reason: if replicas < set.replicas() { "FailedCreate" } else { "FailedDelete" },
                 message: error.to_string(),
             },
-            _ => Failure::Kept,
+            _ => Failure::Unchanged,
         };
         Status {
             replicas,
@@ -81,8 +79,7 @@ impl Status {
         }
     }
 
-    /// Whether the object says all that.
-    pub(super) fn is_told(&self, set: &impl Replicated) -> bool {
+    pub(super) fn is_up_to_date(&self, set: &impl Replicated) -> bool {
         let status = set.status();
         status.replicas == self.replicas
             && status.fully_labeled_replicas == self.fully_labeled
@@ -90,7 +87,7 @@ impl Status {
             && status.available_replicas == self.available
             && status.terminating_replicas == self.terminating
             && status.observed_generation == self.generation
-            && self.failure == Failure::Kept
+            && self.failure == Failure::Unchanged
     }
 
     /// Whether some pods are ready and not available yet.
@@ -118,7 +115,7 @@ impl Status {
         if let Some(terminating) = self.terminating {
             fields.insert("terminatingReplicas".to_owned(), terminating.into());
         }
-        if self.failure == Failure::Kept {
+        if self.failure == Failure::Unchanged {
             return;
         }
         let mut conditions = fields.remove("conditions").and_then(|held| match held {

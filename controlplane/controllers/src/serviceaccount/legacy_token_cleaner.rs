@@ -1,9 +1,8 @@
-//! Ends tokens that clusters before 1.24 made for each service account, and that nobody has used for a year.
+//! Cleans up, once a day, auto-generated service account tokens (from before 1.24) that were unused for a year.
 //!
 //! # Invariants
-//! - Once a day.
-//! - Such a token is first marked, which the API server takes back when it is used after all, and deleted a year later.
-//! - One that a pod mounts, or that somebody made by hand, stays.
+//! - A token is first marked invalid, which the API server reverts if it is used after all, and deleted a year later.
+//! - Tokens that are mounted by a pod or were created manually stay.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go`, `pkg/api/v1/pod`.
 
@@ -19,11 +18,11 @@ use super::TYPE;
 use crate::Context;
 
 const DAY: i64 = 24 * 3600;
-const EVERY: Duration = Duration::from_secs(DAY as u64);
+const SYNC_INTERVAL: Duration = Duration::from_secs(DAY as u64);
 const UNUSED_FOR: i64 = 365 * DAY;
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
-/// Since when the cluster notes the use of such tokens.
+/// The ConfigMap with the date on which usage tracking began.
 const TRACKED: &str =
     "/api/v1/namespaces/kube-system/configmaps/kube-apiserver-legacy-service-account-token-tracking";
 
@@ -58,7 +57,7 @@ impl LegacyTokenCleaner {
             let metadata = &secret["metadata"];
             let [namespace, name] =
                 ["namespace", "name"].map(|name| metadata[name].as_str().unwrap_or_default());
-            if !self.is_of_account(secret, namespace, name).await? {
+            if !self.is_auto_generated(secret, namespace, name).await? {
                 continue;
             }
             if !mounted.contains_key(namespace) {
@@ -68,19 +67,24 @@ impl LegacyTokenCleaner {
                 mounted.insert(namespace, names);
             }
             if !mounted[namespace].contains(name) {
-                self.end(metadata, &format!("/api/v1/namespaces/{namespace}/secrets/{name}"), now).await;
+                self.invalidate_or_delete(
+                    metadata,
+                    &format!("/api/v1/namespaces/{namespace}/secrets/{name}"),
+                    now,
+                )
+                .await;
             }
         }
         Ok(())
     }
 
-    /// Whether it was made with its account, and not by hand.
-    async fn is_of_account(&self, secret: &Value, namespace: &str, name: &str) -> Result<bool, ApiError> {
-        let said = |what: &str| {
+    /// Whether the Secret's service account references it.
+    async fn is_auto_generated(&self, secret: &Value, namespace: &str, name: &str) -> Result<bool, ApiError> {
+        let value_of = |what: &str| {
             let annotation = format!("kubernetes.io/service-account.{what}");
             secret["metadata"]["annotations"][annotation].as_str().unwrap_or_default().to_owned()
         };
-        let (account, uid) = (said("name"), said("uid"));
+        let (account, uid) = (value_of("name"), value_of("uid"));
         if account.is_empty() {
             return Ok(false);
         }
@@ -96,7 +100,7 @@ impl LegacyTokenCleaner {
     }
 
     /// Marks a token, or deletes one that was marked long ago.
-    async fn end(&self, metadata: &Value, path: &str, now: i64) {
+    async fn invalidate_or_delete(&self, metadata: &Value, path: &str, now: i64) {
         let done = match day(&metadata["labels"][INVALID_SINCE]) {
             None => {
                 let today = self.clock.now().to_string()[..10].to_owned();
@@ -117,7 +121,7 @@ impl LegacyTokenCleaner {
             }
         };
         if let Err(error) = done {
-            tracing::warn!(path, %error, "cannot end a token that nobody uses");
+            tracing::warn!(path, %error, "cannot invalidate or delete unused legacy service account token");
         }
     }
 }
@@ -139,10 +143,10 @@ const fn today(time: i64) -> i64 {
 /// Whether a token is old enough and was not used for long.
 fn is_unused(secret: &Value, now: i64) -> bool {
     let metadata = &secret["metadata"];
-    let made = metadata["creationTimestamp"].as_str().and_then(seconds);
+    let created = metadata["creationTimestamp"].as_str().and_then(seconds);
     let used = &metadata["labels"][LAST_USED];
     metadata["deletionTimestamp"].is_null()
-        && made.is_some_and(|made| made < now - UNUSED_FOR)
+        && created.is_some_and(|created| created < now - UNUSED_FOR)
         && (used.is_null() || day(used).is_some_and(|used| used < today(now - UNUSED_FOR)))
 }
 
@@ -177,9 +181,9 @@ impl Controller for LegacyTokenCleaner {
         Box::pin(async {
             loop {
                 if let Err(error) = self.clean().await {
-                    tracing::warn!(%error, "cannot look for tokens that nobody uses");
+                    tracing::warn!(%error, "cannot clean up legacy service account tokens");
                 }
-                self.clock.sleep(EVERY).await;
+                self.clock.sleep(SYNC_INTERVAL).await;
             }
         })
     }
@@ -215,9 +219,9 @@ mod tests {
     #[test]
     fn a_token_is_unused_after_a_year_without_use() {
         let now = seconds("2026-06-01T12:00:00Z").unwrap();
-        let check = |made: &str, used: Value| {
+        let check = |created: &str, used: Value| {
             let labels = if used.is_null() { json!({}) } else { json!({ LAST_USED: used }) };
-            is_unused(&json!({ "metadata": { "creationTimestamp": made, "labels": labels } }), now)
+            is_unused(&json!({ "metadata": { "creationTimestamp": created, "labels": labels } }), now)
         };
         assert!(check("2025-01-01T00:00:00Z", Value::Null) && !check("2025-07-01T00:00:00Z", Value::Null));
         assert!(check("2025-01-01T00:00:00Z", "2025-05-31".into()));

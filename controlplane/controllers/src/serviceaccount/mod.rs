@@ -1,6 +1,4 @@
-//! Tokens of service accounts that stand in Secrets.
-//!
-//! Owns [`Tokens`], which writes them, and [`LegacyTokenCleaner`], which ends those that nobody uses.
+//! Controllers for service account token Secrets.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/serviceaccount`.
 
@@ -8,7 +6,7 @@ mod legacy_token_cleaner;
 mod tokens;
 
 pub(crate) use legacy_token_cleaner::LegacyTokenCleaner;
-pub(crate) use tokens::Tokens;
+pub(crate) use tokens::TokensController;
 
 /// The type of such Secrets.
 const TYPE: &str = "kubernetes.io/service-account-token";

@@ -1,10 +1,7 @@
-//! Keeps storage that is in use.
-//!
-//! Owns [`Guard`], which puts a finalizer on an object and takes it away when the object goes and nobody uses it;
-//! [`PvcProtection`], [`PvProtection`] and [`VacProtection`] say when that is.
+//! Storage protection: finalizers that keep claims, volumes and attributes classes from deletion while they are in use.
 //!
 //! # Invariants
-//! - An object that goes gets no finalizer any more.
+//! - A terminating object never gets the finalizer.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/volume` (`protectionutil`, `pvcprotection`, `pvprotection`, `vacprotection`).
 
@@ -19,24 +16,24 @@ pub(crate) use pv_protection::PvProtection;
 pub(crate) use pvc_protection::PvcProtection;
 pub(crate) use vac_protection::VacProtection;
 
-struct Guard {
+struct ProtectionFinalizer {
     client: Client,
     finalizer: &'static str,
 }
 
-impl Guard {
-    /// Whether an object waits for this guard alone to say that nobody uses it.
-    fn is_asked(&self, object: &Value) -> bool {
-        !object["metadata"]["deletionTimestamp"].is_null() && self.holds(object)
+impl ProtectionFinalizer {
+    /// Whether an object is terminating and has the finalizer.
+    fn is_deletion_candidate(&self, object: &Value) -> bool {
+        !object["metadata"]["deletionTimestamp"].is_null() && self.is_on(object)
     }
 
-    fn holds(&self, object: &Value) -> bool {
+    fn is_on(&self, object: &Value) -> bool {
         finalizers(object).contains(&self.finalizer.into())
     }
 
-    /// Protects an object that nothing protects yet.
+    /// Adds the finalizer, if it is needed.
     async fn protect(&self, path: &str, object: Value) -> Result<(), ApiError> {
-        if !object["metadata"]["deletionTimestamp"].is_null() || self.holds(&object) {
+        if !object["metadata"]["deletionTimestamp"].is_null() || self.is_on(&object) {
             return Ok(());
         }
         let mut wanted = finalizers(&object);
@@ -44,7 +41,7 @@ impl Guard {
         self.write(path, object, wanted).await
     }
 
-    /// Lets an object go.
+    /// Removes the finalizer.
     async fn release(&self, path: &str, object: Value) -> Result<(), ApiError> {
         let mut wanted = finalizers(&object);
         wanted.retain(|held| held != self.finalizer);

@@ -1,10 +1,8 @@
-//! Paths into objects, as kubectl and definitions write them: `.status.conditions[?(@.type=="Ready")].status`.
-//!
-//! Owns [`JsonPath`] and what it finds.
+//! JSONPath as in kubectl and printer columns: `.status.conditions[?(@.type=="Ready")].status`.
 //!
 //! # Invariants
-//! - What upstream finds in the order of chance stands in the order of names here.
-//! - The work has a limit, since `..` finds parts more than once.
+//! - Where upstream iterates a map in random order, results are sorted by key.
+//! - The number of results is capped, since `..` visits values more than once.
 //!
 //! Source: k8s.io/client-go `util/jsonpath`.
 
@@ -15,8 +13,8 @@ use std::borrow::Cow;
 
 use keelson_schema::Value;
 
-/// Parts that a path may find at most, on its way too.
-const PARTS_MOST: usize = 100_000;
+/// Cap on results, intermediate ones included.
+const RESULTS_MAX: usize = 100_000;
 
 /// A path, or a text with paths in braces.
 #[derive(Debug)]
@@ -33,7 +31,7 @@ enum Part {
 /// A step into a value.
 #[derive(Debug)]
 enum Step {
-    /// Not a step: the text itself.
+    /// A string literal.
     Text(String),
     Int(i64),
     Float(f64),
@@ -43,17 +41,17 @@ enum Step {
     /// The items for which a comparison holds.
     Filter {
         left: Vec<Step>,
-        /// An operator, and what is compared with; none if something must be there.
+        /// The operator and right operand; none for an existence test.
         right: Option<(String, Vec<Step>)>,
     },
     /// All entries or items.
-    Each,
-    /// The value and all that is in it.
-    Deep,
-    /// What any of these finds.
+    Wildcard,
+    /// The value and all its descendants.
+    Recursive,
+    /// The results of all these paths.
     Union(Vec<Vec<Step>>),
     /// `range` and `end`, which make no sense outside of templates.
-    Word,
+    Identifier,
 }
 
 /// `[from:to:by]`
@@ -66,24 +64,24 @@ struct Slice {
     is_index: bool,
 }
 
-/// A part of an object, or a value of the path's own.
-type Found<'v> = Cow<'v, Value>;
+/// A part of the object, or a literal of the path.
+type Match<'v> = Cow<'v, Value>;
 
-/// Something that a path cannot be asked of.
+/// The path cannot be evaluated on the value.
 #[derive(Debug)]
-struct Unfit;
+struct EvalError;
 
 impl JsonPath {
     /// Reads a path.
     ///
     /// # Errors
-    /// It is none.
+    /// A syntax error.
     pub(crate) fn read(text: &str) -> Result<JsonPath, String> {
         Ok(JsonPath { parts: parse::template(text)? })
     }
 
-    /// The first thing that the first part finds; none if it finds nothing, or the path does not fit the object.
-    pub(crate) fn first<'v>(&self, object: &'v Value) -> Option<Found<'v>> {
+    /// The first result of the template's first part; none if there is none or evaluation fails.
+    pub(crate) fn first<'v>(&self, object: &'v Value) -> Option<Match<'v>> {
         let mut first = None;
         for (at, part) in self.parts.iter().enumerate() {
             let found = match part {
@@ -98,14 +96,14 @@ impl JsonPath {
     }
 }
 
-fn walk<'v>(from: Vec<Found<'v>>, steps: &[Step]) -> Result<Vec<Found<'v>>, Unfit> {
+fn walk<'v>(from: Vec<Match<'v>>, steps: &[Step]) -> Result<Vec<Match<'v>>, EvalError> {
     steps.iter().try_fold(from, |from, step| {
         let found = take(from, step)?;
-        if found.len() > PARTS_MOST { Err(Unfit) } else { Ok(found) }
+        if found.len() > RESULTS_MAX { Err(EvalError) } else { Ok(found) }
     })
 }
 
-fn take<'v>(from: Vec<Found<'v>>, step: &Step) -> Result<Vec<Found<'v>>, Unfit> {
+fn take<'v>(from: Vec<Match<'v>>, step: &Step) -> Result<Vec<Match<'v>>, EvalError> {
     let own = |value: Value| Cow::Owned(value);
     Ok(match step {
         Step::Text(text) => vec![own(Value::from(text.as_str()))],
@@ -113,8 +111,8 @@ fn take<'v>(from: Vec<Found<'v>>, step: &Step) -> Result<Vec<Found<'v>>, Unfit> 
         Step::Float(number) => from.iter().map(|_| own(Value::Float(*number))).collect(),
         Step::Bool(value) => from.iter().map(|_| own(Value::Bool(*value))).collect(),
         Step::Field(name) => from.into_iter().filter_map(|value| field(value, name)).collect(),
-        Step::Each => from.into_iter().flat_map(parts).collect(),
-        Step::Deep => {
+        Step::Wildcard => from.into_iter().flat_map(parts).collect(),
+        Step::Recursive => {
             let mut found = Vec::new();
             from.into_iter().try_for_each(|value| deep(value, &mut found))?;
             found
@@ -130,20 +128,20 @@ fn take<'v>(from: Vec<Found<'v>>, step: &Step) -> Result<Vec<Found<'v>>, Unfit> 
             }
             found
         }
-        Step::Filter { left, right } => filter::passing(from, left, right.as_ref())?,
-        Step::Word => return Err(Unfit),
+        Step::Filter { left, right } => filter::eval_filter(from, left, right.as_ref())?,
+        Step::Identifier => return Err(EvalError),
     })
 }
 
-fn field<'v>(value: Found<'v>, name: &str) -> Option<Found<'v>> {
+fn field<'v>(value: Match<'v>, name: &str) -> Option<Match<'v>> {
     match value {
         Cow::Borrowed(value) => value.as_object()?.get(name).map(Cow::Borrowed),
         Cow::Owned(value) => value.as_object()?.get(name).cloned().map(Cow::Owned),
     }
 }
 
-/// What is directly in a value; of a text its bytes.
-fn parts(value: Found<'_>) -> Vec<Found<'_>> {
+/// The direct children of a value; for a string, its bytes.
+fn parts(value: Match<'_>) -> Vec<Match<'_>> {
     match value {
         Cow::Borrowed(Value::Object(object)) => {
             object.iter().map(|(_, value)| Cow::Borrowed(value)).collect()
@@ -158,22 +156,22 @@ fn parts(value: Found<'_>) -> Vec<Found<'_>> {
     }
 }
 
-/// Everything that has something in it.
-fn deep<'v>(value: Found<'v>, found: &mut Vec<Found<'v>>) -> Result<(), Unfit> {
+/// Collects the value and its descendants, except leaves.
+fn deep<'v>(value: Match<'v>, found: &mut Vec<Match<'v>>) -> Result<(), EvalError> {
     let parts = parts(value.clone());
     if parts.is_empty() {
         return Ok(());
     }
     found.push(value);
-    if found.len() > PARTS_MOST {
-        return Err(Unfit);
+    if found.len() > RESULTS_MAX {
+        return Err(EvalError);
     }
     parts.into_iter().try_for_each(|part| deep(part, found))
 }
 
 impl Slice {
-    fn of(self, list: Found<'_>) -> Result<Vec<Found<'_>>, Unfit> {
-        let Value::List(items) = &*list else { return Err(Unfit) };
+    fn of(self, list: Match<'_>) -> Result<Vec<Match<'_>>, EvalError> {
+        let Value::List(items) = &*list else { return Err(EvalError) };
         let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
         let mut from = self.from.unwrap_or(0);
         // The end of an index is counted before its start is, if that counts from the end.
@@ -187,11 +185,12 @@ impl Slice {
         if from == to {
             return Ok(Vec::new());
         }
-        let by = usize::try_from(self.by.unwrap_or(1)).ok().filter(|by| *by > 0).ok_or(Unfit)?;
+        let by = usize::try_from(self.by.unwrap_or(1)).ok().filter(|by| *by > 0).ok_or(EvalError)?;
         if from < 0 || from >= length || to < 0 || to > length || from > to {
-            return Err(Unfit);
+            return Err(EvalError);
         }
-        let (from, to) = (usize::try_from(from).map_err(|_| Unfit)?, usize::try_from(to).map_err(|_| Unfit)?);
+        let (from, to) =
+            (usize::try_from(from).map_err(|_| EvalError)?, usize::try_from(to).map_err(|_| EvalError)?);
         Ok(match list {
             Cow::Borrowed(Value::List(items)) => {
                 items[from..to].iter().step_by(by).map(Cow::Borrowed).collect()

@@ -1,4 +1,4 @@
-//! From the text of a path to its steps.
+//! The JSONPath parser.
 //!
 //! Source: k8s.io/client-go `util/jsonpath/parser.go`.
 
@@ -39,13 +39,13 @@ struct Reader<'t> {
     rest: &'t str,
 }
 
-/// What ends a name.
+/// Whether a character terminates a name.
 fn is_end(letter: char) -> bool {
     " \t\r\n.,[]$@{}".contains(letter)
 }
 
 impl<'t> Reader<'t> {
-    /// Takes what stands before a position.
+    /// Consumes the input up to `end`.
     fn take(&mut self, end: usize) -> &'t str {
         let (taken, rest) = self.rest.split_at(end);
         self.rest = rest;
@@ -66,11 +66,11 @@ impl<'t> Reader<'t> {
                 Some('[') if self.rest.starts_with("[?(") => steps.push(self.filter()?),
                 Some('[') => self.array(&mut steps)?,
                 Some('.') if self.rest.starts_with("..") => {
-                    if matches!(steps.last(), Some(Step::Deep)) {
+                    if matches!(steps.last(), Some(Step::Recursive)) {
                         return Err("invalid multiple recursive descent".to_owned());
                     }
                     self.take(2);
-                    steps.push(Step::Deep);
+                    steps.push(Step::Recursive);
                     if self.rest.starts_with(|next: char| next == '_' || next.is_alphanumeric()) {
                         steps.push(self.field());
                     }
@@ -89,7 +89,7 @@ impl<'t> Reader<'t> {
                     steps.push(match self.take(end) {
                         "true" => Step::Bool(true),
                         "false" => Step::Bool(false),
-                        _ => Step::Word,
+                        _ => Step::Identifier,
                     });
                 }
                 Some(other) => return Err(format!("unrecognized character in action: {other}")),
@@ -97,7 +97,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// A name, in which a backslash takes the next letter for what it is.
+    /// A field name; a backslash escapes the next character.
     fn field(&mut self) -> Step {
         let mut escaped = false;
         let end = self.rest.find(|letter| match letter {
@@ -109,7 +109,7 @@ impl<'t> Reader<'t> {
             letter => is_end(letter),
         });
         match self.take(end.unwrap_or(self.rest.len())) {
-            "*" => Step::Each,
+            "*" => Step::Wildcard,
             name => Step::Field(name.replace('\\', "")),
         }
     }
@@ -168,7 +168,7 @@ impl<'t> Reader<'t> {
         static COMPARISON: LazyLock<Regex> =
             LazyLock::new(|| Regex::new("^([^!<>=]+)([!<>=]+)(.+?)$").expect("a pattern"));
         self.take(3);
-        // A parenthesis ends it that stands in no quotes; a first quote has to be closed by its like.
+        // An unquoted parenthesis ends the filter; the first quote must be closed by the same character.
         let (mut quote, mut closed, mut before) = (None, false, '(');
         let end = self.rest.find(|letter| {
             match (letter, quote) {

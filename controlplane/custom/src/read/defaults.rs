@@ -1,15 +1,15 @@
-//! Defaults that a schema has, without the fields that it does not have.
+//! Pruning of a schema's defaults.
 //!
 //! # Invariants
-//! - A default is looked at where it will stand, since what is around it decides: metadata have the fields of all metadata, and
-//!   some objects keep what they do not know.
+//! - A default is pruned inside its surrounding object, since the context decides: metadata has the fields of ObjectMeta, and
+//!   some objects preserve unknown fields.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/schema/defaulting` (`prune.go`, `surroundingobject.go`).
 
 use keelson_schema::{Object, Text, Value};
 
-use crate::node::{Node, Others};
-use crate::{embedded, prune};
+use crate::node::{AdditionalProperties, Node};
+use crate::{object_meta, prune};
 
 /// A step from an object to a part of it.
 #[derive(Clone, Debug)]
@@ -18,23 +18,23 @@ pub(crate) enum Step {
     Item,
 }
 
-/// Drops from all defaults what the schema does not have.
-pub(crate) fn settle(root: &mut Node) {
+/// Drops unknown fields from all defaults.
+pub(crate) fn prune_defaults(root: &mut Node) {
     let mut settled = Vec::new();
-    each(root, &mut Vec::new(), &mut |path, default| settled.push(alone(root, path, default)));
+    each(root, &mut Vec::new(), &mut |path, default| settled.push(pruned_default(root, path, default)));
     replace(root, &mut settled.into_iter());
 }
 
-/// Whether [`settle`] would change nothing.
-pub(crate) fn are_settled(root: &Node) -> bool {
+/// Whether [`prune_defaults`] would change nothing.
+pub(crate) fn are_pruned(root: &Node) -> bool {
     let mut settled = true;
     each(root, &mut Vec::new(), &mut |path, default| {
-        settled = settled && alone(root, path, default).as_ref() == Some(default);
+        settled = settled && pruned_default(root, path, default).as_ref() == Some(default);
     });
     settled
 }
 
-/// Calls `visit` with every default and the way to it.
+/// Calls `visit` with every default and its path.
 fn each(node: &Node, path: &mut Vec<Step>, visit: &mut dyn FnMut(&[Step], &Value)) {
     if let Some(default) = &node.default {
         visit(path, default);
@@ -47,7 +47,7 @@ fn each(node: &Node, path: &mut Vec<Step>, visit: &mut dyn FnMut(&[Step], &Value
     for (name, node) in &node.properties {
         at(Step::Field(name.clone()), node);
     }
-    if let Some(other) = node.other() {
+    if let Some(other) = node.additional_schema() {
         at(Step::Field(Text::fixed("*")), other);
     }
     if let Some(item) = &node.items {
@@ -55,13 +55,13 @@ fn each(node: &Node, path: &mut Vec<Step>, visit: &mut dyn FnMut(&[Step], &Value
     }
 }
 
-/// Gives all defaults other values, in the order in which [`each`] comes to them.
+/// Replaces all defaults, in the order in which [`each`] visits them.
 fn replace(node: &mut Node, defaults: &mut dyn Iterator<Item = Option<Value>>) {
     if node.default.is_some() {
         node.default = defaults.next().flatten();
     }
     node.properties.iter_mut().for_each(|(_, node)| replace(node, defaults));
-    if let Some(Others::Schema(other)) = &mut node.others {
+    if let Some(AdditionalProperties::Schema(other)) = &mut node.additional_properties {
         replace(other, defaults);
     }
     if let Some(item) = &mut node.items {
@@ -70,19 +70,19 @@ fn replace(node: &mut Node, defaults: &mut dyn Iterator<Item = Option<Value>>) {
 }
 
 /// An object that has nothing but a value, at the end of `path`.
-pub(crate) fn around(path: &[Step], value: Value) -> Value {
+pub(crate) fn surrounding_object(path: &[Step], value: Value) -> Value {
     path.iter().rev().fold(value, |inner, step| match step {
         Step::Field(name) => Value::Object(Object::from_entries(vec![(name.clone(), inner)])),
         Step::Item => Value::List(vec![inner]),
     })
 }
 
-/// What is left of a default in an object that has nothing else.
-fn alone(root: &Node, path: &[Step], default: &Value) -> Option<Value> {
-    let Value::Object(mut object) = around(path, default.clone()) else { return None };
-    // Lenient, it refuses nothing.
-    let _ = embedded::coerce(root, &mut object, true);
-    prune::unknown(root, &mut object);
+/// Prunes a default inside an otherwise empty object.
+fn pruned_default(root: &Node, path: &[Step], default: &Value) -> Option<Value> {
+    let Value::Object(mut object) = surrounding_object(path, default.clone()) else { return None };
+    // Lenient coercion cannot fail.
+    let _ = object_meta::coerce(root, &mut object, true);
+    prune::unknown_fields(root, &mut object);
     let inside = |value: Value, step: &Step| match (value, step) {
         (Value::Object(mut object), Step::Field(name)) => object.remove(name),
         (Value::List(items), Step::Item) => items.into_iter().next(),

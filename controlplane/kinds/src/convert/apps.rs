@@ -1,6 +1,4 @@
-//! Workloads: what old versions had fields for and newer ones keep in annotations.
-//!
-//! Owns rollbacks of deployments, generations of daemons' templates, the kind inside templates of claims.
+//! Conversions of workloads: fields of old versions that newer ones keep in annotations.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/apps/v1/conversion.go`.
 
@@ -8,7 +6,7 @@ use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value};
 
 use super::TEMPLATE_GENERATION;
-use crate::tree::{below, items};
+use crate::tree::{items, object_at_mut};
 
 pub(super) const ROLLBACK: &str = "deprecated.deployment.rollback.to";
 
@@ -23,7 +21,7 @@ fn annotate(object: &mut Object, name: &'static str, number: Option<i64>) {
             annotations.set(Text::fixed(name), Value::from(number.to_string().as_str()));
         }
         None => {
-            if let Some(annotations) = below(object, &["metadata", "annotations"]) {
+            if let Some(annotations) = object_at_mut(object, &["metadata", "annotations"]) {
                 annotations.remove(name);
             }
         }
@@ -43,7 +41,7 @@ fn number(text: &str) -> Result<i64, String> {
     })
 }
 
-/// The revision an old version wants to go back to: a field there, an annotation since.
+/// `spec.rollbackTo`: a field in old versions, an annotation in newer ones.
 pub(super) fn rollback_up(object: &mut Object) -> Result<(), String> {
     let revision =
         match annotation(object, ROLLBACK) {
@@ -63,13 +61,13 @@ pub(super) fn rollback_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn rollback_down(object: &mut Object) -> Result<(), String> {
-    let rollback = below(object, &["spec"]).and_then(|spec| spec.remove("rollbackTo"));
+    let rollback = object_at_mut(object, &["spec"]).and_then(|spec| spec.remove("rollbackTo"));
     let revision = |rollback: Value| rollback.as_object()?.get("revision")?.as_i64();
     annotate(object, ROLLBACK, rollback.map(|rollback| revision(rollback).unwrap_or_default()));
     Ok(())
 }
 
-/// The generation of a template of daemons: a field in the oldest version, an annotation since.
+/// A DaemonSet's template generation: a field in the oldest version, an annotation in newer ones.
 pub(super) fn generation_up(object: &mut Object) -> Result<(), String> {
     if let Some(generation) = annotation(object, TEMPLATE_GENERATION).map(number).transpose()? {
         annotate(object, TEMPLATE_GENERATION, None);
@@ -81,7 +79,7 @@ pub(super) fn generation_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn generation_down(object: &mut Object) -> Result<(), String> {
-    let generation = below(object, &["spec"]).and_then(|spec| spec.remove("templateGeneration"));
+    let generation = object_at_mut(object, &["spec"]).and_then(|spec| spec.remove("templateGeneration"));
     let generation = generation.and_then(|generation| generation.as_i64());
     annotate(object, TEMPLATE_GENERATION, Some(generation.unwrap_or_default()));
     Ok(())
@@ -98,9 +96,9 @@ pub(super) fn blank(kind: &str, object: &mut Object) {
     }
 }
 
-/// Sets fields of a rolling update that are missing where the update is there: upstream holds numbers there.
+/// Sets the missing fields of a rolling update to zero: upstream's internal type has no pointers there.
 fn zeros(object: &mut Object, strategy: &str, fields: &[&'static str]) {
-    let Some(update) = below(object, &["spec", strategy, "rollingUpdate"]) else { return };
+    let Some(update) = object_at_mut(object, &["spec", strategy, "rollingUpdate"]) else { return };
     for field in fields {
         if update.get(field).is_none() {
             update.set(Text::fixed(field), Value::Int(0));
@@ -114,10 +112,10 @@ pub(super) fn rolling(object: &mut Object) {
     }
 }
 
-/// Claims say their kind although their place does.
+/// Volume claim templates get an explicit `kind` and `apiVersion`.
 pub(super) fn stateful(object: &mut Object) {
     zeros(object, "updateStrategy", &["partition"]);
-    let Some(spec) = below(object, &["spec"]) else { return };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return };
     for claim in items(spec, "volumeClaimTemplates") {
         claim.set(Text::fixed("kind"), Value::from("PersistentVolumeClaim"));
         claim.set(Text::fixed("apiVersion"), Value::from("v1"));

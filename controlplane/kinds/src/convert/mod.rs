@@ -1,18 +1,17 @@
 //! Conversions between the versions of a kind.
 //!
 //! # Invariants
-//! - Every version of a kind is turned into the one form objects are held in, and from that into any other, so that a version
-//!   needs two ways and not one to each.
+//! - Every conversion goes through the kind's hub version, so that a version needs two functions and not one per other version.
 //! - Fields with one name in both versions need no code.
-//! - What a version cannot say stands in the annotations upstream puts it in, and comes back. An object that is converted to its
-//!   own version takes the same way: upstream settles some fields there.
+//! - Fields that a version lacks round-trip through upstream's annotations.
+//! - Conversion to the same version also goes through the hub, where upstream normalizes some fields.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
 
 mod apps;
 mod autoscaling;
-mod definitions;
-mod fit;
+mod by_name;
+mod crd;
 mod networking;
 mod others;
 mod resource;
@@ -22,7 +21,7 @@ use std::sync::OnceLock;
 
 use keelson_schema::{Object, Schema, Value};
 
-/// The annotation that holds the generation of a template of daemons since there is no field for it.
+/// The annotation that holds a DaemonSet's template generation in versions without the field.
 pub(crate) const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 /// A group and version.
@@ -35,7 +34,7 @@ pub struct Version<'a> {
 }
 
 impl Version<'_> {
-    /// Both in one word.
+    /// The `apiVersion` string.
     pub fn api_version(self) -> String {
         if self.group.is_empty() {
             self.version.to_owned()
@@ -45,16 +44,14 @@ impl Version<'_> {
     }
 }
 
-/// A step of a conversion: changes an object in its place.
+/// A step of a conversion: changes an object in place.
 type Step = fn(&mut Object) -> Result<(), String>;
 
-/// What a version of a kind needs besides fields of equal names.
+/// The manual conversions of a version, besides fields of equal names.
 #[derive(Clone, Copy)]
 struct Steps {
-    /// From this version to the form objects are held in.
-    up: Step,
-    /// From that form to this version.
-    down: Step,
+    to_hub: Step,
+    from_hub: Step,
 }
 
 /// Groups whose objects are those of another group.
@@ -67,10 +64,10 @@ const MOVED: [(&str, &str, &str); 6] = [
     ("extensions", "NetworkPolicy", "networking.k8s.io"),
 ];
 
-/// Turns an object of a kind and version into one of another version, and says so in it.
+/// Converts an object to another version and sets its `apiVersion`.
 ///
 /// # Errors
-/// What the old version keeps in an annotation cannot be read; the text is upstream's.
+/// Upstream's message for a round-trip annotation that does not parse.
 pub fn convert(
     schema: Schema,
     kind: &str,
@@ -78,21 +75,21 @@ pub fn convert(
     to: Version<'_>,
     object: &mut Object,
 ) -> Result<(), String> {
-    let Some(held) = held(kind, from.group) else { return Ok(()) };
+    let Some(hub) = hub_version(kind, from.group) else { return Ok(()) };
     if let Some(steps) = steps(kind, from) {
-        (steps.up)(object)?;
+        (steps.to_hub)(object)?;
     }
-    // A version has a place for all it says itself.
+    // Within one version, every field already fits.
     let changes = from != to;
-    if changes && from != held {
-        fit::fit(schema, kind, from, held, object);
+    if changes && from != hub {
+        by_name::convert_fields(schema, kind, from, hub, object);
     }
-    settle(kind, held, object);
+    normalize(kind, hub, object);
     if let Some(steps) = steps(kind, to) {
-        (steps.down)(object)?;
+        (steps.from_hub)(object)?;
     }
-    if changes && to != held {
-        fit::fit(schema, kind, held, to, object);
+    if changes && to != hub {
+        by_name::convert_fields(schema, kind, hub, to, object);
     }
     if changes {
         object.set("apiVersion", Value::from(to.api_version().as_str()));
@@ -100,9 +97,8 @@ pub fn convert(
     Ok(())
 }
 
-/// Annotations of a kind that stand for fields of the form in which upstream holds it. Who is shown metadata alone does not
-/// see them.
-pub fn annotated(kind: &str) -> &'static [&'static str] {
+/// The annotations that stand for fields of upstream's internal type. PartialObjectMetadata omits them.
+pub fn round_trip_annotations(kind: &str) -> &'static [&'static str] {
     match kind {
         "DaemonSet" => &[TEMPLATE_GENERATION],
         "Deployment" => &[apps::ROLLBACK],
@@ -111,17 +107,17 @@ pub fn annotated(kind: &str) -> &'static [&'static str] {
     }
 }
 
-/// Completes an object that says nothing, as a bookmark has one: upstream holds numbers in some places, and writes them.
+/// Fills in the empty object of a bookmark: upstream's internal types have plain numbers in some places, which it serializes.
 pub fn blank(kind: &str, object: &mut Object) {
     apps::blank(kind, object);
 }
 
-/// Kinds whose newest version says less than another.
-const SAYS_MORE: [(&str, &str); 2] =
+/// Kinds whose newest version expresses less than an older one.
+const HUB_OVERRIDES: [(&str, &str); 2] =
     [("CustomResourceDefinition", "v1beta1"), ("PodCertificateRequest", "v1beta1")];
 
-/// The version whose form the objects of a kind are held in: the newest, in the group they belong to now.
-fn held(kind: &str, group: &str) -> Option<Version<'static>> {
+/// The hub version of a kind: the newest, in its current group.
+fn hub_version(kind: &str, group: &str) -> Option<Version<'static>> {
     type Known = HashMap<&'static str, Vec<Version<'static>>>;
     static KNOWN: OnceLock<Known> = OnceLock::new();
     let known = KNOWN.get_or_init(|| {
@@ -135,11 +131,13 @@ fn held(kind: &str, group: &str) -> Option<Version<'static>> {
     let moved = MOVED.iter().find(|(from, moved, _)| *from == group && *moved == kind);
     let group = moved.map_or(group, |(_, _, to)| to);
     let versions = known.get(kind)?.iter().filter(|known| known.group == group);
-    versions.copied().max_by_key(|known| (SAYS_MORE.contains(&(kind, known.version)), age(known.version)))
+    versions
+        .copied()
+        .max_by_key(|known| (HUB_OVERRIDES.contains(&(kind, known.version)), version_priority(known.version)))
 }
 
 /// Orders versions: stable ones are newer than beta ones, these than alpha ones.
-fn age(version: &str) -> (u8, u32, u32) {
+fn version_priority(version: &str) -> (u8, u32, u32) {
     let number = |text: &str| text.parse().unwrap_or_default();
     let rest = version.trim_start_matches('v');
     if let Some((major, minor)) = rest.split_once("alpha") {
@@ -151,9 +149,9 @@ fn age(version: &str) -> (u8, u32, u32) {
     }
 }
 
-/// The steps of versions that differ in more than names can say.
+/// The steps of versions that need more than conversion by field name.
 fn steps(kind: &str, version: Version<'_>) -> Option<Steps> {
-    let both = |up, down| Some(Steps { up, down });
+    let both = |up, down| Some(Steps { to_hub: up, from_hub: down });
     match (version.group, version.version, kind) {
         ("apps", "v1" | "v1beta2", "Deployment") => both(apps::rollback_up, apps::rollback_down),
         ("apps", _, "DaemonSet") => both(apps::generation_up, apps::generation_down),
@@ -186,16 +184,14 @@ fn steps(kind: &str, version: Version<'_>) -> Option<Steps> {
             both(resource::requests_up, resource::requests_down)
         }
         ("resource.k8s.io", "v1beta1", "ResourceSlice") => both(resource::slice_up, resource::slice_down),
-        ("apiextensions.k8s.io", "v1", "CustomResourceDefinition") => {
-            both(definitions::up, definitions::down)
-        }
+        ("apiextensions.k8s.io", "v1", "CustomResourceDefinition") => both(crd::up, crd::down),
         _ => None,
     }
 }
 
-/// What upstream settles in each object, whatever its version.
-fn settle(kind: &str, held: Version<'_>, object: &mut Object) {
-    match (held.group, kind) {
+/// The changes that upstream's conversion makes to every object, whatever its version.
+fn normalize(kind: &str, hub: Version<'_>, object: &mut Object) {
+    match (hub.group, kind) {
         ("", "Node") => others::node(object),
         ("", "Secret") => others::secret(object),
         ("apps", "DaemonSet" | "Deployment") => apps::rolling(object),

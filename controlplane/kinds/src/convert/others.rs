@@ -1,6 +1,4 @@
-//! Kinds of which a version differs in a field or two.
-//!
-//! Owns events, priority levels, runtime classes, budgets, subjects, nodes, secrets.
+//! Conversions of kinds whose versions differ in a field or two.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/*/*/conversion.go`.
 
@@ -8,8 +6,8 @@ use bytes::Bytes;
 use keelson_schema::{Object, Text, Value};
 
 use crate::defaults::ZERO_SHARES;
-use crate::strategy::same;
-use crate::tree::{below, is_empty, items, rename};
+use crate::strategy::semantic_equal;
+use crate::tree::{is_empty, items, object_at_mut, rename};
 
 /// Fields of an Event in the core group, and what `events.k8s.io` calls them.
 const EVENT: [(&str, &str); 7] = [
@@ -32,11 +30,11 @@ pub(super) fn event_down(object: &mut Object) -> Result<(), String> {
     Ok(())
 }
 
-/// The shares of a level in requests at once, under their old name and their new one.
+/// The old and new name of a priority level's concurrency shares.
 const SHARES: (&str, &str) = ("assuredConcurrencyShares", "nominalConcurrencyShares");
 
 pub(super) fn shares_up(object: &mut Object) -> Result<(), String> {
-    if let Some(limited) = below(object, &["spec", "limited"]) {
+    if let Some(limited) = object_at_mut(object, &["spec", "limited"]) {
         rename(limited, SHARES.0, SHARES.1);
         if limited.get(SHARES.1).is_none() {
             limited.set(Text::fixed(SHARES.1), Value::Int(0));
@@ -46,7 +44,7 @@ pub(super) fn shares_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn shares_down(object: &mut Object) -> Result<(), String> {
-    if let Some(limited) = below(object, &["spec", "limited"]) {
+    if let Some(limited) = object_at_mut(object, &["spec", "limited"]) {
         rename(limited, SHARES.1, SHARES.0);
         if limited.get(SHARES.0) == Some(&Value::Int(0)) {
             limited.remove(SHARES.0);
@@ -56,13 +54,13 @@ pub(super) fn shares_down(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn zero_shares_up(object: &mut Object) -> Result<(), String> {
-    if let Some(annotations) = below(object, &["metadata", "annotations"]) {
+    if let Some(annotations) = object_at_mut(object, &["metadata", "annotations"]) {
         annotations.remove(ZERO_SHARES);
     }
     Ok(())
 }
 
-/// Zero is the default where no pointer can say it, so an annotation does.
+/// The field is not a pointer in v1beta3, so an annotation keeps an explicit zero from being defaulted.
 pub(super) fn zero_shares_down(object: &mut Object) -> Result<(), String> {
     let shares = object.at(&["spec", "limited"]).and_then(Value::as_object);
     let is_zero = |limited: &Object| limited.get(SHARES.1).and_then(Value::as_i64).unwrap_or_default() == 0;
@@ -109,15 +107,15 @@ fn by_no_label(operator: &str) -> Value {
     Value::Object(selector)
 }
 
-/// An empty selector selected nothing, and selects all since.
+/// An empty selector matches no pod in v1beta1, and all pods in v1.
 pub(super) fn budget_up(object: &mut Object) -> Result<(), String> {
-    let Some(selector) = below(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
+    let Some(selector) = object_at_mut(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
         return Ok(());
     };
     let nothing = Value::Object(Object::new());
-    if same(Some(selector), Some(&nothing)) {
+    if semantic_equal(Some(selector), Some(&nothing)) {
         *selector = by_no_label("Exists");
-    } else if same(Some(selector), Some(&by_no_label("DoesNotExist"))) {
+    } else if semantic_equal(Some(selector), Some(&by_no_label("DoesNotExist"))) {
         *selector = nothing;
     } else if let Some(Value::List(expressions)) =
         selector.as_object_mut().and_then(|selector| selector.get_mut("matchExpressions"))
@@ -128,13 +126,13 @@ pub(super) fn budget_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn budget_down(object: &mut Object) -> Result<(), String> {
-    let Some(selector) = below(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
+    let Some(selector) = object_at_mut(object, &["spec"]).and_then(|spec| spec.get_mut("selector")) else {
         return Ok(());
     };
     let nothing = Value::Object(Object::new());
-    if same(Some(selector), Some(&by_no_label("Exists"))) {
+    if semantic_equal(Some(selector), Some(&by_no_label("Exists"))) {
         *selector = nothing;
-    } else if same(Some(selector), Some(&nothing)) {
+    } else if semantic_equal(Some(selector), Some(&nothing)) {
         *selector = by_no_label("DoesNotExist");
     }
     Ok(())
@@ -142,7 +140,7 @@ pub(super) fn budget_down(object: &mut Object) -> Result<(), String> {
 
 const ACCESS: &str = "rbac.authorization.k8s.io";
 
-/// Subjects said a version where they say a group since.
+/// Subjects have `apiVersion` in v1alpha1, and `apiGroup` in later versions.
 pub(super) fn subjects_up(object: &mut Object) -> Result<(), String> {
     for subject in items(object, "subjects") {
         let version = subject.remove("apiVersion");
@@ -184,9 +182,9 @@ pub(super) fn subjects_down(object: &mut Object) -> Result<(), String> {
     Ok(())
 }
 
-/// A node's range of addresses and the list of them begin alike; the older field counts.
+/// Keeps `podCIDR` and `podCIDRs[0]` in sync; `podCIDR` wins.
 pub(super) fn node(object: &mut Object) {
-    let Some(spec) = below(object, &["spec"]) else { return };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return };
     let first = spec.list("podCIDRs").first().cloned();
     match (spec.get("podCIDR").cloned(), first) {
         (Some(own), first) if first.as_ref() != Some(&own) => {
@@ -197,7 +195,7 @@ pub(super) fn node(object: &mut Object) {
     }
 }
 
-/// Texts of a secret become its data, and are not told again.
+/// Merges the write-only `stringData` into `data`.
 pub(super) fn secret(object: &mut Object) {
     let Some(Value::Object(texts)) = object.remove("stringData") else { return };
     if texts.is_empty() {
@@ -210,9 +208,9 @@ pub(super) fn secret(object: &mut Object) {
     }
 }
 
-/// The first forms of a scale say the selector of its pods as a text, and as a map where that can say it.
+/// Old versions of Scale have the selector as a string, and also as a map if a map can express it.
 pub(super) fn scale(object: &mut Object) {
-    let Some(status) = below(object, &["status"]) else { return };
+    let Some(status) = object_at_mut(object, &["status"]) else { return };
     let labels = status.remove("selector");
     if is_empty(status.get("targetSelector")) {
         let labels = labels.as_ref().and_then(Value::as_object);

@@ -1,14 +1,12 @@
-//! Devices of resource.k8s.io/v1beta1, which stand one level deeper or higher than since.
-//!
-//! Owns requests of claims, devices of slices.
+//! Conversions of resource.k8s.io/v1beta1, which nests requests and devices differently.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/resource/v1beta1/conversion.go`.
 
 use keelson_schema::{Object, Text, Value};
 
-use crate::tree::{below, items};
+use crate::tree::{items, object_at_mut};
 
-/// What stands beside a request's name in v1beta1, and below `exactly` since.
+/// Fields of a request in v1beta1 that later versions have under `exactly`.
 const EXACTLY: [&str; 8] = [
     "deviceClassName",
     "selectors",
@@ -29,11 +27,11 @@ fn shift(from: &mut Object, to: &mut Object, fields: &[&'static str]) {
     }
 }
 
-/// Shows the requests of a claim or of a template of claims.
+/// Applies `change` to the requests of a claim or claim template.
 fn requests(object: &mut Object, change: fn(&mut Object)) {
     let nested = object.kind() == "ResourceClaimTemplate";
     let path: &[&str] = if nested { &["spec", "spec", "devices"] } else { &["spec", "devices"] };
-    if let Some(devices) = below(object, path) {
+    if let Some(devices) = object_at_mut(object, path) {
         items(devices, "requests").for_each(change);
     }
 }
@@ -59,7 +57,7 @@ pub(super) fn requests_down(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn slice_up(object: &mut Object) -> Result<(), String> {
-    let Some(spec) = below(object, &["spec"]) else { return Ok(()) };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return Ok(()) };
     for device in items(spec, "devices") {
         if let Some(Value::Object(basic)) = device.remove("basic") {
             for (name, value) in basic.iter() {
@@ -71,7 +69,7 @@ pub(super) fn slice_up(object: &mut Object) -> Result<(), String> {
 }
 
 pub(super) fn slice_down(object: &mut Object) -> Result<(), String> {
-    let Some(spec) = below(object, &["spec"]) else { return Ok(()) };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return Ok(()) };
     for device in items(spec, "devices") {
         let name = device.remove("name");
         let basic = std::mem::take(device);

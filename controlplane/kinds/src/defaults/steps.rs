@@ -1,15 +1,13 @@
-//! Defaults that follow from other fields.
-//!
-//! Owns the steps that `rules.txt` names with `do=`, but for those of pods.
+//! Defaults that are computed from other fields: the `do=` steps of `rules.txt`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/*/*/defaults.go`.
 
 use keelson_schema::{Object, Text, Value};
 
 use super::{pods, signer};
-use crate::tree::{below, is_empty, items, text};
+use crate::tree::{is_empty, items, object_at_mut, text};
 
-/// Changes an object; the time is the one at which it is read.
+/// Defaults an object; `now` is the time of decoding.
 pub(super) type Step = fn(&mut Object, now: &str);
 
 /// A step by the name it has in `rules.txt`.
@@ -36,7 +34,7 @@ pub(super) fn named(name: &str) -> Option<Step> {
     })
 }
 
-/// Labels that an object without any has from its template.
+/// An object without labels inherits those of its template.
 fn inherit_labels(object: &mut Object) -> Option<Value> {
     let labels = object.at(&["spec", "template", "metadata", "labels"])?.clone();
     let own = object.object("metadata").and_then(|metadata| metadata.get("labels"));
@@ -65,7 +63,7 @@ fn labels_of_controller(object: &mut Object) {
 
 fn service(object: &mut Object) {
     let balanced = text(object, &["spec", "type"]) == "LoadBalancer";
-    let Some(spec) = below(object, &["spec"]) else { return };
+    let Some(spec) = object_at_mut(object, &["spec"]) else { return };
     if spec.str("sessionAffinity") == Some("None") {
         spec.remove("sessionAffinityConfig");
     }
@@ -79,7 +77,7 @@ fn service(object: &mut Object) {
             port.set(Text::fixed("targetPort"), own);
         }
     }
-    if balanced && let Some(balancer) = below(object, &["status", "loadBalancer"]) {
+    if balanced && let Some(balancer) = object_at_mut(object, &["status", "loadBalancer"]) {
         for ingress in items(balancer, "ingress") {
             if ingress.get("ip").is_some() && ingress.get("ipMode").is_none() {
                 ingress.set(Text::fixed("ipMode"), Value::from("VIP"));
@@ -96,7 +94,7 @@ fn name_label(object: &mut Object) {
     }
 }
 
-/// Pods may take all a node has, unless it says less.
+/// `allocatable` defaults to `capacity`.
 fn allocatable(status: &mut Object) {
     if let (None, Some(capacity)) = (status.get("allocatable"), status.get("capacity")) {
         let capacity = capacity.clone();
@@ -117,11 +115,11 @@ fn limits(item: &mut Object) {
     }
 }
 
-/// Where zero cannot be told from nothing, an annotation says that zero is meant.
+/// Zero and unset look the same here, so an annotation marks an explicit zero.
 fn shares(object: &mut Object) {
     let zero = object.object("metadata").and_then(|metadata| metadata.object("annotations"));
     let zero = zero.is_some_and(|annotations| annotations.get(super::ZERO_SHARES).is_some());
-    if let Some(limited) = below(object, &["spec", "limited"])
+    if let Some(limited) = object_at_mut(object, &["spec", "limited"])
         && !zero
         && limited.get("nominalConcurrencyShares").is_none_or(|shares| *shares == Value::Int(0))
     {
@@ -135,7 +133,7 @@ fn time_added(taint: &mut Object, now: &str) {
     }
 }
 
-/// The first form of definitions had one version, which stands beside the list since.
+/// Keeps a CRD's legacy `spec.version` and `spec.versions` in sync.
 fn versions(object: &mut Object) {
     let spec = object.child("spec");
     let first = spec.list("versions").first().and_then(Value::as_object);
@@ -153,7 +151,7 @@ fn versions(object: &mut Object) {
     }
 }
 
-/// Names of a defined kind, and the version in which its objects are kept first.
+/// Defaults a CRD's names and `status.storedVersions`.
 fn definition(object: &mut Object) {
     let kind = text(object, &["spec", "names", "kind"]).to_owned();
     if !kind.is_empty() {
@@ -166,9 +164,9 @@ fn definition(object: &mut Object) {
     }
     if is_empty(object.at(&["status", "storedVersions"])) {
         let versions = object.object("spec").map(|spec| spec.list("versions")).unwrap_or_default();
-        let kept = |version: &&Object| version.get("storage").and_then(Value::as_bool) == Some(true);
-        let kept = versions.iter().filter_map(Value::as_object).find(kept);
-        if let Some(name) = kept.map(|version| version.get("name").cloned().unwrap_or(Value::from(""))) {
+        let storage = |version: &&Object| version.get("storage").and_then(Value::as_bool) == Some(true);
+        let storage = versions.iter().filter_map(Value::as_object).find(storage);
+        if let Some(name) = storage.map(|version| version.get("name").cloned().unwrap_or(Value::from(""))) {
             object.child("status").set(Text::fixed("storedVersions"), Value::List(vec![name]));
         }
     }

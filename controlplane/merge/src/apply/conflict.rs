@@ -1,6 +1,4 @@
-//! Fields that an apply wants and others own.
-//!
-//! Owns [`Conflicts`] and its texts.
+//! Apply conflicts: fields that an apply would change and other managers own.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/internal/conflict.go`.
 
@@ -9,8 +7,8 @@ use std::fmt;
 
 use keelson_schema::go::quoted;
 
-use super::element::Element;
-use super::owners::Owner;
+use super::managed_fields::ManagedFieldsEntry;
+use super::path_element::PathElement;
 use super::set::Set;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,27 +17,27 @@ pub struct Conflicts(pub(super) Vec<Conflict>);
 /// One field.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Conflict {
-    /// By what its owner is known.
+    /// The manager's identifier.
     id: String,
-    /// What the owner is called.
+    /// The manager as messages print it.
     manager: String,
-    pub(super) path: Vec<Element>,
+    pub(super) path: Vec<PathElement>,
 }
 
-/// What clients are told of one field.
+/// The status cause of one conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cause {
-    /// Whose it is.
+    /// Names the conflicting manager.
     pub message: String,
-    /// Where it is.
+    /// The field path.
     pub field: String,
 }
 
 impl Conflicts {
-    /// The conflicts with each owner.
-    pub(super) fn new(found: &BTreeMap<String, (Owner, Set)>) -> Conflicts {
-        let with = |(id, (owner, set)): (&String, &(Owner, Set))| {
-            let (id, manager) = (id.clone(), told(owner));
+    /// The conflicts with each manager.
+    pub(super) fn new(found: &BTreeMap<String, (ManagedFieldsEntry, Set)>) -> Conflicts {
+        let with = |(id, (owner, set)): (&String, &(ManagedFieldsEntry, Set))| {
+            let (id, manager) = (id.clone(), format_manager(owner));
             set.paths()
                 .into_iter()
                 .map(move |path| Conflict { id: id.clone(), manager: manager.clone(), path })
@@ -57,18 +55,18 @@ impl Conflicts {
         self.0.is_empty()
     }
 
-    /// Each conflict by itself.
+    /// One cause per conflict.
     pub fn causes(&self) -> Vec<Cause> {
         let cause = |conflict: &Conflict| Cause {
             message: format!("conflict with {}", conflict.manager),
-            field: shown(&conflict.path),
+            field: format_path(&conflict.path),
         };
         self.0.iter().map(cause).collect()
     }
 }
 
-/// An owner in the words of a conflict.
-fn told(owner: &Owner) -> String {
+/// A manager as conflict messages print it.
+fn format_manager(owner: &ManagedFieldsEntry) -> String {
     let mut text = quoted(&owner.manager);
     if !owner.subresource.is_empty() {
         text.push_str(&format!(" with subresource {}", quoted(&owner.subresource)));
@@ -79,14 +77,14 @@ fn told(owner: &Owner) -> String {
     text
 }
 
-fn shown(path: &[Element]) -> String {
+fn format_path(path: &[PathElement]) -> String {
     path.iter().map(ToString::to_string).collect()
 }
 
 impl fmt::Display for Conflicts {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [conflict] = self.0.as_slice() {
-            let (manager, path) = (&conflict.manager, shown(&conflict.path));
+            let (manager, path) = (&conflict.manager, format_path(&conflict.path));
             return write!(out, "Apply failed with 1 conflict: conflict with {manager}: {path}");
         }
         write!(out, "Apply failed with {} conflicts: ", self.0.len())?;
@@ -97,7 +95,7 @@ impl fmt::Display for Conflicts {
                 write!(out, "{line}conflicts with {}:", conflict.manager)?;
                 last = Some(&conflict.id);
             }
-            write!(out, "\n- {}", shown(&conflict.path))?;
+            write!(out, "\n- {}", format_path(&conflict.path))?;
         }
         Ok(())
     }

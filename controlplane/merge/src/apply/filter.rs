@@ -1,4 +1,4 @@
-//! Which fields a path of the API can write: what it resets belongs to nobody.
+//! The reset fields of a resource or subresource: a write through it cannot own them.
 //!
 //! Source: sigs.k8s.io/structured-merge-diff `fieldpath/set.go` (`Filter`).
 
@@ -9,16 +9,16 @@ pub enum Filter {
     /// All fields can be written.
     #[default]
     All,
-    /// All but these and what is below them.
-    Without(Set),
+    /// All but these and their children.
+    Exclude(Set),
 }
 
 impl Filter {
-    /// What the filter lets through.
+    /// The set without the excluded fields.
     pub fn apply(&self, set: Set) -> Set {
         match self {
             Filter::All => set,
-            Filter::Without(fields) => set.without(fields),
+            Filter::Exclude(fields) => set.recursive_difference(fields),
         }
     }
 }

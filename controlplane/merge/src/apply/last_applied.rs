@@ -1,53 +1,50 @@
-//! The annotation in which kubectl keeps what it applied on the client's side.
-//!
-//! Owns which conflicts it allows, and its new text.
+//! The last-applied-configuration annotation of kubectl's client-side apply.
 //!
 //! # Invariants
-//! - An object that was applied on the client's side can be applied on the server's without force, if it was not changed
-//!   meanwhile.
+//! - An object can move from client-side to server-side apply without force, if it was not changed meanwhile.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/internal/lastapplied*.go`.
 
 use bytes::Bytes;
 use keelson_schema::{Object, Schema, Text, Value, json};
 
-use super::compare::Changes;
-use super::fields::fields_of;
+use super::compare::Comparison;
+use super::fields::to_field_set;
 use super::set::Set;
-use super::typed::Typed;
+use super::typed::TypedValue;
 use super::validate::check;
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// The only manager that cares.
+/// The only manager that this applies to.
 pub(super) const MANAGER: &str = "kubectl";
-/// Bytes of all annotations at most.
+/// Maximum total size of annotations.
 const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 
-/// The fields that were applied last and are still so; none if there is no such annotation.
-pub(super) fn unchanged(schema: Schema, live: &Typed) -> Option<Set> {
+/// The last applied fields that are unchanged since; none without the annotation.
+pub(super) fn allowed_conflicts(schema: Schema, live: &TypedValue) -> Option<Set> {
     let annotations = live.value.as_object()?.at(&["metadata", "annotations"])?;
     let text = annotations.as_object()?.str(ANNOTATION).filter(|text| !text.is_empty())?;
     let value = json::decode_any(&Bytes::copy_from_slice(text.as_bytes())).ok()?;
-    let said = live.with(value);
-    let kind = |object: &Typed| object.value.as_object().map(|object| object.kind().to_owned());
-    if said.api_version() != live.api_version() || kind(&said) != kind(live) {
+    let applied = live.with(value);
+    let kind = |object: &TypedValue| object.value.as_object().map(|object| object.kind().to_owned());
+    if applied.api_version() != live.api_version() || kind(&applied) != kind(live) {
         return None;
     }
-    check(schema, &said, false).ok()?;
-    let changes = Changes::between(schema, &said, live);
-    let fields = fields_of(schema, &said);
+    check(schema, &applied, false).ok()?;
+    let changes = Comparison::between(schema, &applied, live);
+    let fields = to_field_set(schema, &applied);
     Some(fields.difference(&changes.modified).difference(&changes.added).difference(&changes.removed))
 }
 
-/// Writes what is applied now into the annotation, if the object has it.
-pub(super) fn follow(object: &mut Object, said: &Object) {
+/// Writes the applied configuration into the annotation, if the object has it.
+pub(super) fn update_annotation(object: &mut Object, applied: &Object) {
     let annotations = object.get_mut("metadata").and_then(Value::as_object_mut);
     let annotations = annotations.and_then(|held| held.get_mut("annotations")).and_then(Value::as_object_mut);
     let Some(annotations) = annotations else { return };
     if annotations.str(ANNOTATION).is_none_or(str::is_empty) {
         return;
     }
-    let text = text(said);
+    let text = text(applied);
     let others = annotations.iter().filter(|(name, _)| *name != ANNOTATION);
     let bytes: usize = others.map(|(name, value)| name.len() + value.as_str().map_or(0, str::len)).sum();
     if bytes + ANNOTATION.len() + text.len() > ANNOTATIONS_BYTES_MAX {
@@ -57,15 +54,15 @@ pub(super) fn follow(object: &mut Object, said: &Object) {
     }
 }
 
-/// What is applied, without the annotation itself.
-fn text(said: &Object) -> String {
-    let mut said = said.clone();
-    if let Some(metadata) = said.get_mut("metadata").and_then(Value::as_object_mut)
+/// The applied configuration's JSON, without the annotation itself.
+fn text(applied: &Object) -> String {
+    let mut applied = applied.clone();
+    if let Some(metadata) = applied.get_mut("metadata").and_then(Value::as_object_mut)
         && let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut)
     {
         annotations.remove(ANNOTATION);
     }
-    let mut text = json::encode_any(&Value::Object(said));
+    let mut text = json::encode_any(&Value::Object(applied));
     text.push(b'\n');
     String::from_utf8_lossy(&text).into_owned()
 }

@@ -1,43 +1,41 @@
-//! Server-side apply, and who owns which field.
-//!
-//! Owns [`Endpoint`], which follows every write; the parts below, each one idea.
+//! Server-side apply and field management; the entry point is [`FieldManager`].
 //!
 //! # Invariants
-//! - A field that changes belongs to who changed it.
-//! - An apply takes nothing from others unless it is forced.
-//! - What its manager no longer says and nobody else owns goes.
+//! - A changed field belongs to the manager that changed it.
+//! - An apply takes no field from other managers unless it is forced.
+//! - A field that its manager no longer applies is removed, unless another manager owns it.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields`; sigs.k8s.io/structured-merge-diff.
 
 mod atom;
-mod combine;
 mod compare;
 mod conflict;
-mod element;
-mod endpoint;
+mod field_manager;
 mod fields;
+mod fields_v1;
 mod filter;
-mod form;
-mod imposed;
 mod index;
 mod last_applied;
-mod owners;
+mod managed_fields;
+mod merge;
+mod mutation;
 mod pairs;
-mod prune;
+mod path_element;
 mod scale;
+mod schema;
 mod set;
-mod text;
 mod typed;
+mod updater;
 mod validate;
 mod value;
 
 pub use conflict::{Cause, Conflicts};
-pub use element::Element;
-pub use endpoint::{ApplyError, Endpoint, manager_of, with_old_times};
+pub use field_manager::{ApplyError, FieldManager, manager_or_user_agent, with_old_timestamps};
 pub use filter::Filter;
-pub use form::{Elements, Entries, Form, Is};
-pub use imposed::imposed;
-pub use owners::Owners;
-pub use scale::{Replicas, Scale};
+pub use managed_fields::ManagedFields;
+pub use mutation::merge_apply_configuration;
+pub use path_element::PathElement;
+pub use scale::{ReplicasPath, ScaleHandler};
+pub use schema::{MapValues, MergeListType, MergeSchema, MergeType};
 pub use set::Set;
-pub use typed::{Typed, Versions};
+pub use typed::{TypedValue, VersionConverter};

@@ -1,86 +1,90 @@
-//! The owners of an object's replicas, as its scale shows them.
+//! Maps ownership of the replicas field between an object and its scale subresource.
 //!
 //! # Invariants
-//! - Who scales owns the replicas of the object, and takes them from whoever had them.
+//! - The manager that scales takes the object's replicas field from its previous owners.
 //!
 //! Source: k8s.io/apimachinery `util/managedfields/scalehandler.go`.
 
 use keelson_schema::{Text, Value};
 
-use super::element::Element;
-use super::owners::{Owner, Owners};
+use super::managed_fields::{ManagedFields, ManagedFieldsEntry};
+use super::path_element::PathElement;
 use super::set::Set;
 
 /// The version of the scale itself.
 const SCALE: &str = "autoscaling/v1";
 
-/// A version of a kind, as objects say it (`apps/v1`), and the path to the replicas in it; empty if it has no scale.
-pub type Replicas = (String, &'static [&'static str]);
+/// An API version (`apps/v1`) and the path to its replicas field; empty if it has no scale subresource.
+pub type ReplicasPath = (String, &'static [&'static str]);
 
-/// Where the replicas of a kind are: custom resources may have them in another place in each version.
+/// A kind's replicas paths; those of custom resources may differ by version.
 #[derive(Clone, Debug)]
-pub struct Scale<'a> {
+pub struct ScaleHandler<'a> {
     /// The versions of the kind.
-    pub versions: &'a [Replicas],
+    pub versions: &'a [ReplicasPath],
 }
 
-impl Scale<'_> {
-    /// Where a version has the replicas; none if there is no such version.
+impl ScaleHandler<'_> {
+    /// A version's replicas path; none if there is no such version.
     fn replicas(&self, api_version: &str) -> Option<&'static [&'static str]> {
         self.versions.iter().find(|(known, _)| known == api_version).map(|(_, replicas)| *replicas)
     }
 
-    /// Whether somebody owns the replicas of their version.
-    fn has(owner: &Owner, replicas: &[&'static str]) -> bool {
-        let path: Vec<_> = replicas.iter().copied().map(Element::field).collect();
+    /// Whether an entry owns the replicas field.
+    fn has(owner: &ManagedFieldsEntry, replicas: &[&'static str]) -> bool {
+        let path: Vec<_> = replicas.iter().copied().map(PathElement::field).collect();
         !path.is_empty() && owner.fields.has(&path)
     }
 
-    /// The owners of the scale, from those of the object.
+    /// The scale's managed fields, derived from the parent's.
     ///
     /// # Errors
     /// A list that is malformed.
-    pub fn of_object(&self, object: &[Value]) -> Result<Vec<Value>, String> {
-        let mut owners = Owners::read(object)?;
-        let owns = |owner: &Owner| {
-            self.replicas(&owner.api_version).is_some_and(|replicas| Scale::has(owner, replicas))
+    pub fn to_subresource(&self, object: &[Value]) -> Result<Vec<Value>, String> {
+        let mut owners = ManagedFields::decode(object)?;
+        let owns = |owner: &ManagedFieldsEntry| {
+            self.replicas(&owner.api_version).is_some_and(|replicas| ScaleHandler::has(owner, replicas))
         };
-        owners.all.retain(|_, owner| owns(owner));
-        for owner in owners.all.values_mut() {
-            owner.fields = Set::of(&[&["spec", "replicas"]]);
+        owners.entries.retain(|_, owner| owns(owner));
+        for owner in owners.entries.values_mut() {
+            owner.fields = Set::from_paths(&[&["spec", "replicas"]]);
             owner.api_version = Text::fixed(SCALE);
         }
-        Ok(owners.write())
+        Ok(owners.encode())
     }
 
-    /// The owners of the object after its scale was written in `api_version`.
+    /// The parent's managed fields after its scale was written in `api_version`.
     ///
     /// # Errors
     /// A list that is malformed.
-    pub fn to_object(
+    pub fn to_parent(
         &self,
         object: &[Value],
         scale: &[Value],
         api_version: &str,
     ) -> Result<Vec<Value>, String> {
-        let mut owners = Owners::read(object)?;
-        let mut scalers = Owners::read(scale)?;
-        owners.all.retain(|id, owner| {
+        let mut owners = ManagedFields::decode(object)?;
+        let mut scalers = ManagedFields::decode(scale)?;
+        owners.entries.retain(|id, owner| {
             let Some(replicas) = self.replicas(&owner.api_version) else { return false };
-            if Scale::has(owner, replicas) && scalers.all.remove(id).is_none() {
-                owner.fields = owner.fields.difference(&Set::of(&[replicas]));
+            if ScaleHandler::has(owner, replicas) && scalers.entries.remove(id).is_none() {
+                owner.fields = owner.fields.difference(&Set::from_paths(&[replicas]));
             }
             !owner.fields.is_empty()
         });
-        let replicas = Set::of(&[self.replicas(api_version).unwrap_or_default()]);
-        for (id, owner) in scalers.all {
-            if !owner.fields.has(&[Element::field("spec"), Element::field("replicas")]) {
+        let replicas = Set::from_paths(&[self.replicas(api_version).unwrap_or_default()]);
+        for (id, owner) in scalers.entries {
+            if !owner.fields.has(&[PathElement::field("spec"), PathElement::field("replicas")]) {
                 continue;
             }
-            // Upstream looks up the time among those of the object, where a new owner has none.
-            let owner = Owner { fields: replicas.clone(), api_version: Text::from(api_version), ..owner };
-            owners.all.insert(id, owner);
+            // Upstream takes the timestamp from the parent's entries, where a new manager has none.
+            let owner = ManagedFieldsEntry {
+                fields: replicas.clone(),
+                api_version: Text::from(api_version),
+                ..owner
+            };
+            owners.entries.insert(id, owner);
         }
-        Ok(owners.write())
+        Ok(owners.encode())
     }
 }

@@ -1,17 +1,16 @@
 //! Strategic merge patches: merge patches that know which lists merge, and by which key.
 //!
-//! Owns [`patch`], the merge of maps.
-//!
 //! # Invariants
-//! - Object and patch are plain trees, whose maps are sorted.
-//! - Lists are looked up by hash. Where upstream's result depends on the order of a Go map, ours is that of sorted names.
+//! - Object and patch are unstructured, with sorted maps.
+//! - List elements are looked up by hash.
+//! - Where upstream's result depends on the order of a Go map, ours is that of sorted names.
 //!
 //! Source: k8s.io/apimachinery `util/strategicpatch/patch.go`.
 
 mod directive;
-mod field;
 mod list;
 mod order;
+mod patch_meta;
 mod scalar;
 
 use std::cell::Cell;
@@ -20,17 +19,17 @@ use std::collections::BTreeMap;
 use keelson_schema::table::TypeId;
 use keelson_schema::{Object, Schema, Text, Value};
 
-use crate::go::{shown, type_of};
+use crate::go::{format_value, type_of};
 use directive::{DIRECTIVE, without_directives, without_nulls};
-use field::{STEPS_MAX, Target};
+use patch_meta::{STEPS_MAX, Target};
 
 /// Why a patch cannot be merged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum PatchError {
     /// The patch is malformed.
     #[error("{0}")]
     Malformed(&'static str),
-    /// What the patch asks for is not supported.
+    /// The patch is not supported.
     #[error("{0}")]
     Unsupported(&'static str),
     /// Anything else, for which upstream has no code of its own.
@@ -38,33 +37,33 @@ pub enum Fault {
     Other(String),
 }
 
-/// A value that is none of the type that is needed.
-fn wrong_type(expected: &str, found: &Value) -> Fault {
-    Fault::Other(format!("expected a {expected}, but received a {}", type_of(found)))
+/// The error for a value of the wrong type.
+fn wrong_type(expected: &str, found: &Value) -> PatchError {
+    PatchError::Other(format!("expected a {expected}, but received a {}", type_of(found)))
 }
 
 const MAP: &str = "map[string]interface {}";
 const LIST: &str = "[]interface {}";
 
-/// The plain tree of an object of type `id` after a patch.
+/// Patches an unstructured object of type `id`.
 ///
 /// # Errors
-/// In upstream's words.
-pub fn patch(schema: Schema, id: TypeId, object: Object, patch: Object) -> Result<Object, Fault> {
+/// An invalid patch, with upstream's message.
+pub fn patch(schema: Schema, id: TypeId, object: Object, patch: Object) -> Result<Object, PatchError> {
     merge(Target::new(schema, id, &Cell::new(STEPS_MAX)), object, patch)
 }
 
-/// What a patch says of one field.
+/// The patch of one field.
 #[derive(Default)]
 struct Change {
     value: Option<Value>,
-    /// The order its elements should have.
+    /// `$setElementOrder`.
     order: Option<Value>,
-    /// Plain elements that go.
-    gone: Option<Value>,
+    /// `$deleteFromPrimitiveList`.
+    deleted: Option<Value>,
 }
 
-fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object, Fault> {
+fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object, PatchError> {
     target.step(object.len() + patch.len())?;
     if let Some(found) = patch.get(DIRECTIVE) {
         return match found.as_str() {
@@ -79,8 +78,9 @@ fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object
     let retained = directive::retained(&mut patch)?;
     let mut changes = changes(patch)?.into_iter().peekable();
     let mut merged = Vec::with_capacity(object.len());
-    let held = object.into_entries().into_iter();
-    for (name, value) in held.filter(|(name, _)| retained.as_ref().is_none_or(|kept| kept.contains(name))) {
+    let original = object.into_entries().into_iter();
+    for (name, value) in original.filter(|(name, _)| retained.as_ref().is_none_or(|kept| kept.contains(name)))
+    {
         while let Some((new, change)) = changes.next_if(|(changed, _)| *changed < name) {
             let value = changed(target, &new, None, change)?;
             merged.extend(value.map(|value| (new, value)));
@@ -98,14 +98,14 @@ fn merge(target: Target<'_>, object: Object, mut patch: Object) -> Result<Object
     Ok(Object::from_entries(merged))
 }
 
-/// The fields of a patch with what its directives say of them.
-fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, Fault> {
+/// Groups a patch's values and directives by field.
+fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, PatchError> {
     let mut changes: BTreeMap<Text, Change> = BTreeMap::new();
     for (name, value) in patch.into_entries() {
-        if let Some(field) = directive::order_of(&name)? {
+        if let Some(field) = directive::order_list_field(&name)? {
             changes.entry(field).or_default().order = Some(value);
-        } else if let Some(field) = directive::gone_from(&name)? {
-            changes.entry(field).or_default().gone = Some(value);
+        } else if let Some(field) = directive::delete_list_field(&name)? {
+            changes.entry(field).or_default().deleted = Some(value);
         } else {
             changes.entry(name).or_default().value = Some(value);
         }
@@ -113,53 +113,53 @@ fn changes(patch: Object) -> Result<BTreeMap<Text, Change>, Fault> {
     Ok(changes)
 }
 
-/// The value of a field after its change; none if it goes.
+/// A field's patched value; none if it is deleted.
 fn changed(
     target: Target<'_>,
     name: &str,
-    held: Option<Value>,
+    original: Option<Value>,
     change: Change,
-) -> Result<Option<Value>, Fault> {
-    let mut held = held;
+) -> Result<Option<Value>, PatchError> {
+    let mut original = original;
     if let Some(order) = change.order {
-        held = list::ordered(target, name, held, change.value, order)?;
+        original = list::ordered(target, name, original, change.value, order)?;
     } else if let Some(value) = change.value {
-        held = replaced(target, name, held, value)?;
+        original = replaced(target, name, original, value)?;
     }
-    match (held, change.gone) {
-        (held, None) => Ok(held),
+    match (original, change.deleted) {
+        (original, None) => Ok(original),
         (_, Some(Value::Null)) | (None, Some(_)) => Ok(None),
-        (Some(Value::List(held)), Some(Value::List(gone))) => {
+        (Some(Value::List(original)), Some(Value::List(deleted))) => {
             let (inner, strategy) = target.elements(name)?;
-            list::merged(inner, held, gone, strategy.key, true).map(|items| Some(Value::List(items)))
+            list::merged(inner, original, deleted, strategy.key, true).map(|items| Some(Value::List(items)))
         }
-        (held, Some(_)) => Ok(held),
+        (original, Some(_)) => Ok(original),
     }
 }
 
-/// A field after a new value for it.
+/// Merges or replaces a field's value.
 fn replaced(
     target: Target<'_>,
     name: &str,
-    held: Option<Value>,
+    original: Option<Value>,
     value: Value,
-) -> Result<Option<Value>, Fault> {
-    match (held, value) {
+) -> Result<Option<Value>, PatchError> {
+    match (original, value) {
         (_, Value::Null) => Ok(None),
-        (Some(Value::Object(held)), Value::Object(value)) => {
+        (Some(Value::Object(original)), Value::Object(value)) => {
             let (inner, strategy) = target.field(name)?;
-            let merged = if strategy.replaces { value } else { merge(inner, held, value)? };
+            let merged = if strategy.replaces { value } else { merge(inner, original, value)? };
             Ok(Some(Value::Object(merged)))
         }
-        (Some(Value::List(held)), Value::List(value)) => {
+        (Some(Value::List(original)), Value::List(value)) => {
             let (inner, strategy) = target.elements(name)?;
-            list::with_strategy(inner, &strategy, held, value).map(|items| Some(Value::List(items)))
+            list::with_strategy(inner, &strategy, original, value).map(|items| Some(Value::List(items)))
         }
         (_, value) => Ok(without_directives(without_nulls(value))),
     }
 }
 
 /// An element that lacks the key by which its list merges.
-fn without_key(element: &Value, key: &str) -> Fault {
-    Fault::Other(format!("map: {} does not contain declared merge key: {key}", shown(element)))
+fn missing_merge_key(element: &Value, key: &str) -> PatchError {
+    PatchError::Other(format!("map: {} does not contain declared merge key: {key}", format_value(element)))
 }

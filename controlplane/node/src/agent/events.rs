@@ -1,9 +1,10 @@
-//! What nodes tell people of their pods and of themselves.
+//! The kubelet's Events about its node and pods.
+//!
+//! Separate from the client's `EventRecorder`, since each Event is written by its node, names it, and may be about one container.
 //!
 //! # Invariants
-//! - What is told again is counted in the Event that told it first.
-//! - What cannot be told keeps nothing from being done. It is not client's `EventRecorder`, since here each Event is written by
-//!   the node that it comes from, names it, and may be about one container.
+//! - A repeated Event increments the count of the first.
+//! - Best effort: a failure to record never fails the caller.
 //!
 //! Source: client-go `tools/record`.
 
@@ -14,32 +15,37 @@ use keelson_client::{Client, Clock, EventType};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-/// As many Events are remembered; then all are forgotten.
-const REMEMBERED_MAX: usize = 16_384;
+/// The cache is cleared at this size.
+const CACHE_ENTRIES_MAX: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct Events {
-    /// By all that was said: the end of the Event's name, and how often.
-    told: Mutex<HashMap<u64, (u64, u32)>>,
+    /// The name suffix and count of each Event, by the hash of its content.
+    recorded: Mutex<HashMap<u64, (u64, u32)>>,
 }
 
-/// What is said.
-pub(super) struct Said<'a> {
-    /// The `ObjectReference` of what it is about.
-    pub(super) about: Value,
+pub(super) struct NewEvent<'a> {
+    /// An `ObjectReference`.
+    pub(super) involved_object: Value,
     pub(super) kind: EventType,
     pub(super) reason: &'a str,
     pub(super) message: &'a str,
 }
 
 impl Events {
-    /// Tells something as a node.
-    pub(super) async fn tell(&self, client: &Client, node: &str, clock: &dyn Clock, said: Said<'_>) {
-        let Said { about, kind, reason, message } = said;
+    /// Records an Event as a node.
+    pub(super) async fn record(
+        &self,
+        client: &Client,
+        node: &str,
+        clock: &dyn Clock,
+        new_event: NewEvent<'_>,
+    ) {
+        let NewEvent { involved_object: about, kind, reason, message } = new_event;
         let mut hasher = DefaultHasher::new();
         (about["uid"].as_str(), about["fieldPath"].as_str(), reason, message).hash(&mut hasher);
         let key = hasher.finish();
-        let again = self.told.lock().get_mut(&key).map(|(name, count)| {
+        let again = self.recorded.lock().get_mut(&key).map(|(name, count)| {
             *count += 1;
             (*name, *count)
         });
@@ -50,7 +56,7 @@ impl Events {
         if let Some((end, count)) = again {
             let change = json!({ "count": count, "lastTimestamp": now });
             match client.patch(&format!("{all}/{}", name(end)), &change).await {
-                // It has expired, and is told anew.
+                // The Event has expired; create a new one.
                 Err(error) if error.is_not_found() => {}
                 _ => return,
             }
@@ -75,11 +81,11 @@ impl Events {
         });
         match client.create(&all, &event).await {
             Ok(_) => {
-                let mut told = self.told.lock();
-                if told.len() >= REMEMBERED_MAX {
-                    told.clear();
+                let mut recorded = self.recorded.lock();
+                if recorded.len() >= CACHE_ENTRIES_MAX {
+                    recorded.clear();
                 }
-                told.insert(key, (end, 1));
+                recorded.insert(key, (end, 1));
             }
             Err(error) => tracing::debug!(node, reason, %error, "cannot create an Event"),
         }

@@ -1,9 +1,8 @@
-//! The agents of this process: the hands of the machines in [`crate::core`].
+//! The node agents of this process: the IO around the state machines of [`crate::core`].
 //!
 //! # Invariants
-//! - All pods are watched once and given out by node.
-//! - One queue knows when each pod and each node has its next turn, so a pod to which nothing happens costs its state and nothing
-//!   else.
+//! - Pods are watched once for all nodes.
+//! - Shared queues schedule every sync of a pod or node, so an idle pod costs only its state.
 
 mod events;
 mod nodes;
@@ -18,46 +17,46 @@ use keelson_client::views::{NamespacedName, Node, Pod};
 use keelson_client::{Api, ApiError, Cache, Client, Clock, Subscription, User, WorkQueue};
 use parking_lot::{Mutex, RwLock};
 
-use crate::core::node::Description;
+use crate::core::node::NodeConfig;
 use crate::runtime::Runtime;
 use events::Events;
 use nodes::Registration;
-use pods::Known;
+use pods::PodWorker;
 
-/// Name and version of the program that each node takes itself for.
+/// The user agent of each node.
 const AGENT: &str = "kubelet/v1.37.0";
-/// As many requests are under way at once for all pods.
+/// Concurrent pod syncs, over all nodes.
 const WORKERS: usize = 64;
-/// The same for the nodes themselves: that they live is said in time however much their pods have to do.
+/// Heartbeats have their own workers, so that busy pods cannot delay them.
 const NODE_WORKERS: usize = 16;
 
 pub(crate) struct Agents {
-    /// For what the runtime tells later.
+    /// For the runtime's asynchronous reports.
     own: Weak<Agents>,
     api: Arc<dyn Api>,
     clock: Arc<dyn Clock>,
-    /// For what no node may do itself: to remove one.
+    /// Deletes Nodes, which a node may not.
     admin: Client,
     pods: Cache<Pod>,
     nodes: Cache<Node>,
     runtime: Arc<dyn Runtime>,
     queue: WorkQueue<NamespacedName>,
-    lives: WorkQueue<Life>,
+    heartbeats: WorkQueue<HeartbeatKey>,
     agents: RwLock<HashMap<Arc<str>, Arc<Agent>>>,
-    known: Mutex<HashMap<NamespacedName, Known>>,
+    pod_workers: Mutex<HashMap<NamespacedName, PodWorker>>,
     events: Events,
 }
 
 /// One node.
 struct Agent {
-    description: Description,
+    config: NodeConfig,
     client: Client,
     registration: Mutex<Registration>,
 }
 
 /// The heartbeats of a node: its status and its Lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Life {
+enum HeartbeatKey {
     Node(Arc<str>),
     Lease(Arc<str>),
 }
@@ -79,46 +78,46 @@ impl Agents {
             nodes,
             runtime,
             queue: WorkQueue::new(Arc::clone(&clock)),
-            lives: WorkQueue::new(Arc::clone(&clock)),
+            heartbeats: WorkQueue::new(Arc::clone(&clock)),
             clock,
             agents: RwLock::default(),
-            known: Mutex::default(),
+            pod_workers: Mutex::default(),
             events: Events::default(),
         })
     }
 
     /// Adds a node, which registers itself.
-    pub(crate) fn add(&self, description: Description) {
+    pub(crate) fn add(&self, description: NodeConfig) {
         let name = Arc::clone(&description.name);
         let user = User::new(&format!("system:node:{name}"), ["system:nodes".to_owned()]);
         let client = Client::new(Arc::clone(&self.api), user, AGENT);
-        let agent = Agent { description, client, registration: Mutex::default() };
+        let agent = Agent { config: description, client, registration: Mutex::default() };
         self.agents.write().insert(Arc::clone(&name), Arc::new(agent));
         // Those that an earlier process has run.
         self.pods.on_node(&name).iter().for_each(|pod| self.queue.add(pod.metadata.key()));
-        self.lives.add(Life::Node(name));
+        self.heartbeats.add(HeartbeatKey::Node(name));
     }
 
-    /// Takes a node away, with its object. What is bound to it goes as when a machine is lost.
+    /// Removes a node and its Node object. Its pods are cleaned up as after the loss of a machine.
     pub(crate) fn remove(&self, name: &Arc<str>) {
         self.agents.write().remove(name);
         let pods = self.pods.on_node(name);
-        let mut known = self.known.lock();
+        let mut known = self.pod_workers.lock();
         pods.iter().for_each(|pod| drop(known.remove(&pod.metadata.key())));
         drop(known);
-        self.lives.add(Life::Node(Arc::clone(name)));
+        self.heartbeats.add(HeartbeatKey::Node(Arc::clone(name)));
     }
 
-    /// Runs all nodes; never ends.
+    /// Runs all nodes; never returns.
     pub(crate) async fn run(self: &Arc<Agents>) {
         let _subscription = self.subscribe();
-        let lives = self.lives.run(NODE_WORKERS, |life| self.show(life));
+        let heartbeats = self.heartbeats.run(NODE_WORKERS, |key| self.sync_heartbeat(key));
         let pods = async {
-            // Whoever knows some pods alone gives their addresses and ports to others.
+            // With a partial cache, IPs and host ports in use would be allocated again.
             self.pods.synced().await;
             self.queue.run(WORKERS, async |pod| self.sync_pod(&pod).await).await;
         };
-        future::join(lives, pods).await;
+        future::join(heartbeats, pods).await;
     }
 
     fn subscribe(self: &Arc<Agents>) -> Subscription {
@@ -130,10 +129,10 @@ impl Agents {
         })
     }
 
-    async fn show(&self, life: Life) -> Result<(), ApiError> {
-        match &life {
-            Life::Node(name) => self.sync_node(name).await,
-            Life::Lease(name) => {
+    async fn sync_heartbeat(&self, key: HeartbeatKey) -> Result<(), ApiError> {
+        match &key {
+            HeartbeatKey::Node(name) => self.sync_node(name).await,
+            HeartbeatKey::Lease(name) => {
                 self.sync_lease(name).await;
                 Ok(())
             }

@@ -1,4 +1,4 @@
-//! Pods in the API: a turn reads the pod, asks its machine, has the runtime do what is to be done, and shows what has changed.
+//! The pod sync: reads the pod, steps its state machine, passes the actions to the runtime, and patches the status.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use keelson_client::{ApiError, DeleteOptions, Event, IgnoreNotFound};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::events::Said;
+use super::events::NewEvent;
 use super::references::unmet;
 use super::{Agent, Agents};
 use crate::core::admission::admit;
@@ -17,37 +17,37 @@ use crate::core::patch;
 use crate::core::pod::{Pod, PodEvent};
 use crate::runtime::{Report, Reports};
 
-/// After such a time a status is written anew that somebody else has changed.
+/// A status changed by another client is rewritten after this time.
 const RECONCILE_PERIOD: Duration = Duration::from_secs(10);
 
-/// What is kept of a pod.
-pub(super) struct Known {
+/// The state of a pod between syncs.
+pub(super) struct PodWorker {
     uid: Uid,
     machine: Machine,
-    /// What the runtime tells, and when it happens (uptime).
+    /// The runtime's reports, with their due times (uptime).
     inbox: Vec<(Duration, Report)>,
-    /// When the machine wants a turn.
+    /// When the state machine wants its next sync.
     next: Option<Duration>,
-    /// What the API should show: the phase, and whether the pod is ready.
-    shown: (PodPhase, bool),
-    /// How often the pod has changed, and how many of these changes have had their turn. What changes while it is read has another.
+    /// The last reported phase and readiness.
+    reported: (PodPhase, bool),
+    /// Changes of the pod, and how many of them were synced. A change during a sync causes another.
     changes: u32,
     seen: u32,
-    /// The API was told that it can go.
+    /// The final delete was sent.
     is_deleted: bool,
 }
 
-/// Where the machine of a pod is.
+/// The slot of a pod's state machine.
 enum Machine {
-    /// Nobody has looked at the pod yet.
+    /// The pod has not been synced yet.
     Absent,
-    /// It has a turn.
+    /// A sync has taken it.
     Busy,
     Idle(Box<Pod>),
 }
 
-/// A pod in its turn.
-struct Turn<'a> {
+/// One sync of a pod.
+struct PodSync<'a> {
     agents: &'a Agents,
     agent: &'a Agent,
     key: &'a NamespacedName,
@@ -57,13 +57,12 @@ struct Turn<'a> {
 }
 
 impl Agents {
-    /// Notes that a pod has changed.
     pub(super) fn on_pod(&self, event: &Event) {
         let (old, new) = match event {
             Event::Applied { old, new: Object::Pod(new) } => (old.as_ref().and_then(PodView::of), new),
             Event::Deleted(Object::Pod(gone)) => {
                 let key = gone.metadata.key();
-                if self.known.lock().contains_key(&key) {
+                if self.pod_workers.lock().contains_key(&key) {
                     self.queue.add(key);
                 }
                 return;
@@ -75,10 +74,10 @@ impl Agents {
         }
         let key = new.metadata.key();
         let is_other = old.is_none_or(|old| is_changed(old, new));
-        let mut known = self.known.lock();
+        let mut known = self.pod_workers.lock();
         match known.get_mut(&key) {
             Some(known) if known.uid == new.metadata.uid && !is_other => {
-                if known.shown != (new.status.phase, new.is_ready()) {
+                if known.reported != (new.status.phase, new.is_ready()) {
                     self.queue.add_after(key, RECONCILE_PERIOD);
                 }
                 return;
@@ -89,37 +88,36 @@ impl Agents {
         self.queue.add(key);
     }
 
-    /// A turn of a pod.
     pub(super) async fn sync_pod(&self, key: &NamespacedName) -> Result<(), ApiError> {
         let view = self.pods.get(&key.namespace, &key.name);
         let agent = view.as_ref().and_then(|view| self.agent(view.node_name.as_ref()?));
         let (Some(view), Some(agent)) = (view, agent) else {
-            self.known.lock().remove(key);
+            self.pod_workers.lock().remove(key);
             return Ok(());
         };
-        let Some(changes) = self.work(key, &view) else { return Ok(()) };
+        let Some(changes) = self.pending_changes(key, &view) else { return Ok(()) };
         let path = PodView::path(&key.namespace, &key.name);
-        // What is gone or another one by now has an event that is still on its way.
+        // If the pod was deleted or recreated, its event is on the way.
         let Some(object): Option<Value> = agent.client.find(&path).await? else { return Ok(()) };
         if object["metadata"]["uid"] != view.metadata.uid.to_string() {
             return Ok(());
         }
         let pod = Manifest::deserialize(&object)
-            .map_err(|error| ApiError::new(format!("the pod {key} cannot be read: {error}")))?;
-        let mut turn = Turn { agents: self, agent: &agent, key, object, pod, events: Vec::new() };
-        let mut machine = self.begin(&view, &mut turn)?;
+            .map_err(|error| ApiError::new(format!("cannot decode pod {key}: {error}")))?;
+        let mut turn = PodSync { agents: self, agent: &agent, key, object, pod, events: Vec::new() };
+        let mut machine = self.take_machine(&view, &mut turn)?;
         let done = turn.run(&mut machine).await;
-        let has_ended = machine.has_ended();
-        if let Some(known) = self.known.lock().get_mut(key) {
+        let has_ended = machine.is_terminated();
+        if let Some(known) = self.pod_workers.lock().get_mut(key) {
             known.machine = Machine::Idle(machine);
             if done.is_ok() {
                 known.seen = changes;
                 known.is_deleted |= has_ended && turn.pod.is_deleting();
             } else {
-                // What happened is noted in the machine, and only this still calls for a turn.
+                // The reports are consumed already, so only this makes the retry sync.
                 known.seen = changes.wrapping_sub(1);
             }
-            self.wake(key, known);
+            self.schedule_sync(key, known);
         }
         let reference = reference(&turn.object);
         for event in &turn.events {
@@ -128,28 +126,28 @@ impl Agents {
                 about["fieldPath"] = format!("spec.{}{{{}}}", turn.pod.list(at), spec.name).into();
             }
             let (reason, message) = (&event.reason, &event.message);
-            let said = Said { about, kind: event.kind(), reason, message };
-            self.events.tell(&agent.client, &agent.description.name, &*self.clock, said).await;
+            let new_event = NewEvent { involved_object: about, kind: event.kind(), reason, message };
+            self.events.record(&agent.client, &agent.config.name, &*self.clock, new_event).await;
         }
         done
     }
 
-    /// Whether there is anything to do for a pod now, and after how many changes; if not, it has its next turn when there is.
-    fn work(&self, key: &NamespacedName, view: &PodView) -> Option<u32> {
+    /// The change count, if the pod needs a sync now; otherwise schedules the next one.
+    fn pending_changes(&self, key: &NamespacedName, view: &PodView) -> Option<u32> {
         let now = self.clock.uptime();
-        let mut all = self.known.lock();
+        let mut all = self.pod_workers.lock();
         if all.get(key).is_none_or(|known| known.uid != view.metadata.uid) {
-            // What has ended before this process began is left as it is.
+            // A pod that terminated before this process started is left alone.
             if !view.is_active() && !view.metadata.is_deleting() {
                 all.remove(key);
                 return None;
             }
-            let known = Known {
+            let known = PodWorker {
                 uid: view.metadata.uid.clone(),
                 machine: Machine::Absent,
                 inbox: Vec::new(),
                 next: None,
-                shown: (view.status.phase, view.is_ready()),
+                reported: (view.status.phase, view.is_ready()),
                 changes: 1,
                 seen: 0,
                 is_deleted: false,
@@ -158,25 +156,24 @@ impl Agents {
             return Some(1);
         }
         let known = all.get(key).filter(|known| !known.is_deleted)?;
-        let is_shown = known.shown == (view.status.phase, view.is_ready());
-        let is_due = known.next_turn().is_some_and(|at| at <= now);
-        if known.changes == known.seen && is_shown && !is_due {
-            self.wake(key, known);
+        let is_reported = known.reported == (view.status.phase, view.is_ready());
+        let is_due = known.next_sync().is_some_and(|at| at <= now);
+        if known.changes == known.seen && is_reported && !is_due {
+            self.schedule_sync(key, known);
             return None;
         }
         Some(known.changes)
     }
 
-    /// Gives a pod its next turn.
-    fn wake(&self, key: &NamespacedName, known: &Known) {
-        if let Some(at) = known.next_turn() {
+    fn schedule_sync(&self, key: &NamespacedName, known: &PodWorker) {
+        if let Some(at) = known.next_sync() {
             self.queue.add_after(key.clone(), at.saturating_sub(self.clock.uptime()));
         }
     }
 
-    /// The machine of a pod. One that is new is accepted or rejected, one that an earlier process ran goes on.
-    fn begin(&self, view: &PodView, turn: &mut Turn<'_>) -> Result<Box<Pod>, ApiError> {
-        let mut all = self.known.lock();
+    /// Takes a pod's state machine. A new pod is admitted or rejected; one from an earlier process is restored.
+    fn take_machine(&self, view: &PodView, turn: &mut PodSync<'_>) -> Result<Box<Pod>, ApiError> {
+        let mut all = self.pod_workers.lock();
         let gone = || ApiError::new("the pod is not on this node any more");
         let known = all.get_mut(turn.key).ok_or_else(gone)?;
         if let Machine::Idle(machine) = std::mem::replace(&mut known.machine, Machine::Busy) {
@@ -186,37 +183,38 @@ impl Agents {
         if status["startTime"].is_string() {
             return Ok(Box::new(Pod::restore(&turn.pod, status, now)));
         }
-        let name = &turn.agent.description.name;
+        let name = &turn.agent.config.name;
         let Some(node) = self.nodes.get("", name) else {
             known.machine = Machine::Absent;
-            return Err(ApiError::new("the node is not there yet"));
+            return Err(ApiError::new("the node is not registered yet"));
         };
         let mut others = self.pods.on_node(name);
         others.retain(|other| {
             let key = other.metadata.key();
-            let has_ended = |known: &Known| matches!(known.shown.0, PodPhase::Succeeded | PodPhase::Failed);
+            let has_ended =
+                |known: &PodWorker| matches!(known.reported.0, PodPhase::Succeeded | PodPhase::Failed);
             let is_accepted = match all.get(&key) {
                 Some(known) if has_ended(known) => false,
-                None | Some(Known { machine: Machine::Absent, .. }) => other.status.start_time.is_some(),
+                None | Some(PodWorker { machine: Machine::Absent, .. }) => other.status.start_time.is_some(),
                 Some(_) => true,
             };
-            is_accepted && !other.has_ended() && key != *turn.key
+            is_accepted && !other.is_terminal() && key != *turn.key
         });
         let Err(rejection) = admit(&node, &turn.pod, view, &others) else {
             return Ok(Box::new(Pod::accepted(&turn.pod, now)));
         };
         if let Some(known) = all.get_mut(turn.key) {
-            known.shown = (PodPhase::Failed, false);
+            known.reported = (PodPhase::Failed, false);
         }
         let (pod, event) = Pod::rejected(rejection, now);
         turn.events.push(event);
         Ok(Box::new(pod))
     }
 
-    /// What has happened to a pod by now, in its order.
+    /// Takes the reports that are due, in order.
     fn due(&self, key: &NamespacedName) -> Vec<Report> {
         let now = self.clock.uptime();
-        let mut all = self.known.lock();
+        let mut all = self.pod_workers.lock();
         let Some(known) = all.get_mut(key) else { return Vec::new() };
         let mut due: Vec<_> = known.inbox.extract_if(.., |(at, _)| *at <= now).collect();
         due.sort_by_key(|(at, _)| *at);
@@ -224,13 +222,13 @@ impl Agents {
     }
 }
 
-impl Known {
-    fn next_turn(&self) -> Option<Duration> {
+impl PodWorker {
+    fn next_sync(&self) -> Option<Duration> {
         self.inbox.iter().map(|(at, _)| *at).chain(self.next).min()
     }
 }
 
-/// Whether a node has to look at a pod again. What it has written itself is none of that.
+/// Whether an update needs a sync. The node's own status writes do not.
 fn is_changed(old: &PodView, new: &PodView) -> bool {
     let gates = |pod: &PodView| {
         let gates = new.spec.readiness_gates.iter();
@@ -256,7 +254,7 @@ fn reference(object: &Value) -> Value {
     })
 }
 
-/// Where the runtime tells of a pod.
+/// Receives the runtime's reports about a pod.
 struct Inbox {
     agents: Weak<Agents>,
     key: NamespacedName,
@@ -267,63 +265,62 @@ impl Reports for Inbox {
     fn send(&self, after: Duration, report: Report) {
         let Some(agents) = self.agents.upgrade() else { return };
         let at = agents.clock.uptime() + after;
-        let mut all = agents.known.lock();
+        let mut all = agents.pod_workers.lock();
         // Another pod may have the name by now.
         let Some(known) = all.get_mut(&self.key).filter(|known| known.uid == self.uid) else { return };
         known.inbox.push((at, report));
-        // A turn looks for more before it ends.
+        // A running sync checks the inbox before it ends.
         if let Machine::Idle(_) = known.machine {
             agents.queue.add_after(self.key.clone(), after);
         }
     }
 }
 
-impl Turn<'_> {
-    /// Asks the machine until it has nothing more to do now.
+impl PodSync<'_> {
+    /// Steps the state machine until nothing more is due.
     async fn run(&mut self, machine: &mut Pod) -> Result<(), ApiError> {
-        let Turn { agents, agent, key, .. } = *self;
+        let PodSync { agents, agent, key, .. } = *self;
         let uid = Uid::new(&self.pod.metadata.uid);
         let inbox: Arc<dyn Reports> =
             Arc::new(Inbox { agents: Weak::clone(&agents.own), key: key.clone(), uid });
         loop {
             let now = agents.clock.now();
-            let turn = machine.turn(&self.pod, agents.due(key), now);
+            let turn = machine.sync(&self.pod, agents.due(key), now);
             self.events.extend(turn.events);
             for action in turn.actions {
                 match unmet(&agent.client, &self.pod, &action).await {
                     Some(report) => inbox.send(Duration::ZERO, report),
-                    None => agents.runtime.begin(&agent.description.name, &self.pod, action, &inbox),
+                    None => agents.runtime.begin(&agent.config.name, &self.pod, action, &inbox),
                 }
             }
             let uptime = agents.clock.uptime();
             let next = turn.next.map(|at| uptime + at.since(now));
             let has_more = {
-                let mut all = agents.known.lock();
+                let mut all = agents.pod_workers.lock();
                 // It is gone, or its node is.
                 let Some(known) = all.get_mut(key) else { return Ok(()) };
                 known.next = next;
-                known.next_turn().is_some_and(|at| at <= uptime)
+                known.next_sync().is_some_and(|at| at <= uptime)
             };
-            if turn.is_shown || !has_more {
-                self.show(machine).await?;
+            if turn.must_report || !has_more {
+                self.patch_status(machine).await?;
             }
             if !has_more {
                 break;
             }
         }
-        if machine.has_ended() && self.pod.is_deleting() {
+        if machine.is_terminated() && self.pod.is_deleting() {
             self.delete().await?;
         }
         Ok(())
     }
 
-    /// Has the API show the pod as it is.
-    async fn show(&mut self, machine: &Pod) -> Result<(), ApiError> {
+    async fn patch_status(&mut self, machine: &Pod) -> Result<(), ApiError> {
         let old = &self.object["status"];
         let (agents, agent) = (self.agents, self.agent);
         let is_final = matches!(old["phase"].as_str(), Some("Succeeded" | "Failed"));
-        let host_ips = [agent.description.address];
-        // A final phase is the last word, whoever has said it.
+        let host_ips = [agent.config.address];
+        // A terminal phase is final, also if another client set it.
         let status = if is_final {
             old.clone()
         } else {
@@ -332,8 +329,8 @@ impl Turn<'_> {
         let is_ready = |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
         let is_ready = status["conditions"].as_array().is_some_and(|all| all.iter().any(is_ready));
         let phase = PodPhase::deserialize(&status["phase"]).unwrap_or_default();
-        if let Some(known) = agents.known.lock().get_mut(self.key) {
-            known.shown = (phase, is_ready);
+        if let Some(known) = agents.pod_workers.lock().get_mut(self.key) {
+            known.reported = (phase, is_ready);
         }
         let Some(patch) = patch::between(old, &status) else { return Ok(()) };
         let path = format!("{}/status", PodView::path(&self.key.namespace, &self.key.name));
@@ -343,10 +340,10 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Lets the API forget the pod.
+    /// Deletes the terminated pod without a grace period.
     async fn delete(&self) -> Result<(), ApiError> {
         let uid = Some(Uid::new(&self.pod.metadata.uid));
-        let options = DeleteOptions { grace_seconds: Some(0), uid, ..DeleteOptions::default() };
+        let options = DeleteOptions { grace_period_seconds: Some(0), uid, ..DeleteOptions::default() };
         let path = PodView::path(&self.key.namespace, &self.key.name);
         ignore_replaced(self.agent.client.delete(&path, &options).await)
     }
@@ -368,7 +365,7 @@ mod tests {
     #[test]
     fn an_idle_pod_takes_less_than_a_kilobyte() {
         // With one container that has an image and an end of its own behind it.
-        let state = size_of::<(NamespacedName, Known, Pod, Container)>();
+        let state = size_of::<(NamespacedName, PodWorker, Pod, Container)>();
         assert!(state < 600, "{state} bytes");
     }
 }

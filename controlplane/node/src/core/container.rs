@@ -1,8 +1,8 @@
-//! What is known of a container.
+//! The state of a container.
 //!
 //! # Invariants
-//! - A restart keeps the end of the run before, and how many there were. What the API shows of a container is enough to go on
-//!   with it ([`Container::restore`]).
+//! - A restart keeps the last termination and the restart count.
+//! - The container's status in the API is enough to restore it ([`Container::restore`]).
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/container/runtime.go`.
 
@@ -76,20 +76,19 @@ impl fmt::Display for ContainerId {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Container {
     pub(super) state: State,
-    /// The end of the run before.
+    /// The previous termination.
     pub(super) last: Option<Box<Exit>>,
     /// Why it does not run, if that is not to be seen from its state.
     pub(super) waiting: Option<Box<Waiting>>,
     pub(super) restart_count: u32,
     /// The runtime has been asked to start it.
     pub(super) is_starting: bool,
-    /// Its last run ended because the pod has another image for it by now: it starts again, whatever else is said.
+    /// It was stopped because its image changed, and restarts regardless of the restart policy.
     pub(super) is_replaced: bool,
     pub(super) crashes: Backoff,
     pub(super) pulls: Backoff,
 }
 
-/// What a container does.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum State {
     /// It has never run.
@@ -99,7 +98,6 @@ pub(super) enum State {
     Exited(Box<Exit>),
 }
 
-/// A container that runs.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Running {
     pub(super) id: ContainerId,
@@ -117,17 +115,13 @@ pub(super) struct Running {
 pub struct Exit {
     /// Which run; none if no runtime knows it.
     pub id: Option<ContainerId>,
-    /// What ran.
     pub image: Arc<Image>,
     /// 0 for success.
     pub code: i32,
     /// `Completed`, `Error`, ...
     pub reason: Box<str>,
-    /// More about it, mostly nothing.
     pub message: Box<str>,
-    /// When it began.
     pub started_at: Option<Timestamp>,
-    /// When it ended.
     pub finished_at: Option<Timestamp>,
 }
 
@@ -145,9 +139,9 @@ pub(super) struct Waiting {
 /// The parts of a `ContainerStatus` that a container is restored from.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Shown {
-    state: ShownState,
-    last_state: ShownState,
+struct ApiStatus {
+    state: ApiState,
+    last_state: ApiState,
     restart_count: u32,
     started: bool,
     ready: bool,
@@ -160,20 +154,20 @@ struct Shown {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct ShownState {
-    running: Option<ShownRunning>,
-    terminated: Option<ShownExit>,
+struct ApiState {
+    running: Option<ApiRunning>,
+    terminated: Option<ApiTerminated>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct ShownRunning {
+struct ApiRunning {
     started_at: Option<Timestamp>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct ShownExit {
+struct ApiTerminated {
     exit_code: i32,
     reason: Box<str>,
     message: Box<str>,
@@ -186,10 +180,10 @@ struct ShownExit {
 impl Container {
     /// The container as its status in the API shows it.
     pub(super) fn restore(status: &Value) -> Container {
-        let Shown { state, last_state, restart_count, started, ready, image, image_id, container_id } =
-            Shown::deserialize(status).unwrap_or_default();
+        let ApiStatus { state, last_state, restart_count, started, ready, image, image_id, container_id } =
+            ApiStatus::deserialize(status).unwrap_or_default();
         let image = Arc::new(Image { name: image, id: image_id });
-        let exit = |exit: ShownExit| {
+        let exit = |exit: ApiTerminated| {
             Box::new(Exit {
                 id: ContainerId::parse(&exit.container_id),
                 image: Arc::clone(&image),
@@ -202,7 +196,7 @@ impl Container {
         };
         let last = last_state.terminated.map(exit);
         let (state, last) = match (state.running, state.terminated, ContainerId::parse(&container_id)) {
-            (Some(ShownRunning { started_at: Some(started_at) }), _, Some(id)) => {
+            (Some(ApiRunning { started_at: Some(started_at) }), _, Some(id)) => {
                 let running = Running {
                     id,
                     image: Arc::clone(&image),

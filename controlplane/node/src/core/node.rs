@@ -1,8 +1,8 @@
-//! The machine of a node: what it registers as, what it shows, and its Lease.
+//! A node's registration, status and Lease.
 //!
 //! # Invariants
-//! - A node shows itself when it has changed and every 5 minutes.
-//! - That it lives is said by its Lease, every 10 seconds.
+//! - The status is reported on change and every 5 minutes.
+//! - The Lease is renewed every 10 seconds.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_node_status.go`, `pkg/kubelet/nodestatus/setters.go`; k8s.io/component-helpers
 //! `apimachinery/lease`.
@@ -20,19 +20,17 @@ use super::container::Image;
 
 /// How often a node looks whether it has changed, and renews its Lease.
 pub const PERIOD: Duration = Duration::from_secs(10);
-/// How often it shows itself although it has not changed.
+/// How often an unchanged status is reported.
 const REPORT_PERIOD: Duration = Duration::from_secs(300);
-/// As many images are shown, the largest ones.
+/// The status lists at most this many images, the largest ones.
 const IMAGES_MAX: usize = 50;
 /// Memory that is set aside, below which a kubelet evicts.
 const MEMORY_RESERVED_KIB: u64 = 100 * 1024;
 
-/// What a node is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Description {
+pub struct NodeConfig {
     /// Its name, which is its host name, too.
     pub name: Arc<str>,
-    /// Its address.
     pub address: IpAddr,
     /// Labels besides those that each node has.
     pub labels: Vec<(String, String)>,
@@ -44,7 +42,7 @@ pub struct Description {
     pub pods: u32,
 }
 
-/// The conditions of a node that is well: type, status, reason and message.
+/// The conditions of a healthy node: type, status, reason and message.
 const CONDITIONS: [[&str; 4]; 4] = [
     ["MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"],
     ["DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"],
@@ -52,7 +50,7 @@ const CONDITIONS: [[&str; 4]; 4] = [
     ["Ready", "True", "KubeletReady", "kubelet is posting ready status"],
 ];
 
-impl Description {
+impl NodeConfig {
     /// The object with which the node registers itself.
     pub fn object(&self, now: Timestamp) -> Value {
         let mut labels = json!({ "kubernetes.io/hostname": *self.name });
@@ -92,7 +90,7 @@ impl Description {
         // 100 GiB, of which a kubelet keeps a tenth free.
         status["capacity"] = amounts(memory, "104857600Ki".to_owned());
         status["allocatable"] = amounts(memory.saturating_sub(MEMORY_RESERVED_KIB), "96636764160".to_owned());
-        // What others say that it has, such as devices, and pods can have all of it.
+        // Extended resources advertised by others, such as devices, are fully allocatable.
         let others = old["capacity"].as_object().into_iter().flatten().filter(|(name, _)| name.contains('/'));
         for (name, amount) in others {
             for list in ["capacity", "allocatable"] {
@@ -137,7 +135,7 @@ impl Description {
     }
 }
 
-/// The conditions, those of others first where they stood.
+/// The kubelet's conditions, merged into the existing ones in place.
 fn conditions(old: &Value, now: Timestamp) -> Vec<Value> {
     let mut all = old.as_array().cloned().unwrap_or_default();
     for [kind, status, reason, message] in CONDITIONS {
@@ -159,26 +157,25 @@ fn conditions(old: &Value, now: Timestamp) -> Vec<Value> {
     all
 }
 
-/// When a node showed itself last, and what.
+/// The last status report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     /// When, and how many images it had.
-    shown: Option<(Timestamp, usize)>,
+    reported: Option<(Timestamp, usize)>,
 }
 
 impl Heartbeat {
-    /// Whether the node has to show itself; `node` is what the API shows of it.
+    /// Whether the status must be reported; `node` is the cached Node.
     pub fn is_due(self, node: &Node, images: usize, now: Timestamp) -> bool {
         let is_so =
             |[kind, status, ..]: &[&str; 4]| node.condition(kind).map(Condition::status) == Some(*status);
-        self.shown.is_none_or(|(at, shown)| shown != images || now.since(at) >= REPORT_PERIOD)
+        self.reported.is_none_or(|(at, shown)| shown != images || now.since(at) >= REPORT_PERIOD)
             || !CONDITIONS.iter().all(is_so)
             || node.status.has_unallocatable
     }
 
-    /// Notes that it has.
-    pub fn is_shown(&mut self, images: usize, now: Timestamp) {
-        self.shown = Some((now, images));
+    pub fn mark_reported(&mut self, images: usize, now: Timestamp) {
+        self.reported = Some((now, images));
     }
 }
 
@@ -205,8 +202,8 @@ mod tests {
     use super::*;
     use crate::core::patch;
 
-    fn node() -> Description {
-        Description {
+    fn node() -> NodeConfig {
+        NodeConfig {
             name: "n".into(),
             address: "198.18.0.1".parse().unwrap(),
             labels: vec![("zone".to_owned(), "a".to_owned())],
@@ -221,14 +218,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_shows_itself_when_it_has_changed_and_every_five_minutes() {
+    fn status_is_reported_on_change_and_every_five_minutes() {
         let object = node().object(at(0));
         assert_eq!(object["metadata"]["labels"]["kubernetes.io/arch"], "amd64");
         assert_eq!(object["status"]["allocatable"]["memory"], "946176Ki");
         let view: Node = serde_json::from_str(&object.to_string()).unwrap();
         let mut heartbeat = Heartbeat::default();
         assert!(heartbeat.is_due(&view, 0, at(0)), "a new process shows that it is there");
-        heartbeat.is_shown(0, at(0));
+        heartbeat.mark_reported(0, at(0));
         assert_eq!(
             [(0, 299), (1, 299), (0, 300)].map(|(images, time)| heartbeat.is_due(&view, images, at(time))),
             [false, true, true]

@@ -1,7 +1,5 @@
 //! Moves through JSON whose syntax was checked, token by token.
 //!
-//! Owns the position.
-//!
 //! # Invariants
 //! - The syntax was checked, so nothing is checked here.
 //! - Past the end there is nothing, and every loop ends.
@@ -11,12 +9,12 @@ use std::borrow::Cow;
 use super::quote::unquote;
 
 /// A position in JSON whose syntax was checked.
-pub(crate) struct Scan<'a> {
+pub(crate) struct Scanner<'a> {
     pub(crate) data: &'a [u8],
     pub(crate) at: usize,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> Scanner<'a> {
     /// The first byte of the next token.
     pub(crate) fn peek(&mut self) -> u8 {
         while let Some(byte) = self.data.get(self.at) {
@@ -93,7 +91,7 @@ impl<'a> Scan<'a> {
         &self.data[from..self.at]
     }
 
-    /// Past the value that begins here; its text.
+    /// Skips the next value and returns its byte range.
     pub(crate) fn raw(&mut self) -> (usize, usize) {
         self.peek();
         let from = self.at;
@@ -101,7 +99,7 @@ impl<'a> Scan<'a> {
         (from, self.at)
     }
 
-    /// Past the value that begins here, without recursion.
+    /// Skips the next value, without recursion.
     pub(crate) fn skip(&mut self) {
         let mut depth = 0usize;
         loop {
@@ -132,8 +130,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// What Go's errors call the value that begins here; with the digits of a number where it was a number's place.
-    pub(crate) fn word(&mut self, number_wanted: bool) -> String {
+    /// The next value's description in Go's errors; it includes the digits if a number was expected.
+    pub(crate) fn describe_value(&mut self, number_wanted: bool) -> String {
         match self.peek() {
             b'"' => "string".to_owned(),
             b'{' => "object".to_owned(),

@@ -1,7 +1,5 @@
 //! Decodes the message of a type into a tree.
 //!
-//! Owns the walk.
-//!
 //! # Invariants
 //! - As in the generated Go code an embedded message that comes twice is merged, any other field that comes twice is replaced,
 //!   and unknown fields are skipped.
@@ -10,10 +8,10 @@
 
 use bytes::Bytes;
 
-use super::wire::{ProtoError, Tag, Wire};
+use super::wire::{ProtoError, Tag, WireReader};
 use crate::json::TREE_DEPTH_MAX;
 use crate::special::Special;
-use crate::table::{Field, Numbered, Schema, Shape, ShapeId, Table, TypeId};
+use crate::table::{Field, ProtoField, Schema, Shape, ShapeId, Table, TypeId};
 use crate::{Object, Text, Value};
 
 /// Decodes the message of an object of type `id`, which has no envelope. Strings share `data`.
@@ -35,7 +33,7 @@ struct Decoder<'a> {
     depth: usize,
     /// Whether the entries of a map did not come in order.
     unsorted: bool,
-    /// The bytes behind the ends of entries that belong to their values too.
+    /// Bytes read past the ends of map entries; see `entry`.
     read_twice: usize,
 }
 
@@ -50,23 +48,23 @@ impl Table {
         schema: Schema,
         id: TypeId,
         number: u32,
-    ) -> Option<(&Field, Numbered)> {
-        let all = self.numbered(id);
+    ) -> Option<(&Field, ProtoField)> {
+        let all = self.proto_fields(id);
         if let Some(&known) = all.get(number as usize - 1) {
             let field = &self.fields[known.field as usize];
-            if field.number == number && field.since.holds(schema.minor) {
+            if field.number == number && field.since.contains(schema.minor) {
                 return Some((field, known));
             }
         }
         let known = all.iter().find(|known| {
             let field = &self.fields[known.field as usize];
-            field.number == number && field.since.holds(schema.minor)
+            field.number == number && field.since.contains(schema.minor)
         })?;
         Some((&self.fields[known.field as usize], *known))
     }
 }
 
-/// What Go calls a field.
+/// A field's Go name.
 fn go_name(table: &Table, field: &Field) -> String {
     if let Some(name) = field.go {
         return name.to_owned();
@@ -86,7 +84,7 @@ impl Decoder<'_> {
         let table = self.schema.table;
         let members = table.members(id);
         let name = |at: u16| table.field(members[usize::from(at)]).name;
-        let mut found: Found = old.map(|old| self.schema.placed(id, old)).unwrap_or_default();
+        let mut found: Found = old.map(|old| self.schema.indexed_fields(id, old)).unwrap_or_default();
         self.structure(id, data, 0, &mut found)?;
         found.sort_by_key(|(at, _)| *at);
         Ok(Object { entries: found.into_iter().map(|(at, value)| (Text::fixed(name(at)), value)).collect() })
@@ -100,7 +98,7 @@ impl Decoder<'_> {
         }
         let table = self.schema.table;
         let message = table.type_of(id).name;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag(message)?;
             let Some((field, known)) = table.numbered_field(self.schema, id, tag.number) else {
@@ -137,7 +135,7 @@ impl Decoder<'_> {
         &mut self,
         id: ShapeId,
         tag: Tag,
-        wire: &mut Wire<'_>,
+        wire: &mut WireReader<'_>,
         old: Option<Value>,
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<Option<Value>, ProtoError> {
@@ -148,10 +146,10 @@ impl Decoder<'_> {
                     Some(Value::List(items)) => items,
                     _ => Vec::new(),
                 };
-                let packed = tag.wire == 2 && wire_of(table.shape(inner)) != 2;
+                let packed = tag.wire == 2 && wire_type(table.shape(inner)) != 2;
                 if packed {
-                    let mut numbers = Wire::new(wire.bytes()?);
-                    let tag = Tag { wire: wire_of(table.shape(inner)), ..tag };
+                    let mut numbers = WireReader::new(wire.bytes()?);
+                    let tag = Tag { wire: wire_type(table.shape(inner)), ..tag };
                     while !numbers.is_done() {
                         let value = self.value(inner, tag, &mut numbers, None, wrong)?;
                         items.push(value.unwrap_or_else(|| table.zero(inner)));
@@ -171,7 +169,7 @@ impl Decoder<'_> {
                     _ => Object::new(),
                 };
                 let (from, to) = wire.range()?;
-                let entry = self.entry(inner, &Wire { data: wire.data, at: from }, to, wrong)?;
+                let entry = self.entry(inner, &WireReader { data: wire.data, at: from }, to, wrong)?;
                 self.unsorted |= map.entries.last().is_some_and(|last| last.0 >= entry.0);
                 map.entries.push(entry);
                 Ok(Some(Value::Object(map)))
@@ -184,13 +182,13 @@ impl Decoder<'_> {
         }
     }
 
-    /// One entry of a map, which ends at `to`. As in the generated code its key and its value are bounded by the end of
-    /// the message around it alone, and what they take behind `to` is read again: here not more than there are bytes in
-    /// all, since entries in entries would double the work each time.
+    /// One map entry, ending at `to`. As in the generated code, key and value are bounded only by the enclosing message, and
+    /// bytes past `to` are read again. Here that is limited to the input's size, since nested entries would double the work
+    /// at each level.
     fn entry(
         &mut self,
         inner: ShapeId,
-        begin: &Wire<'_>,
+        begin: &WireReader<'_>,
         to: usize,
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<(Text, Value), ProtoError> {
@@ -202,8 +200,8 @@ impl Decoder<'_> {
             match number {
                 1 => name = self.text(wire.bytes()?),
                 2 => {
-                    // The generated code does not look at the form here.
-                    let form = wire_of(self.schema.table.shape(inner));
+                    // The generated code ignores the wire type here.
+                    let form = wire_type(self.schema.table.shape(inner));
                     value = self.value(inner, Tag { number: 2, wire: form }, &mut wire, None, wrong)?;
                 }
                 _ => {
@@ -234,21 +232,21 @@ impl Decoder<'_> {
         &mut self,
         id: ShapeId,
         tag: Tag,
-        wire: &mut Wire<'_>,
+        wire: &mut WireReader<'_>,
         old: Option<Value>,
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<Option<Value>, ProtoError> {
         let table = self.schema.table;
         let shape = table.shape(id);
-        if tag.wire != wire_of(shape) {
+        if tag.wire != wire_type(shape) {
             return Err(wrong());
         }
         Ok(match shape {
             Shape::Bool => (wire.varint()? != 0).then_some(Value::Bool(true)),
-            Shape::Int32 => whole(i64::from(wire.varint()? as i32)),
-            Shape::Int64 => whole(wire.varint()? as i64),
-            Shape::Uint8 => whole(i64::from(wire.varint()? as u8)),
-            Shape::Uint32 => whole(i64::from(wire.varint()? as u32)),
+            Shape::Int32 => nonzero_int(i64::from(wire.varint()? as i32)),
+            Shape::Int64 => nonzero_int(wire.varint()? as i64),
+            Shape::Uint8 => nonzero_int(i64::from(wire.varint()? as u8)),
+            Shape::Uint32 => nonzero_int(i64::from(wire.varint()? as u32)),
             Shape::Uint64 => Some(wire.varint()?).filter(|&number| number != 0).map(Value::Uint),
             Shape::Float64 => {
                 let number = f64::from_bits(wire.fixed64()?);
@@ -272,7 +270,7 @@ impl Decoder<'_> {
                 let message = table.shapes[id.0 as usize].written;
                 let message = message.rsplit('.').next().unwrap_or(message);
                 let items = self.items(message, list, wire.bytes()?, wrong)?;
-                // Behind a length a missing list is an empty one, as Go makes it.
+                // A wrapper message without items is an empty list, as in Go.
                 Some(items.unwrap_or_else(|| Value::List(Vec::new())))
             }
             Shape::Pointer(inner) => self.value(inner, tag, wire, old, wrong)?,
@@ -292,7 +290,7 @@ impl Decoder<'_> {
         wrong: &dyn Fn() -> ProtoError,
     ) -> Result<Option<Value>, ProtoError> {
         let mut found = None;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag(message)?;
             if tag.number == 1 {
@@ -306,7 +304,7 @@ impl Decoder<'_> {
 
     fn special(&mut self, id: ShapeId, special: Special, data: &[u8]) -> Result<Option<Value>, ProtoError> {
         let table = self.schema.table;
-        let (one, many) = table.schemas_beside(id);
+        let (one, many) = table.json_schema_shapes(id);
         let (schema_number, list) = match special {
             Special::FieldsV1 | Special::RawExtension | Special::Json => return self.raw(special, data),
             Special::SchemaOrArray => (1, many),
@@ -315,7 +313,7 @@ impl Decoder<'_> {
             _ => return super::special::read(special, self.shared, data),
         };
         let mut found = None;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag("JSONSchemaProps")?;
             let wrong = || ProtoError::WrongWireType { wire: tag.wire, field: "Schema".to_owned() };
@@ -346,13 +344,13 @@ impl Decoder<'_> {
             _ => ("JSON", "v1.JSON"),
         };
         let mut found = None;
-        let mut wire = Wire::new(data);
+        let mut wire = WireReader::new(data);
         while !wire.is_done() {
             let tag = wire.tag(message)?;
             match (tag.number, tag.wire) {
                 (1, 2) => {
                     let raw = wire.bytes()?;
-                    // Upstream takes anything here and fails each time it writes the object as JSON.
+                    // Upstream accepts anything here and fails each time it writes the object as JSON.
                     if !raw.is_empty() {
                         crate::json::check(raw).map_err(|error| {
                             ProtoError::Value(format!(
@@ -370,12 +368,12 @@ impl Decoder<'_> {
     }
 }
 
-fn whole(number: i64) -> Option<Value> {
+fn nonzero_int(number: i64) -> Option<Value> {
     (number != 0).then_some(Value::Int(number))
 }
 
-/// The form a shape is written in.
-pub(crate) fn wire_of(shape: Shape) -> u8 {
+/// The protobuf wire type of a shape.
+pub(crate) fn wire_type(shape: Shape) -> u8 {
     match shape {
         Shape::Bool | Shape::Int32 | Shape::Int64 | Shape::Uint8 | Shape::Uint32 | Shape::Uint64 => 0,
         Shape::Float64 => 1,

@@ -1,14 +1,14 @@
-//! The envelope around a stored or sent message: four bytes, then the kind, the message and two content fields.
+//! The protobuf envelope: a four-byte prefix, then a `runtime.Unknown` with TypeMeta, the message and two content fields.
 //!
 //! # Invariants
-//! - What [`seal`] wrote, [`open`] reads.
+//! - [`wrap_envelope`] and [`parse_envelope`] round-trip.
 //!
 //! Source: apimachinery, pkg/runtime/types_proto.go and pkg/runtime/serializer/protobuf.
 
 use bytes::Bytes;
 
-use super::reverse::Reverse;
-use super::wire::{ProtoError, Wire};
+use super::reverse::ReverseBuffer;
+use super::wire::{ProtoError, WireReader};
 use super::{decode_message, encode_message};
 use crate::table::{Schema, TypeId};
 use crate::{Object, Text, Value};
@@ -16,7 +16,7 @@ use crate::{Object, Text, Value};
 /// The first bytes of every enveloped message.
 pub const PREFIX: &[u8; 4] = b"k8s\0";
 
-/// An opened envelope.
+/// A parsed envelope.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Envelope {
     /// `apps/v1`.
@@ -25,17 +25,17 @@ pub struct Envelope {
     pub kind: Text,
     /// The message.
     pub raw: Bytes,
-    /// How it is encoded further; empty in practice.
+    /// The message's content encoding; empty in practice.
     pub content_encoding: Text,
-    /// What it is; empty for protobuf.
+    /// The message's content type; empty for protobuf.
     pub content_type: Text,
 }
 
-/// Opens an envelope.
+/// Parses an envelope.
 ///
 /// # Errors
 /// Go's error.
-pub fn open(data: &Bytes) -> Result<Envelope, ProtoError> {
+pub fn parse_envelope(data: &Bytes) -> Result<Envelope, ProtoError> {
     if data.is_empty() {
         return Err(ProtoError::Empty);
     }
@@ -70,7 +70,7 @@ fn fields<'a, const N: usize>(
     data: &'a [u8],
     mut found: impl FnMut(usize, &'a [u8]) -> Result<(), ProtoError>,
 ) -> Result<(), ProtoError> {
-    let mut wire = Wire::new(data);
+    let mut wire = WireReader::new(data);
     while !wire.is_done() {
         let tag = wire.tag(message)?;
         match names.get(tag.number as usize - 1) {
@@ -85,13 +85,13 @@ fn fields<'a, const N: usize>(
 }
 
 /// Puts an envelope around a message.
-pub fn seal(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
+pub fn wrap_envelope(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
     [&head(api_version, kind, raw.len()), raw, TAIL].concat()
 }
 
-/// What stands before a message of this length in its envelope.
+/// The envelope's bytes before a message of this length.
 pub(crate) fn head(api_version: &str, kind: &str, length: usize) -> Vec<u8> {
-    let mut out = Reverse::new();
+    let mut out = ReverseBuffer::new();
     out.varint(length as u64);
     out.tag(2, 2);
     let from = out.len();
@@ -102,12 +102,12 @@ pub(crate) fn head(api_version: &str, kind: &str, length: usize) -> Vec<u8> {
     out.finish()
 }
 
-/// What stands behind a message in its envelope: its encoding and type, both empty.
+/// The envelope's bytes after the message: content encoding and type, both empty.
 pub(crate) const TAIL: &[u8] = &[3 << 3 | 2, 0, 4 << 3 | 2, 0];
 
 /// The message of a watch event around an encoded object; it has no envelope itself.
 pub fn watch_event(verb: &str, object: &[u8]) -> Vec<u8> {
-    let mut out = Reverse::new();
+    let mut out = ReverseBuffer::new();
     let from = out.len();
     out.field(1, object);
     out.close(2, from);
@@ -115,12 +115,12 @@ pub fn watch_event(verb: &str, object: &[u8]) -> Vec<u8> {
     out.finish()
 }
 
-/// Encodes an object of type `id` with its envelope; kind and version are those the object says.
+/// Encodes an object of type `id` in an envelope with the object's `kind` and `apiVersion`.
 pub fn encode(schema: Schema, id: TypeId, object: &Object) -> Vec<u8> {
-    seal(object.api_version(), object.kind(), &encode_message(schema, id, object))
+    wrap_envelope(object.api_version(), object.kind(), &encode_message(schema, id, object))
 }
 
-/// Decodes the message of an envelope as an object of type `id`, which then says its kind and version.
+/// Decodes an envelope's message as an object of type `id`, and sets its `kind` and `apiVersion`.
 ///
 /// # Errors
 /// Go's error.
@@ -128,10 +128,10 @@ pub fn decode(schema: Schema, id: TypeId, envelope: &Envelope) -> Result<Object,
     let mut object = decode_message(schema, id, &envelope.raw)?;
     if schema.table.type_of(id).is_kind {
         let meta = [("kind", &envelope.kind), ("apiVersion", &envelope.api_version)];
-        let said = meta.into_iter().filter(|(_, text)| !text.is_empty());
-        let said: Vec<_> =
-            said.map(|(name, text)| (Text::fixed(name), Value::String(text.clone()))).collect();
-        object.entries.splice(0..0, said);
+        let type_meta = meta.into_iter().filter(|(_, text)| !text.is_empty());
+        let type_meta: Vec<_> =
+            type_meta.map(|(name, text)| (Text::fixed(name), Value::String(text.clone()))).collect();
+        object.entries.splice(0..0, type_meta);
     }
     Ok(object)
 }

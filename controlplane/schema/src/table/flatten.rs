@@ -1,16 +1,14 @@
 //! Puts the fields of embedded structs where JSON shows them: in the parent, at the place of the embedded one.
 //!
-//! Owns the lists of members and of numbered fields of each type.
-//!
 //! # Invariants
 //! - Members keep Go's order.
 //! - A name nearer to the struct hides one that is deeper, as Go does.
 //!
 //! Source: Go, encoding/json, `typeFields`.
 
-use super::{Field, Member, Numbered, Shape, Table, TypeId};
+use super::{Field, Member, ProtoField, Shape, Table, TypeId};
 
-/// Fills [`Table::members`] and [`Table::numbered`].
+/// Fills [`Table::members`] and [`Table::proto_fields`].
 pub(super) fn all(table: &mut Table) {
     for at in 0..table.types.len() {
         let id = TypeId(at as u16);
@@ -32,11 +30,11 @@ pub(super) fn all(table: &mut Table) {
     for at in 0..table.types.len() {
         let id = TypeId(at as u16);
         number(table, id);
-        table.types[at].always = always(table, id);
+        table.types[at].always_emitted = always(table, id);
     }
 }
 
-/// The members without which JSON is not complete, as bits.
+/// Bit set of the members that JSON emits even if they are unset.
 fn always(table: &Table, id: TypeId) -> u64 {
     let members = table.members(id);
     if members.len() > 64 {
@@ -50,12 +48,12 @@ fn always(table: &Table, id: TypeId) -> u64 {
     bits.fold(0, |all, bit| all | bit)
 }
 
-/// Orders the fields of a struct by their numbers. The members of an embedded struct stand together and in their own
-/// order, so the place of the first one is enough to find the others; a test holds the data to that.
+/// Orders the fields of a struct by their numbers. The members of an embedded struct are contiguous and in order, so the
+/// index of the first is enough to find the others; a test checks this for all data.
 fn number(table: &mut Table, id: TypeId) {
     let (first, end) = table.type_of(id).fields;
     let members = table.members(id);
-    let mut numbered: Vec<Numbered> = (first..end)
+    let mut numbered: Vec<ProtoField> = (first..end)
         .filter(|&at| table.fields[at as usize].number != 0)
         .map(|at| {
             let field = &table.fields[at as usize];
@@ -66,13 +64,13 @@ fn number(table: &mut Table, id: TypeId) {
                 _ => Some(at),
             };
             let member = members.iter().position(|member| Some(member.field) == leads);
-            Numbered { field: at, member: member.unwrap_or_default() as u16 }
+            ProtoField { field: at, member: member.unwrap_or_default() as u16 }
         })
         .collect();
     numbered.sort_by_key(|known| table.fields[known.field as usize].number);
-    let from = table.numbered.len() as u32;
-    table.numbered.extend(numbered);
-    table.types[id.0 as usize].numbered = (from, table.numbered.len() as u32);
+    let from = table.proto_fields.len() as u32;
+    table.proto_fields.extend(numbered);
+    table.types[id.0 as usize].numbered = (from, table.proto_fields.len() as u32);
 }
 
 fn collect(
@@ -86,7 +84,7 @@ fn collect(
     for at in from..to {
         let field = &table.fields[at as usize];
         if !field.is_inline() {
-            found.push((depth, id, Member { field: at, through }));
+            found.push((depth, id, Member { field: at, embedded_in: through }));
             continue;
         }
         let mut shape = table.shape(field.shape);

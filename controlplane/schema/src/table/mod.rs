@@ -1,11 +1,9 @@
 //! The table of Kubernetes types, fields and resources, read once from the text beside this crate.
 //!
-//! Owns the compact arrays and their lookups.
-//!
 //! # Invariants
 //! - Immutable after the first use.
 //! - A name is a slice of the embedded text, never a copy.
-//! - What a minor version lacks is filtered by [`Since`], so the three minors share one table.
+//! - Entries are filtered by [`MinorRange`], so the three minors share one table.
 //!
 //! Source: the struct tags of k8s.io/api, written as text by `controlplane/schema/generate`.
 
@@ -14,7 +12,7 @@ mod flatten;
 mod go_type;
 pub mod groups;
 mod kinds;
-mod named;
+mod openapi;
 mod parse;
 mod view;
 
@@ -47,23 +45,23 @@ impl Minor {
     pub const OLDEST: Minor = Minor(35);
 }
 
-/// The minors that have a line: both ends inclusive.
+/// The minors in which an entry exists, both ends inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Since {
+pub struct MinorRange {
     pub(crate) first: u8,
     pub(crate) last: u8,
 }
 
-impl Since {
-    pub(crate) const ALWAYS: Since = Since { first: 0, last: u8::MAX };
+impl MinorRange {
+    pub(crate) const ALWAYS: MinorRange = MinorRange { first: 0, last: u8::MAX };
 
-    /// Whether `minor` has it.
-    pub fn holds(self, minor: Minor) -> bool {
+    /// Whether `minor` is in the range.
+    pub fn contains(self, minor: Minor) -> bool {
         (self.first..=self.last).contains(&minor.0)
     }
 }
 
-/// What a Go type looks like, one step deep.
+/// The outermost level of a Go type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Shape {
     /// `bool`.
@@ -88,7 +86,7 @@ pub enum Shape {
     Any,
     /// A struct.
     Struct(TypeId),
-    /// A type whose codec is written by hand.
+    /// A type with custom marshalling.
     Special(Special),
     /// A list in JSON, a message with the field `items = 1` in protobuf; the shape of the list.
     Wrapped(ShapeId),
@@ -102,7 +100,7 @@ pub enum Shape {
 
 /// A shape with its names: error texts print them.
 #[derive(Debug)]
-pub struct Named {
+pub struct NamedShape {
     /// The shape.
     pub shape: Shape,
     /// How the table writes it.
@@ -130,18 +128,18 @@ pub struct Type {
     pub(crate) package: u16,
     /// Whether it embeds TypeMeta, so that kind and apiVersion are its first fields.
     pub is_kind: bool,
-    /// Whether its fields have one owner together.
+    /// Whether it is atomic for server-side apply.
     pub is_atomic: bool,
-    /// Whether it may have other fields than those that are declared, which hold any JSON.
+    /// Whether it accepts undeclared fields, which hold any JSON.
     pub is_open: bool,
     pub(crate) fields: (u32, u32),
     pub(crate) members: (u32, u32),
     pub(crate) numbered: (u32, u32),
-    /// The members that JSON shows even if they are missing, one bit each; all of them if there are more than bits.
-    pub(crate) always: u64,
-    pub(crate) since: Since,
-    /// The words of its line behind its name: `union`, `struct=atomic`.
-    pub words: &'static str,
+    /// Bit set of the members that JSON emits even if unset; all bits for more than 64 members.
+    pub(crate) always_emitted: u64,
+    pub(crate) since: MinorRange,
+    /// The rest of its line: `union`, `struct=atomic`.
+    pub markers: &'static str,
 }
 
 /// A field of a struct, as declared.
@@ -157,8 +155,8 @@ pub struct Field {
     pub shape: ShapeId,
     pub(crate) flags: u16,
     /// The minors that have it.
-    pub since: Since,
-    /// Merge, list and map rules, defaults: the words of the line that codecs do not need.
+    pub since: MinorRange,
+    /// The markers that codecs do not need: patch strategy, list and map type, default.
     pub rules: &'static str,
 }
 
@@ -204,17 +202,17 @@ impl Field {
         self.go.map_or_else(|| first.to_uppercase() + rest, str::to_owned)
     }
 
-    /// A list whose elements have owners of their own, known by their values.
+    /// Whether the list type is `set`.
     pub fn is_set(&self) -> bool {
         self.flags & Self::SET != 0
     }
 
-    /// A list whose elements have owners of their own, known by the fields of the rule `keys`.
+    /// Whether the list type is `map`; the rule `keys` has the key fields.
     pub fn is_keyed(&self) -> bool {
         self.flags & Self::KEYED != 0
     }
 
-    /// Whether a map or struct has one owner here, where the field says so; its type may say it too.
+    /// Whether the field marks its map or struct atomic or granular; none leaves it to the type.
     pub fn is_atomic(&self) -> Option<bool> {
         match self.flags & (Self::ATOMIC | Self::GRANULAR) {
             0 => None,
@@ -233,12 +231,12 @@ impl Field {
 pub struct Member {
     pub(crate) field: u32,
     /// The embedded field it came through, as a position in `Table::fields`; none for the struct's own.
-    pub(crate) through: Option<u32>,
+    pub(crate) embedded_in: Option<u32>,
 }
 
 /// A field that is in protobuf.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Numbered {
+pub(crate) struct ProtoField {
     pub(crate) field: u32,
     /// Its position in the members of its struct; of an embedded struct that of its first member.
     pub(crate) member: u16,
@@ -252,8 +250,8 @@ pub struct Table {
     pub(crate) fields: Vec<Field>,
     pub(crate) members: Vec<Member>,
     /// The fields of a type that are in protobuf, by ascending number.
-    pub(crate) numbered: Vec<Numbered>,
-    pub(crate) shapes: Vec<Named>,
+    pub(crate) proto_fields: Vec<ProtoField>,
+    pub(crate) shapes: Vec<NamedShape>,
     pub(crate) by_name: HashMap<(u16, &'static str), TypeId>,
     pub(crate) by_group_version: HashMap<(&'static str, &'static str), u16>,
     pub(crate) enums: Vec<(u16, &'static str, &'static str)>,
@@ -348,20 +346,20 @@ impl Table {
         &self.fields[member.field as usize]
     }
 
-    pub(crate) fn numbered(&self, id: TypeId) -> &[Numbered] {
+    pub(crate) fn proto_fields(&self, id: TypeId) -> &[ProtoField] {
         let (from, to) = self.type_of(id).numbered;
-        &self.numbered[from as usize..to as usize]
+        &self.proto_fields[from as usize..to as usize]
     }
 
     /// The shapes of `JSONSchemaProps` and of a list of them, of the package in which a shape is written.
-    pub fn schemas_beside(&self, id: ShapeId) -> (ShapeId, ShapeId) {
+    pub fn json_schema_shapes(&self, id: ShapeId) -> (ShapeId, ShapeId) {
         let package = self.shapes[id.0 as usize].package;
         let found = self.schemas.iter().find(|known| known.0 == package).or(self.schemas.first());
         found.map_or((self.strings, self.strings), |&(_, one, many)| (one, many))
     }
 
     /// A type by package (`core.v1`) and name.
-    pub fn named(&self, package: &str, name: &str) -> Option<TypeId> {
+    pub fn type_by_name(&self, package: &str, name: &str) -> Option<TypeId> {
         let package = self.packages.iter().position(|known| known.name == package)?;
         self.by_name.get(&(package as u16, name)).copied()
     }

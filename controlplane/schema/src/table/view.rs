@@ -1,7 +1,5 @@
 //! The table as one minor version of Kubernetes sees it.
 //!
-//! Owns what a minor has and what it lacks, and the kinds every group shares.
-//!
 //! # Invariants
 //! - A line of the table that a minor lacks is never shown.
 //!
@@ -9,12 +7,12 @@
 
 use super::{Field, Member, Minor, Resource, Table, TypeId};
 
-/// The table as one minor version sees it: what codecs take.
+/// The table as one minor version sees it; the input of every codec.
 #[derive(Clone, Copy, Debug)]
 pub struct Schema {
     pub(crate) table: &'static Table,
     pub(crate) minor: Minor,
-    /// The group whose kinds a user has defined; empty for none.
+    /// The API group of a CRD; empty for none.
     custom: &'static str,
 }
 
@@ -24,7 +22,7 @@ impl Schema {
         Schema { table: Table::get(), minor, custom: "" }
     }
 
-    /// The same with the kinds of a group that a user has defined: all of them have one type, [`Table::unstructured`].
+    /// Adds a CRD's group. All its kinds have the type [`Table::unstructured`].
     #[must_use]
     pub fn with_custom(self, group: &'static str) -> Schema {
         Schema { custom: group, ..self }
@@ -48,16 +46,16 @@ impl Schema {
     /// The type of a kind; kinds that every group serves (`DeleteOptions`, `WatchEvent`, ...) are found too.
     pub fn kind(self, group: &str, version: &str, kind: &str) -> Option<TypeId> {
         let table = self.table;
-        if self.is_custom(group) && !EVERYWHERE.contains(&kind) {
+        if self.is_custom(group) && !COMMON_KINDS.contains(&kind) {
             return Some(table.unstructured);
         }
         let own =
             table.by_group_version.get(&(group, version)).and_then(|&package| table.kind_in(package, kind));
         let id = own.or_else(|| self.shared_kind(group, version, kind))?;
-        table.type_of(id).since.holds(self.minor).then_some(id)
+        table.type_of(id).since.contains(self.minor).then_some(id)
     }
 
-    /// Whether a group is the one whose custom resources are read; the core group, which has no name, never is.
+    /// Whether this is the CRD's group; the core group, whose name is empty, never is.
     fn is_custom(self, group: &str) -> bool {
         !self.custom.is_empty() && group == self.custom
     }
@@ -65,15 +63,15 @@ impl Schema {
     /// A kind of meta/v1 that a group and version has besides its own.
     fn shared_kind(self, group: &str, version: &str, kind: &str) -> Option<TypeId> {
         let table = self.table;
-        let meta = |package| table.named(package, kind);
+        let meta = |package| table.type_by_name(package, kind);
         let known = || table.by_group_version.contains_key(&(group, version));
         match (group, version) {
             ("meta.k8s.io", "v1beta1") if META.contains(&kind) => {
                 meta("meta.v1beta1").or_else(|| meta("meta.v1"))
             }
-            ("meta.k8s.io", "v1") if META.contains(&kind) || EVERYWHERE.contains(&kind) => meta("meta.v1"),
+            ("meta.k8s.io", "v1") if META.contains(&kind) || COMMON_KINDS.contains(&kind) => meta("meta.v1"),
             _ if UNVERSIONED.contains(&kind) => meta("meta.v1"),
-            _ if EVERYWHERE.contains(&kind) && (known() || self.is_custom(group)) => meta("meta.v1"),
+            _ if COMMON_KINDS.contains(&kind) && (known() || self.is_custom(group)) => meta("meta.v1"),
             _ => None,
         }
     }
@@ -83,19 +81,19 @@ impl Schema {
         let table = self.table;
         let known =
             |held: &&Resource| held.group == group && held.version == version && held.name == resource;
-        table.resources.iter().filter(|held| held.since.holds(self.minor)).find(known)
+        table.resources.iter().filter(|held| held.since.contains(self.minor)).find(known)
     }
 
     /// All resources this minor knows.
     pub fn resources(self) -> impl Iterator<Item = &'static Resource> {
-        self.table.resources.iter().filter(move |held| held.since.holds(self.minor))
+        self.table.resources.iter().filter(move |held| held.since.contains(self.minor))
     }
 
     /// The position of a field among the members of a type, as this minor has it.
     pub(crate) fn position(self, id: TypeId, name: &str) -> Option<u16> {
         let holds = |&member: &Member| {
             let field = self.table.field(member);
-            field.name == name && field.since.holds(self.minor)
+            field.name == name && field.since.contains(self.minor)
         };
         self.table.members(id).iter().position(holds).map(|at| at as u16)
     }
@@ -121,14 +119,14 @@ impl Schema {
 
     /// Whether this minor has a member, and the embedded field it came through.
     pub(crate) fn has(self, field: &Field, member: Member) -> bool {
-        field.since.holds(self.minor)
-            && member.through.is_none_or(|at| self.table.fields[at as usize].since.holds(self.minor))
+        field.since.contains(self.minor)
+            && member.embedded_in.is_none_or(|at| self.table.fields[at as usize].since.contains(self.minor))
     }
 }
 
 /// Kinds of meta/v1 that are registered in every group and version.
 /// Source: apimachinery, pkg/apis/meta/v1/register.go, `AddToGroupVersion`.
-const EVERYWHERE: [&str; 7] = [
+const COMMON_KINDS: [&str; 7] = [
     "WatchEvent",
     "ListOptions",
     "GetOptions",
@@ -138,9 +136,9 @@ const EVERYWHERE: [&str; 7] = [
     "PatchOptions",
 ];
 
-/// Kinds that belong to no group: they say `v1`, and are read whatever they say.
+/// Unversioned kinds: encoded as `v1`, decoded with any `apiVersion`.
 /// Source: apimachinery, pkg/runtime/scheme.go, `Scheme.New`.
 const UNVERSIONED: [&str; 5] = ["Status", "APIVersions", "APIGroup", "APIGroupList", "APIResourceList"];
 
-/// Kinds of meta.k8s.io, in which other objects are asked for.
+/// The kinds of meta.k8s.io that clients can request other objects as.
 const META: [&str; 4] = ["Table", "TableOptions", "PartialObjectMetadata", "PartialObjectMetadataList"];

@@ -1,7 +1,5 @@
 //! Writes JSON as YAML, with the keys in the order Go's library gives them.
 //!
-//! Owns blocks and keys.
-//!
 //! # Invariants
 //! - Lists in a struct are not indented.
 //! - An empty list or map is written in one line.
@@ -11,25 +9,25 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::layout::Layout;
+use super::emitter::Emitter;
 use super::resolve::{Plain, resolve};
 use super::scalar;
 use crate::go::float;
-use crate::json::{Scan, TREE_DEPTH_MAX};
+use crate::json::{Scanner, TREE_DEPTH_MAX};
 
 /// How much longer than its JSON a text may become by indentation alone.
 const INDENTATION_MAX: usize = 16;
 
 /// The YAML of JSON that an encoder of this crate wrote.
 pub fn from_json(data: &[u8]) -> Vec<u8> {
-    let mut scan = Scan { data, at: 0 };
+    let mut scan = Scanner { data, at: 0 };
     let mut indentation = 0;
     let tree = read(&mut scan, 0, &mut indentation);
     if indentation > INDENTATION_MAX * data.len() + (1 << 20) {
         // Thousands of elements hundreds of levels deep. JSON is YAML too.
         return data.to_vec();
     }
-    let mut writer = Writer { layout: Layout::new() };
+    let mut writer = Writer { layout: Emitter::new() };
     writer.node(&tree, 0, Place::Root);
     writer.layout.indent(0);
     writer.layout.out
@@ -38,15 +36,15 @@ pub fn from_json(data: &[u8]) -> Vec<u8> {
 /// JSON as a tree whose numbers are still text.
 enum Node<'a> {
     String(Cow<'a, str>),
-    /// A number, a truth value or null.
+    /// A number, a boolean or null.
     Word(&'a [u8]),
     List(Vec<Node<'a>>),
     Map(Vec<(Cow<'a, str>, Node<'a>)>),
 }
 
-/// What is nested deeper than a tree may be, which only JSON kept as written can be, stays JSON: that is YAML too.
-/// What each line is indented by is added up.
-fn read<'a>(scan: &mut Scan<'a>, depth: usize, indentation: &mut usize) -> Node<'a> {
+/// Values beyond the depth limit, which only raw JSON can reach, stay JSON: that is YAML too.
+/// `indentation` sums the indentation of all lines.
+fn read<'a>(scan: &mut Scanner<'a>, depth: usize, indentation: &mut usize) -> Node<'a> {
     *indentation += 2 * depth;
     match scan.peek() {
         b'{' | b'[' if depth > TREE_DEPTH_MAX => {
@@ -86,7 +84,7 @@ enum Place {
 }
 
 struct Writer {
-    layout: Layout,
+    layout: Emitter,
 }
 
 impl Writer {
@@ -149,8 +147,8 @@ fn number(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Sorts entries by merging. Keys do not have an order that holds for three (`12` < `1a` < `2` < `12`), on which the
-/// sort of the standard library may panic; the order of more than two such keys is chance upstream.
+/// A merge sort. The key order is not transitive (`12` < `1a` < `2` < `12`), on which the standard library's sort may
+/// panic; upstream's order of more than two such keys is random.
 fn sorted<'a>(mut entries: Vec<(Cow<'a, str>, Node<'a>)>) -> Vec<(Cow<'a, str>, Node<'a>)> {
     if entries.len() < 2 {
         return entries;

@@ -88,14 +88,14 @@ impl Bug {
         }
     }
 
-    /// What goes on beside the cluster; never ends.
+    /// What goes on beside the cluster; never returns.
     pub(crate) async fn run(self, cluster: Cluster) {
         for count in 0.. {
             cluster.world.sleep(Duration::from_secs(20)).await;
             if self == Bug::Restless {
                 let annotations = json!({ "count": count.to_string() });
                 let path = "/api/v1/namespaces/default";
-                cluster.change(path, json!({ "metadata": { "annotations": annotations } })).await;
+                cluster.patch(path, json!({ "metadata": { "annotations": annotations } })).await;
             }
         }
     }
@@ -105,7 +105,7 @@ impl Bug {
         self == Bug::Twice && request.method() == Method::POST && request.uri().path().ends_with("/pods")
     }
 
-    /// Changes what is stored; gives whether there was something to change.
+    /// Changes what is stored; returns whether there was something to change.
     pub(crate) async fn on_store(self, cluster: &Cluster) -> bool {
         match self {
             Bug::Moves => {
@@ -161,8 +161,8 @@ fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
 
 /// Puts a changed object in the place of the first that `change` accepts.
 async fn rewrite(cluster: &Cluster, kind: &str, mut change: impl FnMut(&mut Value) -> bool) -> bool {
-    let all = Range::of(Keys::Under(format!("/registry/{kind}/default/")));
-    for kept in cluster.store.list(all).await.expect("it is in memory").found.kept {
+    let all = Range::of(Keys::Prefix(format!("/registry/{kind}/default/")));
+    for kept in cluster.store.list(all).await.expect("it is in memory").found.items {
         let mut object = crate::observed::json(&kept.value);
         if !change(&mut object) {
             continue;

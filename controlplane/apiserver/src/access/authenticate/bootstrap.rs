@@ -1,9 +1,6 @@
-//! The tokens with which nodes join.
+//! Bootstrap token authentication, for nodes that join.
 //!
-//! Owns what such a token is.
-//!
-//! # Invariants
-//! - Each is a Secret of `kube-system` that says what the token is good for and until when.
+//! Each token is a Secret in `kube-system` that holds its usages and its expiration.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/auth/authenticator/token/bootstrap`; k8s.io/cluster-bootstrap `token/util`,
 //! `util/secrets`.
@@ -17,14 +14,14 @@ use super::{is_equal, lookup};
 use crate::access::Identity;
 use crate::server::Server;
 
-/// The group of all who join; others begin with it and a colon.
+/// The group of every bootstrap token; extra groups begin with it and a colon.
 const GROUP: &str = "system:bootstrappers";
 
-/// Who a token speaks for; none if it is no such token, or not good any more.
+/// The token's user; `None` if it is not a bootstrap token or no longer valid.
 ///
 /// # Errors
-/// A store that does not answer.
-pub(super) async fn check(server: &Server, token: &str) -> Result<Option<Identity>, String> {
+/// An unavailable store.
+pub(super) async fn authenticate(server: &Server, token: &str) -> Result<Option<Identity>, String> {
     let of = |text: &str, bytes: usize| {
         text.len() == bytes && text.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase())
     };
@@ -34,10 +31,10 @@ pub(super) async fn check(server: &Server, token: &str) -> Result<Option<Identit
     let name = format!("bootstrap-token-{id}");
     let found = lookup::object(server, "secrets", "kube-system", &name).await;
     let found = found.map_err(|refusal| refusal.message)?;
-    Ok(found.and_then(|found| holder(&found, id, secret, super::now(server))))
+    Ok(found.and_then(|found| validate_secret(&found, id, secret, super::now(server))))
 }
 
-fn holder(held: &Object, id: &str, secret: &str, now: i64) -> Option<Identity> {
+fn validate_secret(held: &Object, id: &str, secret: &str, now: i64) -> Option<Identity> {
     let data = |name: &str| match held.at(&["data", name]) {
         Some(Value::Bytes(bytes)) => std::str::from_utf8(bytes).unwrap_or_default(),
         _ => "",
@@ -52,15 +49,14 @@ fn holder(held: &Object, id: &str, secret: &str, now: i64) -> Option<Identity> {
         && (end.is_empty() || !is_over(end));
     let mut groups = BTreeSet::from([GROUP]);
     groups.extend(data("auth-extra-groups").split(',').filter(|group| !group.is_empty()));
-    (is_good && groups.iter().all(|group| *group == GROUP || is_extra(group))).then(|| Identity {
+    (is_good && groups.iter().all(|group| *group == GROUP || is_valid_extra_group(group))).then(|| Identity {
         user: format!("system:bootstrap:{id}"),
         groups: groups.into_iter().map(str::to_owned).collect(),
         ..Identity::default()
     })
 }
 
-/// Whether a group is one that such a token may give.
-fn is_extra(group: &str) -> bool {
+fn is_valid_extra_group(group: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
     let rest =
         group.strip_prefix(GROUP).and_then(|rest| rest.strip_prefix(':')).unwrap_or_default().as_bytes();

@@ -1,8 +1,7 @@
-//! What a service account token says, and whether it still holds.
+//! The claims of service account tokens, and their validation.
 //!
 //! # Invariants
-//! - A token is worth nothing once its account, or what it is bound to, is gone or another of the same name.
-//! - That is looked up anew each time.
+//! - A token is invalid once its account or its bound object is deleted or recreated. Both are looked up on every use.
 //!
 //! Source: k8s.io/kubernetes `pkg/serviceaccount/claims.go`.
 
@@ -17,38 +16,38 @@ use crate::server::Server;
 
 /// Seconds by which clocks may differ.
 const LEEWAY: i64 = 60;
-/// What a token can be bound to: claims, and their resources.
+/// Kinds of bound objects, as claim and resource.
 const BOUND: [(&str, &str); 3] = [("secret", "secrets"), ("pod", "pods"), ("node", "nodes")];
 
 /// An object by name and uid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Named {
+pub(crate) struct NameAndUid {
     pub(crate) name: String,
     pub(crate) uid: String,
 }
 
-/// What goes into a new token.
+/// The claims of a new token.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
     pub(crate) issuer: String,
     pub(crate) audiences: Vec<String>,
     pub(crate) namespace: String,
-    pub(crate) account: Named,
-    /// By the name of the claim.
-    pub(crate) bound: BTreeMap<&'static str, Named>,
+    pub(crate) account: NameAndUid,
+    /// Bound objects, by claim name.
+    pub(crate) bound: BTreeMap<&'static str, NameAndUid>,
     /// The token's own id.
     pub(crate) id: String,
     /// Seconds since 1970.
     pub(crate) now: i64,
-    /// Seconds that it is good for.
+    /// Lifetime in seconds.
     pub(crate) lifetime: i64,
-    /// After how many seconds its use is to be noted; none for never.
+    /// Seconds until `warnafter`, from which on the token counts as stale; `None` for never.
     pub(crate) warn_after: Option<i64>,
 }
 
 impl Claims {
-    pub(crate) fn written(&self) -> Value {
-        let named = |named: &Named| json!({ "name": named.name, "uid": named.uid });
+    pub(crate) fn to_json(&self) -> Value {
+        let named = |named: &NameAndUid| json!({ "name": named.name, "uid": named.uid });
         let mut own = json!({ "namespace": self.namespace, "serviceaccount": named(&self.account) });
         for (claim, object) in &self.bound {
             // The node of a pod may be gone already; then there is only its name.
@@ -70,28 +69,28 @@ impl Claims {
     }
 }
 
-/// Who a token speaks for, whose signature and audience are right.
+/// The user of a token whose signature and audience are verified.
 ///
 /// # Errors
-/// Upstream's words for what does not hold any more.
-pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, String> {
+/// The token is no longer valid; the message is upstream's.
+pub(super) async fn validate(server: &Server, claims: &Value) -> Result<Identity, String> {
     let now = super::now(server);
     check_times(claims, now)?;
     let own = &claims["kubernetes.io"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let named = |value: &Value| Named { name: text(&value["name"]), uid: text(&value["uid"]) };
+    let named = |value: &Value| NameAndUid { name: text(&value["name"]), uid: text(&value["uid"]) };
     let (namespace, account) = (text(&own["namespace"]), named(&own["serviceaccount"]));
     check_account(server, &namespace, &account, now).await?;
     for (claim, resource) in BOUND {
-        // The node of a pod is told, and not looked at.
+        // A pod's node is informational and not validated.
         if own[claim].is_object() && (claim != "node" || !own["pod"].is_object()) {
             check_bound(server, (claim, resource), &namespace, &named(&own[claim]), now).await?;
         }
     }
-    let mut who = account_identity(&namespace, &account);
+    let mut user_info = account_identity(&namespace, &account);
     let mut tell = |key: &str, value: String| {
         if !value.is_empty() {
-            who.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value]);
+            user_info.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value]);
         }
     };
     for claim in ["pod", "node"] {
@@ -101,11 +100,11 @@ pub(super) async fn holder(server: &Server, claims: &Value) -> Result<Identity, 
     }
     let id = text(&claims["jti"]);
     tell("credential-id", if id.is_empty() { id } else { format!("JTI={id}") });
-    Ok(who)
+    Ok(user_info)
 }
 
-/// The user that a service account is.
-pub(super) fn account_identity(namespace: &str, account: &Named) -> Identity {
+/// The identity of a service account.
+pub(super) fn account_identity(namespace: &str, account: &NameAndUid) -> Identity {
     Identity {
         user: format!("system:serviceaccount:{namespace}:{}", account.name),
         uid: account.uid.clone(),
@@ -124,8 +123,13 @@ fn check_times(claims: &Value, now: i64) -> Result<(), String> {
     Err(why.to_owned())
 }
 
-async fn check_account(server: &Server, namespace: &str, account: &Named, now: i64) -> Result<(), String> {
-    let Named { name, uid } = account;
+async fn check_account(
+    server: &Server,
+    namespace: &str,
+    account: &NameAndUid,
+    now: i64,
+) -> Result<(), String> {
+    let NameAndUid { name, uid } = account;
     let found = lookup::object(server, "serviceaccounts", namespace, name).await;
     let found = found.map_err(|refusal| refusal.message)?;
     let found = found.ok_or_else(|| format!("serviceaccounts {name:?} not found"))?;
@@ -143,7 +147,7 @@ async fn check_bound(
     server: &Server,
     (claim, resource): (&str, &str),
     namespace: &str,
-    bound: &Named,
+    bound: &NameAndUid,
     now: i64,
 ) -> Result<(), String> {
     let namespace = if claim == "node" { "" } else { namespace };
@@ -157,7 +161,7 @@ async fn check_bound(
     if is_past(lookup::metadata(&found, "deletionTimestamp"), now) { Err(invalid()) } else { Ok(()) }
 }
 
-/// Whether something was to be gone by now.
+/// Whether a timestamp is in the past by more than the leeway.
 fn is_past(time: &str, now: i64) -> bool {
     time::parse(time, Precision::Second).is_ok_and(|end| end.seconds < now - LEEWAY)
 }

@@ -1,37 +1,38 @@
-//! Tokens that stand in Secrets, as clusters before 1.24 made one for each service account.
+//! Legacy service account tokens: those in Secrets, which clusters before 1.24 created for every account.
 //!
-//! Owns what such a token says, and whether it still holds.
+//! They are no longer created automatically.
 //!
 //! # Invariants
-//! - It is good for ever, and only as long as its Secret holds this very token.
-//! - None are made any more.
+//! - A token never expires, but is valid only while its Secret holds this exact token.
 //!
 //! Source: k8s.io/kubernetes `pkg/serviceaccount/legacy.go`.
 
 use keelson_schema::{Object, Value as Field};
 use serde_json::Value;
 
-use super::claims::{Named, account_identity};
+use super::claims::{NameAndUid, account_identity};
 use super::{is_equal, lookup};
 use crate::access::Identity;
 use crate::server::Server;
 
-/// Who issues them.
+/// The `iss` claim of legacy tokens.
 pub(super) const ISSUER: &str = "kubernetes/serviceaccount";
-/// Says that a token that nobody used is not to be used any more.
+/// The label that invalidates an unused token.
 const INVALID: &str = "kubernetes.io/legacy-token-invalid-since";
 
-/// Who a token speaks for, whose signature is right.
+/// The user of a token whose signature is verified.
 ///
 /// # Errors
-/// Upstream's words for what does not hold any more.
-pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Result<Identity, String> {
+/// The token is no longer valid; the message is upstream's.
+pub(super) async fn validate(server: &Server, claims: &Value, token: &str) -> Result<Identity, String> {
     let text =
         |name: &str| claims[format!("kubernetes.io/serviceaccount/{name}")].as_str().unwrap_or_default();
     let (namespace, secret) = (text("namespace"), text("secret.name"));
-    let account =
-        Named { name: text("service-account.name").to_owned(), uid: text("service-account.uid").to_owned() };
-    let Named { name, uid } = &account;
+    let account = NameAndUid {
+        name: text("service-account.name").to_owned(),
+        uid: text("service-account.uid").to_owned(),
+    };
+    let NameAndUid { name, uid } = &account;
     let subject = claims["sub"].as_str().unwrap_or_default();
     let parts = [
         ("sub", subject),
@@ -48,7 +49,7 @@ pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Resu
     }
     let held =
         lookup::object(server, "secrets", namespace, secret).await.map_err(|refusal| refusal.message)?;
-    let held = held.filter(stays).ok_or("Token has been invalidated")?;
+    let held = held.filter(is_live).ok_or("Token has been invalidated")?;
     let own =
         matches!(held.at(&["data", "token"]), Some(Field::Bytes(own)) if is_equal(own, token.as_bytes()));
     if !own {
@@ -57,7 +58,7 @@ pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Resu
     let found = lookup::object(server, "serviceaccounts", namespace, name).await;
     let found = found.map_err(|refusal| refusal.message)?;
     let found = found.ok_or_else(|| format!("serviceaccounts {name:?} not found"))?;
-    if !stays(&found) {
+    if !is_live(&found) {
         return Err(format!("ServiceAccount {namespace}/{name} has been deleted"));
     }
     let held_uid = lookup::metadata(&found, "uid");
@@ -71,6 +72,6 @@ pub(super) async fn holder(server: &Server, claims: &Value, token: &str) -> Resu
     Ok(account_identity(namespace, &account))
 }
 
-fn stays(object: &Object) -> bool {
+fn is_live(object: &Object) -> bool {
     lookup::metadata(object, "deletionTimestamp").is_empty()
 }

@@ -1,15 +1,11 @@
-//! Who sends a request.
-//!
-//! Owns [`Settings`], [`Tokens`] and the order in which people are recognised: by their certificate, by whoever vouches for them,
-//! by a token, as nobody in particular.
+//! Authentication, in this order: front proxy headers, client certificate, bearer token, anonymous.
 //!
 //! # Invariants
-//! - Who shows a token that is wrong is refused, also where nobody in particular may ask.
-//! - Tokens stand in no log.
+//! - An invalid token is rejected, even where anonymous requests are allowed.
+//! - Tokens are never logged.
 //!
 //! Source: k8s.io/apiserver `authentication/request`; k8s.io/kubernetes `pkg/kubeapiserver/authenticator/config.go`.
 
-mod accounts;
 mod bootstrap;
 mod claims;
 mod headers;
@@ -17,20 +13,21 @@ mod keys;
 mod legacy;
 pub(crate) mod lookup;
 mod oidc;
-mod proven;
-mod published;
-mod table;
+mod openid_metadata;
+mod service_account;
+mod signature_cache;
+mod token_file;
 mod webhook;
 
-pub(crate) use accounts::ACCOUNT_KEYS;
-pub(crate) use claims::{Claims, Named};
+pub(crate) use claims::{Claims, NameAndUid};
 pub use headers::ProxyHeaders;
-pub(crate) use headers::{extra, texts, without_token};
+pub(crate) use headers::{extra, header_values, without_token};
 pub use keys::{KeyError, Keys};
 pub(super) use oidc::Expressions;
 pub use oidc::{ClaimMappings, Issuer, IssuerSettings, Mapping};
-pub(crate) use published::answer;
-pub use table::{TableError, table};
+pub(crate) use openid_metadata::serve_openid_metadata;
+pub(crate) use service_account::ACCOUNT_KEYS;
+pub use token_file::{TokenFileError, parse_token_file};
 pub use webhook::{TokenWebhook, TokenWebhookSettings};
 
 use std::collections::HashMap;
@@ -41,48 +38,48 @@ use http::{Extensions, HeaderMap};
 use keelson_schema::special::time::{self, Precision};
 use parking_lot::{Mutex, RwLock};
 
-use super::{ANONYMOUS, FrontProxy, Identity, Stranger};
+use super::{ANONYMOUS, FrontProxy, Identity, UntrustedCertificate};
 use crate::server::Server;
 
-/// Under what upstream tells which credential was shown.
+/// The key in `extra` that identifies the credential used.
 pub const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
 
-/// Who is recognised, and how.
+/// Authentication settings.
 #[derive(Clone)]
 pub struct Settings {
-    /// Who issues the tokens of service accounts: a URL at which others find out how to check them.
+    /// Issuer of service account tokens: the base URL for OIDC discovery.
     pub issuer: String,
-    /// Names it had before, whose tokens still count.
-    pub issuers_before: Vec<String>,
-    /// Where others find its keys, if not at this server.
-    pub keys_uri: String,
-    /// For whom tokens are meant that reach this server; the names of the issuer if there is none.
+    /// Previous issuers, whose tokens are still accepted.
+    pub previous_issuers: Vec<String>,
+    /// URL of the issuer's key set, if it is not this server's.
+    pub jwks_uri: String,
+    /// Audiences that this server accepts; defaults to the issuers.
     pub audiences: Vec<String>,
-    /// The keys of service account tokens; without them the servers of a cluster make one and share it through the store.
+    /// Keys of service account tokens; without them the servers generate one and share it through the store.
     pub keys: Option<Arc<Keys>>,
-    /// Users by their tokens; see [`table`].
+    /// Static users by token; see [`parse_token_file`].
     pub tokens: HashMap<String, Identity>,
-    /// Whether the tokens count with which nodes join.
+    /// Whether bootstrap tokens are accepted.
     pub bootstrap: bool,
-    /// Others whose tokens count.
+    /// External OIDC issuers.
     pub issuers: Vec<Arc<Issuer>>,
-    /// Somebody who is asked about tokens that nobody here knows.
+    /// The webhook for tokens that no other authenticator accepts.
     pub webhook: Option<Arc<TokenWebhook>>,
-    /// Whether who shows nothing is let in as `system:anonymous`.
+    /// Whether requests without credentials are accepted as `system:anonymous`.
     pub anonymous: bool,
-    /// On which paths, if not on all.
+    /// Paths open to anonymous requests; empty for all.
     pub anonymous_paths: Vec<String>,
-    /// What a file said of that, if one did: it cannot change while the server runs.
+    /// The `anonymous` section of the configuration file, if any: it cannot change while the server runs.
     pub anonymous_by_file: Option<(bool, Vec<String>)>,
-    /// Where proxies say for whom they ask.
+    /// Front proxy headers.
     pub proxy_headers: ProxyHeaders,
-    /// Seconds that tokens of service accounts are good for at most; none for no limit.
+    /// Maximum lifetime of service account tokens in seconds; `None` for no limit.
     pub lifetime_max: Option<i64>,
-    /// Whether tokens of pods that know nothing of an end are good for a year.
-    pub extends: bool,
+    /// Whether injected pod tokens are extended to a year, for clients that do not reload them.
+    pub extend_expiration: bool,
 }
 
-/// Without the tokens.
+/// Omits the tokens.
 impl fmt::Debug for Settings {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = (&self.issuer, &self.audiences, &self.keys, self.anonymous);
@@ -94,8 +91,8 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             issuer: "https://kubernetes.default.svc.cluster.local".to_owned(),
-            issuers_before: Vec::new(),
-            keys_uri: String::new(),
+            previous_issuers: Vec::new(),
+            jwks_uri: String::new(),
             audiences: Vec::new(),
             keys: None,
             tokens: HashMap::new(),
@@ -107,7 +104,7 @@ impl Default for Settings {
             anonymous_by_file: None,
             proxy_headers: ProxyHeaders::default(),
             lifetime_max: None,
-            extends: true,
+            extend_expiration: true,
         }
     }
 }
@@ -115,76 +112,77 @@ impl Default for Settings {
 impl Settings {
     /// All names of the issuer of service account tokens, the present one first.
     fn names(&self) -> impl Iterator<Item = &str> {
-        std::iter::once(&self.issuer).chain(&self.issuers_before).map(String::as_str)
+        std::iter::once(&self.issuer).chain(&self.previous_issuers).map(String::as_str)
     }
 }
 
-/// Recognises people by what they show.
-pub(crate) struct Tokens {
+/// Authenticates requests and tokens.
+pub(crate) struct Authenticator {
     pub(crate) settings: Settings,
-    /// Those of the settings, or of a file that changed since.
+    /// OIDC issuers from the settings, or from the reloaded configuration file.
     issuers: RwLock<Arc<[Arc<Issuer>]>>,
-    /// The keys of the store, with the revision at which they are that.
-    kept: Mutex<(u64, Arc<Keys>)>,
+    /// The stored key set, cached with its revision.
+    stored_keys: Mutex<(u64, Arc<Keys>)>,
 }
 
-impl fmt::Debug for Tokens {
+impl fmt::Debug for Authenticator {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Tokens").field("issuer", &self.settings.issuer).finish_non_exhaustive()
     }
 }
 
-/// Who a token speaks for, and to whom of those that were asked for.
+/// An authenticated token: its user, and the requested audiences for which it is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Shown {
-    pub(crate) who: Identity,
+pub(crate) struct TokenInfo {
+    pub(crate) user: Identity,
     pub(crate) audiences: Vec<String>,
 }
 
-impl Tokens {
-    pub(crate) fn new(mut settings: Settings) -> Tokens {
+impl Authenticator {
+    pub(crate) fn new(mut settings: Settings) -> Authenticator {
         if settings.audiences.is_empty() {
             settings.audiences = settings.names().map(str::to_owned).collect();
         }
         let issuers = RwLock::new(settings.issuers.as_slice().into());
-        Tokens { settings, issuers, kept: Mutex::default() }
+        Authenticator { settings, issuers, stored_keys: Mutex::default() }
     }
 
-    /// Takes the tokens of these others from now on.
-    pub(crate) fn accept(&self, issuers: Vec<Arc<Issuer>>) {
+    /// Replaces the OIDC issuers.
+    pub(crate) fn set_issuers(&self, issuers: Vec<Arc<Issuer>>) {
         *self.issuers.write() = issuers.into();
     }
 
-    /// Who sends a request. The extensions have what the connection shows.
-    pub(super) async fn identity(
+    /// The caller's identity; `None` if authentication fails. The extensions hold the result of the TLS handshake.
+    pub(super) async fn authenticate_request(
         &self,
         server: &Server,
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Option<Identity> {
         let known = extensions.get::<Identity>();
-        match self.shown(server, headers, extensions).await {
-            Ok(Some(who)) => Some(who),
+        match self.authenticate_credentials(server, headers, extensions).await {
+            Ok(Some(user_info)) => Some(user_info),
             Ok(None) => known.cloned().or_else(|| self.settings.anonymous.then(Identity::anonymous)),
             Err(why) => {
-                tracing::debug!(why, "somebody shows something that says nothing");
+                tracing::debug!(why, "unable to authenticate the request");
                 None
             }
         }
     }
 
-    /// The same for those who show something.
-    async fn shown(
+    /// The caller's identity; `None` if the request has no credentials.
+    async fn authenticate_credentials(
         &self,
         server: &Server,
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Result<Option<Identity>, String> {
-        let mut refused =
-            extensions.get::<Stranger>().map(|_| "x509: certificate signed by unknown authority".to_owned());
+        let mut refused = extensions
+            .get::<UntrustedCertificate>()
+            .map(|_| "x509: certificate signed by unknown authority".to_owned());
         if let Some(FrontProxy(name)) = extensions.get() {
-            match self.settings.proxy_headers.vouched(name, headers) {
-                Ok(Some(who)) => return Ok(Some(who)),
+            match self.settings.proxy_headers.authenticate(name, headers) {
+                Ok(Some(user_info)) => return Ok(Some(user_info)),
                 Ok(None) => {}
                 Err(why) => refused = Some(why),
             }
@@ -193,26 +191,28 @@ impl Tokens {
             return Ok(Some(known.clone()));
         }
         if let Some(token) = headers::token(headers)? {
-            let shown = self.check(server, &token, &self.settings.audiences).await?;
-            return shown.map(|shown| Some(shown.who)).ok_or_else(|| "invalid bearer token".to_owned());
+            let shown = self.authenticate_token(server, &token, &self.settings.audiences).await?;
+            return shown.map(|shown| Some(shown.user)).ok_or_else(|| "invalid bearer token".to_owned());
         }
         refused.map_or(Ok(None), Err)
     }
 
-    /// Who a token speaks for to one of `audiences`; none if nobody knows it.
+    /// Authenticates a token for one of `audiences`; `None` if no authenticator recognizes it.
     ///
     /// # Errors
-    /// What is wrong with a token that somebody knows, in upstream's words.
-    pub(crate) async fn check(
+    /// A recognized but invalid token, with upstream's message.
+    pub(crate) async fn authenticate_token(
         &self,
         server: &Server,
         token: &str,
         audiences: &[String],
-    ) -> Result<Option<Shown>, String> {
+    ) -> Result<Option<TokenInfo>, String> {
         let mut errors: Vec<String> = Vec::new();
-        for way in Way::ALL {
-            match self.check_by(way, server, token, audiences).await {
-                Ok(Some(Shown { who, audiences })) => return Ok(Some(Shown { who: who.known(), audiences })),
+        for source in TokenSource::ALL {
+            match self.authenticate_token_with(source, server, token, audiences).await {
+                Ok(Some(TokenInfo { user: user_info, audiences })) => {
+                    return Ok(Some(TokenInfo { user: user_info.with_authenticated_group(), audiences }));
+                }
                 Ok(None) => {}
                 Err(why) if errors.contains(&why) => {}
                 Err(why) => errors.push(why),
@@ -221,33 +221,39 @@ impl Tokens {
         if errors.is_empty() { Ok(None) } else { Err(errors.join(", ")) }
     }
 
-    async fn check_by(
+    async fn authenticate_token_with(
         &self,
-        way: Way,
+        source: TokenSource,
         server: &Server,
         token: &str,
         audiences: &[String],
-    ) -> Result<Option<Shown>, String> {
-        // Most tokens say nothing of whom they are for: then it is whomever this server is.
-        let implied = || common(&self.settings.audiences, audiences);
-        let to_implied = |who: Option<Identity>| who.map(|who| Shown { who, audiences: implied() });
-        match way {
-            Way::Accounts => accounts::check(self, server, token, audiences).await,
-            Way::Webhook => match &self.settings.webhook {
-                Some(webhook) => webhook.check(server, token, audiences, &self.settings.audiences).await,
+    ) -> Result<Option<TokenInfo>, String> {
+        // Most tokens have no audience; they are valid for this server's audiences.
+        let implied = || intersect(&self.settings.audiences, audiences);
+        let to_implied = |user_info: Option<Identity>| {
+            user_info.map(|user_info| TokenInfo { user: user_info, audiences: implied() })
+        };
+        match source {
+            TokenSource::ServiceAccount => {
+                service_account::authenticate(self, server, token, audiences).await
+            }
+            TokenSource::Webhook => match &self.settings.webhook {
+                Some(webhook) => {
+                    webhook.authenticate(server, token, audiences, &self.settings.audiences).await
+                }
                 None => Ok(None),
             },
             _ if implied().is_empty() => Ok(None),
-            Way::File => Ok(to_implied(self.settings.tokens.get(token).cloned())),
-            Way::Bootstrap if self.settings.bootstrap => {
-                bootstrap::check(server, token).await.map(to_implied)
+            TokenSource::File => Ok(to_implied(self.settings.tokens.get(token).cloned())),
+            TokenSource::Bootstrap if self.settings.bootstrap => {
+                bootstrap::authenticate(server, token).await.map(to_implied)
             }
-            Way::Bootstrap => Ok(None),
-            Way::Issuers => {
+            TokenSource::Bootstrap => Ok(None),
+            TokenSource::Oidc => {
                 let issuers = Arc::clone(&self.issuers.read());
                 for issuer in &*issuers {
-                    if let Some(who) = issuer.check(server, token).await? {
-                        return Ok(to_implied(Some(who)));
+                    if let Some(user_info) = issuer.authenticate(server, token).await? {
+                        return Ok(to_implied(Some(user_info)));
                     }
                 }
                 Ok(None)
@@ -256,23 +262,29 @@ impl Tokens {
     }
 }
 
-/// How tokens are recognised.
+/// The token authenticators.
 #[derive(Clone, Copy, Debug)]
-enum Way {
+enum TokenSource {
     File,
-    Accounts,
+    ServiceAccount,
     Bootstrap,
-    Issuers,
+    Oidc,
     Webhook,
 }
 
-impl Way {
+impl TokenSource {
     /// In upstream's order.
-    const ALL: [Way; 5] = [Way::File, Way::Accounts, Way::Bootstrap, Way::Issuers, Way::Webhook];
+    const ALL: [TokenSource; 5] = [
+        TokenSource::File,
+        TokenSource::ServiceAccount,
+        TokenSource::Bootstrap,
+        TokenSource::Oidc,
+        TokenSource::Webhook,
+    ];
 }
 
-/// What is in both lists, in the order of the first.
-fn common(one: &[String], other: &[String]) -> Vec<String> {
+/// The intersection of two lists, in the order of the first.
+fn intersect(one: &[String], other: &[String]) -> Vec<String> {
     one.iter().filter(|text| other.contains(text)).cloned().collect()
 }
 
@@ -281,7 +293,7 @@ pub(crate) fn now(server: &Server) -> i64 {
     time::parse(&server.ambient.now(), Precision::Second).map_or(0, |now| now.seconds)
 }
 
-/// Whether two secrets are equal, in a time that does not tell where they differ.
+/// Compares two secrets in constant time.
 fn is_equal(one: &[u8], other: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(one, other).is_ok()
 }

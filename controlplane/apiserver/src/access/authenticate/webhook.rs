@@ -1,9 +1,8 @@
-//! Somebody else who knows people by their tokens.
+//! Webhook token authentication. It is tried last, since it costs a request.
 //!
 //! # Invariants
-//! - An answer is remembered for the time that the configuration gives it, by the digest of the token and a secret of this
-//!   process.
-//! - A webhook that cannot be reached knows nobody.
+//! - A response is cached for the configured TTL, keyed by a digest of the token and a secret of this process.
+//! - An unreachable webhook authenticates nobody.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/webhook`, `authentication/token/cache`.
 
@@ -13,34 +12,34 @@ use std::time::Duration;
 use keelson_schema::{Object, Text, Value};
 use parking_lot::Mutex;
 
-use super::{Shown, common};
+use super::{TokenInfo, intersect};
 use crate::access::Identity;
-use crate::access::remembered::{Remembered, digest};
-use crate::access::review::{listed, texts, who as read_who};
+use crate::access::review::{listed, read_user, texts};
+use crate::access::ttl_cache::{TtlCache, digest};
 use crate::metadata;
-use crate::outgoing::{Form, PAUSE, Peer};
+use crate::outgoing::{INITIAL_BACKOFF, Peer, ReviewKind};
 use crate::server::Server;
 
-/// What is known of it beforehand.
+/// The configuration of a token webhook.
 #[derive(Clone, Debug)]
 pub struct TokenWebhookSettings {
-    /// Where it is.
+    /// The webhook's URL.
     pub url: String,
-    /// How it is known to be there.
+    /// TLS settings and credentials.
     pub peer: Peer,
-    /// Whether it takes the version v1 of reviews, and not v1beta1.
-    pub is_stable: bool,
-    /// How long an answer holds.
-    pub known_for: Duration,
+    /// Whether reviews are sent as v1 rather than v1beta1.
+    pub is_v1: bool,
+    /// How long a response is cached.
+    pub cache_ttl: Duration,
 }
 
-/// How long it may take.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
+/// Timeout of one call.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct TokenWebhook {
     settings: TokenWebhookSettings,
-    known: Remembered<Option<Shown>>,
-    /// Made at the first use.
+    cache: TtlCache<Option<TokenInfo>>,
+    /// Salts the cache keys; generated on first use.
     secret: Mutex<Option<[u8; 32]>>,
 }
 
@@ -51,28 +50,28 @@ impl fmt::Debug for TokenWebhook {
 }
 
 impl TokenWebhook {
-    /// A webhook nobody has asked yet.
+    /// Creates the authenticator with an empty cache.
     pub fn new(settings: TokenWebhookSettings) -> TokenWebhook {
-        TokenWebhook { settings, known: Remembered::default(), secret: Mutex::default() }
+        TokenWebhook { settings, cache: TtlCache::default(), secret: Mutex::default() }
     }
 
-    /// Who a token speaks for to one of `audiences`; `implied` are those it is for where the webhook says none.
-    pub(super) async fn check(
+    /// Authenticates a token for one of `audiences`; `implied` applies if the response names no audience.
+    pub(super) async fn authenticate(
         &self,
         server: &Server,
         token: &str,
         audiences: &[String],
         implied: &[String],
-    ) -> Result<Option<Shown>, String> {
+    ) -> Result<Option<TokenInfo>, String> {
         let secret = self.secret(server);
         let parts = [&secret[..], token.as_bytes()].into_iter();
-        let question = digest(parts.chain(audiences.iter().map(String::as_bytes)));
+        let key = digest(parts.chain(audiences.iter().map(String::as_bytes)));
         let now = server.ambient.uptime();
-        if let Some(known) = self.known.get(&question, now) {
+        if let Some(known) = self.cache.get(&key, now) {
             return Ok(known);
         }
-        let shown = self.ask(server, token, audiences, implied).await?;
-        self.known.keep(question, shown.clone(), now, self.settings.known_for);
+        let shown = self.review(server, token, audiences, implied).await?;
+        self.cache.insert(key, shown.clone(), now, self.settings.cache_ttl);
         Ok(shown)
     }
 
@@ -84,29 +83,32 @@ impl TokenWebhook {
         })
     }
 
-    async fn ask(
+    async fn review(
         &self,
         server: &Server,
         token: &str,
         audiences: &[String],
         implied: &[String],
-    ) -> Result<Option<Shown>, String> {
-        let TokenWebhookSettings { url, peer, is_stable, .. } = &self.settings;
+    ) -> Result<Option<TokenInfo>, String> {
+        let TokenWebhookSettings { url, peer, is_v1: is_stable, .. } = &self.settings;
         let version = if *is_stable { "v1" } else { "v1beta1" };
-        let form = Form { group: "authentication.k8s.io", version, kind: "TokenReview" };
+        let form = ReviewKind { group: "authentication.k8s.io", version, kind: "TokenReview" };
         let mut review = Object::new();
         let spec = review.child("spec");
         metadata::set(spec, "token", token);
         spec.set(Text::fixed("audiences"), texts(audiences));
-        let answer =
-            server.outgoing.insist(&*server.ambient, peer, url, (form, &review), ANSWER_TIME, PAUSE).await;
-        let answer = answer.map_err(|error| {
-            tracing::warn!(%error, "a webhook that knows tokens cannot be asked");
+        let response = server
+            .outgoing
+            .review_with_retries(&*server.ambient, peer, url, (form, &review), TIMEOUT, INITIAL_BACKOFF)
+            .await;
+        let response = response.map_err(|error| {
+            tracing::warn!(%error, "failed to call the authentication webhook");
             error.to_string()
         })?;
-        let status = answer.object("status").cloned().unwrap_or_default();
-        let meant = listed(&status, "audiences");
-        let shared = common(audiences, if meant.is_empty() { implied } else { &meant });
+        let status = response.object("status").cloned().unwrap_or_default();
+        let token_audiences = listed(&status, "audiences");
+        let shared =
+            intersect(audiences, if token_audiences.is_empty() { implied } else { &token_audiences });
         if shared.is_empty() {
             return Ok(None);
         }
@@ -117,7 +119,7 @@ impl TokenWebhook {
             };
         }
         let user = status.object("user").cloned().unwrap_or_default();
-        let who: Identity = read_who(&user, "username");
-        Ok(Some(Shown { who, audiences: shared }))
+        let user_info: Identity = read_user(&user, "username");
+        Ok(Some(TokenInfo { user: user_info, audiences: shared }))
     }
 }

@@ -1,9 +1,8 @@
-//! Rights by the lines of a file.
+//! The ABAC authorizer: a file with one policy per line.
 //!
 //! # Invariants
-//! - A line allows or says nothing.
-//! - A line without a version is of the first form, in which what is left out stands for everything, so nothing else is read in
-//!   that form.
+//! - A policy allows or has no opinion.
+//! - A line without a version is v0, where an omitted field matches everything; an unknown version is therefore never read as v0.
 //!
 //! Source: k8s.io/kubernetes `pkg/auth/authorizer/abac`, `pkg/apis/abac`.
 
@@ -16,7 +15,7 @@ use super::{Attributes, Rule};
 use crate::access::{AUTHENTICATED, Identity};
 
 const VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
-const FIRST_FORM: &str = "abac.authorization.kubernetes.io/v0";
+const V0: &str = "abac.authorization.kubernetes.io/v0";
 const READ_ONLY: [&str; 3] = ["get", "list", "watch"];
 
 /// A line that is no policy.
@@ -36,7 +35,7 @@ pub struct PolicyError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policies(Vec<Policy>);
 
-/// One line: whoever is both the user and of the group may do something. Empty texts match nothing but empty ones.
+/// One line. The caller must match both user and group. An empty string matches only an empty one.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 struct Policy {
@@ -75,14 +74,19 @@ impl Policies {
     }
 
     /// Whether a line allows something.
-    pub(super) fn allow(&self, who: &Identity, asked: &Attributes) -> bool {
-        self.0.iter().any(|policy| policy.is_about(who) && policy.allows(asked))
+    pub(super) fn allow(&self, caller: &Identity, attributes: &Attributes) -> bool {
+        self.0.iter().any(|policy| policy.subject_matches(caller) && policy.allows(attributes))
     }
 
-    /// What somebody may in a namespace.
-    pub(super) fn rules(&self, who: &Identity, namespace: &str) -> Vec<Rule> {
+    /// A user's rules in a namespace.
+    pub(super) fn rules(&self, caller: &Identity, namespace: &str) -> Vec<Rule> {
         let here = |policy: &&Policy| policy.namespace == ALL || policy.namespace == namespace;
-        self.0.iter().filter(|policy| policy.is_about(who)).filter(here).flat_map(Policy::rules).collect()
+        self.0
+            .iter()
+            .filter(|policy| policy.subject_matches(caller))
+            .filter(here)
+            .flat_map(Policy::rules)
+            .collect()
     }
 }
 
@@ -91,26 +95,26 @@ impl Policy {
         json::check(&Bytes::copy_from_slice(text.as_bytes()))?;
         let line: Line = serde_json::from_str(text).map_err(|error| error.to_string())?;
         match (line.api_version.as_str(), line.kind.as_str()) {
-            (VERSION, "Policy") => Ok(line.spec.with_known_for_star()),
-            ("" | FIRST_FORM, "" | "Policy") => {
-                tracing::warn!(text, "a policy of the first form: write one of {VERSION}");
-                serde_json::from_str(text).map(Policy::of_first_form).map_err(|error| error.to_string())
+            (VERSION, "Policy") => Ok(line.spec.with_wildcard_as_authenticated()),
+            ("" | V0, "" | "Policy") => {
+                tracing::warn!(text, "unversioned ABAC policy; migrate it to {VERSION}");
+                serde_json::from_str(text).map(Policy::convert_v0).map_err(|error| error.to_string())
             }
             (version, kind) => Err(format!("no kind {kind:?} is registered for version {version:?}")),
         }
     }
 
-    /// A star for user or group stands for whoever is known, not for those who show nothing.
-    fn with_known_for_star(mut self) -> Policy {
+    /// `*` as user or group matches authenticated users, not anonymous ones.
+    fn with_wildcard_as_authenticated(mut self) -> Policy {
         if self.user == ALL || self.group == ALL {
             (self.user, self.group) = (String::new(), AUTHENTICATED.to_owned());
         }
         self
     }
 
-    /// The first form knows no API groups, and leaves out what may be anything.
-    fn of_first_form(self) -> Policy {
-        let mut policy = self.with_known_for_star();
+    /// v0 has no API groups, and an omitted field matches everything.
+    fn convert_v0(self) -> Policy {
+        let mut policy = self.with_wildcard_as_authenticated();
         if policy.user.is_empty() && policy.group.is_empty() {
             AUTHENTICATED.clone_into(&mut policy.group);
         }
@@ -126,25 +130,25 @@ impl Policy {
         policy
     }
 
-    fn is_about(&self, who: &Identity) -> bool {
-        let is_user = self.user.is_empty() || self.user == who.user;
-        let is_of = self.group.is_empty() || who.is_of(&self.group);
+    fn subject_matches(&self, caller: &Identity) -> bool {
+        let is_user = self.user.is_empty() || self.user == caller.user;
+        let is_of = self.group.is_empty() || caller.is_in_group(&self.group);
         is_user && is_of && !(self.user.is_empty() && self.group.is_empty())
     }
 
-    fn allows(&self, asked: &Attributes) -> bool {
+    fn allows(&self, attributes: &Attributes) -> bool {
         let is = |held: &str, wanted: &str| held == ALL || held == wanted;
-        let covers = if asked.is_resource {
-            is(&self.namespace, &asked.namespace)
-                && is(&self.resource, &asked.resource)
-                && is(&self.api_group, &asked.group)
+        let covers = if attributes.is_resource {
+            is(&self.namespace, &attributes.namespace)
+                && is(&self.resource, &attributes.resource)
+                && is(&self.api_group, &attributes.group)
         } else {
-            url_covers(&self.non_resource_path, &asked.path)
+            url_covers(&self.non_resource_path, &attributes.path)
         };
-        covers && (!self.readonly || READ_ONLY.contains(&asked.verb.as_str()))
+        covers && (!self.readonly || READ_ONLY.contains(&attributes.verb.as_str()))
     }
 
-    /// It as rules of a role would have it: one for resources, one for paths.
+    /// The policy as RBAC rules: one for resources, one for non-resource URLs.
     fn rules(&self) -> impl Iterator<Item = Rule> + use<> {
         let verbs = if self.readonly { READ_ONLY.map(str::to_owned).into() } else { vec![ALL.to_owned()] };
         let resources = (!self.resource.is_empty()).then(|| Rule {
@@ -167,18 +171,18 @@ mod tests {
     use super::*;
 
     fn asks(user: &str, verb: &str, namespace: &str, resource: &str) -> (Identity, Attributes) {
-        let asked = Attributes {
+        let attributes = Attributes {
             is_resource: true,
             verb: verb.to_owned(),
             namespace: namespace.to_owned(),
             resource: resource.to_owned(),
             ..Attributes::default()
         };
-        (Identity::new(user, []), asked)
+        (Identity::new(user, []), attributes)
     }
 
-    fn may(policies: &Policies, (who, asked): (Identity, Attributes)) -> bool {
-        policies.allow(&who, &asked)
+    fn may(policies: &Policies, (caller, attributes): (Identity, Attributes)) -> bool {
+        policies.allow(&caller, &attributes)
     }
 
     #[test]
@@ -196,16 +200,16 @@ mod tests {
         assert_eq!((rules.len(), rules[0].verbs.len()), (1, 3));
     }
 
-    /// Without a version, what is left out stands for everything, and everybody for whoever is known.
+    /// In v0 an omitted field matches everything, and `*` matches authenticated users.
     #[test]
-    fn the_first_form_leaves_out_what_may_be_anything() {
+    fn omitted_fields_match_everything_in_v0() {
         let found = Policies::new("f", r#"{"user":"*","resource":"pods"}"#).unwrap();
         assert!(may(&found, asks("eve", "delete", "b", "pods")));
         assert!(!may(&found, asks("eve", "delete", "b", "secrets")));
         assert!(!found.allow(&Identity::anonymous(), &asks("", "get", "b", "pods").1));
     }
 
-    /// In the first form, which has no `spec`, it would allow everything to everybody.
+    /// Read as v0, which has no `spec`, it would allow everything to everybody.
     #[test]
     fn a_line_of_another_version_is_refused() {
         let read = |version: &str, kind: &str| {
@@ -224,14 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_whoever_is_known() {
-        for who in ["user", "group"] {
-            let spec = format!(r#"{{"{who}":"*","namespace":"*","resource":"*"}}"#);
+    fn a_wildcard_matches_authenticated_users() {
+        for caller in ["user", "group"] {
+            let spec = format!(r#"{{"{caller}":"*","namespace":"*","resource":"*"}}"#);
             let found =
                 Policies::new("f", &format!(r#"{{"apiVersion":"{VERSION}","kind":"Policy","spec":{spec}}}"#))
                     .unwrap();
-            assert!(may(&found, asks("eve", "get", "a", "pods")), "{who}");
-            assert!(!found.allow(&Identity::anonymous(), &asks("", "get", "a", "pods").1), "{who}");
+            assert!(may(&found, asks("eve", "get", "a", "pods")), "{caller}");
+            assert!(!found.allow(&Identity::anonymous(), &asks("", "get", "a", "pods").1), "{caller}");
         }
     }
 

@@ -1,53 +1,50 @@
-//! Whether somebody may do something.
-//!
-//! Owns [`Attributes`], what is asked for, and the judgement: masters may everything, the others what those allow who are asked
-//! in their order ([`Authorizer`]).
+//! Authorization: `system:masters` may do everything; other users go through the chain of [`Authorizer`]s.
 //!
 //! # Invariants
-//! - What nobody allows is refused.
-//! - A refusal says who, what and where.
+//! - A request that no authorizer allows is forbidden.
+//! - The error names user, verb, resource and scope.
 //!
 //! Source: k8s.io/apiserver `authorization`, `endpoints/handlers/responsewriters/errors.go`; k8s.io/kubernetes
 //! `plugin/pkg/auth/authorizer/rbac`.
 
 mod abac;
-mod conditions;
 mod covers;
-mod grant;
-mod held;
+mod escalation;
+mod match_conditions;
 mod mode;
 mod node;
+mod rbac;
 mod rule;
 mod webhook;
 
 pub use abac::{Policies, PolicyError};
-pub use conditions::Conditions;
-pub(crate) use covers::{missing, told};
-pub use grant::excess;
-pub(crate) use grant::{Given, changes_owners_alone, check_given};
-pub use held::{Held, Missing, Roles};
+pub(crate) use covers::{describe_missing, missing};
+pub use escalation::escalation_error;
+pub(crate) use escalation::{RbacWrite, changes_only_gc_fields, confirm_no_escalation};
+pub use match_conditions::MatchConditions;
 pub use mode::{Authorizer, Mode};
 use mode::{Decision, Opinion};
-pub use node::{Relations, judge as judge_node};
+pub use node::{NodeGraph, authorize as authorize_node};
+pub use rbac::{BoundRole, MissingRole, Roles};
 pub use rule::Rule;
-pub(crate) use rule::{holds, listed, url_covers};
+pub(crate) use rule::{contains_or_wildcard, listed, url_covers};
 pub use webhook::{Webhook, WebhookSettings};
 
 use http::uri::PathAndQuery;
 use keelson_schema::go::quoted;
 
 use super::{Identity, MASTERS};
-use crate::Refusal;
-use crate::asked::Asked;
-use crate::audit::Trail;
+use crate::StatusError;
+use crate::audit::AuditContext;
 use crate::field::aggregate;
-use crate::refusal::Qualified;
 use crate::request::RequestInfo;
+use crate::request_head::RequestHead;
 use crate::selector::{fields, labels};
 use crate::server::Server;
+use crate::status_error::Qualified;
 use crate::store::StoreError;
 
-/// What somebody wants to do.
+/// The attributes of a request that authorizers decide on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
     /// Whether it is about a resource; otherwise only verb and path count.
@@ -66,29 +63,29 @@ pub struct Attributes {
     pub namespace: String,
     /// Name of the object.
     pub name: String,
-    /// Where it is about no resource.
+    /// Path of a non-resource request.
     pub path: String,
-    /// Which objects are asked for, where it is about several.
+    /// Field selector of a request for a collection.
     pub fields: fields::Selector,
-    /// See `fields`.
+    /// Label selector of a request for a collection.
     pub labels: labels::Selector,
 }
 
-/// What was found.
+/// The decision of the authorizer chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
-    /// Whether they may.
+pub struct AuthzResult {
+    /// Whether the request is allowed.
     pub allowed: bool,
-    /// Whether somebody said that they may not, and not only nobody that they may.
+    /// Whether an authorizer denied it explicitly, as opposed to having no opinion.
     pub denied: bool,
-    /// Which binding allows it, or what kept others from being judged; often empty.
+    /// The binding that allows it, or why none does; often empty.
     pub reason: String,
-    /// Who could not judge, and why; often empty.
+    /// Evaluation errors; often empty.
     pub error: String,
 }
 
 impl Attributes {
-    /// What a request asks for.
+    /// The attributes of a request.
     pub fn of(info: &RequestInfo, path: &str) -> Attributes {
         Attributes {
             is_resource: info.is_resource,
@@ -104,8 +101,8 @@ impl Attributes {
         }
     }
 
-    /// Something to be done to a resource of the whole cluster.
-    pub(crate) fn to(verb: &str, group: &str, resource: &str, name: &str) -> Attributes {
+    /// The attributes of a verb on a cluster-scoped resource.
+    pub(crate) fn for_resource(verb: &str, group: &str, resource: &str, name: &str) -> Attributes {
         Attributes {
             is_resource: true,
             verb: verb.to_owned(),
@@ -118,53 +115,58 @@ impl Attributes {
 }
 
 impl Roles {
-    /// Judges by roles alone.
+    /// Authorizes by RBAC alone.
     ///
     /// # Errors
-    /// The store's.
-    pub async fn judge(&self, who: &Identity, asked: &Attributes) -> Result<Judgement, StoreError> {
-        let allows =
-            |held: &Held| held.rules.as_ref().is_ok_and(|rules| rules.iter().any(|rule| rule.allows(asked)));
-        let held = self.held(who, &asked.namespace, allows).await?;
+    /// The store cannot be read.
+    pub async fn authorize(&self, caller: &Identity, asked: &Attributes) -> Result<AuthzResult, StoreError> {
+        let allows = |held: &BoundRole| {
+            held.rules.as_ref().is_ok_and(|rules| rules.iter().any(|rule| rule.allows(asked)))
+        };
+        let held = self.bound_roles(caller, &asked.namespace, allows).await?;
         if let Some(last) = held.last().filter(|last| allows(last)) {
             let reason = format!("RBAC: allowed by {last}");
-            return Ok(Judgement { allowed: true, reason, ..Judgement::default() });
+            return Ok(AuthzResult { allowed: true, reason, ..AuthzResult::default() });
         }
-        let errors = errors(&held, Missing::found_by_itself);
+        let errors = errors(&held, MissingRole::not_found_message);
         let reason = if errors.is_empty() { errors } else { format!("RBAC: {errors}") };
-        Ok(Judgement { reason, ..Judgement::default() })
+        Ok(AuthzResult { reason, ..AuthzResult::default() })
     }
 }
 
-/// What is told of roles that are not there; often nothing.
-fn errors(held: &[Held], text: impl Fn(&Missing) -> String) -> String {
+/// The aggregated errors for missing roles; often empty.
+fn errors(held: &[BoundRole], text: impl Fn(&MissingRole) -> String) -> String {
     let missing = held.iter().filter_map(|held| held.rules.as_ref().err());
     aggregated(missing.map(text))
 }
 
-/// Judges by everything there is.
+/// Runs the authorizer chain.
 ///
 /// # Errors
-/// The store's.
-pub(crate) async fn judge(server: &Server, who: &Identity, asked: &Attributes) -> Result<Judgement, Refusal> {
-    if who.is_of(MASTERS) {
-        return Ok(Judgement { allowed: true, ..Judgement::default() });
+/// The store cannot be read.
+pub(crate) async fn authorize(
+    server: &Server,
+    caller: &Identity,
+    asked: &Attributes,
+) -> Result<AuthzResult, StatusError> {
+    if caller.is_in_group(MASTERS) {
+        return Ok(AuthzResult { allowed: true, ..AuthzResult::default() });
     }
     let (mut reasons, mut errors) = (Vec::new(), Vec::new());
     let authorizers = server.access.authorizers();
     for authorizer in &*authorizers {
-        let Opinion { decision, reason, error } = authorizer.opinion(server, who, asked).await?;
-        if decision != Decision::None {
-            let (allowed, denied) = (decision == Decision::Yes, decision == Decision::No);
-            return Ok(Judgement { allowed, denied, reason, error });
+        let Opinion { decision, reason, error } = authorizer.authorize(server, caller, asked).await?;
+        if decision != Decision::NoOpinion {
+            let (allowed, denied) = (decision == Decision::Allow, decision == Decision::Deny);
+            return Ok(AuthzResult { allowed, denied, reason, error });
         }
-        // Who found nothing is named, since others were asked as well.
+        // Several authorizers may give a reason, so each is named.
         if !reason.is_empty() {
             reasons.push(format!("{}: {reason}", authorizer.name));
         }
         errors.push(error);
     }
-    Ok(Judgement { reason: reasons.join("\n"), error: aggregated(errors), ..Judgement::default() })
+    Ok(AuthzResult { reason: reasons.join("\n"), error: aggregated(errors), ..AuthzResult::default() })
 }
 
 /// Several errors as one; empty if there is none.
@@ -173,105 +175,118 @@ fn aggregated(errors: impl IntoIterator<Item = String>) -> String {
     if told.peek().is_none() { String::new() } else { aggregate(told) }
 }
 
-/// What somebody may in a namespace, as far as it can be told.
+/// A user's rules in a namespace, as far as the authorizers can list them.
 #[derive(Debug, Default)]
-pub(crate) struct Rights {
+pub(crate) struct ResolvedRules {
     pub(crate) rules: Vec<Rule>,
     /// Whether they may have more.
     pub(crate) is_incomplete: bool,
-    /// What kept the rest from being told.
+    /// Errors during rule resolution.
     pub(crate) error: String,
 }
 
 impl Roles {
-    /// The rules somebody has in a namespace, and what is told of roles that are not there.
-    async fn rights(&self, who: &Identity, namespace: &str) -> Result<Rights, StoreError> {
-        let held = self.held(who, namespace, |_: &Held| false).await?;
+    /// A user's RBAC rules in a namespace, with errors for missing roles.
+    async fn rules_for(&self, caller: &Identity, namespace: &str) -> Result<ResolvedRules, StoreError> {
+        let held = self.bound_roles(caller, namespace, |_: &BoundRole| false).await?;
         let rules = held.iter().filter_map(|held| held.rules.as_deref().ok()).flatten().cloned().collect();
-        Ok(Rights { rules, is_incomplete: false, error: errors(&held, Missing::found_by_itself) })
+        Ok(ResolvedRules {
+            rules,
+            is_incomplete: false,
+            error: errors(&held, MissingRole::not_found_message),
+        })
     }
 }
 
-/// The rules that all who judge give somebody in a namespace.
+/// A user's rules in a namespace, from all authorizers.
 ///
 /// # Errors
-/// The store's.
-pub(crate) async fn rights(server: &Server, who: &Identity, namespace: &str) -> Result<Rights, Refusal> {
-    let (mut all, mut errors) = (Rights::default(), Vec::new());
+/// The store cannot be read.
+pub(crate) async fn rules_for(
+    server: &Server,
+    caller: &Identity,
+    namespace: &str,
+) -> Result<ResolvedRules, StatusError> {
+    let (mut all, mut errors) = (ResolvedRules::default(), Vec::new());
     for authorizer in &*server.access.authorizers() {
-        let rights = authorizer.rights(server, who, namespace).await?;
+        let rights = authorizer.rules_for(server, caller, namespace).await?;
         all.rules.extend(rights.rules);
         all.is_incomplete |= rights.is_incomplete;
         errors.push(rights.error);
     }
-    Ok(Rights { error: aggregated(errors), ..all })
+    Ok(ResolvedRules { error: aggregated(errors), ..all })
 }
 
-/// Who cannot be judged is not let in.
-pub(crate) fn unjudged(error: &StoreError) -> Refusal {
-    Refusal::internal(&format!("roles cannot be read: {error}"))
+/// Authorization fails closed when the store cannot be read.
+pub(crate) fn store_error(error: &StoreError) -> StatusError {
+    StatusError::internal(&format!("authorization failed to read the store: {error}"))
 }
 
-/// Judges a request.
+/// Authorizes a request and records the decision for the audit log.
 ///
 /// # Errors
-/// What is not allowed.
+/// The request is forbidden, or authorization failed.
 pub(crate) async fn check(
     server: &Server,
-    who: &Identity,
-    asked: &Asked,
-    trail: Option<&Trail>,
-) -> Result<(), Refusal> {
-    // Most requests of a cluster's own parts need no list of what they ask for.
-    if who.is_of(MASTERS) {
+    caller: &Identity,
+    asked: &RequestHead,
+    trail: Option<&AuditContext>,
+) -> Result<(), StatusError> {
+    // Fast path: most requests of the cluster's own components need no attributes.
+    if caller.is_in_group(MASTERS) {
         if let Some(trail) = trail {
-            trail.judged(&Judgement { allowed: true, ..Judgement::default() });
+            trail.log_decision(&AuthzResult { allowed: true, ..AuthzResult::default() });
         }
         return Ok(());
     }
     let attributes = attributes(asked);
-    let judged = judge(server, who, &attributes).await?;
+    let result = authorize(server, caller, &attributes).await?;
     if let Some(trail) = trail {
-        trail.judged(&judged);
+        trail.log_decision(&result);
     }
-    let Judgement { allowed, reason, error, .. } = judged;
+    let AuthzResult { allowed, reason, error, .. } = result;
     match error.as_str() {
         _ if allowed => Ok(()),
-        "" => Err(refusal(who, &attributes, &reason)),
-        error => {
-            Err(Refusal::unjudged(asked.target.path_and_query().map_or("", PathAndQuery::as_str), error))
-        }
+        "" => Err(forbidden(caller, &attributes, &reason)),
+        error => Err(StatusError::authorization_failed(
+            asked.target.path_and_query().map_or("", PathAndQuery::as_str),
+            error,
+        )),
     }
 }
 
-/// What a request asks for, with the selectors of those that ask for several objects.
-fn attributes(asked: &Asked) -> Attributes {
+/// The attributes of a request, with selectors for verbs on collections.
+fn attributes(asked: &RequestHead) -> Attributes {
     let mut attributes = Attributes::of(&asked.info, &asked.path);
     if matches!(asked.info.verb.as_str(), "list" | "watch" | "deletecollection") {
         let text = |name: &str| asked.query().first(name).unwrap_or_default();
-        // What cannot be read narrows nothing, and is refused later.
+        // A malformed selector narrows nothing, and is rejected later.
         attributes.fields = fields::Selector::parse(text("fieldSelector")).unwrap_or_default();
         attributes.labels = labels::Selector::parse(text("labelSelector")).unwrap_or_default();
     }
     attributes
 }
 
-/// Refuses what somebody may not.
+/// Requires that a user is authorized.
 ///
 /// # Errors
-/// That they may not.
-pub(crate) async fn demand(server: &Server, who: &Identity, asked: &Attributes) -> Result<(), Refusal> {
-    let Judgement { allowed, reason, .. } = judge(server, who, asked).await?;
-    if allowed { Ok(()) } else { Err(refusal(who, asked, &reason)) }
+/// Forbidden, or a store error.
+pub(crate) async fn require(
+    server: &Server,
+    caller: &Identity,
+    asked: &Attributes,
+) -> Result<(), StatusError> {
+    let AuthzResult { allowed, reason, .. } = authorize(server, caller, asked).await?;
+    if allowed { Ok(()) } else { Err(forbidden(caller, asked, &reason)) }
 }
 
-/// Says that somebody may not do something, and why if there is more to say.
-pub(crate) fn refusal(who: &Identity, asked: &Attributes, reason: &str) -> Refusal {
-    let (user, verb) = (quoted(&who.user), &asked.verb);
+/// The Forbidden error, with the reason if there is one.
+pub(crate) fn forbidden(caller: &Identity, asked: &Attributes, reason: &str) -> StatusError {
+    let (user, verb) = (quoted(&caller.user), &asked.verb);
     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     if !asked.is_resource {
         let why = format!("User {user} cannot {verb} path {}{reason}", quoted(&asked.path));
-        return Refusal::forbidden(Qualified::default(), "", &why);
+        return StatusError::forbidden(Qualified::default(), "", &why);
     }
     let resource = match asked.subresource.as_str() {
         "" => asked.resource.clone(),
@@ -283,5 +298,5 @@ pub(crate) fn refusal(who: &Identity, asked: &Attributes, reason: &str) -> Refus
     };
     let (resource, group) = (quoted(&resource), quoted(&asked.group));
     let why = format!("User {user} cannot {verb} resource {resource} in API group {group} {place}{reason}");
-    Refusal::forbidden(Qualified { group: &asked.group, name: &asked.resource }, &asked.name, &why)
+    StatusError::forbidden(Qualified { group: &asked.group, name: &asked.resource }, &asked.name, &why)
 }

@@ -1,8 +1,8 @@
-//! Who is asked whether somebody may do something, and in which order.
+//! Authorization modes, and the authorizers of the chain.
 //!
 //! # Invariants
-//! - The first who has an opinion decides.
-//! - Masters are not judged at all.
+//! - The first authorizer with an opinion decides.
+//! - `system:masters` bypasses the chain.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubeapiserver/authorizer`; k8s.io/apiserver `authorization/union`.
 
@@ -10,31 +10,30 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::webhook::Webhook;
-use super::{Attributes, Policies, Relations, Rights, Rule, node};
-use crate::Refusal;
+use super::{Attributes, NodeGraph, Policies, ResolvedRules, Rule, node};
+use crate::StatusError;
 use crate::access::Identity;
 use crate::server::Server;
 use crate::store::StoreError;
 
-/// What one of those who are asked decides.
+/// One authorizer's decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// They may.
-    Yes,
-    /// They may not, whatever others say.
-    No,
-    /// Others may know more.
+    Allow,
+    /// Later authorizers are not consulted.
+    Deny,
+    /// The next authorizer decides.
     #[default]
-    None,
+    NoOpinion,
 }
 
-/// What one of those who are asked says.
+/// A decision with its reason and error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Opinion {
     pub(super) decision: Decision,
     /// Why; mostly empty.
     pub(super) reason: String,
-    /// What kept them from a better answer; mostly empty.
+    /// Evaluation error; mostly empty.
     pub(super) error: String,
 }
 
@@ -44,29 +43,29 @@ impl Opinion {
     }
 }
 
-/// How requests are judged.
+/// An authorization mode.
 #[derive(Clone)]
 pub enum Mode {
-    /// Everybody may everything.
+    /// Allows everything.
     AlwaysAllow,
-    /// Nobody may anything, unless others allow it.
+    /// Allows nothing; later authorizers still can.
     AlwaysDeny,
-    /// Nodes may what they need.
+    /// The node authorizer, for kubelets.
     Node,
-    /// Roles decide.
+    /// Role-based access control.
     Rbac,
-    /// The lines of a file do.
+    /// Attribute-based access control, from a policy file.
     Abac(Arc<Policies>),
-    /// Somebody else does.
+    /// An external webhook.
     Webhook(Arc<Webhook>),
 }
 
-/// One of those who are asked.
+/// One authorizer of the chain.
 #[derive(Clone, Debug)]
 pub struct Authorizer {
-    /// What refusals call it.
+    /// Its name in error messages.
     pub name: String,
-    /// How it judges.
+    /// Its mode.
     pub mode: Mode,
 }
 
@@ -94,8 +93,8 @@ impl Mode {
         }
     }
 
-    /// What refusals call those who judge this way.
-    pub fn usual_name(&self) -> String {
+    /// The default name of an authorizer of this mode.
+    pub fn default_name(&self) -> String {
         self.name().to_ascii_lowercase()
     }
 }
@@ -108,70 +107,80 @@ impl fmt::Debug for Mode {
 
 impl From<Mode> for Authorizer {
     fn from(mode: Mode) -> Authorizer {
-        Authorizer { name: mode.usual_name(), mode }
+        Authorizer { name: mode.default_name(), mode }
     }
 }
 
 impl Authorizer {
-    /// Nodes, then roles: what a cluster has unless it is told otherwise.
-    pub fn usual() -> Vec<Authorizer> {
+    /// The default chain: Node, then RBAC.
+    pub fn defaults() -> Vec<Authorizer> {
         vec![Mode::Node.into(), Mode::Rbac.into()]
     }
 
-    /// What it says.
+    /// This authorizer's decision.
     ///
     /// # Errors
-    /// The store's: who cannot be judged is not let in.
-    pub(super) async fn opinion(
+    /// A store error: authorization fails closed.
+    pub(super) async fn authorize(
         &self,
         server: &Server,
-        who: &Identity,
-        asked: &Attributes,
-    ) -> Result<Opinion, Refusal> {
-        let unjudged = |error: StoreError| super::unjudged(&error);
+        caller: &Identity,
+        attributes: &Attributes,
+    ) -> Result<Opinion, StatusError> {
+        let unjudged = |error: StoreError| super::store_error(&error);
         Ok(match &self.mode {
-            Mode::AlwaysAllow => Opinion::new(Decision::Yes, ""),
-            Mode::AlwaysDeny => Opinion::new(Decision::None, "Everything is forbidden."),
+            Mode::AlwaysAllow => Opinion::new(Decision::Allow, ""),
+            Mode::AlwaysDeny => Opinion::new(Decision::NoOpinion, "Everything is forbidden."),
             Mode::Node => {
-                let relations = Relations::new(server.catalog.schema(), &*server.store);
-                match node::judge(&relations, who, asked).await.map_err(unjudged)? {
-                    Ok(()) => Opinion::new(Decision::Yes, ""),
-                    Err(why) => Opinion::new(Decision::None, why),
+                let relations = NodeGraph::new(server.catalog.schema(), &*server.store);
+                match node::authorize(&relations, caller, attributes).await.map_err(unjudged)? {
+                    Ok(()) => Opinion::new(Decision::Allow, ""),
+                    Err(why) => Opinion::new(Decision::NoOpinion, why),
                 }
             }
             Mode::Rbac => {
-                let judged = server.access.roles.judge(who, asked).await.map_err(unjudged)?;
-                Opinion::new(if judged.allowed { Decision::Yes } else { Decision::None }, judged.reason)
+                let judged = server.access.roles.authorize(caller, attributes).await.map_err(unjudged)?;
+                Opinion::new(
+                    if judged.allowed { Decision::Allow } else { Decision::NoOpinion },
+                    judged.reason,
+                )
             }
-            Mode::Abac(policies) if policies.allow(who, asked) => Opinion::new(Decision::Yes, ""),
-            Mode::Abac(_) => Opinion::new(Decision::None, "No policy matched."),
-            Mode::Webhook(webhook) => webhook.opinion(server, who, asked).await,
+            Mode::Abac(policies) if policies.allow(caller, attributes) => Opinion::new(Decision::Allow, ""),
+            Mode::Abac(_) => Opinion::new(Decision::NoOpinion, "No policy matched."),
+            Mode::Webhook(webhook) => webhook.authorize(server, caller, attributes).await,
         })
     }
 
-    /// What it would allow somebody in a namespace.
+    /// The rules that this authorizer grants a user in a namespace.
     ///
     /// # Errors
-    /// The store's.
-    pub(super) async fn rights(
+    /// The store cannot be read.
+    pub(super) async fn rules_for(
         &self,
         server: &Server,
-        who: &Identity,
+        caller: &Identity,
         namespace: &str,
-    ) -> Result<Rights, Refusal> {
+    ) -> Result<ResolvedRules, StatusError> {
         let unlisted =
-            |error: &str| Rights { rules: Vec::new(), is_incomplete: true, error: error.to_owned() };
+            |error: &str| ResolvedRules { rules: Vec::new(), is_incomplete: true, error: error.to_owned() };
         Ok(match &self.mode {
-            Mode::AlwaysAllow => Rights { rules: Rule::everything().into(), ..Rights::default() },
-            Mode::AlwaysDeny => Rights::default(),
-            Mode::Node if node::is_node(who) => {
+            Mode::AlwaysAllow => {
+                ResolvedRules { rules: Rule::everything().into(), ..ResolvedRules::default() }
+            }
+            Mode::AlwaysDeny => ResolvedRules::default(),
+            Mode::Node if node::is_node(caller) => {
                 unlisted("node authorizer does not support user rule resolution")
             }
-            Mode::Node => Rights::default(),
-            Mode::Rbac => {
-                server.access.roles.rights(who, namespace).await.map_err(|error| super::unjudged(&error))?
+            Mode::Node => ResolvedRules::default(),
+            Mode::Rbac => server
+                .access
+                .roles
+                .rules_for(caller, namespace)
+                .await
+                .map_err(|error| super::store_error(&error))?,
+            Mode::Abac(policies) => {
+                ResolvedRules { rules: policies.rules(caller, namespace), ..ResolvedRules::default() }
             }
-            Mode::Abac(policies) => Rights { rules: policies.rules(who, namespace), ..Rights::default() },
             Mode::Webhook(_) => unlisted("webhook authorizer does not support user rule resolution"),
         })
     }

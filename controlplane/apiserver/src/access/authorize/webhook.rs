@@ -1,9 +1,9 @@
-//! Somebody else who judges requests.
+//! The webhook authorizer, which sends a SubjectAccessReview.
 //!
 //! # Invariants
-//! - It is asked only about requests that fulfil its conditions, which count also where its answer is known.
-//! - A SubjectAccessReview is sent and comes back with an answer, which holds for the time that the configuration gives it.
-//! - Who cannot be reached has no opinion, or refuses everything, as the configuration says.
+//! - Match conditions are evaluated first, also where a response is cached.
+//! - A response is cached for the configured TTL.
+//! - An unreachable webhook has no opinion or denies, according to its failure policy.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authorizer/webhook`.
 
@@ -12,111 +12,112 @@ use std::time::Duration;
 use keelson_schema::{Object, Text, Value};
 
 use super::mode::{Decision, Opinion};
-use super::{Attributes, Conditions};
+use super::{Attributes, MatchConditions};
 use crate::access::Identity;
-use crate::access::remembered::{Remembered, digest};
 use crate::access::review::{texts, user_fields};
+use crate::access::ttl_cache::{TtlCache, digest};
 use crate::metadata;
-use crate::outgoing::{Form, PAUSE, Peer};
+use crate::outgoing::{INITIAL_BACKOFF, Peer, ReviewKind};
 use crate::selector::labels::Operator;
 use crate::server::Server;
 
-/// What is asked about something longer is not remembered, since whoever asks can make it up.
+/// Decisions on longer attributes are not cached, since the caller controls them.
 const ATTRIBUTES_BYTES_MAX: usize = 10_000;
 
-/// What a webhook is told by its configuration.
+/// The configuration of an authorization webhook.
 #[derive(Clone, Debug)]
 pub struct WebhookSettings {
-    /// Where it is.
+    /// The webhook's URL.
     pub url: String,
-    /// How it is known to be there.
+    /// TLS settings and credentials.
     pub peer: Peer,
-    /// Whether it takes the version v1 of reviews, and not v1beta1.
-    pub is_stable: bool,
-    /// How long it may take.
+    /// Whether reviews are sent as v1 rather than v1beta1.
+    pub is_v1: bool,
+    /// Timeout of one call.
     pub timeout: Duration,
-    /// How long a yes holds.
-    pub allowed_for: Duration,
-    /// How long anything else holds.
-    pub refused_for: Duration,
-    /// Whether nothing is allowed that it cannot judge.
-    pub must_answer: bool,
+    /// How long an allowing response is cached.
+    pub authorized_ttl: Duration,
+    /// How long any other response is cached.
+    pub unauthorized_ttl: Duration,
+    /// Whether a failure denies the request (`failurePolicy: Deny`).
+    pub fails_closed: bool,
 }
 
 pub struct Webhook {
     settings: WebhookSettings,
-    conditions: Conditions,
-    known: Remembered<Opinion>,
+    conditions: MatchConditions,
+    cache: TtlCache<Opinion>,
 }
 
 impl Webhook {
-    /// A webhook nobody has asked yet.
+    /// Creates the authorizer with an empty cache.
     pub fn new(settings: WebhookSettings) -> Webhook {
-        Webhook { settings, conditions: Conditions::default(), known: Remembered::default() }
+        Webhook { settings, conditions: MatchConditions::default(), cache: TtlCache::default() }
     }
 
-    /// The same, asked only about requests that fulfil these.
-    pub fn with_conditions(self, conditions: Conditions) -> Webhook {
+    /// Restricts the webhook to requests that match `conditions`.
+    pub fn with_conditions(self, conditions: MatchConditions) -> Webhook {
         Webhook { conditions, ..self }
     }
 
-    pub(super) async fn opinion(&self, server: &Server, who: &Identity, asked: &Attributes) -> Opinion {
-        let WebhookSettings { url, peer, timeout, must_answer, .. } = &self.settings;
+    pub(super) async fn authorize(&self, server: &Server, caller: &Identity, asked: &Attributes) -> Opinion {
+        let WebhookSettings { url, peer, timeout, fails_closed: must_answer, .. } = &self.settings;
         let unjudged = |error| {
-            let decision = if *must_answer { Decision::No } else { Decision::None };
+            let decision = if *must_answer { Decision::Deny } else { Decision::NoOpinion };
             Opinion { decision, reason: String::new(), error }
         };
-        match self.conditions.hold(who, asked) {
+        match self.conditions.matches(caller, asked) {
             Ok(true) => {}
-            Ok(false) => return Opinion::new(Decision::None, ""),
+            Ok(false) => return Opinion::new(Decision::NoOpinion, ""),
             Err(why) => return unjudged(why),
         }
-        let version = if self.settings.is_stable { "v1" } else { "v1beta1" };
-        let form = Form { group: "authorization.k8s.io", version, kind: "SubjectAccessReview" };
-        let question = question(who, asked, self.settings.is_stable);
+        let version = if self.settings.is_v1 { "v1" } else { "v1beta1" };
+        let form = ReviewKind { group: "authorization.k8s.io", version, kind: "SubjectAccessReview" };
+        let question = subject_access_review(caller, asked, self.settings.is_v1);
         let key = digest([&*keelson_schema::json::encode_any(&Value::Object(question.clone()))]);
         let now = server.ambient.uptime();
-        if let Some(known) = self.known.get(&key, now) {
+        if let Some(known) = self.cache.get(&key, now) {
             return known;
         }
-        let answer =
-            server.outgoing.insist(&*server.ambient, peer, url, (form, &question), *timeout, PAUSE).await;
-        let opinion = match answer {
-            Ok(answer) => read(&answer),
+        let response = server
+            .outgoing
+            .review_with_retries(&*server.ambient, peer, url, (form, &question), *timeout, INITIAL_BACKOFF)
+            .await;
+        let opinion = match response {
+            Ok(response) => read(&response),
             Err(error) => {
-                tracing::warn!(%error, "a webhook that judges requests cannot be asked");
+                tracing::warn!(%error, "failed to call the authorization webhook");
                 return unjudged(error.to_string());
             }
         };
         let texts = [&asked.verb, &asked.group, &asked.resource, &asked.subresource, &asked.namespace];
         let length: usize = texts.into_iter().chain([&asked.name, &asked.path]).map(String::len).sum();
         if length < ATTRIBUTES_BYTES_MAX {
-            let time = if opinion.decision == Decision::Yes {
-                self.settings.allowed_for
+            let time = if opinion.decision == Decision::Allow {
+                self.settings.authorized_ttl
             } else {
-                self.settings.refused_for
+                self.settings.unauthorized_ttl
             };
-            self.known.keep(key, opinion.clone(), now, time);
+            self.cache.insert(key, opinion.clone(), now, time);
         }
         opinion
     }
 }
 
-fn read(answer: &Object) -> Opinion {
-    let status = answer.object("status").cloned().unwrap_or_default();
+fn read(response: &Object) -> Opinion {
+    let status = response.object("status").cloned().unwrap_or_default();
     let is = |name: &str| status.get(name).and_then(Value::as_bool) == Some(true);
     let reason = status.str("reason").unwrap_or_default().to_owned();
     let both = "webhook subject access review returned both allow and deny response";
     match (is("denied"), is("allowed")) {
-        (true, true) => Opinion { error: both.to_owned(), ..Opinion::new(Decision::No, reason) },
-        (true, false) => Opinion::new(Decision::No, reason),
-        (false, true) => Opinion::new(Decision::Yes, reason),
-        (false, false) => Opinion::new(Decision::None, reason),
+        (true, true) => Opinion { error: both.to_owned(), ..Opinion::new(Decision::Deny, reason) },
+        (true, false) => Opinion::new(Decision::Deny, reason),
+        (false, true) => Opinion::new(Decision::Allow, reason),
+        (false, false) => Opinion::new(Decision::NoOpinion, reason),
     }
 }
 
-/// A request as a review describes it.
-fn question(who: &Identity, asked: &Attributes, is_stable: bool) -> Object {
+fn subject_access_review(caller: &Identity, asked: &Attributes, is_stable: bool) -> Object {
     let mut question = Object::new();
     let spec = question.child("spec");
     let attributes = if asked.is_resource { "resourceAttributes" } else { "nonResourceAttributes" };
@@ -139,8 +140,8 @@ fn question(who: &Identity, asked: &Attributes, is_stable: bool) -> Object {
         select(found, "fieldSelector", fields(asked));
         select(found, "labelSelector", labels(asked));
     }
-    // The older version calls groups by another name.
-    user_fields(who, spec, "user", if is_stable { "groups" } else { "group" });
+    // v1beta1 calls the field `group`.
+    user_fields(caller, spec, "user", if is_stable { "groups" } else { "group" });
     question
 }
 
@@ -170,7 +171,7 @@ pub(super) fn fields(asked: &Attributes) -> Vec<Value> {
 
 pub(super) fn labels(asked: &Attributes) -> Vec<Value> {
     let requirements = asked.labels.requirements().iter();
-    // What a review cannot say is left out: it only narrows the question.
+    // A requirement that a review cannot express is dropped: it would only narrow the request.
     let one = |found: &crate::selector::labels::Requirement| {
         let operator = match found.operator {
             Operator::Equals | Operator::DoubleEquals | Operator::In => "In",

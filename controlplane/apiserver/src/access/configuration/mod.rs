@@ -1,11 +1,9 @@
-//! Files that say who recognises people, and who judges what they may.
-//!
-//! Owns the two kinds of files, [`authentication`] and [`authorization`].
+//! The structured configuration files for authentication and authorization.
 //!
 //! # Invariants
-//! - A field that nobody knows is an error, since it was meant to protect something.
-//! - Files that a file names are read by whoever has them.
-//! - What is wrong is told all at once, in upstream's words.
+//! - An unknown field is an error, since it was meant to protect something.
+//! - Referenced files are read through the caller's [`Files`].
+//! - All validation errors are reported together, with upstream's messages.
 //!
 //! Source: k8s.io/apiserver `apis/apiserver` (`v1`, `load`, `validation`).
 
@@ -17,18 +15,18 @@ pub use authentication::{Authentication, authentication};
 pub use authorization::authorization;
 
 use bytes::Bytes;
-use keelson_cel::{Environment, Refusal, Type};
+use keelson_cel::{CompileError, Environment, Type};
 use keelson_schema::yaml;
 use serde::de::DeserializeOwned;
 
 use super::expression::Expression;
-use crate::field::{Fault, FieldError, aggregate};
+use crate::field::{ErrorType, FieldError, aggregate};
 
 /// The group of these kinds, and its versions.
 const GROUP: &str = "apiserver.config.k8s.io";
 const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
 
-/// A file that cannot be followed.
+/// An invalid configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigurationError(String);
@@ -64,21 +62,21 @@ fn read<T: DeserializeOwned>(text: &Bytes, kind: &str) -> Result<T, Configuratio
         .map_err(|error| ConfigurationError(format!("strict decoding error: {error}")))
 }
 
-/// What is wrong with a file.
+/// The field errors of a file.
 #[derive(Default)]
-struct Faults(Vec<FieldError>);
+struct ErrorList(Vec<FieldError>);
 
-impl Faults {
+impl ErrorList {
     fn required(&mut self, path: &str, why: &str) {
-        self.0.push(FieldError::new(Fault::Required, path, why));
+        self.0.push(FieldError::new(ErrorType::Required, path, why));
     }
 
     fn invalid(&mut self, path: &str, value: &str, why: &str) {
-        self.0.push(FieldError::of_str(Fault::Invalid, path, value, why));
+        self.0.push(FieldError::of_str(ErrorType::Invalid, path, value, why));
     }
 
     fn duplicate(&mut self, path: &str, value: &str) {
-        self.0.push(FieldError::of_str(Fault::Duplicate, path, value, ""));
+        self.0.push(FieldError::of_str(ErrorType::Duplicate, path, value, ""));
     }
 
     fn not_supported(&mut self, path: &str, value: &str, known: &[&str]) {
@@ -87,10 +85,10 @@ impl Faults {
 
     fn too_many(&mut self, path: &str, count: usize, most: usize) {
         let why = format!("must have at most {most} items");
-        self.0.push(FieldError::of(Fault::TooMany, path, count, why));
+        self.0.push(FieldError::of(ErrorType::TooMany, path, count, why));
     }
 
-    /// An expression, ready to run; none if it is wrong.
+    /// Compiles an expression; on failure records the error and returns `None`.
     fn compiled(
         &mut self,
         path: &str,
@@ -101,20 +99,20 @@ impl Faults {
         match Expression::new(environment, text, wanted) {
             Ok(made) => Some(made),
             Err(refusal) => {
-                self.refused(path, text, refusal);
+                self.compile_error(path, text, refusal);
                 None
             }
         }
     }
 
-    fn refused(&mut self, path: &str, text: &str, refusal: Refusal) {
+    fn compile_error(&mut self, path: &str, text: &str, refusal: CompileError) {
         match refusal {
-            Refusal::Invalid(why) => self.invalid(path, text, &why),
-            Refusal::Internal(why) => self.0.push(FieldError::new(Fault::Internal, path, why)),
+            CompileError::Invalid(why) => self.invalid(path, text, &why),
+            CompileError::Internal(why) => self.0.push(FieldError::new(ErrorType::Internal, path, why)),
         }
     }
 
-    fn none(self) -> Result<(), ConfigurationError> {
+    fn into_result(self) -> Result<(), ConfigurationError> {
         if self.0.is_empty() { Ok(()) } else { Err(ConfigurationError(aggregate(&self.0))) }
     }
 }

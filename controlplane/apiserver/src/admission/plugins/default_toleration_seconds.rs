@@ -1,6 +1,4 @@
-//! `DefaultTolerationSeconds`: pods leave a node that is gone after some minutes, unless they say something else.
-//!
-//! Owns the plugin.
+//! `DefaultTolerationSeconds`: adds time-limited tolerations for not-ready and unreachable nodes to pods that have none.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/defaulttolerationseconds`.
 
@@ -8,24 +6,29 @@ use async_trait::async_trait;
 use keelson_schema::Object;
 
 use super::tolerations;
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{push, structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 pub(super) struct DefaultTolerationSeconds {
     /// On a node that is not ready.
     pub(super) not_ready: i64,
-    /// On a node out of reach.
+    /// On an unreachable node.
     pub(super) unreachable: i64,
 }
 
 #[async_trait]
 impl Plugin for DefaultTolerationSeconds {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update) && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update) && attributes.is_for("", "pods")
     }
 
-    async fn change(&self, _: &Attempt<'_>, pod: &mut Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn admit_object(
+        &self,
+        _: &AdmissionAttributes<'_>,
+        pod: &mut Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         let taints = [
             ("node.kubernetes.io/not-ready", self.not_ready),
             ("node.kubernetes.io/unreachable", self.unreachable),

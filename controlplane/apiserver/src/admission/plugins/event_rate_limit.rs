@@ -1,9 +1,7 @@
-//! `EventRateLimit`: who reports too much is told to wait.
-//!
-//! Owns the plugin and its settings.
+//! `EventRateLimit`: token bucket limits on Event writes.
 //!
 //! # Invariants
-//! - What is kept of each key is bounded.
+//! - The number of buckets is bounded.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/eventratelimit`.
 
@@ -14,15 +12,14 @@ use async_trait::async_trait;
 use keelson_schema::Object;
 use parking_lot::Mutex;
 
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::text;
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::field::aggregate;
 
-/// Keys that are remembered if nothing is said.
-const KEPT: usize = 4096;
+const DEFAULT_CACHE_SIZE: usize = 4096;
 
-/// What is limited together.
+/// The limit's `type`: which events share a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// All events.
@@ -38,14 +35,14 @@ pub enum Scope {
 /// One limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// What is limited together.
+    /// Which events share a bucket.
     pub scope: Scope,
-    /// Events a second.
-    pub rate: u32,
-    /// Events at once.
+    /// Events per second.
+    pub qps: u32,
+    /// Bucket size.
     pub burst: u32,
-    /// Keys that are remembered; 0 for upstream's number.
-    pub kept: usize,
+    /// Maximum number of buckets; 0 for upstream's default.
+    pub cache_size: usize,
 }
 
 pub(super) struct EventRateLimit(Vec<(Limit, Mutex<Buckets>)>);
@@ -58,16 +55,21 @@ impl EventRateLimit {
 
 #[async_trait]
 impl Plugin for EventRateLimit {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update)
-            && attempt.served.kind.kind == "Event"
-            && !attempt.dry_run
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update)
+            && attributes.served.kind.kind == "Event"
+            && !attributes.dry_run
     }
 
-    async fn check(&self, attempt: &Attempt<'_>, event: &Object, _: Option<&Object>) -> Result<(), Refusal> {
-        let now = attempt.server.ambient.uptime();
+    async fn validate_object(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        event: &Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
+        let now = attributes.server.ambient.uptime();
         let reached = self.0.iter().filter_map(|(limit, buckets)| {
-            let key = key(limit.scope, attempt, event);
+            let key = key(limit.scope, attributes, event);
             let takes = buckets.lock().take(&key, limit, now);
             (!takes).then(|| format!("limit reached on type {:?} for key {key}", limit.scope))
         });
@@ -75,15 +77,15 @@ impl Plugin for EventRateLimit {
         if reached.is_empty() {
             return Ok(());
         }
-        Err(Refusal::too_many_requests(aggregate(&reached), 0))
+        Err(StatusError::too_many_requests(aggregate(&reached), 0))
     }
 }
 
-fn key(scope: Scope, attempt: &Attempt<'_>, event: &Object) -> String {
+fn key(scope: Scope, attributes: &AdmissionAttributes<'_>, event: &Object) -> String {
     match scope {
         Scope::Server => String::new(),
-        Scope::Namespace => attempt.namespace().to_owned(),
-        Scope::User => attempt.who.user.clone(),
+        Scope::Namespace => attributes.namespace().to_owned(),
+        Scope::User => attributes.caller.user.clone(),
         Scope::SourceAndObject => {
             let about = if event.get("regarding").is_some() { "regarding" } else { "involvedObject" };
             let source = if event.get("deprecatedSource").is_some() { "deprecatedSource" } else { "source" };
@@ -101,11 +103,11 @@ fn key(scope: Scope, attempt: &Attempt<'_>, event: &Object) -> String {
     }
 }
 
-/// How much each key may still do.
+/// The token buckets of one limit, by key.
 #[derive(Default)]
 struct Buckets {
     by_key: HashMap<String, Bucket>,
-    /// How often any was used.
+    /// A counter of uses, for LRU eviction.
     uses: u64,
 }
 
@@ -119,14 +121,14 @@ struct Bucket {
 impl Buckets {
     fn take(&mut self, key: &str, limit: &Limit, now: Duration) -> bool {
         let burst = f64::from(limit.burst);
-        let most = if limit.kept == 0 { KEPT } else { limit.kept };
+        let most = if limit.cache_size == 0 { DEFAULT_CACHE_SIZE } else { limit.cache_size };
         if !self.by_key.contains_key(key) && self.by_key.len() >= most {
             let oldest = self.by_key.iter().min_by_key(|(_, bucket)| bucket.used).map(|(key, _)| key.clone());
             oldest.and_then(|oldest| self.by_key.remove(&oldest));
         }
         self.uses += 1;
         let bucket = self.by_key.entry(key.to_owned()).or_insert(Bucket { left: burst, at: now, used: 0 });
-        let gained = now.saturating_sub(bucket.at).as_secs_f64() * f64::from(limit.rate);
+        let gained = now.saturating_sub(bucket.at).as_secs_f64() * f64::from(limit.qps);
         *bucket = Bucket { left: (bucket.left + gained).min(burst), at: now, used: self.uses };
         let may = bucket.left >= 1.0;
         if may {
@@ -142,12 +144,12 @@ mod tests {
 
     #[test]
     fn a_key_does_so_much_at_once_and_then_so_much_a_second() {
-        let limit = Limit { scope: Scope::User, rate: 2, burst: 3, kept: 2 };
+        let limit = Limit { scope: Scope::User, qps: 2, burst: 3, cache_size: 2 };
         let mut buckets = Buckets::default();
         let mut take = |key: &str, millis| buckets.take(key, &limit, Duration::from_millis(millis));
         assert_eq!([0, 0, 0, 0].map(|at| take("a", at)), [true, true, true, false]);
         assert!(take("b", 0) && !take("a", 400) && take("a", 500));
-        // A third key takes the place of the one that was not used for longest.
+        // A third key evicts the least recently used one.
         assert!(take("c", 500) && !take("a", 500) && take("b", 500));
     }
 }

@@ -1,6 +1,4 @@
-//! `ExtendedResourceToleration`: who asks for a device tolerates the taint that keeps its nodes free for such pods.
-//!
-//! Owns the plugin.
+//! `ExtendedResourceToleration`: a pod that requests an extended resource tolerates the taint that reserves nodes for it.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/extendedresourcetoleration`.
 
@@ -11,19 +9,24 @@ use keelson_kinds::names;
 use keelson_schema::Object;
 
 use super::tolerations;
-use crate::Refusal;
+use crate::StatusError;
 use crate::admission::tree::{push, structs, text};
-use crate::admission::{Attempt, Operation, Plugin};
+use crate::admission::{AdmissionAttributes, Operation, Plugin};
 
 pub(super) struct ExtendedResources;
 
 #[async_trait]
 impl Plugin for ExtendedResources {
-    fn concerns(&self, attempt: &Attempt<'_>) -> bool {
-        matches!(attempt.operation, Operation::Create | Operation::Update) && attempt.is_of("", "pods")
+    fn handles(&self, attributes: &AdmissionAttributes<'_>) -> bool {
+        matches!(attributes.operation, Operation::Create | Operation::Update) && attributes.is_for("", "pods")
     }
 
-    async fn change(&self, _: &Attempt<'_>, pod: &mut Object, _: Option<&Object>) -> Result<(), Refusal> {
+    async fn admit_object(
+        &self,
+        _: &AdmissionAttributes<'_>,
+        pod: &mut Object,
+        _: Option<&Object>,
+    ) -> Result<(), StatusError> {
         let containers =
             ["containers", "initContainers"].into_iter().flat_map(|list| structs(pod, &["spec", list]));
         let requests =
@@ -46,7 +49,7 @@ fn tolerate(spec: &mut Object, device: &str) {
     }
 }
 
-/// Whether it is neither upstream's own nor a name that quotas have for something.
+/// Whether a resource name is extended: neither native nor a quota name (`requests.*`).
 fn is_extended(name: &str) -> bool {
     let is_native = !name.contains('/') || name.contains("kubernetes.io/");
     !is_native && !name.starts_with("requests.") && names::label_key(&format!("requests.{name}")).is_empty()

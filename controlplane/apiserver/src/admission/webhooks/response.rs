@@ -1,31 +1,29 @@
-//! What a webhook answers.
-//!
-//! Owns [`Answer`], the checks of it, refusals in a webhook's own words, and [`Patch`].
+//! An admission webhook's response: verification, rejection status and patch.
 //!
 //! # Invariants
-//! - An answer about another request, or one that says half of something, is none.
+//! - A response with the wrong UID, or with only one of `patch` and `patchType`, is a call failure.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/webhook/request/admissionreview.go` (`VerifyAdmissionResponse`),
 //! `errors/statuserror.go`.
 
 use bytes::Bytes;
-use keelson_merge::document::JsonPatch;
+use keelson_merge::json_patch::JsonPatch;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Text, Value, json};
 
-use super::configured::Hook;
 use super::review;
-use crate::Refusal;
-use crate::admission::Attempt;
-use crate::catalog::Served;
-use crate::kept;
+use super::source::Hook;
+use crate::StatusError;
+use crate::admission::AdmissionAttributes;
+use crate::catalog::ServedResource;
 use crate::metadata;
+use crate::storage_codec;
 
 /// How much a patch may copy: as much as a request may carry.
 const COPIED_BYTES_MAX: usize = 3 << 20;
 
-pub(super) struct Answer {
+pub(super) struct AdmissionResponse {
     pub(super) allowed: bool,
     pub(super) status: Object,
     pub(super) annotations: Vec<(String, String)>,
@@ -35,8 +33,13 @@ pub(super) struct Answer {
     pub(super) patch_type: String,
 }
 
-/// Reads an answer to the question `uid`. Older reviews were not checked as strictly.
-pub(super) fn read(review: &Object, uid: &str, may_patch: bool, is_stable: bool) -> Result<Answer, String> {
+/// Parses the response to the request `uid`. v1beta1 is checked less strictly.
+pub(super) fn read(
+    review: &Object,
+    uid: &str,
+    may_patch: bool,
+    is_stable: bool,
+) -> Result<AdmissionResponse, String> {
     let response = review.object("response").ok_or("webhook response was absent")?;
     let patch = match response.get("patch") {
         Some(Value::Bytes(patch)) => patch.clone(),
@@ -47,7 +50,7 @@ pub(super) fn read(review: &Object, uid: &str, may_patch: bool, is_stable: bool)
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let annotations = response.object("auditAnnotations").into_iter().flat_map(Object::iter);
-    Ok(Answer {
+    Ok(AdmissionResponse {
         allowed: response.get("allowed").and_then(Value::as_bool) == Some(true),
         status: response.object("status").cloned().unwrap_or_default(),
         annotations: annotations.map(|(key, value)| (key.to_string(), text(value))).collect(),
@@ -88,8 +91,8 @@ fn check(
     Err(why.to_owned())
 }
 
-/// A refusal in the words of a webhook: whatever it says of itself goes on to the client.
-pub(super) fn refusal(webhook: &str, mut status: Object) -> Refusal {
+/// A webhook's rejection; its status is passed on to the client.
+pub(super) fn to_status_error(webhook: &str, mut status: Object) -> StatusError {
     let denied = format!("admission webhook {} denied the request", quoted(webhook));
     let text = |name: &str| status.str(name).filter(|text| !text.is_empty());
     let message = match text("message").or_else(|| text("reason")) {
@@ -105,23 +108,25 @@ pub(super) fn refusal(webhook: &str, mut status: Object) -> Refusal {
     status.set(Text::fixed("code"), Value::Int(code.into()));
     metadata::set(&mut status, "kind", "Status");
     metadata::set(&mut status, "apiVersion", "v1");
-    Refusal::of_status(code, message, status)
+    StatusError::from_status(code, message, status)
 }
 
-/// What a webhook wants to change.
+/// A mutating webhook's JSON patch.
 pub(super) struct Patch {
     text: Bytes,
     operations: JsonPatch,
 }
 
-/// The patch of an answer; none if it changes nothing.
-pub(super) fn patch(Answer { patch: text, patch_type, .. }: &Answer) -> Result<Option<Patch>, String> {
+/// The patch of a response; `None` if it is empty.
+pub(super) fn patch(
+    AdmissionResponse { patch: text, patch_type, .. }: &AdmissionResponse,
+) -> Result<Option<Patch>, String> {
     if text.is_empty() {
         return Ok(None);
     }
     let undecodable = |why: String| format!("received undecodable patch in webhook response: {why}");
     json::check(text).map_err(undecodable)?;
-    let operations = JsonPatch::new(text).ok_or_else(|| undecodable(mistaken(text)))?;
+    let operations = JsonPatch::new(text).ok_or_else(|| undecodable(unmarshal_error(text)))?;
     if operations.is_empty() {
         return Ok(None);
     }
@@ -131,8 +136,8 @@ pub(super) fn patch(Answer { patch: text, patch_type, .. }: &Answer) -> Result<O
     Ok(Some(Patch { text: text.clone(), operations }))
 }
 
-/// What Go says of JSON that is no list of objects.
-fn mistaken(text: &Bytes) -> String {
+/// Go's error for JSON that is not a list of objects.
+fn unmarshal_error(text: &Bytes) -> String {
     let kind = |value: &serde_json::Value| match value {
         serde_json::Value::Null => "null",
         serde_json::Value::Bool(_) => "bool",
@@ -148,31 +153,32 @@ fn mistaken(text: &Bytes) -> String {
 }
 
 impl Patch {
-    /// The operations, as they are written down with the request.
+    /// The operations, for the audit annotation.
     pub(super) fn value(&self) -> serde_json::Value {
         serde_json::from_slice(&self.text).unwrap_or_default()
     }
 
-    /// What it makes of an object; none if that is the same.
+    /// The patched object; `None` if it is unchanged.
     pub(super) fn apply(
         &self,
-        attempt: &Attempt<'_>,
+        attributes: &AdmissionAttributes<'_>,
         hook: &Hook,
-        served: &Served,
+        served: &ServedResource,
         object: Option<&Object>,
-    ) -> Result<Option<Object>, Refusal> {
+    ) -> Result<Option<Object>, StatusError> {
         let Some(object) = object else {
             let what = "attempted to modify the object, which is not supported for this operation";
-            return Err(Refusal::internal(&format!("admission webhook {} {what}", quoted(&hook.name))));
+            return Err(StatusError::internal(&format!("admission webhook {} {what}", quoted(&hook.name))));
         };
-        let schema = attempt.schema();
+        let schema = attributes.schema();
         let before = review::json(schema, object);
-        let internal = |why: &dyn std::fmt::Display| Refusal::internal(&why.to_string());
+        let internal = |why: &dyn std::fmt::Display| StatusError::internal(&why.to_string());
         let patched = self.operations.apply(&before, COPIED_BYTES_MAX).map_err(|error| internal(&error))?;
         let decoded = codec::decode(schema, Format::Json, &patched.into(), None, false);
         let decoded = decoded.map_err(|error| internal(&error))?;
         let kind = served.kind;
-        let made = kept::completed(schema, decoded, kind, &attempt.server.ambient.now());
+        let made =
+            storage_codec::default_and_convert(schema, decoded, kind, &attributes.server.ambient.now());
         let made = made.map_err(|error| internal(&error))?;
         Ok((review::json(schema, &made) != before).then_some(made))
     }

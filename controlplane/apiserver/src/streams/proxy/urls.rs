@@ -1,37 +1,38 @@
-//! Where links lead that somebody behind a proxy writes.
+//! Rewrites a backend's URLs to point through the proxy.
 //!
 //! Source: k8s.io/apimachinery `util/proxy/transport.go` (`rewriteURL`); Go, `path` (`Join`).
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Urls {
+pub(super) struct UrlRewriter {
     /// The path up to the proxy.
     pub(super) prefix: String,
-    /// Host and port behind it.
-    pub(super) theirs: String,
+    /// The backend's host and port.
+    pub(super) backend_host: String,
     /// Host and port by which the client reaches this server.
-    pub(super) ours: String,
+    pub(super) frontend_host: String,
 }
 
-impl Urls {
-    /// The same place by way of the proxy; elsewhere nothing changes.
-    pub(super) fn through(&self, url: &str) -> String {
+impl UrlRewriter {
+    /// Rewrites a URL; those of other hosts are unchanged.
+    pub(super) fn rewrite(&self, url: &str) -> String {
         let (scheme, rest) = scheme(url);
         let (host, rest) = match rest.strip_prefix("//") {
             Some(rest) => rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len())),
             None => ("", rest),
         };
-        let known = host.is_empty() || host == self.theirs || host == self.ours;
+        let known = host.is_empty() || host == self.backend_host || host == self.frontend_host;
         if !known || !rest.starts_with('/') || (!scheme.is_empty() && host.is_empty()) {
             return url.to_owned();
         }
         let (path, behind) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
-        let start = if host == self.ours && !host.is_empty() { &url[..url.len() - rest.len()] } else { "" };
+        let start =
+            if host == self.frontend_host && !host.is_empty() { &url[..url.len() - rest.len()] } else { "" };
         let path = if path.starts_with(&self.prefix) { path.to_owned() } else { join(&self.prefix, path) };
         format!("{start}{path}{behind}")
     }
 }
 
-/// What stands before the first colon, if it can be a scheme, and the rest behind it.
+/// Splits off the scheme, if there is one.
 fn scheme(url: &str) -> (&str, &str) {
     let is_scheme = |text: &str| {
         text.starts_with(|first: char| first.is_ascii_alphabetic())
@@ -40,7 +41,7 @@ fn scheme(url: &str) -> (&str, &str) {
     url.split_once(':').filter(|(scheme, _)| is_scheme(scheme)).unwrap_or(("", url))
 }
 
-/// Two paths as one that begins with a slash, without empty steps and steps back; a slash at its end stays.
+/// Joins two paths into a clean absolute one; a trailing slash stays.
 pub(super) fn join(one: &str, other: &str) -> String {
     let mut steps: Vec<&str> = Vec::new();
     for step in one.split('/').chain(other.split('/')) {
@@ -60,7 +61,11 @@ mod tests {
 
     #[test]
     fn links_to_the_same_place_lead_through_the_proxy() {
-        let urls = Urls { prefix: "/p".into(), theirs: "192.0.2.7:80".into(), ours: "localhost:8001".into() };
+        let urls = UrlRewriter {
+            prefix: "/p".into(),
+            backend_host: "192.0.2.7:80".into(),
+            frontend_host: "localhost:8001".into(),
+        };
         for (url, expected) in [
             ("/a/b?c#d", "/p/a/b?c#d"),
             ("/a/", "/p/a/"),
@@ -74,7 +79,7 @@ mod tests {
             ("https://example.com/a", "https://example.com/a"),
             ("mailto:a@b", "mailto:a@b"),
         ] {
-            assert_eq!(urls.through(url), expected, "{url}");
+            assert_eq!(urls.rewrite(url), expected, "{url}");
         }
     }
 }

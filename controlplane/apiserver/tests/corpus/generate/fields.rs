@@ -1,4 +1,4 @@
-//! The fields of an object, those it has and those it could have, and what can be put in their places.
+//! The present and possible fields of an object, and candidate values for them.
 //!
 //! # Invariants
 //! - Fields and their types come from the schema's data, so a new field is covered without a line here.
@@ -118,7 +118,7 @@ fn value(schema: Schema, random: &mut Random, id: ShapeId, name: &str, depth: us
         }
         Shape::Float64 => json!(1.5),
         Shape::String => {
-            let known: Vec<&str> = schema.values(id).into_iter().flatten().collect();
+            let known: Vec<&str> = schema.enum_values(id).into_iter().flatten().collect();
             json!(if known.is_empty() { word(random, name) } else { random.pick(&known) })
         }
         Shape::Bytes => json!("YQ=="),

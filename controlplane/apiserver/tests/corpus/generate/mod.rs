@@ -1,19 +1,18 @@
-//! Makes the requests of the corpus and has them answered by a real server.
+//! Generates the requests of the corpus and sends them to a real server.
 //!
-//! Owns [`Scene`], the requests for one resource; their order is that of the modules below: `create.rs` (each field, in many
-//! ways), `life.rs` (objects that are kept, read, changed and deleted), `below.rs` (subresources).
+//! A [`Scene`] is the requests for one resource, in this order: `create.rs`, `lifecycle.rs`, `subresources.rs`.
 //!
 //! # Invariants
 //! - Requests follow from the objects in `bases.json`, the schema's data, the seed and the answers of the real server, which
 //!   decides what an object may hold.
 //! - A scene leaves no object behind.
 
-mod below;
 mod claims;
 mod create;
 mod fields;
-mod life;
+mod lifecycle;
 mod random;
+mod subresources;
 
 use std::collections::BTreeMap;
 
@@ -83,7 +82,7 @@ impl Subject {
     }
 
     fn has(&self, verb: &str) -> bool {
-        self.resource.word("verbs").unwrap_or_default().split(',').any(|known| known == verb)
+        self.resource.attribute("verbs").unwrap_or_default().split(',').any(|known| known == verb)
     }
 }
 
@@ -117,7 +116,7 @@ pub(crate) fn scene(peer: &mut Peer, seed: u64, thoroughness: f64, bases: &[Base
     }
     let is_kept = scene.subject.has("list") && bases.iter().all(|base| !base.dry);
     if is_kept {
-        life::from_birth_to_death(&mut scene, &objects);
+        lifecycle::from_birth_to_death(&mut scene, &objects);
     }
     scene.exchanges
 }

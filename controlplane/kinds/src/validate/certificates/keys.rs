@@ -1,6 +1,4 @@
-//! Public keys, and what is signed with them.
-//!
-//! Owns [`Key`], the kinds of keys as Go tells them apart, and the signatures of requests.
+//! Public key types as Go distinguishes them, and signature checks of certificate requests.
 //!
 //! Source: Go's `crypto/x509` (`parsePublicKey`, `CheckSignature`).
 
@@ -16,12 +14,12 @@ use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 /// A public key that can be read.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Key {
-    Edwards,
-    Elliptic(Curve),
+    Ed25519,
+    Ecdsa(Curve),
     /// The bits of the modulus, in whole bytes.
     Rsa(usize),
-    /// Of a kind that Go reads and nobody takes here: DSA, X25519.
-    Foreign,
+    /// A type that Go parses but the API rejects: DSA, X25519.
+    Unsupported,
     /// Of a kind that Go does not know.
     Unknown,
 }
@@ -41,11 +39,9 @@ impl Key {
         let has_parameters = info.algorithm.parameters.is_some();
         match info.algorithm.algorithm.to_id_string().as_str() {
             "1.2.840.113549.1.1.1" => rsa(info),
-            "1.2.840.10045.2.1" => {
-                Curve::of(&info.algorithm).filter(|curve| curve.has(data)).map(Key::Elliptic)
-            }
-            "1.3.101.112" => (!has_parameters && data.len() == 32).then_some(Key::Edwards),
-            "1.3.101.110" | "1.2.840.10040.4.1" => Some(Key::Foreign),
+            "1.2.840.10045.2.1" => Curve::of(&info.algorithm).filter(|curve| curve.has(data)).map(Key::Ecdsa),
+            "1.3.101.112" => (!has_parameters && data.len() == 32).then_some(Key::Ed25519),
+            "1.3.101.110" | "1.2.840.10040.4.1" => Some(Key::Unsupported),
             _ => Some(Key::Unknown),
         }
     }
@@ -72,13 +68,13 @@ impl Curve {
         }
     }
 
-    /// Whether the point is written whole and lies on the curve.
+    /// Whether the point is uncompressed and lies on the curve.
     fn has(self, point: &[u8]) -> bool {
         point.first() == Some(&4)
             && self.signed(256).is_none_or(|algorithm| ParsedPublicKey::new(algorithm, point).is_ok())
     }
 
-    /// How signatures of a hash of so many bits are checked.
+    /// The verification algorithm for a hash of this size.
     fn signed(self, bits: usize) -> Option<&'static EcdsaVerificationAlgorithm> {
         Some(match (self, bits) {
             (Curve::P256, 256) => &algorithm::ECDSA_P256_SHA256_ASN1,
@@ -95,13 +91,13 @@ impl Curve {
     }
 }
 
-/// A request, DER, with nothing behind it.
+/// Parses a DER request without trailing data.
 pub(super) fn request(der: &[u8]) -> Option<X509CertificationRequest<'_>> {
     let (rest, request) = X509CertificationRequest::from_der(der).ok()?;
     rest.is_empty().then_some(request)
 }
 
-/// Whether who asks has the private key.
+/// Whether the request is signed with its own key.
 pub fn is_signed(request: &X509CertificationRequest) -> bool {
     let info = &request.certification_request_info;
     let bits = match request.signature_algorithm.algorithm.to_id_string().as_str() {
@@ -125,8 +121,8 @@ fn verified(
     UnparsedPublicKey::new(algorithm, &key.subject_public_key.data).verify(text, signature).is_ok()
 }
 
-/// Whether `proof` is the signature of a text by a key, as requests carried it before they carried one of PKCS #10.
-pub(super) fn proves(key: &SubjectPublicKeyInfo, text: &str, proof: &[u8]) -> bool {
+/// Whether `proof` is the key's signature of `text`: the proof of possession that preceded the PKCS #10 stub.
+pub(super) fn verifies_proof(key: &SubjectPublicKeyInfo, text: &str, proof: &[u8]) -> bool {
     /// Go takes a salt of any length; these are those that signers choose: the hash's, the longest, none.
     static SALTED: [RsaParameters; 3] = [
         algorithm::RSA_PSS_2048_8192_SHA256,
@@ -135,8 +131,8 @@ pub(super) fn proves(key: &SubjectPublicKeyInfo, text: &str, proof: &[u8]) -> bo
     ];
     let is_verified = |algorithm| verified(algorithm, key, text.as_bytes(), proof);
     match Key::of(key) {
-        Some(Key::Edwards) => is_verified(&algorithm::ED25519),
-        Some(Key::Elliptic(curve)) => curve.signed(256).is_some_and(|algorithm| is_verified(algorithm)),
+        Some(Key::Ed25519) => is_verified(&algorithm::ED25519),
+        Some(Key::Ecdsa(curve)) => curve.signed(256).is_some_and(|algorithm| is_verified(algorithm)),
         Some(Key::Rsa(_)) => SALTED.iter().any(|algorithm| is_verified(algorithm)),
         _ => false,
     }

@@ -1,10 +1,8 @@
-//! The group `flowcontrol.apiserver.k8s.io`: which requests wait for which.
-//!
-//! Owns flow schemas and priority levels, and those of them that nobody may change.
+//! Validation of `flowcontrol.apiserver.k8s.io`.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/flowcontrol/validation`.
 
-mod levels;
+mod priority_levels;
 mod schemas;
 
 use std::collections::BTreeSet;
@@ -14,8 +12,8 @@ use bytes::Bytes;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, Value};
 
-use super::faults::Faults;
-use super::place::Place;
+use super::error_list::ErrorList;
+use super::field_ref::FieldRef;
 use super::rules::Rules;
 use crate::tree::text;
 
@@ -24,15 +22,15 @@ pub(super) fn rules(kind: &str) -> Rules {
         "FlowSchema" => Rules::new(schemas::created, |out, object, _| schemas::created(out, object))
             .status(|out, object, _| conditions(out, object)),
         "PriorityLevelConfiguration" => {
-            Rules::new(levels::created, |out, object, _| levels::created(out, object))
+            Rules::new(priority_levels::created, |out, object, _| priority_levels::created(out, object))
                 .status(|out, object, _| conditions(out, object))
         }
         _ => Rules::default(),
     }
 }
 
-/// Those of the first objects of a cluster that must stay as they are, since requests that fit nothing else go by them; the
-/// same as in `controlplane/boot/objects.txt`.
+/// The mandatory bootstrap objects, whose specs are fixed because requests that match nothing else depend on them; the same as in
+/// `controlplane/boot/objects.txt`.
 static MANDATORY: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let decode = |line: &'static str| {
         let body = Bytes::from_static(line.as_bytes());
@@ -42,20 +40,20 @@ static MANDATORY: LazyLock<Vec<Object>> = LazyLock::new(|| {
     include_str!("mandatory.jsonl").lines().map(decode).collect()
 });
 
-/// What the spec of an object must be, if it is one that is fixed.
+/// The fixed spec of a mandatory object.
 fn mandatory(kind: &str, name: &str) -> Option<&'static Value> {
     let mut all = MANDATORY.iter();
     all.find(|object| object.kind() == kind && text(object, &["metadata", "name"]) == name)?.get("spec")
 }
 
-fn conditions(out: &mut Faults, object: &Place) {
+fn conditions(out: &mut ErrorList, object: &FieldRef) {
     let status = object.get("status");
     let mut given = BTreeSet::new();
     for condition in status.get("conditions").items() {
         let kind = condition.get("type");
-        if !given.insert(kind.text()) {
-            out.duplicate(&kind, kind.text());
+        if !given.insert(kind.str()) {
+            out.duplicate(&kind, kind.str());
         }
-        out.need(&kind);
+        out.require(&kind);
     }
 }

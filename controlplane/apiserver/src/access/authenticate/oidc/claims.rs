@@ -1,6 +1,4 @@
-//! Whom a token of an issuer speaks for.
-//!
-//! Owns [`Claims`], the way from the claims of a token to a user.
+//! The mapping from an OIDC token's claims to a user.
 //!
 //! Source: k8s.io/apiserver `plugin/pkg/authenticator/token/oidc/oidc.go` (`getUsername`, `getGroups`, `getUID`).
 
@@ -11,12 +9,12 @@ use super::Expressions;
 use crate::access::Identity;
 use crate::access::authenticate::CREDENTIAL;
 
-/// A claim, and what is written before its value, so that nobody outside can be one of the cluster's own users.
+/// A claim and a prefix for its value, which keeps external users from colliding with the cluster's own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mapping {
     /// Name of the claim; empty for none.
     pub claim: String,
-    /// What its value gets in front.
+    /// Prefix for the value.
     pub prefix: String,
 }
 
@@ -36,22 +34,22 @@ impl Claims {
     /// The user of a token.
     ///
     /// # Errors
-    /// Upstream's words for a claim that is missing or of another type, or for a rule that is broken.
+    /// Upstream's message for a claim that is missing or of another type, or for a rule that is broken.
     pub(super) fn identity(&self, claims: &Value, expressions: &Expressions) -> Result<Identity, String> {
         let said = expressions.claims(claims);
-        let mut who = Identity {
+        let mut user_info = Identity {
             user: expressions.username(&said).unwrap_or_else(|| self.name(claims))?,
             groups: expressions.groups(&said).unwrap_or_else(|| self.listed(claims))?,
             uid: expressions.uid(&said).unwrap_or_else(|| self.uid(claims))?,
             ..Identity::default()
         };
         if let Some(id) = claims["jti"].as_str().filter(|id| !id.is_empty()) {
-            who.extra.insert(CREDENTIAL.to_owned(), vec![format!("JTI={id}")]);
+            user_info.extra.insert(CREDENTIAL.to_owned(), vec![format!("JTI={id}")]);
         }
-        who.extra.extend(expressions.extra(&said)?);
+        user_info.extra.extend(expressions.extra(&said)?);
         self.check(claims)?;
-        expressions.check(&said, &who)?;
-        Ok(who)
+        expressions.check(&said, &user_info)?;
+        Ok(user_info)
     }
 
     fn name(&self, claims: &Value) -> Result<String, String> {
@@ -87,7 +85,7 @@ impl Claims {
         uid.map(str::to_owned).map_err(|why| format!("oidc: parse uid claim {}: {why}", quoted(&self.uid)))
     }
 
-    /// Whether the claims are there that a token must have.
+    /// Checks the required claims.
     fn check(&self, claims: &Value) -> Result<(), String> {
         for (claim, wanted) in &self.required {
             if claims.get(claim).is_none() {
@@ -123,7 +121,7 @@ fn texts(groups: &Value) -> Result<Vec<&str>, String> {
     }
 }
 
-/// What Go says of a value of another type.
+/// Go's unmarshal error for a value of the wrong type.
 pub(super) fn mistyped(value: &Value, wanted: &str) -> String {
     let found = match value {
         Value::Null => "null",
@@ -148,9 +146,10 @@ mod tests {
         let none = Expressions::default();
         let mut claims =
             Claims { username: of("email", "x:"), groups: of("roles", "g:"), ..Claims::default() };
-        let who = claims.identity(&json!({ "email": "a@b", "roles": "dev", "jti": "7" }), &none).unwrap();
-        assert_eq!((who.user.as_str(), &who.groups), ("x:a@b", &vec!["g:dev".to_owned()]));
-        assert_eq!(who.extra[CREDENTIAL], ["JTI=7"]);
+        let user_info =
+            claims.identity(&json!({ "email": "a@b", "roles": "dev", "jti": "7" }), &none).unwrap();
+        assert_eq!((user_info.user.as_str(), &user_info.groups), ("x:a@b", &vec!["g:dev".to_owned()]));
+        assert_eq!(user_info.extra[CREDENTIAL], ["JTI=7"]);
         let unverified = claims.identity(&json!({ "email": "a@b", "email_verified": false }), &none);
         assert_eq!(unverified.unwrap_err(), "oidc: email not verified");
         let missing = claims.identity(&json!({}), &none);

@@ -1,9 +1,7 @@
-//! Public keys as issuers publish them.
-//!
-//! Owns [`Key`]: reading a JSON Web Key, and what it says of a signature.
+//! JSON Web Keys: parsing and signature verification.
 //!
 //! # Invariants
-//! - A key is used only in the way of its kind, whatever a token says of itself.
+//! - A key is used only with algorithms of its own type, whatever the token's header says.
 //!
 //! Source: RFC 7517, RFC 7518.
 
@@ -15,41 +13,41 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::Value;
 
 pub(super) struct Key {
-    /// By which tokens name it; may be empty.
+    /// The `kid`; may be empty.
     pub(super) id: String,
-    numbers: Numbers,
+    material: KeyMaterial,
 }
 
-enum Numbers {
+enum KeyMaterial {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
     /// The name of the curve, and a point of it.
     Curve(String, Vec<u8>),
 }
 
 impl Key {
-    /// Reads a key; none of a kind that signs no tokens.
+    /// Parses a key; `None` for an unsupported key type.
     pub(super) fn read(key: &Value) -> Option<Key> {
         let number =
             |name: &str| BASE64_URL_SAFE_NO_PAD.decode(key[name].as_str()?.trim_end_matches('=')).ok();
         let numbers = match key["kty"].as_str()? {
-            "RSA" => Numbers::Rsa(RsaPublicKeyComponents { n: number("n")?, e: number("e")? }),
-            "EC" => Numbers::Curve(
+            "RSA" => KeyMaterial::Rsa(RsaPublicKeyComponents { n: number("n")?, e: number("e")? }),
+            "EC" => KeyMaterial::Curve(
                 key["crv"].as_str()?.to_owned(),
                 // A point that is not compressed.
                 [vec![4], number("x")?, number("y")?].concat(),
             ),
             _ => return None,
         };
-        Some(Key { id: key["kid"].as_str().unwrap_or_default().to_owned(), numbers })
+        Some(Key { id: key["kid"].as_str().unwrap_or_default().to_owned(), material: numbers })
     }
 
-    /// Whether it made a signature in one of the ways of RFC 7518.
-    pub(super) fn made(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
-        match &self.numbers {
-            Numbers::Rsa(numbers) => {
+    /// Whether a signature is valid under this key and an algorithm of RFC 7518.
+    pub(super) fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+        match &self.material {
+            KeyMaterial::Rsa(numbers) => {
                 rsa(algorithm).is_some_and(|method| numbers.verify(method, message, signature).is_ok())
             }
-            Numbers::Curve(curve, point) => {
+            KeyMaterial::Curve(curve, point) => {
                 ecdsa(algorithm).filter(|(of, _)| of == curve).is_some_and(|(_, method)| {
                     UnparsedPublicKey::new(method, point).verify(message, signature).is_ok()
                 })

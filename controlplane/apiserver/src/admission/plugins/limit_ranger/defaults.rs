@@ -1,8 +1,8 @@
-//! What containers ask for that say nothing.
+//! Default requests and limits of containers.
 //!
 //! # Invariants
-//! - What a container says stays.
-//! - What was set is told in an annotation.
+//! - Explicit values are preserved.
+//! - The defaults that were set are recorded in an annotation.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/limitranger` (`mergePodResourceRequirements`).
 
@@ -15,7 +15,7 @@ const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// Gives containers the defaults of a LimitRange.
 pub(super) fn set(pod: &mut Object, range: &Object) {
-    let mut told = Vec::new();
+    let mut notes = Vec::new();
     for (containers, called) in [("containers", "container"), ("initContainers", "init container")] {
         for container in structs_mut(pod.child("spec"), containers) {
             let sides = [("requests", "defaultRequest", "request"), ("limits", "default", "limit")];
@@ -25,20 +25,24 @@ pub(super) fn set(pod: &mut Object, range: &Object) {
                 if names.is_empty() {
                     continue;
                 }
-                told.push(format!("{} {word} for {called} {}", names.join(", "), text(container, &["name"])));
+                notes.push(format!(
+                    "{} {word} for {called} {}",
+                    names.join(", "),
+                    text(container, &["name"])
+                ));
                 for (resource, amount) in &missing {
                     insert(container.child("resources").child(side), resource, amount.clone());
                 }
             }
         }
     }
-    if !told.is_empty() {
-        let told = format!("LimitRanger plugin set: {}", told.join("; "));
-        insert(metadata::of(pod).child("annotations"), ANNOTATION, Value::from(told.as_str()));
+    if !notes.is_empty() {
+        let notes = format!("LimitRanger plugin set: {}", notes.join("; "));
+        insert(metadata::of(pod).child("annotations"), ANNOTATION, Value::from(notes.as_str()));
     }
 }
 
-/// The defaults of resources that a container says nothing of, in the order of their names. Of several the last one counts.
+/// The defaults for resources that a container omits, sorted by name. Of several the last wins.
 fn missing(container: &Object, side: &str, range: &Object, defaults: &str) -> Vec<(String, Value)> {
     let mut all = Object::new();
     for limit in structs(range, &["spec", "limits"]).filter(|limit| text(limit, &["type"]) == "Container") {

@@ -1,10 +1,8 @@
-//! The checks there are, since which release, and what they find together.
-//!
-//! Owns the table of checks and [`Verdict`].
+//! The registry of Pod Security checks, by level and version.
 //!
 //! # Invariants
-//! - Checks of the baseline come before those of the restricted level, both in the order of upstream's names.
-//! - A restricted check may stand for one of the baseline.
+//! - Baseline checks come before restricted ones, both in the order of upstream's names.
+//! - A restricted check may override a baseline check.
 //!
 //! Source: k8s.io/pod-security-admission `policy/registry.go`, `policy/checks.go`.
 
@@ -12,40 +10,40 @@ use super::policy::{Level, Target, Version};
 use super::subject::Subject;
 use super::{baseline, restricted};
 
-/// What is wrong with a pod.
+/// A failed check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fault {
-    /// In few words.
+pub(super) struct Violation {
+    /// A short summary.
     pub(super) reason: &'static str,
     /// Where, and what should be there; may be empty.
     pub(super) detail: String,
 }
 
-type Check = fn(&Subject<'_>) -> Option<Fault>;
+type Check = fn(&Subject<'_>) -> Option<Violation>;
 
-/// A check in the form it has from some release on.
-struct Since {
+/// A check as it applies from a minor version on.
+struct VersionedCheck {
     minor: u32,
     check: Check,
 }
 
-const fn since(minor: u32, check: Check) -> Since {
-    Since { minor, check }
+const fn since(minor: u32, check: Check) -> VersionedCheck {
+    VersionedCheck { minor, check }
 }
 
 /// One rule of a level.
 struct Rule {
-    forms: &'static [Since],
-    /// From which release on a check of the restricted level stands for it there.
+    versions: &'static [VersionedCheck],
+    /// The minor version from which a restricted check overrides it at that level.
     replaced_since: Option<u32>,
 }
 
-const fn rule(forms: &'static [Since]) -> Rule {
-    Rule { forms, replaced_since: None }
+const fn rule(forms: &'static [VersionedCheck]) -> Rule {
+    Rule { versions: forms, replaced_since: None }
 }
 
-const fn replaced(since: u32, forms: &'static [Since]) -> Rule {
-    Rule { forms, replaced_since: Some(since) }
+const fn replaced(since: u32, forms: &'static [VersionedCheck]) -> Rule {
+    Rule { versions: forms, replaced_since: Some(since) }
 }
 
 const BASELINE: &[Rule] = &[
@@ -78,13 +76,13 @@ const RESTRICTED: &[Rule] = &[
     rule(&[since(19, restricted::seccomp), since(25, restricted::seccomp_but_windows)]),
 ];
 
-/// Everything that is wrong with a pod.
+/// All failed checks of a pod.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Verdict(Vec<Fault>);
+pub(super) struct Violations(Vec<Violation>);
 
-impl Verdict {
-    /// What a level has against a pod.
-    pub(super) fn of(target: Target, pod: &Subject<'_>) -> Verdict {
+impl Violations {
+    /// Evaluates a pod against a level and version.
+    pub(super) fn of(target: Target, pod: &Subject<'_>) -> Violations {
         let minor = match target.version {
             Version::Minor(minor) => minor,
             Version::Latest => u32::MAX,
@@ -97,13 +95,14 @@ impl Verdict {
             Level::Baseline => BASELINE.iter().collect(),
             Level::Restricted => BASELINE.iter().filter(counts).chain(RESTRICTED).collect(),
         };
-        let forms = rules.iter().filter_map(|rule| rule.forms.iter().rev().find(|form| form.minor <= minor));
-        Verdict(forms.filter_map(|form| (form.check)(pod)).collect())
+        let forms =
+            rules.iter().filter_map(|rule| rule.versions.iter().rev().find(|form| form.minor <= minor));
+        Violations(forms.filter_map(|form| (form.check)(pod)).collect())
     }
 
-    /// All of it in a line; none if there is nothing.
-    pub(super) fn told(&self) -> Option<String> {
-        let each = self.0.iter().map(|Fault { reason, detail }| match detail.as_str() {
+    /// Reasons and details in one line; `None` if the pod passes.
+    pub(super) fn detail(&self) -> Option<String> {
+        let each = self.0.iter().map(|Violation { reason, detail }| match detail.as_str() {
             "" => (*reason).to_owned(),
             detail => format!("{reason} ({detail})"),
         });
@@ -123,12 +122,12 @@ mod tests {
 
     use super::*;
 
-    /// What a level of a release has against a pod with this spec.
+    /// Asserts the violations of a pod with this spec.
     fn check(level: Level, version: Version, spec: &str, expected: &str) {
         let pod = format!(r#"{{"metadata":{{}},"spec":{spec}}}"#);
         let pod = json::decode_untyped(&pod.into(), false).unwrap().object;
-        let verdict = Verdict::of(Target { level, version }, &Subject::of(&pod));
-        assert_eq!(verdict.told().unwrap_or_default(), expected, "{level}:{version} {spec}");
+        let verdict = Violations::of(Target { level, version }, &Subject::of(&pod));
+        assert_eq!(verdict.detail().unwrap_or_default(), expected, "{level}:{version} {spec}");
     }
 
     #[test]
