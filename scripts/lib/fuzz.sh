@@ -18,7 +18,10 @@ fuzz_build() {
   ensure_rocksdb
   use_shared_target
   step "building the fuzz targets"
-  RUSTC_WORKSPACE_WRAPPER="$PWD/scripts/lib/rustc-coverage.sh" \
+  # Cargo tells builds apart by the wrapper's path. Named after its text and outside the clone, all clones share one build.
+  fuzz_wrapper=$(realpath -m "$(target_dir)/rustc-coverage-$(short_hash <scripts/lib/rustc-coverage.sh)")
+  [ -x "$fuzz_wrapper" ] || install -D scripts/lib/rustc-coverage.sh "$fuzz_wrapper"
+  RUSTC_WORKSPACE_WRAPPER=$fuzz_wrapper \
     cargo build --quiet --workspace --profile checked --features keelson-fuzz/engine --bin keelson-fuzz
   fuzz_program=$(target_dir)/checked/keelson-fuzz
 }

@@ -10,9 +10,10 @@ set -eu
 for word in "$@"; do
   case $word in
     build_script_* | proc-macro) exec "$@" ;;
-    # The control plane, which comes along with the program's settings. No target reaches it.
+    # The control plane and the load generator, which come along with the program's settings. No target reaches them.
     keelson_apiserver | keelson_cel | keelson_controllers | keelson_controlplane | keelson_custom | keelson_kinds | keelson_local | \
-      keelson_merge | keelson_openapi) exec "$@" -Copt-level=0 ;;
+      keelson_merge | keelson_openapi | keelson_client | keelson_node | keelson_scheduler | keelson_inprocess | \
+      keelson_kubeconfig | keelson_bench) exec "$@" -Copt-level=0 ;;
   esac
 done
 exec "$@" -Copt-level=1 -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
