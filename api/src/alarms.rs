@@ -1,11 +1,12 @@
 //! What this member does about its own alarms, beside what every member does about all of them at apply.
 //!
-//! Raising NOSPACE for this member and taking it back; standing aside while CORRUPT names this member.
+//! It raises and clears its own NOSPACE, and stands aside while CORRUPT names it.
 //!
-//! Who raised an alarm is kept in a row of its own, `alarm/nospace/<member>`, which is set before the alarm and removed
-//! after it: after a restart, too, this member knows which alarm it may take back.
-//! Source: etcd `server/etcdserver/api/v3rpc/quota.go` for the raising. The rest has no counterpart there: an operator has
-//! to disarm by hand, and a damaged member goes on answering reads.
+//! Who raised an alarm is kept in a row of its own, `alarm/nospace/<member>`, which is set before the alarm and removed after it:
+//! after a restart, too, this member knows which alarm it may take back.
+//!
+//! Source: etcd `server/etcdserver/api/v3rpc/quota.go` for the raising. The rest has no counterpart there: an operator has to
+//! disarm by hand, and a damaged member goes on answering reads.
 //!
 //! # Invariants
 //! - An alarm is raised and cleared through the log, so all members see it at the same position.

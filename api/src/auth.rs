@@ -1,7 +1,6 @@
-//! Who a request comes from, and whether it may be answered.
+//! Authentication and authorization of requests: [`Credentials`], tokens and passwords.
 //!
-//! [`Credentials`] (what a request shows), tokens, passwords, and the questions the services ask about a caller. What users and
-//! roles there are, and which writes they may do, is replicated state ([`keelson_mvcc::auth`]).
+//! Users, roles and their permissions are replicated state ([`keelson_mvcc::auth`]).
 //!
 //! # Invariants
 //! - A read is judged by the users and roles of the very view it reads.

@@ -1,11 +1,12 @@
 //! What the services need from the rest of the node: consensus and a view to read from.
 //!
-//! The object-safe view and its implementation on `mvcc`; consensus is `raftstore`'s own trait.
+//! The view's trait is defined here; consensus is `raftstore`'s own trait.
 //!
 //! # Invariants
-//! - Both speak `mvcc` types only, so no service can depend on openraft or on an engine. They are objects, not type parameters:
-//!   an `Arc<ReadView<E>>` becomes an `Arc<dyn View>` without an allocation, a virtual call costs nanoseconds, and the services
-//!   compile once, whatever the engine.
+//! - Both speak `mvcc` types only, so no service can depend on openraft or on an engine.
+//!
+//! They are objects, not type parameters: an `Arc<ReadView<E>>` becomes an `Arc<dyn View>` without an allocation, a virtual call
+//! costs nanoseconds, and the services compile once, whatever the engine.
 //!
 //! Source: etcd `server/etcdserver/v3_server.go` (`RaftKV`, `Lessor`, `RaftStatusGetter`).
 

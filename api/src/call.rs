@@ -1,6 +1,4 @@
-//! What is decided about a request before its handler looks at the message.
-//!
-//! Refusal on learners, the client's version header, `hasleader`, the deadline.
+//! The checks before a request's handler: rejection on learners, the client's version header, `hasleader`, the deadline.
 //!
 //! # Invariants
 //! - Same order as etcd's interceptors: learner, version, leader.

@@ -1,6 +1,6 @@
 //! Finds members whose data differ from the others'.
 //!
-//! The question one member asks the others ([`AppState::compare_history`]), its answer, and the verdict ([`judge`], pure).
+//! [`AppState::compare_history`] asks the other members; the pure function [`judge`] gives the verdict.
 //!
 //! # Invariants
 //! - Only histories at one revision and one compaction mark are compared.

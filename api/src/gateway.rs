@@ -1,7 +1,5 @@
 //! The JSON gateway: every method of the services as a POST under `/v3/`.
 //!
-//! The way from an HTTP request to a call of the gRPC services in this process, and back.
-//!
 //! # Invariants
 //! - A request goes through the same services as any client's, so rules and rights are theirs.
 //! - A client certificate names nobody here, a token in `Authorization` does.

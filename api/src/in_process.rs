@@ -1,4 +1,4 @@
-//! The store for who runs in the same process: the steps a client's request takes, without messages.
+//! The store for callers in the same process: the steps a client's request takes, without messages.
 //!
 //! # Invariants
 //! - What a client of the wire is told, this caller is told too, in the same words.

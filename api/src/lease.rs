@@ -1,11 +1,12 @@
-//! Leases as clients use them: who times them, who renews them, who ends them.
+//! Lease timing, renewal and expiry.
 //!
-//! [`LeaseManager`]: the lessor's clock while this member leads, keep-alives (forwarded to the leader from elsewhere), expiry
-//! through the log.
+//! [`LeaseManager`] runs the lessor's clock while this member leads, forwards keep-alives to the leader otherwise, and expires
+//! leases through the log.
 //!
-//! Why answering with a recent quorum acknowledgement is enough: a deposed leader stops answering one election
-//! timeout after its last acknowledgement, and its successor gives every lease its whole time plus one election
-//! timeout, so no renewal a client was told of can run out early.
+//! Why answering with a recent quorum acknowledgement is enough: a deposed leader stops answering one election timeout after its
+//! last acknowledgement, and its successor gives every lease its whole time plus one election timeout, so no renewal a client was
+//! told of can run out early.
+//!
 //! Source: etcd `server/lease/lessor.go`, `server/etcdserver/v3_server.go` (`LeaseRenew`, `leaseTimeToLive`).
 //!
 //! # Invariants

@@ -1,6 +1,6 @@
 //! Members as clients see them: the replicated membership joined with what each member publishes about itself.
 //!
-//! The rows `member/<id>` (name and client URLs), new member ids.
+//! A member publishes its name and client URLs in the row `member/<id>`. New member ids are also chosen here.
 //!
 //! # Invariants
 //! - A row never decides who votes.

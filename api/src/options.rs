@@ -1,6 +1,4 @@
-//! What the services can be told at start.
-//!
-//! [`ApiOptions`] with etcd's defaults and the figures derived from them.
+//! The services' options, with etcd's defaults and the figures derived from them.
 //!
 //! Source: etcd `server/embed/config.go`, `server/config/config.go` (`ReqTimeout`, request overhead).
 

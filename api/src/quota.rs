@@ -1,8 +1,8 @@
 //! The space quota: refuses growth and raises the alarm before the disk is full.
 //!
 //! # Invariants
-//! - Apply never looks at a size (rule 6): what stops writes is the alarm, which goes through the log.
-//! - This check only decides when to raise it.
+//! - Apply never looks at a size (rule 6): writes are stopped by the alarm, which goes through the log. This check only decides
+//!   when to raise it.
 //!
 //! Source: etcd `server/storage/quota.go`, `server/etcdserver/api/v3rpc/quota.go`.
 

@@ -1,6 +1,4 @@
-//! Doors to parts that only this crate uses, for the fuzz targets (`tests/fuzz`).
-//!
-//! Each function hands its arguments on.
+//! Entry points to private parts of this crate, for the fuzz targets (`tests/fuzz`). Each only forwards its arguments.
 //!
 //! # Invariants
 //! - No product code goes through here, so what is fuzzed is what runs.

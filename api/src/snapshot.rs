@@ -4,8 +4,12 @@
 //! Reading: [`file`](mod@file) compares the digest, [`database`] reads pages, [`rows`] their meaning, [`mod@import`] builds a
 //! store, [`mod@status`] gives figures. Writing: [`contents`] writes the buckets of one view into a file without a name ([`sort`]
 //! brings the rows into the order of revisions, [`bbolt`] lays out the pages), and [`stream`] sends the file and its digest.
-//! Invariants of a snapshot written: everything comes from one view; writers are not held up, only the history the view needs is
-//! kept meanwhile; memory does not grow with the store; nothing stays on disk, because the files have no names.
+//!
+//! # Invariants
+//! - Everything in a written snapshot comes from one view.
+//! - Writers are not held up; only the history that the view needs is kept meanwhile.
+//! - Memory does not grow with the store.
+//! - Nothing stays on disk, because the files have no names.
 //!
 //! Source: etcd `server/storage/schema` (buckets and their rows), `server/etcdserver/api/v3rpc/maintenance.go`.
 

@@ -1,6 +1,6 @@
 //! What every service shares.
 //!
-//! [`AppState`]: handles to consensus, views, watches, leases, and the few steps all requests take (header, proposal,
+//! [`AppState`] has the handles to consensus, views, watches, leases, and the few steps all requests take (header, proposal,
 //! linearizable read, large reads off the async threads).
 //!
 //! # Invariants

@@ -2,8 +2,10 @@
 //!
 //! # Invariants
 //! - Only responses that carry their whole status in the headers are rewritten.
-//! - Bodies pass untouched. A message that is too large, or no protobuf, is refused by tonic before any handler sees it; clients
-//!   and their users know the texts of grpc-go.
+//! - Bodies pass untouched.
+//!
+//! A message that is too large, or no protobuf, is refused by tonic before any handler sees it; clients and their users know the
+//! texts of grpc-go.
 //!
 //! Source: grpc-go `rpc_util.go` (size limit, encodings), `server.go` (unmarshalling, unknown services).
 

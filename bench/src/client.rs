@@ -1,7 +1,7 @@
 //! A gRPC client reduced to what a load generator needs: pre-encoded messages in, messages out.
 //!
-//! HTTP/2 connections, calls and streams. Why not tonic: its client costs more CPU per call than a good server, and on a small
-//! machine the client then caps the visible ratio between two servers. This one is the same for every server it drives.
+//! Why not tonic: its client costs more CPU per call than a good server, and on a small machine the client then caps the visible
+//! ratio between two servers. This one is the same for every server it drives.
 
 use std::path::PathBuf;
 

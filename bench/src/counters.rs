@@ -1,6 +1,6 @@
 //! What the servers spend: the kernel's counters of their processes and their own count of log syncs.
 //!
-//! Parsing of `/proc/<pid>/{stat,status,io}`, of a disk's counters and of one metric.
+//! They come from `/proc/<pid>/{stat,status,io}`, a disk's counters and one metric.
 //!
 //! # Invariants
 //! - Asking for the metrics costs the server CPU time, so they are read outside of the span between two readings of the process.

@@ -1,7 +1,5 @@
 //! What a run found out: named numbers with a unit and a better side.
 //!
-//! The list of metrics, their names in JSON and CSV, how they are shown to people.
-//!
 //! # Invariants
 //! - A metric means the same in every workload.
 //! - A figure that could not be read is absent, not zero.

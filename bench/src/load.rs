@@ -1,6 +1,4 @@
-//! The load loops.
-//!
-//! Running clients in a closed or an open loop, and measuring what that cost.
+//! Runs clients in a closed or an open loop, and measures the cost.
 //!
 //! # Invariants
 //! - All clients run on one thread, so that the load generator needs one core and leaves the others to the server.

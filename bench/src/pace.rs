@@ -1,7 +1,6 @@
-//! When requests are due.
+//! The schedule of an open loop, and the queue of requests that are due and not yet sent.
 //!
-//! The schedule of an open loop, and the queue of requests that are due and not yet sent. Source of the idea: Gil Tene, "How NOT
-//! to measure latency"; wrk2.
+//! Source: Gil Tene, "How NOT to measure latency"; wrk2.
 //!
 //! # Invariants
 //! - Request `n` is due at `n / rate`, whatever the server does.

@@ -1,6 +1,6 @@
 //! Commands as bytes: the form in which they travel through the log.
 //!
-//! The encoding, which is one contiguous buffer per command.
+//! Each command is one contiguous buffer.
 //!
 //! Layout: `level u8 | tag u8 | body`. Numbers are LEB128 varints (signed ones zig-zag), byte strings are a varint
 //! length followed by the bytes, lists a varint count followed by the items, flags one byte of bits.

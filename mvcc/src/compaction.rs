@@ -1,7 +1,6 @@
 //! Takes dead rows out of the engine, a slice at a time.
 //!
-//! The walk over `hist` that RocksDB would not do by itself: its filter runs only where it compacts anyway, so an idle store
-//! would never shrink.
+//! RocksDB would not walk `hist` by itself: its filter runs only where it compacts anyway, so an idle store would never shrink.
 //!
 //! # Invariants
 //! - Works by marks that a flush made durable and that nobody holds.

@@ -1,13 +1,16 @@
 //! How many keys lie between two keys, without walking them.
 //!
-//! Boundaries, one per about a hundred keys, each with the number of keys from it up to the next one. Keys created and deleted
-//! move the numbers; overwrites do not touch it. Copies are cheap, so every read view owns the index of exactly its revision.
+//! The index holds boundaries, one per about a hundred keys, each with the number of keys from it up to the next one. Keys
+//! created and deleted move the numbers; overwrites do not touch it. Copies are cheap, so every read view owns the index of
+//! exactly its revision.
 //!
 //! # Invariants
 //! - The first boundary is the empty key.
 //! - The sum of the counts is the number of keys in `latest`.
-//! - After [`CountIndex::split`] no count exceeds [`CHUNK_KEYS_MAX`]. Why not a full tree of keys: it costs a copy of every key
-//!   in memory; this costs one boundary per hundred, and a count reads at most the two chunks at its edges.
+//! - After [`CountIndex::split`] no count exceeds [`CHUNK_KEYS_MAX`].
+//!
+//! Why not a full tree of keys: it costs a copy of every key in memory; this costs one boundary per hundred, and a count reads at
+//! most the two chunks at its edges.
 
 use bytes::Bytes;
 

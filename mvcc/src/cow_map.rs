@@ -1,15 +1,17 @@
 //! A sorted map with cheap copies: the rows of the memory engine, the boundaries of the counted index, the leaves of
 //! the index of terms.
 //!
-//! Two levels, a vector of leaves of bounded size, both copied on write when shared. A clone is two pointers; the first change
-//! after it copies the vector of leaves and the leaf it touches. Each entry has a weight, and the sum of weights between two
-//! positions costs a walk over leaves, not entries.
+//! It has two levels, a vector of leaves of bounded size, both copied on write when shared. A clone is two pointers; the first
+//! change after it copies the vector of leaves and the leaf it touches. Each entry has a weight, and the sum of weights between
+//! two positions costs a walk over leaves, not entries.
 //!
 //! # Invariants
 //! - Keys strictly ascend.
 //! - No leaf is empty.
-//! - Sums match the entries. A three-level tree would make the first change after a clone cheaper at millions of entries; the
-//!   memory engine serves tests and simulation, and the counted index has one entry per hundred keys.
+//! - Sums match the entries.
+//!
+//! A three-level tree would make the first change after a clone cheaper at millions of entries; the memory engine serves tests
+//! and simulation, and the counted index has one entry per hundred keys.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Events of the past, rebuilt from rows: what a watch that lags behind catches up with.
 //!
-//! Reading `log` with the values from `latest` and `hist`. Bugs that taught this: etcd #18089 and #19179, deletions lost when the
-//! mark is the deletion's own revision.
+//! Events come from `log`, their values from `latest` and `hist`. In etcd #18089 and #19179, deletions were lost when the mark is
+//! the deletion's own revision.
 //!
 //! # Invariants
 //! - Whole revisions only.

@@ -1,6 +1,6 @@
 //! The whole replicated state as a stream of chunks, and back.
 //!
-//! The snapshot that a member sends to one that lags too far behind. Independent of the engine: rows, not files.
+//! This is the snapshot that a member sends to one that lags too far behind. Independent of the engine: rows, not files.
 //!
 //! Chunk: `number u32 | kind u8 | body | crc32c u32 of everything before`, big endian.
 //! Head (kind 1): `format u8 | level u8`, above level 1 followed by the fact of the level (`level.rs`).

@@ -1,6 +1,6 @@
 //! Builds a store from the rows of another one's history, in the order in which they happened.
 //!
-//! What a row of such a history means here: which version it supersedes, and what is dead already.
+//! For each row the import works out which version it supersedes, and whether it is dead already.
 //!
 //! Of a key that existed before the mark the history may begin in the middle: then the change at the mark itself has no
 //! previous version, which nobody can see, because a previous value is shown only above the mark.

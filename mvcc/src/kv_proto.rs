@@ -1,7 +1,6 @@
 //! The protobuf bytes of a key-value, as etcd writes them.
 //!
-//! One message, `mvccpb.KeyValue`, and only its encoding; everything else of protobuf lives in `api`. Needed here because etcd's
-//! HashKV is defined over these bytes.
+//! Only `mvccpb.KeyValue` is encoded here, because etcd's HashKV is defined over its bytes. All other protobuf lives in `api`.
 //!
 //! Source: `api/mvccpb/kv.proto` (field numbers) and the proto3 rule that zero values are left out.
 

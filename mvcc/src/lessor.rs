@@ -1,6 +1,6 @@
 //! The timing of leases, kept in the leader's memory.
 //!
-//! When each lease would expire. Whether a lease exists is decided by the replicated state; this is only the clock beside it.
+//! Whether a lease exists is decided by the replicated state; this is only the clock beside it.
 //!
 //! # Invariants
 //! - A lease is never reported expired before its time to live has passed since the last grant, renewal or promotion.

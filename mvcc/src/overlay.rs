@@ -1,6 +1,6 @@
 //! Rows changed by the group being applied, laid over the state before the group.
 //!
-//! For each changed key all versions since the start of the group. Why all versions: a transaction may read at a revision that an
+//! It holds all versions of each changed key since the start of the group, because a transaction may read at a revision that an
 //! earlier command of the same group wrote.
 //!
 //! # Invariants

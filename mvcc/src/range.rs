@@ -1,7 +1,5 @@
 //! Evaluates a range request: which rows, in which order, how many, and the count.
 //!
-//! The rules of filters, sorting, limits and counts.
-//!
 //! # Invariants
 //! - The count is that of the whole range at the revision, whatever limit and filters.
 //!

@@ -1,6 +1,6 @@
 //! Newest versions of recently written keys, bounded by bytes.
 //!
-//! Copies of rows, so that a cached row never keeps a request or log buffer alive. Only apply inserts: a reader on an old view
+//! Rows are copied, so that a cached row never keeps a request or log buffer alive. Only apply inserts: a reader on an old view
 //! could put back what was just overwritten. A reader may use a cached row exactly if its revision is not newer than what the
 //! reader reads at; then nothing has replaced it since. Eviction is the clock algorithm per shard: a hit costs one store, never a
 //! move.

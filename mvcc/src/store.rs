@@ -1,7 +1,5 @@
 //! The store: one owner that applies, many readers.
 //!
-//! The engine, the state as of the last group, publication of views, flushes and replacement by a snapshot.
-//!
 //! # Invariants
 //! - The engine write of a group comes first, then the row cache and the index of terms, then the view, then the replies.
 //! - After an error nothing more is done (latched).

@@ -1,7 +1,7 @@
 //! The payload of an entry: the proposals of one member, put together as they arrived.
 //!
-//! The byte format, the building (in place: a command is encoded once, straight into the buffer that becomes the WAL payload, the
-//! replication payload and the input of apply) and the total decoding.
+//! A batch is built in place: a command is encoded once, straight into the buffer that becomes the WAL payload, the replication
+//! payload and the input of apply. Decoding is total.
 //!
 //! ```text
 //! offset  width  field

@@ -1,8 +1,9 @@
 //! Milliseconds since a member started, from the runtime's monotonic clock.
 //!
 //! # Invariants
-//! - Never goes back.
-//! - Simulated under simulation. Nothing replicated depends on it.
+//! - It never goes back.
+//! - Under simulation it shows simulated time.
+//! - Nothing replicated depends on it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,7 @@
 //! Does this leader still lead? A round of one small question to each voter.
 //!
-//! The rounds, and the questions under way. The answering side is `net::server`, which looks at the vote of its log and needs
-//! neither the runtime nor the core of Raft there: two thread switches less per member and read than a heartbeat through openraft
-//! costs.
+//! The answering side is `net::server`, which looks at the vote of its log and needs neither the runtime nor the core of Raft
+//! there: two thread switches less per member and read than a heartbeat through openraft costs.
 //!
 //! # Why a round confirms
 //! A voter says yes only while its last promise is the asking leader's. A later leader needs promises of a quorum, which

@@ -1,7 +1,6 @@
 //! What the services above need of Raft, behind one object-safe trait.
 //!
-//! The trait, its words and its errors. Tests of services may implement it without Raft. Nothing here depends on the runtime or
-//! the engine.
+//! Tests of services may implement it without Raft. Nothing here depends on the runtime or the engine.
 
 use std::pin::Pin;
 use std::sync::Arc;

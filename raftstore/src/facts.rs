@@ -1,7 +1,5 @@
 //! What all parts of a member know of it: membership, contact with the leader, flags, and who wants to hear of changes.
 //!
-//! Written by: `state_machine` (membership), `net::server` (contact), `keeper` (flags).
-//!
 //! # Invariants
 //! - The term only grows.
 //! - `removed` and `stopped` are never unset.

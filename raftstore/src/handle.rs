@@ -1,6 +1,6 @@
 //! What the services hold of a member.
 //!
-//! The handle, free of the runtime's type, and the implementation of [`Consensus`] on the core.
+//! The handle hides the runtime's type; [`Consensus`] is implemented on the core behind it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

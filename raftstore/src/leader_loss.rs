@@ -1,8 +1,8 @@
 //! Notices that the leader's process has ended, before its lease does.
 //!
-//! The question and what follows from it. A follower that misses heartbeats dials the leader; where the connection is refused at
-//! once nobody is there, and this member believes in the lease no longer. It may then be a candidate after the random part of the
-//! timeout alone, and grants others their votes.
+//! A follower that misses heartbeats dials the leader; where the connection is refused at once nobody is there, and this member
+//! believes in the lease no longer. It may then be a candidate after the random part of the timeout alone, and grants others
+//! their votes.
 //!
 //! # Invariants
 //! - A leader that can be dialled, or from which nothing comes back (a pause, a cut), keeps its whole lease.

@@ -1,6 +1,4 @@
-//! Everything about a member that can be set.
-//!
-//! The options, their defaults with reasons, and the translation into openraft's configuration.
+//! A member's options, their defaults, and their translation into openraft's configuration.
 //!
 //! # Invariants
 //! - A restarted leader never resumes its old term (`enable_leader_restore` is off, rule 1): it may have replicated entries that

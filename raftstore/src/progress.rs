@@ -2,8 +2,9 @@
 //!
 //! # Invariants
 //! - A waiter is woken once, by the advance that reaches its target, in order of target.
-//! - Waiting for what is already reached costs one atomic load. A watch channel would wake every waiter at every advance, and
-//!   tokio's in an order that differs from run to run.
+//! - Waiting for what is already reached costs one atomic load.
+//!
+//! A watch channel would wake every waiter at every advance, and tokio's in an order that differs from run to run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Linearizable reads: one round to a quorum for everybody who is waiting.
 //!
-//! The readers that wait for a round, and the task that runs rounds one after the other.
+//! One task runs the rounds, one after the other.
 //!
 //! # Invariants
 //! - A reader is answered by a round that began after it arrived: the waiting list is taken before the round starts.

@@ -1,7 +1,7 @@
 //! What openraft carries around as "the snapshot".
 //!
-//! The three things it can be here. A snapshot is made only when a follower needs one: openraft's "building a snapshot" is the
-//! flush that lets the log be purged, and carries no data.
+//! A snapshot is made only when a follower needs one: openraft's "building a snapshot" is the flush that lets the log be purged,
+//! and carries no data.
 
 use keelson_mvcc::{Export, Installer, KvEngine};
 

@@ -1,7 +1,5 @@
 //! openraft's state machine on the store: applies groups, flushes, gives and takes snapshots.
 //!
-//! The store, and the order of one group: own WAL durable, engine write and view (`mvcc`), hub, applied index, replies.
-//!
 //! # Invariants
 //! - A group is applied only when this member's own WAL is durable through its last index (openraft applies what is
 //!   committed, and that may be by others' disks alone). So whatever a flush makes durable, the log has: asserted at

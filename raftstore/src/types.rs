@@ -1,6 +1,6 @@
 //! Names for openraft's generic types as this crate uses them.
 //!
-//! The type configuration, generic over the runtime alone, so that the same code runs on tokio and under the simulation.
+//! The type configuration is generic over the runtime alone, so that the same code runs on tokio and under the simulation.
 //!
 //! # Invariants
 //! - One leader per term (`leader_id_std`), so a term alone names a leader and a log id is (term, index).

@@ -2,7 +2,9 @@
 //!
 //! # Invariants
 //! - Reading never panics, whatever the bytes: each read is bounds-checked, counts are checked against the bytes that are left
-//!   before anything is allocated. Fixed width because the heads are small beside what follows.
+//!   before anything is allocated.
+//!
+//! Widths are fixed because the heads are small beside what follows.
 
 use bytes::{Buf, BufMut, Bytes};
 

@@ -1,7 +1,6 @@
 //! Keelson's Kubernetes API with the store beside it, as a process that suites may kill, and what any client needs to reach it.
 //!
-//! Owns the process, its folder, several that form a cluster ([`Quorum`]), and [`Access`], which is the same for a real
-//! kube-apiserver ([`crate::kubernetes`]).
+//! Several processes form a [`Quorum`]. [`Access`] is the same for a real kube-apiserver ([`crate::kubernetes`]).
 //!
 //! # Invariants
 //! - Ready when `start` and `restart` return, on the same port.

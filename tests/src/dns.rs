@@ -1,6 +1,6 @@
 //! A DNS server for tests: SRV records of a few names on a port of this machine.
 //!
-//! Owns a socket and a thread, which end with the value.
+//! Its socket and thread end when it is dropped.
 //!
 //! # Invariants
 //! - A name it does not know does not exist.

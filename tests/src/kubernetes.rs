@@ -1,6 +1,6 @@
 //! A real kube-apiserver on a real etcd, for suites that hold Keelson's API server beside it.
 //!
-//! Owns the process that starts both with certificates of their own; they end with it, and it ends with this one.
+//! A child process starts both with certificates of their own; they end with it, and it ends with this one.
 //!
 //! # Invariants
 //! - Ready when `start` returns.

@@ -1,7 +1,7 @@
 //! Tests of Keelson as real processes, beside real etcd of a pinned release.
 //!
-//! Starting and disturbing servers ([`cluster`]), comparing two servers operation by operation ([`differential`]), recording
-//! histories under kills and pauses ([`crash`]), and running foreign clients ([`tools`]).
+//! The crate covers starting and disturbing servers ([`cluster`]), comparing two servers operation by operation
+//! ([`differential`]), recording histories under kills and pauses ([`crash`]), and running foreign clients ([`tools`]).
 //!
 //! # Invariants
 //! - Nothing here knows Keelson's inside.

@@ -1,7 +1,5 @@
 //! A history with everything in it, and all that clients can see of a store that has it.
 //!
-//! What is written, and [`Seen`], which is compared.
-//!
 //! # Invariants
 //! - Two servers on which [`look`] sees the same hold the same, as far as any client can tell.
 

@@ -1,6 +1,6 @@
 //! Runs foreign programs: the clients' own test programs, and etcdctl with a transcript that can be compared.
 //!
-//! Time limits, captured output, and the masking of what two servers choose differently.
+//! Runs have time limits; output is captured, and values that two servers choose differently are masked.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

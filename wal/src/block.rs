@@ -1,6 +1,6 @@
 //! One group commit: records laid out over stamped sectors.
 //!
-//! The reused buffer a group is built in, the block header, and the check of a complete block.
+//! The buffer in which a group is built is reused.
 //!
 //! Block header, at the start of the first sector's payload, little endian:
 //! `body_bytes u32 | records u32 | flags u32 | previous u32 | bind u32`, then `body_bytes` of records.

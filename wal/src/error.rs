@@ -1,10 +1,9 @@
 //! The errors of the log, one variant per cause, each with what an operator needs to act on it.
 //!
-//! `WalError` (writing), `OpenError` (recovery), `ReadError` (reading back).
+//! Writing fails with `WalError`, recovery with `OpenError`, reading back with `ReadError`.
 //!
 //! # Invariants
-//! - Display says what this layer knows.
-//! - The system's own error is the `source`.
+//! - `Display` says what this layer knows; the system's own error is the `source`.
 
 use std::io;
 use std::path::PathBuf;

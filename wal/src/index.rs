@@ -1,7 +1,7 @@
 //! Where each entry is: twelve bytes per entry, and the open segments.
 //!
-//! `LogIndex`, shared by the writer (appends, truncates, purges) and by readers (look-ups) under one lock that is held for memory
-//! operations only.
+//! `LogIndex` is shared by the writer (appends, truncates, purges) and by readers (look-ups) under one lock that is held for
+//! memory operations only.
 //!
 //! # Invariants
 //! - Locations are contiguous in the index and never decrease in segment.

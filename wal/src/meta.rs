@@ -1,7 +1,7 @@
 //! What the log is about, apart from the entries' content: vote, commit mark, purge mark, extent.
 //!
-//! `Meta`, the rules by which operations change it, and its bytes (the STATE record that opens each segment). The writer and
-//! recovery share this code, so both follow the same rules.
+//! `Meta` is stored as the STATE record that opens each segment. The writer and recovery share this code, so both follow the same
+//! rules.
 //!
 //! # Invariants
 //! - `first <= next`.

@@ -1,6 +1,6 @@
 //! A bug on purpose, for the proof that the simulation finds it.
 //!
-//! One switch per thread (a run of the simulation is one thread).
+//! There is one switch per thread (a run of the simulation is one thread).
 
 use std::cell::Cell;
 

@@ -1,10 +1,11 @@
 //! Work on segment files that no group commit should wait for.
 //!
-//! `PrepareJob`: retire purged segments, make the next one ready, keep the reserve filled.
+//! A `PrepareJob` retires purged segments, makes the next one ready and keeps the reserve filled.
 //!
 //! # Invariants
 //! - A file is renamed out of the chain durably before its header is overwritten.
-//! - Removal goes oldest first. A full disk is reported, not fatal; any other error is.
+//! - Removal goes oldest first.
+//! - A full disk is reported, not fatal; any other error is.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
 //! Reads a segment block by block, and judges what is found where a block should be and is not.
 //!
-//! `Scan` (one segment, read through a window) and `Verdict` (clean end, tear or damage).
-//!
 //! The judgement rests on three facts. A sector is written wholly or not at all. Only the last block was ever
 //! not synced. What lies where the next block goes is zeros or content with lower block numbers. So a sector
 //! *from before* inside a block proves that its write never finished and was never acknowledged: a tear. A

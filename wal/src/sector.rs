@@ -1,7 +1,5 @@
 //! The smallest unit the disk writes wholly or not at all, and the stamp each one carries.
 //!
-//! The layout of a sector, its checksum, and the question "what is in this sector now?".
-//!
 //! Layout, little endian: `crc u32 | block number u64 | payload 500 bytes`.
 //!
 //! # Invariants

@@ -9,8 +9,7 @@
 //!
 //! # Invariants
 //! - A file bears a segment's name only when its header is durable and its body holds nothing but zeros or content of earlier
-//!   uses.
-//! - So whoever finds such a name may rely on the header.
+//!   uses, so the header of a file with such a name can be relied on.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,7 +1,5 @@
 //! Turns a group of operations into a written block.
 //!
-//! What is pending between blocks, the choice of the segment, the order of records in a block.
-//!
 //! # Invariants
 //! - Nothing is written before the whole group is known to be legal.
 //! - A group never spans segments.

@@ -1,11 +1,9 @@
 //! The log itself: a plain value, driven by calls, without threads or clock.
 //!
-//! The active segment, the state accepted and the state durable, the latch.
-//!
 //! # Invariants
-//! - only one block is ever not synced, and it is the last one of the chain;
-//! - nothing is in the index that is not durable;
-//! - after a failed write or sync every later call fails: what is on disk is unknown until it is read again.
+//! - Only one block is ever not synced, and it is the last one of the chain.
+//! - Nothing is in the index that is not durable.
+//! - After a failed write or sync every later call fails (the latch): what is on disk is unknown until it is read again.
 //!
 //! Source: group commit and the latch as in etcd's WAL and redb.
 

@@ -3,8 +3,6 @@
 //! Run: `cargo run --release -p keelson-watch --example fanout_bench`. A delivered event is one event handed to one watcher with
 //! its bytes copied into an output buffer, as a server would do for small events; sockets are not part of it. "publish" is the
 //! share of `Hub::publish` alone, which is what the apply task waits for.
-//!
-//! Source: own; the shapes follow `spec/performance.md`, section 7.
 
 use std::fmt::Write as _;
 use std::hint::black_box;

@@ -1,7 +1,5 @@
 //! Watchers of one stream that read the past, in cohorts by position.
 //!
-//! The cursors of behind watchers, and the piece of the past they read together.
-//!
 //! # Invariants
 //! - Each step reads one bounded piece, at most once from the source, and never under the hub's lock.
 //! - A cursor moves only over revisions whose events were put into frames.

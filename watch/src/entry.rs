@@ -1,6 +1,6 @@
 //! One revision with its events and, once somebody needs them, their encodings.
 //!
-//! The encoded blocks, filled lazily and shared by every stream.
+//! The encoded blocks are filled lazily and shared by every stream.
 //!
 //! # Invariants
 //! - An event is encoded at most twice while its entry lives, without and with its previous key-value.

@@ -1,6 +1,6 @@
 //! The handle of the apply task and of the services: publish events, open streams.
 //!
-//! The lock around the state, and the rule that wakers run after it is released.
+//! One lock guards the state; wakers run after it is released.
 //!
 //! Source: own design.
 

@@ -1,6 +1,6 @@
 //! The recent past, shared by all watchers: entries in order of revision, bounded by bytes.
 //!
-//! The entries and, per entry, which subscriptions it matched.
+//! Each entry records the subscriptions that it matched.
 //!
 //! # Invariants
 //! - Revisions strictly increase.

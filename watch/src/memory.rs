@@ -1,9 +1,6 @@
 //! A source and a codec in memory, for tests, examples and simulations.
 //!
-//! # Invariants
-//! - The promises of [`EventSource`].
-//!
-//! Source: own.
+//! The source keeps the promises of [`EventSource`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

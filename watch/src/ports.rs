@@ -1,7 +1,5 @@
 //! The two things the hub needs from outside: where old events come from, and how events become bytes.
 //!
-//! Implemented by: `raftstore` (events out of `mvcc`), `api` (protobuf).
-//!
 //! Source: own design; the split follows "protobuf messages concatenate", so encoded events can be shared.
 
 use std::sync::Arc;

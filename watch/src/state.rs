@@ -1,6 +1,6 @@
 //! The hub's whole state behind one lock: streams, watchers, subscriptions, and their life from creation to removal.
 //!
-//! The tables and their links; the rows are in `watcher`. Accessed only under the hub's lock.
+//! The rows of its tables are defined in `watcher`.
 //!
 //! # Invariants
 //! - A watcher is in exactly one phase (see [`Phase`]).

@@ -1,6 +1,6 @@
 //! One watched range with everything that is common to its watchers.
 //!
-//! The hits, that is where in the recent log events of this range are, and the list of its armed watchers.
+//! It holds its armed watchers and its hits: the places of this range's events in the recent log.
 //!
 //! # Invariants
 //! - Hits are in order of (sequence, position) and complete for every sequence number in the log that was appended while the

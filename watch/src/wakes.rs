@@ -4,7 +4,7 @@
 //! handed to a task there ([`attend`]), which wakes them as cheaply as a thread wakes its own.
 //!
 //! # Invariants
-//! - Whoever is to be woken is, whether or not anybody attends.
+//! - No wake is lost, whether or not a task attends.
 //!
 //! Source: own design.
 

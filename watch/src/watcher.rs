@@ -1,7 +1,6 @@
 //! One watcher, and the stream it belongs to, as rows of the hub's tables.
 //!
-//! # Invariants
-//! - A watcher takes 40 bytes here.
+//! Cost: a watcher takes 40 bytes here.
 //!
 //! Source: own design.
 

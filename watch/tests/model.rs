@@ -1,7 +1,6 @@
 //! Random histories against a naive model that keeps everything and delivers nothing by itself.
 //!
-//! The model of one watcher's promises. Each frame is checked when it comes; a reader that has to wait must have been given
-//! everything.
+//! Each frame is checked when it comes; a reader that has to wait must have been given everything.
 //!
 //! Source: the validators of etcd's robustness tests (`validate/watch.go`), by their names: Filter, Ordered, Unique, Atomic,
 //! Reliable, Resumable, Bookmarkable, IsCreate, PrevKV.

@@ -1,9 +1,6 @@
 //! `keelson ctl`: etcd's command line client, for any server that speaks the etcd v3 API.
 //!
-//! Commands, flags, output forms, and what a failure says. Entry point: [`run`], called by `keelson ctl`, by a link named
-//! `etcdctl`, and by the program of this crate.
-//!
-//! Nothing here knows the store: only the API.
+//! The entry point is [`run`]. Nothing here knows the store: only the API.
 //!
 //! # Invariants
 //! - What goes to standard output, and the exit code, are those of etcdctl 3.7.

@@ -1,6 +1,4 @@
-//! Doors to the readers of texts, for the fuzz targets (`tests/fuzz`).
-//!
-//! Each function hands its arguments on.
+//! Entry points to the text parsers, for the fuzz targets (`tests/fuzz`).
 
 use std::time::Duration;
 

@@ -1,9 +1,7 @@
 //! Addresses as Go's package net/netip reads them.
 //!
-//! Owns the reading and the texts of its errors.
-//!
 //! # Invariants
-//! - What is refused is refused in Go's words, at Go's place.
+//! - Errors have Go's texts and positions.
 //!
 //! Source: Go, net/netip.
 

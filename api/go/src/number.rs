@@ -1,4 +1,4 @@
-//! Floats.
+//! Floats in Go's formats.
 
 /// A float as `%v` prints it: the shortest digits, with an exponent of two digits at least below 1e-4 and from 1e6 on.
 pub fn float(number: f64) -> String {

@@ -1,4 +1,4 @@
-//! Texts in quotes.
+//! Quoted strings in Go's syntax.
 
 use std::fmt::Write as _;
 

@@ -1,9 +1,7 @@
-//! Addresses on the web as Go's package net/url reads them.
-//!
-//! Owns [`Url`] and the texts of its errors.
+//! URLs as Go's package net/url parses them.
 //!
 //! # Invariants
-//! - What is refused is refused in Go's words.
+//! - Errors have Go's texts.
 //!
 //! Source: Go, net/url.
 

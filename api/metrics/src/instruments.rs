@@ -1,6 +1,6 @@
 //! Counters, gauges, histograms and labelled sets of them.
 //!
-//! The instruments; all are shared by `Arc`.
+//! All are shared by `Arc`.
 //!
 //! # Invariants
 //! - Recording never blocks, allocates or fails.

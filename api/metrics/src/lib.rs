@@ -1,7 +1,4 @@
-//! Numbers for operators.
-//!
-//! A registry with Prometheus' text format, the instruments (counter, gauge, histogram, labelled sets) and what the operating
-//! system says about the process.
+//! Prometheus metrics: a registry, its text format, the instruments and the process metrics.
 //!
 //! # Invariants
 //! - Hot paths touch plain atomics only (no label lookup, no lock, no allocation).

@@ -1,6 +1,4 @@
-//! What the operating system says about this process.
-//!
-//! The `process_*` and `os_fd_*` families and the readers of `/proc/self`.
+//! The `process_*` and `os_fd_*` metrics, read from `/proc/self`.
 //!
 //! # Invariants
 //! - A value that cannot be read is left out, never guessed.

@@ -1,7 +1,5 @@
 //! Prometheus' text exposition format 0.0.4, written as Go's client library writes it.
 //!
-//! Number, label and help escaping; the lines of a family.
-//!
 //! # Invariants
 //! - Label names come sorted and `le` last.
 //! - Floats look as Go's shortest form does.

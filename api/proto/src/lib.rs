@@ -1,9 +1,7 @@
 //! The messages and service stubs of the etcd v3 API (3.7), generated from the `.proto` files of this folder.
 //!
-//! The wire types, `bytes` fields as [`bytes::Bytes`].
-//!
 //! Field names are prost's snake case of the wire names: `peerURLs` is `peer_ur_ls`, `clientURLs` `client_ur_ls`.
-//! A `bytes` field of a decoded message is a slice of the request buffer and keeps that whole buffer alive: copy
+//! A `bytes` field of a decoded message is a [`bytes::Bytes`] slice of the request buffer and keeps that whole buffer alive: copy
 //! what outlives the request.
 //!
 //! # Invariants

@@ -1,6 +1,4 @@
-//! The questions services ask about the sender of a request.
-//!
-//! The steps from credentials to a caller, and the proposal of a write in the name of one.
+//! Resolves credentials to a caller, checks its permissions, and proposes writes in its name.
 //!
 //! # Invariants
 //! - A proposal is repeated only when it was refused because users or roles had changed, so it has done nothing.

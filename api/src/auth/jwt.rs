@@ -1,6 +1,6 @@
 //! Signed tokens: nobody keeps them, any member with the key checks them.
 //!
-//! [`Jwt`]: reading `--auth-token=jwt,…`, writing tokens and checking them.
+//! [`Jwt`] is configured by `--auth-token=jwt,…`.
 //!
 //! # Invariants
 //! - Only the configured method is taken, whatever a token says of itself.

@@ -3,9 +3,9 @@
 //! # Invariants
 //! - What follows a value is not looked at.
 //! - A field stays as often as it was written.
-//! - Numbers stay text, since only the field they are for knows what fits. A string that is no text (bytes that are not UTF-8,
-//!   half a surrogate pair) is well-formed to the scanner and refused where the message is made, so it is kept as
-//!   [`Json::Broken`].
+//! - Numbers stay text, since only the field they are for knows what fits.
+//! - A string that is no text (bytes that are not UTF-8, half a surrogate pair) is well-formed to the scanner and refused where
+//!   the message is made, so it is kept as [`Json::Broken`].
 //!
 //! Source: the messages of Go's `encoding/json` scanner, which etcd's gateway hands to clients.
 

@@ -1,7 +1,7 @@
 //! Lease ids chosen by the server.
 //!
 //! # Invariants
-//! - Positive.
+//! - Ids are positive.
 //! - Two members differ in the upper bits, two starts of one member in the time, two ids of one start in the counter.
 //!
 //! Source: etcd `pkg/idutil/id.go`.

@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! - A write is answered with the revision of its own apply on this member.
-//! - A linearizable read looks at a view taken after its read-index round. A Put spawns nothing and copies no value beyond what
-//!   the proposer encodes.
+//! - A linearizable read looks at a view taken after its read-index round.
+//! - A Put spawns nothing and copies no value beyond what the proposer encodes.
 //!
 //! Source: etcd `server/etcdserver/api/v3rpc/key.go`, `v3_server.go`.
 

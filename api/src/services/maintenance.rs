@@ -1,6 +1,6 @@
 //! Alarm, Status, Defragment, Hash, HashKV, Snapshot, MoveLeader and Downgrade.
 //!
-//! The order of steps of each, and the row the running downgrade is kept in.
+//! A running downgrade is stored in a row of its own.
 //!
 //! # Invariants
 //! - Defragment and MoveLeader answer without a header, as in etcd.

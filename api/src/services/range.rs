@@ -2,7 +2,9 @@
 //!
 //! # Invariants
 //! - A range of many keys is read *and* encoded on the blocking pool, so that no serving thread ever copies a long list.
-//! - The encoded message goes to the socket as it is. What a list without bounds needs is in `long_list`.
+//! - The encoded message goes to the socket as it is.
+//!
+//! Unbounded lists are in `long_list`.
 //!
 //! Source: etcd `server/etcdserver/api/v3rpc/key.go`, `v3_server.go` (`Range`).
 

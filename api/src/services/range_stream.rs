@@ -1,7 +1,5 @@
 //! RangeStream: one range in several messages, all read at one revision.
 //!
-//! The method from request to response, the size of the next message and the assembly of the last.
-//!
 //! # Invariants
 //! - All messages show one revision, by a view that is held or by reading the past.
 //! - A compaction in between is noticed and ends the stream (rule 11).

@@ -1,10 +1,8 @@
 //! What locks and elections are made of: keys held by leases, and waiting until those in front are gone.
 //!
-//! [`Recipe`]: the requests of one caller to this member's own services, and the wait.
-//!
 //! # Invariants
 //! - Every step goes through the services, so that rights, quota and rules hold as for any client.
-//! - Who gives up while it waits leaves no key behind.
+//! - A caller that gives up waiting leaves no key behind.
 //!
 //! Source: etcd `client/v3/concurrency` (`key.go`, `session.go`), which its server runs in the same way.
 

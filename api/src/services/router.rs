@@ -1,6 +1,6 @@
 //! One service for all methods of the client port.
 //!
-//! [`GrpcService`]: which service a path belongs to, and the words of transport errors.
+//! [`GrpcService`] routes by path and rewords transport errors.
 //!
 //! # Invariants
 //! - A request of a known service is dispatched by one comparison of its path, without boxing its body.

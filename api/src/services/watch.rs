@@ -1,7 +1,6 @@
 //! The Watch method: admission, then a body that is the stream.
 //!
-//! The one method of the service. It is written by hand because its responses are not messages but shared bytes; see
-//! [`super::watch_body`].
+//! It is written by hand because its responses are not messages but shared bytes; see [`super::watch_body`].
 //!
 //! Source: etcd `server/etcdserver/api/v3rpc/watch.go`; gRPC over HTTP/2 for the frame of the response.
 

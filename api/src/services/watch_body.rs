@@ -1,6 +1,6 @@
 //! One watch stream, as the body of its HTTP response.
 //!
-//! The client's requests on the way to the hub, the hub's frames on the way to the socket.
+//! It carries the client's requests to the hub, and the hub's frames to the socket.
 //!
 //! # Invariants
 //! - Frames go out in the order in which the hub gave them.

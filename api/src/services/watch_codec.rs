@@ -1,7 +1,7 @@
 //! The protobuf bytes of watch responses.
 //!
-//! The encoding of events (field 11 of `WatchResponse`), made once per event and shared by all its receivers, and of the small
-//! head that differs per receiver.
+//! An event (field 11 of `WatchResponse`) is encoded once and shared by all its receivers; only a small head differs per
+//! receiver.
 //!
 //! # Invariants
 //! - A head followed by any number of encoded events is one `WatchResponse`, because protobuf messages may be concatenated.

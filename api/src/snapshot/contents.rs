@@ -1,6 +1,6 @@
 //! What is in etcd's database file: the buckets, and the rows of each.
 //!
-//! Names and encodings of everything but the history, which `mvcc` encodes.
+//! Everything is encoded here except the history, which `mvcc` encodes.
 //!
 //! # Invariants
 //! - What an etcd started on the file finds is what this member's view shows.

@@ -1,8 +1,7 @@
 //! Entries of etcd's log as commands of this store.
 //!
 //! # Invariants
-//! - A request that changes what clients see is applied by the same code as a client's own, or refused.
-//! - None is passed over.
+//! - A request that changes what clients see is applied by the same code as a client's own, or refused, never skipped.
 //!
 //! Source: etcd `api/etcdserverpb/raft_internal.proto`, `server/etcdserver/apply`.
 

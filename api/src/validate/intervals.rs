@@ -1,9 +1,11 @@
 //! Refuses a transaction that would write one key twice in one branch.
 //!
 //! # Invariants
-//! - Runs in O(n log n), since a client chooses both the puts and the deletions. The rule has corners that real clients may meet,
-//!   so they are kept as they are in etcd: the deletions of a nested transaction count only for what is checked after it, and a
-//!   deletion without an end (`range_end` of one zero byte) or with an inverted range conflicts with nothing.
+//! - Runs in O(n log n), since a client chooses both the puts and the deletions.
+//!
+//! The rule has corners that real clients may meet, so they are kept as they are in etcd: the deletions of a nested transaction
+//! count only for what is checked after it, and a deletion without an end (`range_end` of one zero byte) or with an inverted
+//! range conflicts with nothing.
 //!
 //! Source: etcd `server/etcdserver/api/v3rpc/key.go` (`checkIntervals`), observed with `pkg/adt`.
 

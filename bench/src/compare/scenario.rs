@@ -1,6 +1,6 @@
 //! One run of one row against one server.
 //!
-//! What needs the processes themselves (starts, restarts, the loss of a leader); everything else is a workload.
+//! Scenarios that need the processes themselves (starts, restarts, the loss of a leader) are here; the rest are workloads.
 //!
 //! # Invariants
 //! - Every run begins with an empty server, and ends with none.

@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - Three steps, each adding many of one thing, and the server is left alone before each reading.
-//! - What a step adds besides is taken off by what the steps before it found. Pages that merely mirror files do not count.
+//! - What a step adds besides is taken off by what the steps before it found.
+//! - Pages that merely mirror files do not count.
 
 use keelson_proto::etcdserverpb as pb;
 

@@ -1,6 +1,6 @@
 //! Users, roles and permissions: what is replicated of authentication, and who may do what by it.
 //!
-//! [`Auth`], one immutable value in every view.
+//! Every view holds them as one immutable [`Auth`].
 //!
 //! # Invariants
 //! - No clock, no randomness and no password check here, so every member decides the same.

@@ -1,7 +1,7 @@
 //! The engine without a disk: for simulation and tests, crashing exactly as the real one does.
 //!
-//! The rows in sorted maps with cheap snapshots, the state of the last flush, and seeded misbehaviour: flushes nobody asked for
-//! (a full memtable) and dead rows that vanish at any moment (a background compaction).
+//! It holds the rows in sorted maps with cheap snapshots, the state of the last flush, and seeded misbehaviour: flushes nobody
+//! asked for (a full memtable) and dead rows that vanish at any moment (a background compaction).
 //!
 //! # Invariants
 //! - [`MemoryEngine::crash`] goes back to the last flush in all families at once.

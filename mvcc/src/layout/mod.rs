@@ -3,7 +3,9 @@
 //! # Invariants
 //! - Encoded keys sort as the things they stand for.
 //! - The first byte of every value is the format version of its kind.
-//! - Decoding any bytes gives a row or an error, never a panic. Drawn in `DESIGN.md`.
+//! - Decoding any bytes gives a row or an error, never a panic.
+//!
+//! The layout is drawn in `DESIGN.md`.
 
 mod auth;
 mod hist;

@@ -2,8 +2,10 @@
 //!
 //! # Invariants
 //! - A term is there exactly if a key holds it.
-//! - Bit `n` of its holders is the `n`-th key. A term that many keys of a leaf share costs 12 bytes for all of them, and a
-//!   question to the whole leaf is one operation on 64 bits for each of its terms.
+//! - Bit `n` of its holders is the `n`-th key.
+//!
+//! Cost: a term that many keys of a leaf share costs 12 bytes for all of them, and a question to the whole leaf is one operation
+//! on 64 bits for each of its terms.
 
 use super::Term;
 use super::keys::Keys;

@@ -1,14 +1,15 @@
 //! Which keys may hold a value with certain terms, without reading the values.
 //!
-//! [`Indexer`], the port of whoever knows what values mean; [`TermIndex`], copied on write, so that every view has the index of
-//! exactly its revision.
+//! An [`Indexer`] extracts the terms of a value. [`TermIndex`] is copied on write, so that every view has the index of exactly
+//! its revision.
 //!
 //! # Invariants
-//! - Of this process alone, in no row, hash, count or snapshot.
+//! - The index is local to this process: it is in no row, hash, count or snapshot.
 //! - Every key that holds the terms is found, and some others may be, so the reader judges the value itself.
-//! - A value that cannot be read may hold every term. Why leaves of 64 neighbours, not a list of keys for each term: a key is
-//!   held once, a list stays in order, and a page costs no more than itself. Looking through them takes some 50 ns for each 64
-//!   keys.
+//! - A value that cannot be read may hold every term.
+//!
+//! Why leaves of 64 neighbours, not a list of keys for each term: a key is held once, a list stays in order, and a page costs no
+//! more than itself. Looking through them takes some 50 ns for each 64 keys.
 
 mod keys;
 mod leaf;

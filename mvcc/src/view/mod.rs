@@ -1,6 +1,6 @@
 //! What readers see: the store as of one applied group.
 //!
-//! [`ReadView`], immutable, and [`Reader`], the handle that gives the newest one without a lock.
+//! A [`ReadView`] is immutable; a [`Reader`] gives the newest one without a lock.
 //!
 //! # Invariants
 //! - A view answers from its own revision whatever is applied meanwhile.

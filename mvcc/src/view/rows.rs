@@ -1,7 +1,5 @@
 //! The rows of a range, one after the other and without copies.
 //!
-//! A way to look.
-//!
 //! # Invariants
 //! - Rows come in order of their keys, as of the view's own revision, so two walks over one view see the same.
 //!

@@ -3,8 +3,8 @@
 //! # Invariants
 //! - What holds the terms at the revision is among the rows, whatever else is.
 //! - Rows come in order of their keys.
-//! - Who is told to scan gets the same by reading everything. At an older revision the keys that changed since are looked at too,
-//!   as they are where a range of the past is read.
+//! - A caller that has to fall back to a scan gets the same result.
+//! - At an older revision the keys that changed since are checked too, as in a range read of the past.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! The port from the log to the WAL, and a driver of the WAL for runtimes without threads.
 //!
-//! [`LogDevice`], its implementation on the WAL's handle, and [`drive`], which is to simulation what `keelson_wal::spawn_writer`
-//! is to production.
+//! [`drive`] is to simulation what `keelson_wal::spawn_writer` is to production.
 //!
 //! # Invariants
 //! - Completions run in the order of submission (promised by `keelson_wal::writer`).

@@ -1,6 +1,6 @@
 //! Writes the WAL has not confirmed yet, oldest first.
 //!
-//! For each its time, and for appends how far the log is durable once it is through.
+//! Each write carries its time, and an append also the index up to which it makes the log durable.
 //!
 //! # Invariants
 //! - A cut lowers what the appends before it will make durable, so a late confirmation never claims entries that are gone or were

@@ -1,8 +1,7 @@
 //! openraft's log on the WAL: the newest entries in memory, everything on disk, nothing waited for but votes.
 //!
-//! The order of operations towards the WAL, and what of the log is in memory. Submodules: [`tail`] (entries in memory),
-//! [`in_flight`] (what is not durable yet), [`sizes`] (bytes of the log by index), [`device`] (the port to the WAL and its two
-//! drivers).
+//! Submodules: [`tail`] (entries in memory), [`in_flight`] (what is not durable yet), [`sizes`] (bytes of the log by index),
+//! [`device`] (the port to the WAL and its two drivers).
 //!
 //! # Invariants
 //! - One queue for entries, votes, cuts and purges, in the order openraft gives them.

@@ -1,7 +1,7 @@
 //! The asking side: what this member sends to others, and openraft's network on top of it.
 //!
-//! The address book, the identity put in front of every message, and the meaning of failures: delivered for certain, not
-//! delivered for certain, or unknown.
+//! Every message is prefixed with the sender's identity. After a failure it is certainly delivered, certainly not delivered, or
+//! in doubt.
 //!
 //! # Invariants
 //! - `NotDelivered` is said only where the receiver cannot have acted.

@@ -1,8 +1,8 @@
 //! A network in memory: for tests and the simulation.
 //!
-//! Who can be reached, which links are cut, how long a message takes and how many are lost. Messages are encoded and decoded as
-//! on a real network. A message to a member that is not there was certainly not delivered; one over a cut link waits until the
-//! link is whole again, as TCP does, or until its sender gives up.
+//! Tests set which members can be reached, which links are cut, how long a message takes and how many are lost. Messages are
+//! encoded and decoded as on a real network. A message to a member that is not there was certainly not delivered; one over a cut
+//! link waits until the link is whole again, as TCP does, or until its sender gives up.
 //!
 //! # Invariants
 //! - Messages of one stream stay in order.

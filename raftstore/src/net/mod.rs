@@ -1,13 +1,13 @@
 //! How members reach each other.
 //!
-//! The port ([`Transport`] out, [`PeerService`] in), the messages, both ends of them, and two transports: in memory (tests,
+//! Messages go out through a [`Transport`] and come in through a [`PeerService`]. There are two transports: in memory (tests,
 //! simulation) and gRPC (feature `grpc`).
 //!
 //! # Invariants
 //! - Every call, stream and upload begins with the sender's cluster and both ids, and is refused by a receiver that is someone
 //!   else.
-//! - Refusals and results travel inside the answer, so they do not depend on the transport. Heartbeats, appends, snapshots and
-//!   everything else use a connection each, so that none waits behind another.
+//! - Refusals and results travel inside the answer, so they do not depend on the transport.
+//! - Heartbeats, appends, snapshots and everything else use a connection each, so that none waits behind another.
 //!
 //! Source: the split of connections is the one of etcd's rafthttp (stream, pipeline, snapshot).
 

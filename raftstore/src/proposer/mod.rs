@@ -1,7 +1,6 @@
 //! Proposals on their way: gathered, sent, answered, timed out.
 //!
-//! The batch being filled, the batches under way with who waits for them, and the decision what to do next. A pure core behind
-//! one lock: it knows nothing of Raft, the network or the runtime.
+//! This is a pure core behind one lock: it knows nothing of Raft, the network or the runtime.
 //!
 //! # Invariants
 //! - A command is encoded once, into the batch that becomes the log entry.

@@ -1,6 +1,6 @@
 //! The WAL as the log store sees it, with the planted bugs of a log.
 //!
-//! The wrapper, put in only where a bug wants it.
+//! The wrapper is used only in runs with such a bug.
 
 use std::io;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The memory engine with the planted bugs of an engine.
 //!
-//! The wrapper; without a bug it only passes calls on.
+//! Without a bug the wrapper only passes calls on.
 //!
 //! # Invariants
 //! - Everything is done through the port, so what a bug does here an engine could do.

@@ -1,6 +1,4 @@
-//! Everything that goes wrong in a run, and the restarts after it.
-//!
-//! The choice of faults, starts and ends of processes, changes of the membership.
+//! The faults of a run, the restarts after them, and changes of the membership.
 //!
 //! # Invariants
 //! - A member ends by itself only after a fault of its disk, its engine or a long stall, anything else is a failure.

@@ -1,6 +1,6 @@
 //! The generator for choices that are made before a run.
 //!
-//! Splitmix64. During a run choices come from the runtime ([`draw`]), so that they are part of its trace.
+//! It is SplitMix64. During a run choices come from the runtime ([`draw`]), so that they are part of its trace.
 
 use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;

@@ -1,6 +1,6 @@
 //! The way to the other members, with the planted bugs of a transport.
 //!
-//! The wrapper, put in only where a bug wants it.
+//! The wrapper is used only in runs with such a bug.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,6 +1,4 @@
 //! The end of a run: everything heals, everybody agrees, and the history is judged.
-//!
-//! The waits for agreement with their limits, the last reads, the call of the checker.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,4 @@
 //! What everybody in a run shares: members, network, the record of what happened, and what went wrong.
-//!
-//! The list of members, the trace, and the failures found while the run goes on.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Crash tests: clients work, processes die or freeze, and the recorded history must still keep every promise.
 //!
-//! The load ([`load`]), the watchers ([`watchers`]), the disturbances ([`nemesis`]) and the verdict ([`verify`]).
+//! A run consists of the load ([`load`]), the watchers ([`watchers`]), the disturbances ([`nemesis`]) and the verdict
+//! ([`verify`]).
 //!
 //! # Invariants
 //! - Clocks of all clients are one clock.

@@ -1,6 +1,6 @@
 //! Disturbances: what is done to which members, and when the cluster counts as healed.
 //!
-//! The cycle "disturb, let it hurt, heal, wait until every member serves".
+//! Each cycle disturbs, lets it hurt, heals, and waits until every member serves.
 //!
 //! # Invariants
 //! - Each cycle's disturbance took place (the process was running before) and at least one operation succeeded between two

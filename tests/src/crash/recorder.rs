@@ -1,6 +1,6 @@
 //! Where clients leave what they did and saw.
 //!
-//! The run's clock, the list of records, and the switch that ends the run.
+//! It holds the run's clock, the list of records, and the switch that ends the run.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

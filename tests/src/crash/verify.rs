@@ -1,10 +1,9 @@
 //! The verdict on a run: joins what the watchers saw into one order of changes and gives everything to the checker.
 //!
-//! The join, the final reads, and the comparison of the members with each other.
+//! It also makes the final reads and compares the members with each other.
 //!
 //! # Invariants
-//! - Two watchers of any members that saw a revision saw the same events.
-//! - Otherwise members have diverged.
+//! - Two watchers of any members that saw a revision saw the same events; otherwise members have diverged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! What a server answered, with everything masked that two correct servers may choose differently.
 //!
-//! [`Answer`] and the masking rules. Masked: cluster and member ids, terms, lease ids that the server chose, ports, sizes,
-//! remaining times. Kept: every revision, every count, every flag, every error code and text.
+//! Masked: cluster and member ids, terms, lease ids that the server chose, ports, sizes, remaining times. Kept: every revision,
+//! every count, every flag, every error code and text.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,8 +1,8 @@
 //! Two servers side by side: every operation goes to both, and the answers are compared field by field.
 //!
-//! The operations ([`op`]), their random generation ([`generate`]), one server's session ([`session`]), masking and comparison
-//! ([`answer`], [`ties`], [`accepted`]), the lockstep run ([`run`]) and the reduction of a failing run ([`shrink`]); beside
-//! these, runs of their own for locks and elections ([`recipes`]) and for the JSON gateway ([`gateway`]).
+//! The parts are the operations ([`op`]), their random generation ([`generate`]), one server's session ([`session`]), masking and
+//! comparison ([`answer`], [`ties`], [`accepted`]), the lockstep run ([`run`]) and the reduction of a failing run ([`shrink`]);
+//! beside these, runs of their own for locks and elections ([`recipes`]) and for the JSON gateway ([`gateway`]).
 //!
 //! # Invariants
 //! - Both servers start empty and get the same operations in the same order, one at a time, so every revision is the same on

@@ -1,7 +1,7 @@
 //! Reduces a failing run to few operations that still show a difference.
 //!
-//! Delta debugging over the list of operations, on fresh servers for every attempt. Bounded by attempts, since each costs the
-//! start of two servers.
+//! The method is delta debugging over the list of operations, on fresh servers for every attempt. Bounded by attempts, since each
+//! costs the start of two servers.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Orders that the API leaves open: reads sorted by an attribute that several keys share.
 //!
-//! Bringing such an answer into one form. etcd sorts with an algorithm that is not stable, so among equal sort keys any order is
-//! right, and where the limit cuts a group of equals any of them may be the ones that are returned.
+//! Such answers are normalized. etcd sorts with an algorithm that is not stable, so among equal sort keys any order is right, and
+//! where the limit cuts a group of equals any of them may be the ones that are returned.
 
 use keelson_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 

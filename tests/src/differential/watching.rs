@@ -1,8 +1,7 @@
 //! One watch stream of a session: what was asked, what arrived, and the promises every server must keep by itself.
 //!
-//! The stream and the deliveries since the last drain. Invariants checked on each side alone, whatever the other does: no event
-//! before the confirmation, revisions in order, a revision never split over two responses unless they are marked as fragments, a
-//! header never older than its events.
+//! Invariants checked on each side alone, whatever the other does: no event before the confirmation, revisions in order, a
+//! revision never split over two responses unless they are marked as fragments, a header never older than its events.
 //!
 //! Two servers may group events into responses differently, so what is compared is the sequence of events per watcher. A
 //! drain makes that sequence complete: a progress request is answered only when every watcher of the stream is in step.

@@ -1,6 +1,6 @@
 //! Command line programs that say on Keelson what a real kube-apiserver made them say.
 //!
-//! [`Suite`]: commands by scenes, the recorded answers of each generation of a program, and what is known to differ.
+//! A [`Suite`] holds commands by scenes, the recorded answers of each generation of a program, and what is known to differ.
 //!
 //! # Invariants
 //! - Answers are only ever recorded from the real server.

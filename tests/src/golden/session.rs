@@ -1,6 +1,6 @@
 //! A shell in which programs are of a certain generation, and know one server.
 //!
-//! Owns a folder with the files of the commands, the credentials and the kubeconfig; it goes with the session. Lines of
+//! The commands' files, the credentials and the kubeconfig are in a folder that is removed with the session. Lines of
 //! `NAME=value` that a command writes into the file `variables` are in the environment of later ones, and their values are masked
 //! by their names.
 //!

@@ -6,8 +6,10 @@
 //! # Invariants
 //! - Whole sectors are both read and written the direct way, so nothing depends on the kernel keeping the page cache coherent
 //!   with it.
-//! - No call hides an error or retries a sync. A file system that refuses direct access (some network and memory file systems,
-//!   disks with larger sectors) is used through the page cache.
+//! - No call hides an error or retries a sync.
+//!
+//! A file system that refuses direct access (some network and memory file systems, disks with larger sectors) is used through the
+//! page cache.
 
 use std::fs::{File, OpenOptions};
 use std::io;

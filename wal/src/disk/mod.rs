@@ -1,7 +1,6 @@
 //! The port to the disk: everything the log asks of a file system.
 //!
-//! The traits `Disk` and `DiskFile` and what their implementors promise. Implementations: `RealDisk` (the operating system) and
-//! `SimDisk` (in memory, seeded, with faults).
+//! Implementations: `RealDisk` (the operating system) and `SimDisk` (in memory, seeded, with faults).
 
 pub(crate) mod aligned;
 mod direct;

@@ -1,6 +1,6 @@
 //! The operating system's file system.
 //!
-//! The mapping of the port to names, `fsync` of directories and an advisory lock; files are in `direct`.
+//! Names, `fsync` of directories and the advisory lock are here; files are in `direct`.
 //!
 //! # Invariants
 //! - No call hides an error.

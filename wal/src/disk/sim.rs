@@ -1,6 +1,6 @@
 //! A disk in memory that loses, tears and corrupts what a real one may, from a seed.
 //!
-//! Visible and durable content of every file and of the name space, scheduled faults, the image a power cut leaves.
+//! It models the visible and durable content of every file and of the name space, scheduled faults, the image a power cut leaves.
 //!
 //! Two ways for a process to die: drop the log and open the same `SimDisk` again (the process was killed, the
 //! page cache lives on), or call `crash` and open the disk it returns (power was cut).

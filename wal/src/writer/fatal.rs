@@ -1,7 +1,7 @@
 //! The end of the process when the log fails.
 //!
-//! The default of `WriterOptions::on_fatal`. After a failed write or sync the file system may hold anything, and asking again
-//! gives false answers; only what is read back at the next start is known.
+//! This is the default of `WriterOptions::on_fatal`. After a failed write or sync the file system may hold anything, and asking
+//! again gives false answers; only what is read back at the next start is known.
 //!
 //! Source: "Can Applications Recover from fsync Failures?" (ATC 2020).
 

@@ -1,6 +1,6 @@
 //! The submitting end of the queue.
 //!
-//! `WriterHandle`, cheap to clone; the log is closed when the last clone goes.
+//! `WriterHandle` is cheap to clone; the log is closed when the last clone is dropped.
 
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -1,11 +1,9 @@
 //! Drives a log: what queues up while one sync runs becomes the next block.
 //!
-//! The queue with its bound, the order of completions, the report of fatal errors, the durable mark.
-//!
 //! # Invariants
-//! - completions run strictly in the order of submission, an append's or vote's only after its sync;
-//! - after an error nothing is acknowledged any more, and `on_fatal` hears of it before any completion does;
-//! - the durable mark never covers an entry that is not durable, also while a truncation is queued.
+//! - Completions run strictly in the order of submission, an append's or vote's only after its sync.
+//! - After an error nothing is acknowledged any more, and `on_fatal` hears of it before any completion does.
+//! - The durable mark never covers an entry that is not durable, also while a truncation is queued.
 //!
 //! Two drivers share all of this: `spawn_writer` (threads, production) and a task that calls `Writer` itself (simulation).
 

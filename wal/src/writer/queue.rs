@@ -1,6 +1,4 @@
-//! The queue between those who submit and the one who writes.
-//!
-//! Queued operations and their bound, the durable mark and who waits for it, the end of the log.
+//! The bounded queue between submitters and the writer, and the durable mark with its waiters.
 //!
 //! # Invariants
 //! - `durable` is lowered when a truncation is submitted and raised only by `publish`, which respects truncations still queued.

@@ -1,11 +1,11 @@
 //! Arbitrary half-open ranges, also without an end, found by a key that lies in them.
 //!
-//! A treap ordered by (lower, upper) in which each node knows the largest upper bound below it.
+//! The structure is a treap ordered by (lower, upper) in which each node knows the largest upper bound below it.
 //!
 //! # Invariants
 //! - Heap order of priorities.
-//! - `reach` of a node is the node with the largest upper bound in its subtree. Priorities come from a counter through a mixer,
-//!   so that equal histories give equal trees.
+//! - `reach` of a node is the node with the largest upper bound in its subtree.
+//! - Priorities come from a counter through a mixer, so that equal histories give equal trees.
 //!
 //! Source: interval tree as in Cormen et al., "Introduction to Algorithms", ch. 14.3; treap by Seidel and Aragon.
 

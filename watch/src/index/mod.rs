@@ -1,10 +1,12 @@
 //! Finds every watched range that holds a key.
 //!
-//! Three structures, each good at one shape: points by hash, prefixes by a radix tree, other ranges by an interval tree.
+//! There are three structures, each good at one shape: points by hash, prefixes by a radix tree, other ranges by an interval
+//! tree.
 //!
 //! # Invariants
 //! - A range is in exactly one structure, at most once.
-//! - The range behind an id does not change while it is in the index. No result depends on the iteration order of a hash table.
+//! - The range behind an id does not change while it is in the index.
+//! - No result depends on the iteration order of a hash table.
 //!
 //! Source: own design; its cost is stated in `CONTRACT.md`.
 

@@ -1,6 +1,4 @@
 //! A small store with a hub on it, and a reader that polls by hand.
-//!
-//! Source: own.
 #![allow(dead_code, unreachable_pub)]
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! What is outside of this program and blocks: standard input, and programs it starts.
 //!
-//! Owns the threads that wait for them, so that watches and leases go on meanwhile.
+//! Separate threads wait for them, so that watches and leases go on meanwhile.
 
 use std::io::{BufRead as _, Read as _};
 use std::process::{Command, ExitStatus};

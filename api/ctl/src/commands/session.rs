@@ -1,6 +1,6 @@
 //! A lease that is kept alive while something is held, and the queue of those who want it.
 //!
-//! The keys of locks and elections: a name, a slash, the lease in hexadecimal digits; the oldest has it.
+//! The key of a lock or an election is its name, a slash and the lease in hexadecimal digits; the oldest key is the holder.
 //!
 //! # Invariants
 //! - These keys are those of etcd's own client, so that holders of both exclude each other.

@@ -1,6 +1,6 @@
 //! Being asked to stop: Ctrl-C and SIGTERM.
 //!
-//! Owns the thread that waits for signals; it ends with the program.
+//! A thread waits for the signals; it ends with the program.
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;

@@ -1,6 +1,6 @@
 //! The text of a transaction: comparisons, then requests, one on a line.
 //!
-//! How a line is read; quoted parts are Go's.
+//! Quoting follows Go's rules.
 //!
 //! # Invariants
 //! - A line is understood as etcdctl understands it, or refused.

@@ -1,6 +1,6 @@
 //! The command line: what commands and flags there are, how they are read, their help.
 //!
-//! [`spec`], the one table; parsing, help, and completions of other programs are drawn from it.
+//! Parsing, help and completions are all drawn from one table, [`spec`].
 //!
 //! Source: etcdctl 3.7.3 for names, defaults and which command has which flag; pflag for how flags are written.
 

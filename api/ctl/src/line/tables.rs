@@ -1,8 +1,7 @@
 //! The commands and their flags.
 //!
 //! # Invariants
-//! - Names, letters and defaults are those of etcdctl 3.7.3.
-//! - The words are our own.
+//! - Names, letters and defaults are those of etcdctl 3.7.3; the help texts are our own.
 
 use super::access::{AUTH, ROLE, USER};
 use super::spec::{Action, Command, Flag, Kind};

@@ -1,7 +1,5 @@
 //! A connection to the first endpoint that answers, logged in, with the stubs of all services.
 //!
-//! Connecting, login, limits of size and time, which calls are tried again.
-//!
 //! # Invariants
 //! - A call that may have taken effect is never sent twice.
 //! - Every failure has been explained.

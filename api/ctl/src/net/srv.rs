@@ -1,6 +1,6 @@
 //! SRV records: which servers a DNS domain names for a service.
 //!
-//! The question to DNS, on a thread of its own, so that callers with and without a runtime can ask.
+//! The query runs on a thread of its own, so that callers with and without a runtime can ask.
 //!
 //! # Invariants
 //! - Records come in rising priority.

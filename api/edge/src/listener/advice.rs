@@ -1,4 +1,4 @@
-//! What an operator should do about a failed TLS handshake.
+//! Advice for operators on failed TLS handshakes.
 
 use std::io;
 

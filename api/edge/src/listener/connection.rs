@@ -67,15 +67,15 @@ pub struct ConnectionInfo {
     pub remote: RemoteAddress,
     /// Whether it is encrypted.
     pub secure: bool,
-    /// Who is there, if a certificate was demanded.
+    /// The client's identity, if a certificate was demanded.
     pub identity: Option<Arc<PeerIdentity>>,
-    /// Who is there, if an authority of front proxies signed their certificate.
+    /// The proxy's identity, if a front-proxy CA signed its certificate.
     pub front_proxy: Option<Arc<PeerIdentity>>,
-    /// Whether a certificate was shown that is none of ours; only where certificates are optional.
+    /// Whether an untrusted certificate was presented; only where certificates are optional.
     pub stranger: bool,
     /// Index of the runtime that serves it.
     pub runtime: usize,
-    /// Who pays for the time it takes there.
+    /// The account charged for its thread time.
     pub payer: Arc<Payer>,
 }
 
@@ -95,7 +95,7 @@ impl Shared {
         Shared { options, stats, pending, complaints: LogLimiter::default(), http1: h1 }
     }
 
-    /// What serves an HTTP/2 connection whose tasks are made by `spawner`.
+    /// The builder of an HTTP/2 connection whose tasks `spawner` spawns.
     fn http2(&self, spawner: Spawner) -> http2::Builder<Spawner> {
         let options = &self.options;
         let mut h2 = http2::Builder::new(spawner);
@@ -118,7 +118,7 @@ impl Shared {
     }
 }
 
-/// What a stream holds for a client that does not take it. The library's 400 kB times a hundred streams are an attack.
+/// A stream's send buffer. The library's 400 kB times a hundred unread streams are an attack.
 const UNSENT_BYTES_MAX: usize = 32 << 10;
 
 /// Why a connection did not get to its first request.
@@ -241,11 +241,11 @@ where
     }
 }
 
-/// What a client's certificate says.
+/// The result of verifying a client's certificate.
 enum Who {
     /// There was none.
     Nobody,
-    /// It is none of ours.
+    /// It is untrusted.
     Stranger,
     /// Shared: what a connection holds while it idles counts.
     Known(Arc<PeerIdentity>),

@@ -1,8 +1,7 @@
-//! Answers of many requests in one write.
+//! Write coalescing: the responses to many requests in one write.
 //!
-//! The HTTP/2 library flushes behind every message of 256 bytes or more, which is a system call and a segment per answer.
-//! Here a flush only promises one: what is written is held, and goes out when the connection's task has done all it can
-//! for now.
+//! The HTTP/2 library flushes after every message of 256 bytes or more, which is a system call and a segment per response. Here a
+//! flush is deferred: written bytes are buffered, and sent when the connection's task has done all it can for now.
 //!
 //! # Invariants
 //! - Bytes leave in the order in which they were written.
@@ -33,7 +32,7 @@ pub(crate) trait Steps {
     fn begin(&mut self, is_shared: bool);
 }
 
-/// What the HTTP library writes to and reads from; clones share the connection.
+/// The HTTP library's buffered socket; clones share the connection.
 pub(crate) struct Gathered<T>(Arc<Mutex<Held<T>>>);
 
 struct Held<T> {
@@ -154,7 +153,7 @@ impl<C: Future, T: AsyncRead + AsyncWrite + Steps + Unpin> Future for Sending<C,
         let owed = {
             let mut held = self.io.0.lock();
             held.io.begin(!self.payer.is_alone());
-            // First what the step before had no share left for: whoever sends without an end is answered all the same.
+            // Flush the previous poll's leftover first, so that a client that never stops sending still gets responses.
             if held.bytes.is_empty() { Poll::Pending } else { held.poll_send(cx) }
         };
         if let Poll::Ready(Err(error)) = owed {

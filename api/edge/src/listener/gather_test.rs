@@ -1,4 +1,4 @@
-//! What is held and when it goes, on a socket that notes every write.
+//! Buffering and flushing, on a socket that records every write.
 
 use std::future::poll_fn;
 

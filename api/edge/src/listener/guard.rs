@@ -4,8 +4,9 @@
 //! - Total on any byte stream.
 //! - No allocation.
 //! - Payloads are skipped, never read.
-//! - The clock is read only for PING, RST_STREAM and other control frames, so DATA and HEADERS cost a few nanoseconds. The
-//!   library itself bounds header lists, CONTINUATION frames and streams that are reset before they are accepted.
+//! - The clock is read only for PING, RST_STREAM and other control frames, so DATA and HEADERS cost a few nanoseconds.
+//!
+//! The library itself bounds header lists, CONTINUATION frames and streams that are reset before they are accepted.
 //!
 //! Source: grpc-go internal/transport (ping strikes, keepalive enforcement); CVE-2023-44487, CVE-2019-9512, -9514, -9515, -9518
 //! (reset, ping, settings and empty frame floods).
@@ -26,7 +27,7 @@ const RESETS: Bucket = Bucket { tokens: 20_000, burst: 20_000, per_second: 1_000
 /// SETTINGS, PRIORITY, CONTINUATION and empty DATA frames: a few per connection in normal life.
 const CONTROL: Bucket = Bucket { tokens: 10_000, burst: 10_000, per_second: 500, refilled: None };
 
-/// What a client did beyond every reason.
+/// A violated frame limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Abuse {
     #[error("pings come faster than --grpc-keepalive-min-time allows")]
@@ -167,7 +168,7 @@ impl Guard {
         }
     }
 
-    /// Judges received bytes; returns the bytes of DATA frames that begin in them, or what the client did.
+    /// Checks received bytes; returns the bytes of DATA frames that begin in them, or the violation.
     pub(crate) fn received(&mut self, bytes: &[u8]) -> Result<u64, Abuse> {
         let Guard { inbound, ping_min, last_ping, strikes, resets, control, tripped, frames, .. } = self;
         *frames = 0;

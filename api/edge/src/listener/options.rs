@@ -1,7 +1,5 @@
 //! Limits and timings of connections.
 //!
-//! Each number has its reason beside it.
-//!
 //! Source: etcd's flags; grpc-go's keepalive defaults.
 
 use std::pin::Pin;

@@ -45,7 +45,7 @@ pub(crate) enum Phase {
     Closing,
 }
 
-/// What connections know of the address they came in at.
+/// The listening address of a connection.
 pub(crate) struct Endpoint {
     pub(crate) name: Arc<str>,
     pub(crate) plain: bool,
@@ -302,7 +302,7 @@ impl Drop for Leaving {
     }
 }
 
-/// What accepts connections, and the ways to the runtimes that serve them.
+/// The accept loops and their channels to the runtimes.
 struct Acceptors {
     listeners: Vec<Listener>,
     senders: Vec<mpsc::UnboundedSender<Accepted>>,
@@ -311,7 +311,7 @@ struct Acceptors {
 }
 
 impl Acceptors {
-    /// Accepts until the server stops serving. Whoever comes has said nothing yet, and takes turns as one stranger more.
+    /// Accepts until the server stops serving. Scheduled like one more unidentified connection.
     async fn run(self, shared: Arc<Shared>, payer: Arc<Payer>) {
         let senders = Arc::new(self.senders);
         let turn = Arc::new(AtomicUsize::new(0));

@@ -1,8 +1,8 @@
-//! What a new connection speaks, from its first bytes; and how to tell a client that it chose the wrong scheme.
+//! Protocol detection from a connection's first bytes, and the responses to clients that chose the wrong scheme.
 //!
 //! # Invariants
 //! - Pure.
-//! - Reads no more than it needs to decide, and every byte is replayed to whoever comes next.
+//! - Reads no more than it needs to decide, and every byte is replayed to the next layer.
 //!
 //! Source: Go net/http answers plain HTTP on a TLS port the same way; HTTP/2 connection preface, RFC 9113 section 3.4.
 
@@ -12,7 +12,7 @@ pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Record type of a TLS handshake: the first byte of every TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// What the bytes so far say.
+/// The protocol detected so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Not enough bytes yet.

@@ -14,7 +14,7 @@ use super::pending::Pending;
 #[repr(align(128))]
 pub struct Padded<T>(pub T);
 
-/// What one runtime counts.
+/// The counters of one runtime.
 #[derive(Debug, Default)]
 pub(crate) struct WorkerCounts {
     pub(crate) active: AtomicUsize,

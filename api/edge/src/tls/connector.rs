@@ -32,7 +32,7 @@ pub enum ConnectError {
     /// Not `http`, `https`, `unix` or `unixs`, or no host in it.
     #[error("cannot connect to {uri}: it needs a scheme (http, https, unix, unixs) and a host")]
     BadUri {
-        /// What was asked for.
+        /// The URL.
         uri: String,
     },
     /// `https` without TLS settings.
@@ -40,13 +40,13 @@ pub enum ConnectError {
         "cannot connect to {uri}: no TLS settings for peers; set --peer-trusted-ca-file or use http URLs"
     )]
     NoTls {
-        /// What was asked for.
+        /// The URL.
         uri: String,
     },
     /// The name could not be resolved.
     #[error("cannot connect to {uri}: the name does not resolve; check the peer URL and DNS")]
     Resolve {
-        /// What was asked for.
+        /// The URL.
         uri: String,
         /// What the resolver said.
         #[source]
@@ -55,7 +55,7 @@ pub enum ConnectError {
     /// No address accepted the connection.
     #[error("cannot connect to {uri}: {advice}")]
     Dial {
-        /// What was asked for.
+        /// The URL.
         uri: String,
         /// What to do.
         advice: &'static str,
@@ -66,7 +66,7 @@ pub enum ConnectError {
     /// The TLS handshake failed.
     #[error("TLS handshake with {uri} failed: {advice}")]
     Handshake {
-        /// What was asked for.
+        /// The URL.
         uri: String,
         /// What to do.
         advice: &'static str,
@@ -79,7 +79,7 @@ pub enum ConnectError {
         "cannot connect to {uri}: no answer to {step} within {limit:?}; check that the member runs and that no firewall drops its port"
     )]
     Timeout {
-        /// What was asked for.
+        /// The URL.
         uri: String,
         /// What was under way.
         step: &'static str,

@@ -1,4 +1,4 @@
-//! What can be wrong with TLS settings or files, said so that an operator can repair it.
+//! Errors in TLS settings or files, worded so that an operator can repair them.
 //!
 //! # Invariants
 //! - Every message names the flag, the file where there is one, what was found and what to do.

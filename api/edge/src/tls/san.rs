@@ -4,8 +4,7 @@
 //!
 //! # Invariants
 //! - A certificate without addresses and names passes (its chain has been verified).
-//! - An address in the certificate is compared first and costs nothing.
-//! - Only then names are resolved, bounded in time by the caller.
+//! - Addresses in the certificate are compared first, at no cost; only then are names resolved, within the caller's timeout.
 //!
 //! Source: etcd client/pkg/transport/listener_tls.go (`checkCertSAN`).
 

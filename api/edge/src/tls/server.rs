@@ -27,7 +27,7 @@ use super::settings::TlsSettings;
 use super::verify::{Asking, IncomingVerifier, PeerPolicy};
 use crate::clock;
 
-/// What is in use right now; for metrics and `doctor`.
+/// The current certificate's status; for metrics and `doctor`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TlsStatus {
     /// End of the server certificate's validity, seconds since the Unix epoch.
@@ -40,9 +40,9 @@ pub struct TlsStatus {
 
 struct Loaded {
     config: Arc<ServerConfig>,
-    /// Where handshakes take every certificate: what tells ours from those of strangers.
+    /// The verifier run after handshakes that accept every certificate.
     judge: Option<Arc<dyn ClientCertVerifier>>,
-    /// What tells proxies that speak for others.
+    /// The verifier of front proxies.
     proxies: Option<Arc<dyn ClientCertVerifier>>,
     not_after_unix_s: i64,
     /// When the program's own certificate is to be renewed; absent for files of an operator.
@@ -111,7 +111,7 @@ impl ServerTls {
         Arc::clone(&self.loaded.get().config)
     }
 
-    /// Who showed these certificates in a handshake, their own first; `None` for a stranger.
+    /// The identity in a presented chain, leaf first; `None` if it is untrusted.
     pub(crate) fn identity(&self, shown: &[CertificateDer<'_>]) -> Option<PeerIdentity> {
         let (own, others) = shown.split_first()?;
         if let Some(judge) = &self.loaded.get().judge {
@@ -121,7 +121,7 @@ impl ServerTls {
         PeerIdentity::parse(own)
     }
 
-    /// Who showed these certificates, if they are a proxy that speaks for others.
+    /// The identity in a presented chain, if it is a front proxy's.
     pub(crate) fn front_proxy(&self, shown: &[CertificateDer<'_>]) -> Option<PeerIdentity> {
         let (own, others) = shown.split_first()?;
         let now = UnixTime::since_unix_epoch(clock::unix_now());

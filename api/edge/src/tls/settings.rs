@@ -1,7 +1,7 @@
-//! etcd's TLS settings of one port, and what rustls makes of versions and cipher suites.
+//! etcd's TLS settings of one port, and their mapping to rustls' versions and cipher suites.
 //!
 //! # Invariants
-//! - What passes [`TlsSettings::validate`] is free of contradictions.
+//! - Settings that pass [`TlsSettings::validate`] are free of contradictions.
 //!
 //! Source: etcd client/pkg/transport/listener.go (`TLSInfo`), client/pkg/tlsutil, server/embed/config.go.
 
@@ -143,9 +143,9 @@ pub struct TlsSettings {
     /// Demand and verify certificates of clients.
     pub client_cert_auth: bool,
     /// Serve clients without a certificate, too. One that `trusted_ca_file` did not sign is then no reason to end the
-    /// connection: who shows it is a stranger, and the service says so in its own words.
+    /// connection: the client is unauthenticated, and the service reports that itself.
     pub client_cert_optional: bool,
-    /// Authorities of proxies that speak for others, PEM; only where certificates are optional.
+    /// CAs of front proxies, PEM; only where certificates are optional.
     pub front_proxy_ca_file: Option<PathBuf>,
     /// Revocation list, DER or PEM.
     pub crl_file: Option<PathBuf>,

@@ -22,7 +22,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use super::identity::PeerIdentity;
 use super::material::RevokedSerials;
 
-/// What a peer's certificate must satisfy besides its chain.
+/// Requirements on a peer's certificate besides its chain.
 #[derive(Debug, Default)]
 pub(crate) struct PeerPolicy {
     pub(crate) common_names: Vec<String>,
@@ -36,9 +36,9 @@ pub enum PolicyError {
     /// Its common name is not in the list.
     #[error("common name {found:?} is not one of the allowed names {allowed:?}")]
     CommonName {
-        /// What the certificate says.
+        /// The common name.
         found: String,
-        /// What would do.
+        /// The allowed names.
         allowed: Vec<String>,
     },
     /// It is valid for none of the allowed hostnames.
@@ -46,7 +46,7 @@ pub enum PolicyError {
     Hostname {
         /// Common name of the certificate.
         found: String,
-        /// What would do.
+        /// The allowed hostnames.
         allowed: Vec<String>,
     },
 }
@@ -139,7 +139,7 @@ impl ClientCertVerifier for IncomingVerifier {
     }
 }
 
-/// Asks clients for a certificate and accepts all; whose it is, is judged after the handshake. The proof that the
+/// Asks clients for a certificate and accepts all; it is verified after the handshake. The proof that the
 /// client owns the key is demanded all the same.
 #[derive(Debug)]
 pub(crate) struct Asking(pub(crate) Arc<dyn ClientCertVerifier>);

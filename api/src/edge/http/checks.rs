@@ -3,7 +3,8 @@
 //! # Invariants
 //! - A lost quorum never fails `/livez` (a supervisor would restart all members at once).
 //! - Unknown names in `?exclude=` are ignored.
-//! - Each check takes at most `read_timeout`. Checks run in the order of the lists below; etcd's own order is random.
+//! - Each check takes at most `read_timeout`.
+//! - Checks run in the order of the lists below; etcd's own order is random.
 //!
 //! Source: etcd server/etcdserver/api/etcdhttp/health.go.
 

@@ -1,12 +1,12 @@
 //! The engine on RocksDB.
 //!
-//! Owns a directory with `current`, a file naming the database directory in use, and that directory `db-N`.
+//! Its directory holds the database directory `db-N` and the file `current`, which names the one in use.
 //!
 //! # Invariants
 //! - RocksDB's own WAL is off, so a crash goes back to the last atomic flush.
 //! - The database named by `current` is complete and flushed when the name is written.
-//! - A database no longer named is removed with its last reader. Errors of background threads surface at
-//!   [`KvEngine::check_background`].
+//! - A database no longer named is removed with its last reader.
+//! - Errors of background threads surface at [`KvEngine::check_background`].
 
 mod db;
 mod dir;

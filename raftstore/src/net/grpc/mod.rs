@@ -1,7 +1,7 @@
 //! Members over gRPC: messages of our own, without protobuf.
 //!
-//! The codec and the names. [`client`] connects, [`server`] serves. TLS is not known here: whoever starts the member hands in a
-//! [`Dial`] that connects, and serves [`PeerGrpc`] on connections it has accepted.
+//! [`client`] connects, [`server`] serves. TLS is not known here: whoever starts the member hands in a [`Dial`] that connects,
+//! and serves [`PeerGrpc`] on connections it has accepted.
 //!
 //! | path | shape | carries |
 //! |---|---|---|

@@ -1,6 +1,6 @@
 //! The JSON gateways of two servers side by side: the same random requests, good and bad, answers compared field by field.
 //!
-//! The lockstep run and what is masked of an answer; the requests are made in [`request`] and damaged in [`damage`].
+//! The requests are made in [`request`] and damaged in [`damage`].
 //!
 //! # Invariants
 //! - Status, the headers a gateway sets and the JSON are equal, except for what belongs to one server and for the words of the

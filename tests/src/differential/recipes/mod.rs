@@ -1,12 +1,12 @@
 //! Locks and elections on two servers: several sessions, calls that wait, observers, and the keys behind them.
 //!
-//! The steps and their generation ([`step`]), one server's sessions ([`side`]), and the lockstep run ([`compare`]).
+//! The parts are the steps and their generation ([`step`]), one server's sessions ([`side`]), and the lockstep run ([`compare`]).
 //!
 //! # Invariants
 //! - The next step begins only when both servers are at rest, that is when no waiting call could go on and every observer has
-//!   seen the present leader.
-//! - So answers, revisions and the order of owners are a function of the steps, and are compared without tolerance. Lease ids are
-//!   chosen by the client; those a server chose by itself are named after the revision of their key.
+//!   seen the present leader. So answers, revisions and the order of owners are a function of the steps, and are compared without
+//!   tolerance.
+//! - Lease ids are chosen by the client; those a server chose by itself are named after the revision of their key.
 
 pub mod side;
 pub mod step;

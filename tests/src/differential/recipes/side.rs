@@ -1,7 +1,6 @@
 //! One server's sessions: sends a step, waits until the server is at rest, and tells what it looks like then.
 //!
-//! The waiting calls, the observers and the masking of what a server chose. Source of the rule: etcd client/v3/concurrency,
-//! `waitDeletes`: a call goes on when no key below the name was created before its own.
+//! Source: etcd client/v3/concurrency, `waitDeletes`: a call goes on when no key below the name was created before its own.
 //!
 //! # Invariants
 //! - [`Side::take`] returns only at rest, see [`super`].

@@ -1,6 +1,6 @@
 //! The simulated disk as a plain value: names, files, faults, and the image a crash leaves.
 //!
-//! Every decision of `SimDisk`; no locks, no hooks. Runs under the lock of `SimDisk`.
+//! It makes every decision of `SimDisk`, under that one's lock, and has no locks or hooks of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

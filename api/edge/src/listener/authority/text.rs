@@ -1,4 +1,4 @@
-//! The characters of an authority, and what takes the place of those that the library refuses.
+//! The characters of an authority, and replacements for those that the library rejects.
 //!
 //! Source: RFC 7541 appendix B.
 

@@ -1,4 +1,4 @@
-//! Outgoing connections: what works, and what is said when it does not.
+//! Outgoing connections and their error messages.
 
 use tower::ServiceExt;
 

@@ -14,25 +14,25 @@ use slab::Slab;
 /// So long after two users took steps in turn, nobody goes on without asking. Long enough that a crowd cannot outlast it before the
 /// other one has had a step.
 const SHARED_FOR: Duration = Duration::from_secs(60);
-/// Who takes less than one part in so many of the time never waits.
+/// A user with less than one part in this many of the thread time never waits.
 const LIGHT_PART: u64 = 50;
-/// What somebody who was idle may take before they count as one who was not.
+/// The most credit that an idle user can save.
 const SAVED_NS_MAX: u64 = 2_000_000;
 /// No step takes longer by itself: the rest was the kernel's, which let others run.
 const STEP_NS_MAX: u64 = 500_000;
-/// What one turn is worth: several short steps need one turn.
+/// The time slice: several short steps fit in one turn.
 pub(super) const TURN_NS: u64 = 25_000;
 
-/// What [`Line::unasked`] gives where no user is known, and where several are.
+/// The results of [`Line::unasked`] for no known user, and for several.
 pub(super) const EVERYBODY: usize = usize::MAX;
 const NOBODY: usize = usize::MAX - 1;
 
-/// The account of all connections that have not said whose they are: thousands may come at once, and are one.
+/// The shared account of all unidentified connections: thousands may come at once.
 const STRANGERS: usize = 0;
 /// When they have had so much more than light use, a user who is alone otherwise is not alone: some hundred handshakes.
 const STRANGERS_NS_MAX: u64 = 50_000_000;
 
-/// The thread's time that somebody has taken, as far as it counts against them.
+/// The thread time charged to one user.
 #[derive(Debug, Default)]
 struct Account {
     had_ns: u64,
@@ -55,13 +55,13 @@ pub(super) struct Ticket {
 pub(super) struct Line {
     accounts: Slab<Account>,
     users: HashMap<Arc<str>, usize>,
-    /// The accounts with tasks in the line, by what they have had.
+    /// The accounts with queued tasks, by charged time.
     order: BTreeSet<(u64, usize)>,
     /// Numbers given out so far.
     numbers: u32,
-    /// Who is called and has not ended its turn.
+    /// The woken task, until it ends its turn.
     called: Option<Ticket>,
-    /// What whoever was called last had had.
+    /// The charged time of the account woken last.
     floor_ns: u64,
     /// Since when nobody is called, if nobody is.
     empty_since: Instant,
@@ -121,7 +121,7 @@ impl Line {
         }
         let own = self.users.get(user).copied().unwrap_or_else(|| {
             let name = Arc::<str>::from(user);
-            // Who comes has saved nothing, or it would pay to come anew.
+            // A new user has no credit, or reconnecting would pay.
             let account =
                 Account { had_ns: self.floor_ns, user: Some(Arc::clone(&name)), ..Account::default() };
             let own = self.accounts.insert(account);
@@ -133,7 +133,7 @@ impl Line {
         own
     }
 
-    /// Who had less than this goes first. While nobody waits it rises, so that light use stays free.
+    /// Accounts charged less than this go first. It rises while the queue is empty, so that light use stays free.
     fn floor(&self, now: Instant) -> u64 {
         if self.called.is_some() {
             return self.floor_ns;
@@ -141,12 +141,12 @@ impl Line {
         self.floor_ns + now.saturating_duration_since(self.empty_since).as_nanos() as u64 / LIGHT_PART
     }
 
-    /// What counts as had: who was idle has saved a little, not everything.
+    /// The effective charged time: an idle user's credit is capped.
     fn had(&self, account: usize, now: Instant) -> u64 {
         self.accounts[account].had_ns.max(self.floor(now).saturating_sub(SAVED_NS_MAX))
     }
 
-    /// Notes who takes a step.
+    /// Records that an account takes a step.
     pub(super) fn sees(&mut self, account: usize, now: Instant) {
         let counts =
             account != STRANGERS || self.accounts[STRANGERS].had_ns > self.floor(now) + STRANGERS_NS_MAX;
@@ -155,7 +155,7 @@ impl Line {
         }
         if self.last_user.is_some() {
             if now >= self.shared_until {
-                // What they had while nobody waited is nobody's loss, and they would wait for as long.
+                // Time used while the queue was empty delayed nobody; charged, it would make them wait as long.
                 self.set(STRANGERS, self.accounts[STRANGERS].had_ns.min(self.floor(now)));
             }
             self.shared_until = now + SHARED_FOR;
@@ -163,7 +163,7 @@ impl Line {
         self.last_user = Some(account);
     }
 
-    /// Whose tasks need not ask for their turn until somebody else has done so.
+    /// The account that bypasses the queue until another one asks for a turn.
     pub(super) fn unasked(&self, now: Instant) -> usize {
         match self.last_user {
             _ if now < self.shared_until => NOBODY,
@@ -200,7 +200,7 @@ impl Line {
         self.called == Some(ticket)
     }
 
-    /// Whoever was called when nobody else was there lets those go first who came since and had less.
+    /// A task woken from an otherwise empty queue yields to later arrivals with less charged time.
     pub(super) fn lets_another_go_first(&mut self, ticket: Ticket, waker: &Waker, now: Instant) -> bool {
         let had = self.accounts[ticket.of()].had_ns;
         if self.order.first().is_none_or(|(least, _)| *least >= had) {
@@ -218,7 +218,7 @@ impl Line {
         account.paid_ns = account.had_ns + TURN_NS;
     }
 
-    /// Notes what a step has taken that ends now.
+    /// Charges the step that ends now.
     pub(super) fn charge(&mut self, account: usize, taken_ns: u64, now: Instant) {
         self.set(account, self.had(account, now) + taken_ns.min(STEP_NS_MAX));
     }
@@ -232,7 +232,7 @@ impl Line {
         self.forget(ticket.of());
     }
 
-    /// Calls the first task of whoever had least.
+    /// Wakes the first task of the account with the least charged time.
     fn call(&mut self, now: Instant) {
         self.called = None;
         self.empty_since = now;
@@ -263,7 +263,7 @@ impl Line {
         Some((Ticket { account: u32::try_from(at).ok()?, number }, waker))
     }
 
-    /// Changes what an account has had, and its place among the others.
+    /// Sets an account's charged time, and its place in the order.
     fn set(&mut self, at: usize, had_ns: u64) {
         let account = &mut self.accounts[at];
         if !account.waiting.is_empty() {

@@ -1,8 +1,8 @@
 //! Fair scheduling between the users of a thread that serves many connections.
 //!
 //! A runtime lets every task that is ready run once before it looks at the sockets again. One client with small requests would
-//! wait for all that others have to do; here whoever has taken least of the thread's time goes first, as in the kernel's
-//! scheduler, and sockets are looked at often enough to notice.
+//! wait for all that others have to do; here the user with the least thread time goes first, as in the kernel's scheduler, and
+//! sockets are looked at often enough to notice.
 //!
 //! There is one [`Turns`] per runtime and one [`Payer`] per connection; [`InTurn`] is a task that waits for its turn. A user who
 //! is alone on a thread bypasses the queue, at the cost of one comparison. Unidentified connections count as one user together.
@@ -32,7 +32,7 @@ use tokio::task::yield_now;
 use self::line::{Line, Ticket};
 use crate::clock;
 
-/// How old what is known of the sockets may be when a turn begins.
+/// The longest time since the sockets were polled when a turn begins.
 const LOOK_EVERY: Duration = Duration::from_micros(200);
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Turns {
     /// Index of the runtime.
     runtime: usize,
     line: Mutex<Line>,
-    /// Whose tasks need not ask: what [`Line::unasked`] said last.
+    /// The account that bypasses the queue: the last result of [`Line::unasked`].
     unasked: AtomicUsize,
 }
 
@@ -51,7 +51,7 @@ impl Turns {
     }
 }
 
-/// Who pays for the time that a connection takes of its thread: the connection, until it is known whose it is.
+/// The account charged for a connection's thread time: a shared one until its user is identified.
 #[derive(Debug)]
 pub struct Payer {
     turns: Arc<Turns>,
@@ -124,7 +124,7 @@ pin_project! {
     }
 }
 
-/// What a task needs to wait for its turn.
+/// A task's scheduling state.
 struct Turn {
     payer: Arc<Payer>,
     place: Place,
