@@ -29,7 +29,7 @@ pub enum ListenError {
     BadUrl {
         /// As given.
         url: String,
-        /// What is wrong.
+        /// The cause.
         problem: String,
     },
     /// Somebody else listens there.
@@ -77,7 +77,7 @@ pub enum ListenError {
     System {
         /// The address.
         url: String,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
@@ -252,7 +252,7 @@ fn bind_tcp(address: SocketAddr, options: &BindOptions) -> io::Result<TcpListene
     Ok(socket.into())
 }
 
-/// Removes what a dead process left at `path`, and nothing else.
+/// Removes a dead process's socket file at `path`, and nothing else.
 fn make_way(url: &ListenUrl, path: &Path) -> Result<(), ListenError> {
     let found = match std::fs::symlink_metadata(path) {
         Ok(found) => found,

@@ -57,7 +57,7 @@ impl fmt::Display for RemoteAddress {
     }
 }
 
-/// What is known about a connection; every request carries it as an `Arc<ConnectionInfo>` extension, and the
+/// A connection's metadata; every request carries it as an `Arc<ConnectionInfo>` extension, and the
 /// identity, if there is one, as an `Arc<PeerIdentity>` extension too.
 #[derive(Clone, Debug)]
 pub struct ConnectionInfo {
@@ -247,7 +247,7 @@ enum Who {
     Nobody,
     /// It is untrusted.
     Stranger,
-    /// Shared: what a connection holds while it idles counts.
+    /// Shared, to keep idle connections small.
     Known(Arc<PeerIdentity>),
 }
 

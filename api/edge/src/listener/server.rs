@@ -125,7 +125,7 @@ impl Server {
 
         let (done, finished) = oneshot::channel::<()>();
         server.finished.push(finished);
-        // Bounded by `connections_max`: whatever is in them holds a permit.
+        // Bounded by `connections_max`: each queued socket holds a permit.
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..workers).map(|_| mpsc::unbounded_channel()).unzip();
         let phase = server.phases[workers].subscribe();
         let mut acceptors = Some(Acceptors { listeners, senders, phase, _done: done });
@@ -220,8 +220,8 @@ where
     W: FnOnce() -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
-    // Whatever other threads have woken comes before tasks of this one: an event for a thousand watches wakes them all, and
-    // each connection is to send what all of its watches have, not write for each of them.
+    // Tasks woken by other threads run before local ones: an event for a thousand watches wakes them all, and
+    // each connection should send the events of all its watches in one write.
     let runtime = tokio::runtime::Builder::new_current_thread().global_queue_interval(1).enable_all().build();
     let runtime = runtime.map_err(ListenError::Runtime)?;
     std::thread::Builder::new()

@@ -43,7 +43,7 @@ pub(crate) enum Stream {
     Tls(Box<TlsStream<Replayed<Transport>>>),
 }
 
-/// What hyper reads from and writes to.
+/// The connection as hyper reads and writes it.
 pub(crate) struct EdgeIo {
     stream: Replayed<Stream>,
     share: Share,

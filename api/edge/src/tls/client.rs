@@ -41,7 +41,7 @@ impl ClientTls {
     /// Checks the settings, loads every file and builds the first configuration.
     ///
     /// # Errors
-    /// Whatever is wrong with a setting or file; see [`TlsError`].
+    /// An invalid setting or file; see [`TlsError`].
     pub fn load(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
         settings.validate()?;
         let flags = settings.role.flags();
@@ -74,7 +74,7 @@ impl ClientTls {
     /// Loads all files again now.
     ///
     /// # Errors
-    /// What is wrong with the files; the previous configuration stays in use.
+    /// An unusable file; the previous configuration stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         self.config.reload()
     }
@@ -82,7 +82,7 @@ impl ClientTls {
     /// Completes a handshake over `stream`, verifying `host` unless the settings name another.
     ///
     /// # Errors
-    /// What the handshake failed with.
+    /// The handshake error.
     pub async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -93,7 +93,7 @@ impl ClientTls {
     /// The same with a server that is to speak HTTP/1.1, as connections that become something else need it.
     ///
     /// # Errors
-    /// What the handshake failed with.
+    /// The handshake error.
     pub async fn connect_http1<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,

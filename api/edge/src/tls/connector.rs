@@ -48,7 +48,7 @@ pub enum ConnectError {
     Resolve {
         /// The URL.
         uri: String,
-        /// What the resolver said.
+        /// The lookup error.
         #[source]
         source: io::Error,
     },
@@ -57,9 +57,9 @@ pub enum ConnectError {
     Dial {
         /// The URL.
         uri: String,
-        /// What to do.
+        /// Advice for the operator.
         advice: &'static str,
-        /// What the last address answered.
+        /// The error of the last address tried.
         #[source]
         source: io::Error,
     },
@@ -68,9 +68,9 @@ pub enum ConnectError {
     Handshake {
         /// The URL.
         uri: String,
-        /// What to do.
+        /// Advice for the operator.
         advice: &'static str,
-        /// What the handshake failed with.
+        /// The handshake error.
         #[source]
         source: io::Error,
     },
@@ -81,7 +81,7 @@ pub enum ConnectError {
     Timeout {
         /// The URL.
         uri: String,
-        /// What was under way.
+        /// The step that timed out.
         step: &'static str,
         /// How long was waited.
         limit: Duration,

@@ -17,7 +17,7 @@ pub enum TlsError {
         flag: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// The file has none of what it should hold.
@@ -27,9 +27,9 @@ pub enum TlsError {
         flag: &'static str,
         /// The file.
         path: PathBuf,
-        /// What was looked for.
+        /// The expected content.
         expected: &'static str,
-        /// What to do.
+        /// Advice for the operator.
         remedy: &'static str,
     },
     /// The file holds something that cannot be understood.
@@ -39,9 +39,9 @@ pub enum TlsError {
         flag: &'static str,
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         problem: String,
-        /// What to do.
+        /// Advice for the operator.
         remedy: &'static str,
     },
     /// Certificate and key do not belong together.
@@ -84,7 +84,7 @@ pub enum TlsError {
     /// The name is no TLS cipher suite.
     #[error("--cipher-suites: {name:?} is not a cipher suite this program knows; supported: {supported}")]
     UnknownCipherSuite {
-        /// What was given.
+        /// The rejected value.
         name: String,
         /// The names that would do.
         supported: String,
@@ -92,7 +92,7 @@ pub enum TlsError {
     /// All listed suites are legacy ones.
     #[error("--cipher-suites: none of the suites is supported ({given}); supported: {supported}")]
     NoUsableCipherSuite {
-        /// What was given.
+        /// The rejected value.
         given: String,
         /// The names that would do.
         supported: String,
@@ -107,7 +107,7 @@ pub enum TlsError {
     UnknownVersion {
         /// The flag.
         flag: &'static str,
-        /// What was given.
+        /// The rejected value.
         value: String,
     },
     /// Minimum above maximum.
@@ -126,7 +126,7 @@ pub enum TlsError {
     BadHostname {
         /// The flag.
         flag: &'static str,
-        /// What was given.
+        /// The rejected value.
         value: String,
     },
     /// A self-signed certificate could not be made or stored.
@@ -134,7 +134,7 @@ pub enum TlsError {
     SelfSigned {
         /// Directory.
         path: PathBuf,
-        /// What went wrong.
+        /// The cause.
         problem: String,
     },
     /// A validity of zero.

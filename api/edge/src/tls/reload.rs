@@ -88,7 +88,7 @@ impl<T> Watched<T> {
         let due = u64::try_from(self.check_interval.as_millis()).unwrap_or(u64::MAX);
         if now_ms.saturating_sub(last) >= due
             && self.checked_ms.compare_exchange(last, now_ms, Ordering::Relaxed, Ordering::Relaxed).is_ok()
-            // Whoever holds the lock is building; the value of before is good enough for this handshake.
+            // The lock's holder is rebuilding; the previous value is good enough for this handshake.
             && let Some(mut state) = self.state.try_lock()
         {
             let seen = fingerprint(&self.files);

@@ -96,8 +96,8 @@ fn make(auto: &AutoTls, pair: &SelfSigned) -> Result<(), TlsError> {
 
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|e| failed(e.to_string()))?;
     let certificate = params.self_signed(&key).map_err(|e| failed(e.to_string()))?;
-    // Key first: whoever finds the certificate finds its key. A reader between the two sees a mismatch and keeps what
-    // it has until its next look.
+    // Key first, so that a certificate never lacks its key. A reader between the two sees a mismatch and keeps
+    // its current pair until its next check.
     replace(&pair.key, key.serialize_pem().as_bytes(), 0o600).map_err(|e| failed(e.to_string()))?;
     replace(&pair.certificate, certificate.pem().as_bytes(), 0o644).map_err(|e| failed(e.to_string()))?;
     tracing::warn!(

@@ -72,7 +72,7 @@ impl ServerTls {
     /// Checks the settings, loads every file and builds the first configuration.
     ///
     /// # Errors
-    /// Whatever is wrong with a setting or file; see [`TlsError`].
+    /// An invalid setting or file; see [`TlsError`].
     pub fn load(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
         Self::load_checking_every(settings, CHECK_INTERVAL)
     }
@@ -132,7 +132,7 @@ impl ServerTls {
     /// Loads all files again now, as after SIGHUP. Established connections stay as they are.
     ///
     /// # Errors
-    /// What is wrong with the files; the previous configuration stays in use.
+    /// An unusable file; the previous configuration stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         self.loaded.reload()
     }
@@ -143,7 +143,7 @@ impl ServerTls {
         &self.settings
     }
 
-    /// What is in use right now.
+    /// The status of the current certificate.
     #[must_use]
     pub fn status(&self) -> TlsStatus {
         TlsStatus {

@@ -7,7 +7,7 @@
 
 use rustls::CipherSuite;
 
-/// What a name stands for.
+/// The result of looking up a suite name.
 pub(crate) enum SuiteName {
     /// Can be negotiated.
     Supported(CipherSuite),

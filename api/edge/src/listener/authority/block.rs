@@ -31,7 +31,7 @@ enum Part {
     Authority { left: u64, text: Text },
 }
 
-/// What an integer means.
+/// The meaning of an integer.
 #[derive(Clone, Copy, Debug)]
 enum Then {
     /// It stands for itself: an index, or a table size.

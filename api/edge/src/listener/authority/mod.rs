@@ -55,7 +55,7 @@ enum At {
     Fragment(Fields),
 }
 
-/// What is left of a frame that carries header fields.
+/// The remainder of a frame that carries header fields.
 #[derive(Clone, Copy, Debug)]
 struct Fields {
     priority: u32,
@@ -147,7 +147,7 @@ impl Repair {
     }
 }
 
-/// Takes as much as there is of what is left.
+/// Consumes up to `left` of the available bytes.
 fn pass(left: &mut u32, available: usize) -> usize {
     let used = available.min(*left as usize);
     *left -= u32::try_from(used).expect("bounded by what is left");

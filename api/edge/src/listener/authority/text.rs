@@ -60,7 +60,7 @@ impl Text {
         touched
     }
 
-    /// What to put in the place of the next character. As codes, both pairs differ in their last bit only: 0 becomes 1.
+    /// The replacement for the next character. As codes, both pairs differ in their last bit only: 0 becomes 1.
     fn replacement(&mut self, character: u8) -> Option<u8> {
         let at = self.len;
         if at < SCHEME_BYTES_MAX {

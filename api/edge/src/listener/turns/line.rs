@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use slab::Slab;
 
-/// So long after two users took steps in turn, nobody goes on without asking. Long enough that a crowd cannot outlast it before the
+/// How long queuing stays on after two users alternated. Long enough that a crowd cannot outlast it before the
 /// other one has had a step.
 const SHARED_FOR: Duration = Duration::from_secs(60);
 /// A user with less than one part in this many of the thread time never waits.
@@ -172,8 +172,8 @@ impl Line {
         }
     }
 
-    /// Whether somebody may go on without waiting. Where one user is alone there is nobody to protect, and steps that are taken
-    /// together cost less; the store, which does not say whose connections are, keeps tokio's order.
+    /// Whether an account may run without queuing. Where one user is alone there is nobody to protect, and steps that are taken
+    /// together cost less; the store, which does not identify its connections' users, keeps tokio's order.
     pub(super) fn passes(&mut self, account: usize, now: Instant) -> bool {
         self.sees(account, now);
         if now >= self.shared_until {

@@ -127,7 +127,7 @@ fn connections_of_one_user_pay_together_and_leave_nothing_behind() {
     assert!(line.accounts.len() == 1 && line.users.is_empty());
 }
 
-/// Many tasks of one user count by what the user has had, not by what that was when they came.
+/// A user's tasks are ordered by the user's current charged time, not by that at their arrival.
 #[test]
 fn a_crowd_does_not_keep_its_place_while_it_is_served() {
     let now = clock::now();
