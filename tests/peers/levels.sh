@@ -17,6 +17,10 @@ build() {
   step "building Keelson at commit $1"
   ensure_toolchain
   mkdir -p "$2/source"
+  # Two clones may come here at once: the second waits and finds the program.
+  exec 8>"$2/lock"
+  flock 8
+  [ ! -x "$2/keelson" ] || return 0
   git archive "$1" | tar -x -C "$2/source"
   (
     # In its own tree, so that it gets the RocksDB that it pins.
@@ -43,4 +47,4 @@ for level in $LEVELS; do
   fi
   build "${level#*:}" "$folder"
 done
-exec "$@"
+exec "$@" 8>&-

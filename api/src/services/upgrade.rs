@@ -3,7 +3,7 @@
 //! # Invariants
 //! - The level is raised only after every member, learners included, has named a level at least as high.
 //! - Members are asked during the call: a stored answer would outlive a rollback to a release that cannot withdraw it.
-//! - A member that is added or rolled back between question and raise stops at the first command of the new level.
+//! - A member that is added or rolled back between question and raise applies no command or snapshot of the new level.
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -77,9 +77,11 @@ impl UpgradeService {
         });
         let members = join_all(questions).await;
         let (view, target) = (state.view(), FormatLevel::NEWEST);
-        let mut obstacles = Vec::new();
-        if view.level() < target {
-            obstacles.extend(members.iter().filter_map(|member| obstacle(member, target)));
+        let is_finished = view.level() >= target;
+        // Afterwards a silent member holds nothing up, but one that is too old must still be reported.
+        let relevant = members.iter().filter(|member| !is_finished || member.level > 0);
+        let mut obstacles: Vec<_> = relevant.filter_map(|member| obstacle(member, target)).collect();
+        if !is_finished {
             let corrupt = view.alarms().into_iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);
             obstacles.extend(corrupt.map(|alarm| Obstacle {
                 problem: format!("the CORRUPT alarm is raised for member {:x}", alarm.member),
