@@ -32,7 +32,7 @@ pub enum ConnectError {
     /// Not `http`, `https`, `unix` or `unixs`, or no host in it.
     #[error("cannot connect to {uri}: it needs a scheme (http, https, unix, unixs) and a host")]
     BadUri {
-        /// What was asked for.
+        /// The URL.
         uri: String,
     },
     /// `https` without TLS settings.
@@ -40,37 +40,37 @@ pub enum ConnectError {
         "cannot connect to {uri}: no TLS settings for peers; set --peer-trusted-ca-file or use http URLs"
     )]
     NoTls {
-        /// What was asked for.
+        /// The URL.
         uri: String,
     },
     /// The name could not be resolved.
     #[error("cannot connect to {uri}: the name does not resolve; check the peer URL and DNS")]
     Resolve {
-        /// What was asked for.
+        /// The URL.
         uri: String,
-        /// What the resolver said.
+        /// The lookup error.
         #[source]
         source: io::Error,
     },
     /// No address accepted the connection.
     #[error("cannot connect to {uri}: {advice}")]
     Dial {
-        /// What was asked for.
+        /// The URL.
         uri: String,
-        /// What to do.
+        /// Advice for the operator.
         advice: &'static str,
-        /// What the last address answered.
+        /// The error of the last address tried.
         #[source]
         source: io::Error,
     },
     /// The TLS handshake failed.
     #[error("TLS handshake with {uri} failed: {advice}")]
     Handshake {
-        /// What was asked for.
+        /// The URL.
         uri: String,
-        /// What to do.
+        /// Advice for the operator.
         advice: &'static str,
-        /// What the handshake failed with.
+        /// The handshake error.
         #[source]
         source: io::Error,
     },
@@ -79,9 +79,9 @@ pub enum ConnectError {
         "cannot connect to {uri}: no answer to {step} within {limit:?}; check that the member runs and that no firewall drops its port"
     )]
     Timeout {
-        /// What was asked for.
+        /// The URL.
         uri: String,
-        /// What was under way.
+        /// The step that timed out.
         step: &'static str,
         /// How long was waited.
         limit: Duration,
