@@ -45,7 +45,7 @@ pub(crate) enum Phase {
     Closing,
 }
 
-/// What connections know of the address they came in at.
+/// The listening address of a connection.
 pub(crate) struct Endpoint {
     pub(crate) name: Arc<str>,
     pub(crate) plain: bool,
@@ -125,7 +125,7 @@ impl Server {
 
         let (done, finished) = oneshot::channel::<()>();
         server.finished.push(finished);
-        // Bounded by `connections_max`: whatever is in them holds a permit.
+        // Bounded by `connections_max`: each queued socket holds a permit.
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..workers).map(|_| mpsc::unbounded_channel()).unzip();
         let phase = server.phases[workers].subscribe();
         let mut acceptors = Some(Acceptors { listeners, senders, phase, _done: done });
@@ -220,8 +220,8 @@ where
     W: FnOnce() -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
-    // Whatever other threads have woken comes before tasks of this one: an event for a thousand watches wakes them all, and
-    // each connection is to send what all of its watches have, not write for each of them.
+    // Tasks woken by other threads run before local ones: an event for a thousand watches wakes them all, and
+    // each connection should send the events of all its watches in one write.
     let runtime = tokio::runtime::Builder::new_current_thread().global_queue_interval(1).enable_all().build();
     let runtime = runtime.map_err(ListenError::Runtime)?;
     std::thread::Builder::new()
@@ -302,7 +302,7 @@ impl Drop for Leaving {
     }
 }
 
-/// What accepts connections, and the ways to the runtimes that serve them.
+/// The accept loops and their channels to the runtimes.
 struct Acceptors {
     listeners: Vec<Listener>,
     senders: Vec<mpsc::UnboundedSender<Accepted>>,
@@ -311,7 +311,7 @@ struct Acceptors {
 }
 
 impl Acceptors {
-    /// Accepts until the server stops serving. Whoever comes has said nothing yet, and takes turns as one stranger more.
+    /// Accepts until the server stops serving. Scheduled like one more unidentified connection.
     async fn run(self, shared: Arc<Shared>, payer: Arc<Payer>) {
         let senders = Arc::new(self.senders);
         let turn = Arc::new(AtomicUsize::new(0));

@@ -27,7 +27,7 @@ use super::settings::TlsSettings;
 use super::verify::{Asking, IncomingVerifier, PeerPolicy};
 use crate::clock;
 
-/// What is in use right now; for metrics and `doctor`.
+/// The current certificate's status; for metrics and `doctor`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TlsStatus {
     /// End of the server certificate's validity, seconds since the Unix epoch.
@@ -40,9 +40,9 @@ pub struct TlsStatus {
 
 struct Loaded {
     config: Arc<ServerConfig>,
-    /// Where handshakes take every certificate: what tells ours from those of strangers.
+    /// The verifier run after handshakes that accept every certificate.
     judge: Option<Arc<dyn ClientCertVerifier>>,
-    /// What tells proxies that speak for others.
+    /// The verifier of front proxies.
     proxies: Option<Arc<dyn ClientCertVerifier>>,
     not_after_unix_s: i64,
     /// When the program's own certificate is to be renewed; absent for files of an operator.
@@ -72,7 +72,7 @@ impl ServerTls {
     /// Checks the settings, loads every file and builds the first configuration.
     ///
     /// # Errors
-    /// Whatever is wrong with a setting or file; see [`TlsError`].
+    /// An invalid setting or file; see [`TlsError`].
     pub fn load(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
         Self::load_checking_every(settings, CHECK_INTERVAL)
     }
@@ -111,7 +111,7 @@ impl ServerTls {
         Arc::clone(&self.loaded.get().config)
     }
 
-    /// Who showed these certificates in a handshake, their own first; `None` for a stranger.
+    /// The identity in a presented chain, leaf first; `None` if it is untrusted.
     pub(crate) fn identity(&self, shown: &[CertificateDer<'_>]) -> Option<PeerIdentity> {
         let (own, others) = shown.split_first()?;
         if let Some(judge) = &self.loaded.get().judge {
@@ -121,7 +121,7 @@ impl ServerTls {
         PeerIdentity::parse(own)
     }
 
-    /// Who showed these certificates, if they are a proxy that speaks for others.
+    /// The identity in a presented chain, if it is a front proxy's.
     pub(crate) fn front_proxy(&self, shown: &[CertificateDer<'_>]) -> Option<PeerIdentity> {
         let (own, others) = shown.split_first()?;
         let now = UnixTime::since_unix_epoch(clock::unix_now());
@@ -132,7 +132,7 @@ impl ServerTls {
     /// Loads all files again now, as after SIGHUP. Established connections stay as they are.
     ///
     /// # Errors
-    /// What is wrong with the files; the previous configuration stays in use.
+    /// An unusable file; the previous configuration stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         self.loaded.reload()
     }
@@ -143,7 +143,7 @@ impl ServerTls {
         &self.settings
     }
 
-    /// What is in use right now.
+    /// The status of the current certificate.
     #[must_use]
     pub fn status(&self) -> TlsStatus {
         TlsStatus {
