@@ -14,7 +14,7 @@ initial-advertise-peer-urls: http://localhost:2380
 # initial-cluster: m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380,m3=https://10.0.0.3:2380
 # initial-cluster-token: my-cluster
 
-# Keep five minutes of history, as the control plane of Kubernetes does; without this history is kept for ever.
+# History to keep. Five minutes is the default, as in Kubernetes; 0 keeps all of it.
 # auto-compaction-retention: 5m
 
 # client-transport-security:

@@ -19,7 +19,7 @@ surface       wal|mvcc|watch|raftstore|api|src|tests
 '
 CHANGED_ALL='Cargo\.(toml|lock)|\.cargo/.*|\.ci/.*|rust-toolchain\.toml|clippy\.toml|scripts/.*'
 # Documents are read by the tests of the tree, among the integration tests, and by the compiler's documentation.
-CHANGED_TEXT='.*\.md|docs/.*|LICENSE|packaging/.*'
+CHANGED_TEXT='.*\.md|docs/.*|bench/report/.*|LICENSE|packaging/.*'
 
 # The newest commit behind this one on which all passed; fails if there is none.
 changed_base() {
