@@ -16,6 +16,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use aws_lc_rs::encoding::{AsDer, EcPrivateKeyRfc5915Der};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
@@ -126,6 +128,9 @@ pub fn ensure(folder: &Path, names: &[String], now: Duration) -> Result<Certific
     }
     let renewed = !new.is_empty();
     write(folder, new)?;
+    if let Err(error) = convert_admin_key(folder) {
+        tracing::warn!(%error, "cannot convert the administrator's key to SEC 1; Java clients may reject it");
+    }
     let pair = |name| {
         let [certificate, key] = files(folder, name);
         CertKeyPaths { certificate, key }
@@ -189,7 +194,7 @@ impl Ca {
         let mut params = params(subject);
         validity(&mut params, now, CA_LIFETIME);
         let made = params.self_signed(&pair).map_err(|source| CertificateError::Generate { name, source })?;
-        new.push((key, pair.serialize_pem()));
+        new.push((key, key_pem(&pair)));
         new.push((certificate, made.pem() + &existing));
         Ok(Ca { issuer: Issuer::new(params, pair), is_new: true })
     }
@@ -255,7 +260,7 @@ impl Leaf<'_> {
         let pair = new_key(self.name)?;
         let made = params.signed_by(&pair, &authority.issuer).map_err(failed)?;
         let [certificate, key] = files(folder, self.name);
-        new.push((key, pair.serialize_pem()));
+        new.push((key, key_pem(&pair)));
         new.push((certificate, made.pem()));
         Ok(())
     }
@@ -264,6 +269,30 @@ impl Leaf<'_> {
 fn new_key(name: &'static str) -> Result<KeyPair, CertificateError> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
         .map_err(|source| CertificateError::Generate { name, source })
+}
+
+/// Encodes a P-256 key as SEC 1, as client-go's `keyutil` does: fabric8 takes every PKCS #8 key for RSA. Other keys stay PKCS #8.
+fn key_pem(pair: &KeyPair) -> String {
+    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &pair.serialize_der()).ok();
+    let der: Option<EcPrivateKeyRfc5915Der<'_>> = key.and_then(|key| key.private_key().as_der().ok());
+    der.map_or_else(|| pair.serialize_pem(), |der| pem("EC PRIVATE KEY", der.as_ref()))
+}
+
+/// Re-encodes the key that goes into the kubeconfig, if an earlier version wrote it as PKCS #8.
+fn convert_admin_key(folder: &Path) -> Result<(), CertificateError> {
+    let [_, path] = files(folder, "admin");
+    let is_pkcs8 = |text: &String| text.starts_with("-----BEGIN PRIVATE KEY-----");
+    let pair = fs::read_to_string(&path).ok().filter(is_pkcs8).and_then(|text| KeyPair::from_pem(&text).ok());
+    match pair.map(|pair| key_pem(&pair)) {
+        Some(text) if !is_pkcs8(&text) => write(folder, vec![(path, text)]),
+        _ => Ok(()),
+    }
+}
+
+/// Encodes one PEM block.
+pub(crate) fn pem(label: &str, der: &[u8]) -> String {
+    let lines: Vec<_> = der.chunks(48).map(|line| data_encoding::BASE64.encode(line)).collect();
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
 
 fn key_of(path: &Path) -> Option<KeyPair> {
@@ -390,6 +419,25 @@ mod tests {
         let again = ensure(&folder, &wanted, NOW + DAY).unwrap();
         assert_eq!(again, Certificates { renewed: false, ..made.clone() });
         assert_eq!(fs::read(&made.server.certificate).unwrap(), before);
+    }
+
+    #[test]
+    fn keys_are_sec1_with_a_named_curve() {
+        const PRIME256V1: [u8; 8] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
+        let folder = tempfile::tempdir().unwrap();
+        let made = ensure(folder.path(), &[], NOW).unwrap();
+        for path in [&made.ca.with_extension("key"), &made.server.key, &made.admin.key] {
+            let key = rustls_pki_types::PrivateSec1KeyDer::from_pem_slice(&fs::read(path).unwrap()).unwrap();
+            assert!(key.secret_sec1_der().windows(8).any(|bytes| bytes == PRIME256V1), "{}", path.display());
+        }
+
+        let sec1 = fs::read(&made.admin.key).unwrap();
+        let der = rustls_pki_types::PrivateKeyDer::from_pem_slice(&sec1).unwrap();
+        let key =
+            EcdsaKeyPair::from_private_key_der(&ECDSA_P256_SHA256_ASN1_SIGNING, der.secret_der()).unwrap();
+        fs::write(&made.admin.key, pem("PRIVATE KEY", key.to_pkcs8v1().unwrap().as_ref())).unwrap();
+        assert!(!ensure(folder.path(), &[], NOW).unwrap().renewed);
+        assert_eq!(fs::read(&made.admin.key).unwrap(), sec1, "an earlier version's key is converted");
     }
 
     #[test]

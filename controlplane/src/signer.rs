@@ -29,6 +29,7 @@ use yasna::models::ObjectIdentifier;
 use yasna::{DERWriter, Tag, construct_der};
 
 use crate::ambient::SystemClock;
+use crate::certificates::pem;
 
 /// Seconds by which certificates are backdated, for clock skew.
 const BACKDATED: i64 = 300;
@@ -112,22 +113,12 @@ impl ClusterSigner for Signer {
         SystemClock.random(&mut serial);
         let now = time::parse(&SystemClock.now(), Precision::Second)?.seconds;
         let signed = signed(wanted, &authority, &key, &serial, now)?;
-        Ok(pem(&signed))
+        Ok(pem("CERTIFICATE", &signed))
     }
 
     async fn sign_token(&self, claims: &Value) -> Result<String, String> {
         self.server.sign(claims).await.map_err(|error| error.message)
     }
-}
-
-fn pem(certificate: &[u8]) -> String {
-    let text = data_encoding::BASE64.encode(certificate);
-    let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
-    for line in text.as_bytes().chunks(64) {
-        pem.push_str(std::str::from_utf8(line).expect("base64 is ASCII"));
-        pem.push('\n');
-    }
-    pem + "-----END CERTIFICATE-----\n"
 }
 
 /// A certificate for a request, DER.
