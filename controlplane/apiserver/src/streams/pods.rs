@@ -27,6 +27,8 @@ pub(super) struct Location {
 
 impl Location {
     pub(super) fn new(peer: super::Peer, path: &str, query: &str) -> Location {
+        // As Go's `URL.RequestURI`: a request line cannot have an empty path.
+        let path = if path.is_empty() { "/" } else { path };
         let target = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
         Location { peer, target }
     }

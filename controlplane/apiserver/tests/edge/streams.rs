@@ -229,6 +229,19 @@ async fn a_proxy_passes_on_bodies_and_leads_links_back() {
     assert_eq!(server.get(&format!("{PODS}/b/proxy/")).await.0, 400, "it has no address");
 }
 
+#[tokio::test]
+async fn a_proxy_sends_an_empty_path_as_the_root() {
+    let server = server().await;
+    for method in ["POST", "PUT", "PATCH", "DELETE", "OPTIONS"] {
+        for query in ["", "?q=1"] {
+            let request = Request::builder().method(method).uri(format!("{PODS}/a:80/proxy{query}"));
+            let (status, _, text) = server.ask(request.body("").unwrap()).await;
+            let page = format!("<a href=\"{PODS}/a:80/proxy/b\">{method} /{query}</a>");
+            assert_eq!((status, text), (StatusCode::OK, page.into()));
+        }
+    }
+}
+
 /// CVE-2018-1002102, CVE-2020-8559: a kubelet led the server, or its client, to somebody else.
 #[tokio::test]
 async fn a_kubelet_cannot_redirect() {
