@@ -17,7 +17,7 @@ use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{Keys, Range, Store};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use replay::{agree, masked, request};
 
@@ -244,4 +244,43 @@ async fn a_crd_is_in_every_document_until_it_is_deleted() {
         ask("DELETE", &format!("{definitions}/{definition}.documents.example.com"), "", "").await;
     }
     assert_eq!(ask("GET", "/openapi/v2", "application/json", "").await, (before, old));
+}
+
+/// Sends a request that must succeed, and returns the response body.
+async fn send_json(server: &Server, method: &str, path: &str, body: &Value) -> Value {
+    let request = Request::builder().method(method).uri(path).header("Content-Type", "application/json");
+    let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
+    let (head, body) =
+        server.handle(&request.extension(common::admin()).body(body).unwrap()).await.into_parts();
+    let body = body.collected().await;
+    assert!(head.status.is_success(), "{method} {path}: {}", body.escape_ascii());
+    serde_json::from_slice(&body).unwrap()
+}
+
+/// Establishes a namespaced CRD in `example.org/v1` with the status subresource.
+async fn establish(server: &Server, plural: &str, kind: &str, schema: &Value) {
+    let version = json!({
+        "name": "v1", "served": true, "storage": true,
+        "subresources": { "status": {} }, "schema": { "openAPIV3Schema": schema },
+    });
+    let names = json!({ "plural": plural, "kind": kind });
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": { "name": format!("{plural}.example.org") },
+        "spec": { "group": "example.org", "scope": "Namespaced", "names": names, "versions": [version] },
+    });
+    send_json(server, "POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd).await;
+    controller::reconcile(server).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_custom_resource_named_bindings_is_served() {
+    let (server, _) = server().await;
+    establish(&server, "bindings", "Binding", &json!({ "type": "object" })).await;
+    let bindings = "/apis/example.org/v1/namespaces/default/bindings";
+    let binding = json!({ "apiVersion": "example.org/v1", "kind": "Binding", "metadata": { "name": "a" } });
+    let created = send_json(&server, "POST", bindings, &binding).await;
+    assert_eq!(send_json(&server, "GET", &format!("{bindings}/a"), &Value::Null).await, created);
+    send_json(&server, "DELETE", &format!("{bindings}/a"), &Value::Null).await;
+    assert_eq!(send_json(&server, "GET", bindings, &Value::Null).await["items"], json!([]));
 }
