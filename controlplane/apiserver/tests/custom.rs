@@ -284,3 +284,17 @@ async fn a_custom_resource_named_bindings_is_served() {
     send_json(&server, "DELETE", &format!("{bindings}/a"), &Value::Null).await;
     assert_eq!(send_json(&server, "GET", bindings, &Value::Null).await["items"], json!([]));
 }
+
+#[tokio::test]
+async fn the_response_to_a_create_has_the_default_status() {
+    let (server, _) = server().await;
+    let pending = json!({ "phase": "Pending" });
+    let status =
+        json!({ "type": "object", "default": pending, "properties": { "phase": { "type": "string" } } });
+    establish(&server, "toys", "Toy", &json!({ "type": "object", "properties": { "status": status } })).await;
+    let toy = json!({ "apiVersion": "example.org/v1", "kind": "Toy", "metadata": { "name": "a" } });
+    for query in ["?dryRun=All", ""] {
+        let path = format!("/apis/example.org/v1/namespaces/default/toys{query}");
+        assert_eq!(send_json(&server, "POST", &path, &toy).await["status"], pending, "{path}");
+    }
+}

@@ -212,9 +212,13 @@ impl Store for VersionedStore {
 
     async fn round_trip(&self, value: &Bytes) -> Result<RoundTrip, StoreError> {
         let stored = self.encode_for_storage(value).await?;
-        let is_same = self.custom.shared.storage == self.custom.kind;
-        let read =
-            if is_same { stored.clone() } else { self.convert_value(&stored, self.custom.kind).await? };
+        let kind = self.custom.kind;
+        let read = if self.custom.shared.storage == kind {
+            // Decoding restores defaults that the strategy removed, such as the status of a new object.
+            self.custom.encode(self.custom.decode(&stored).map_err(StoreError::Failed)?, kind.version)
+        } else {
+            self.convert_value(&stored, kind).await?
+        };
         Ok(RoundTrip { stored, read })
     }
 
