@@ -72,6 +72,16 @@ pub(super) fn in_version<'o>(
     }
 }
 
+/// Prunes and defaults a mutated custom resource, which must be in the version of the request. Built-in kinds, `Scale` among
+/// them, are pruned and defaulted when they are decoded.
+pub(super) fn prune_and_default(attributes: &AdmissionAttributes<'_>, object: &mut Object) {
+    let custom = attributes.served.custom.as_ref().filter(|_| attributes.subresource() != "scale");
+    if let Some(structure) = custom.and_then(|custom| custom.structure()) {
+        structure.prune(object);
+        structure.apply_defaults(object);
+    }
+}
+
 /// A request without its objects and options, as if it were one for `served`.
 pub(super) fn request(
     attributes: &AdmissionAttributes<'_>,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::Request;
 use keelson_apiserver::access::{Identity, MASTERS};
 use keelson_apiserver::admission::Settings;
+use keelson_apiserver::crd::controller;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::memory::Memory;
@@ -143,4 +144,49 @@ async fn a_hanging_webhook_blocks_only_matching_requests() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn a_custom_resource_is_pruned_and_defaulted_after_each_webhook() {
+    let specs = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let seen = Arc::clone(&specs);
+    let others = Others::new(move |request| {
+        let review: Value = serde_json::from_slice(request.body()).unwrap();
+        seen.lock().push(review["request"]["object"]["spec"].clone());
+        let patch = BASE64_STANDARD.encode(r#"[{"op":"add","path":"/spec","value":{"unknown":1}}]"#);
+        let response = json!({ "uid": review["request"]["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch });
+        let review =
+            json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response });
+        Some(super::world::json(&review))
+    });
+    let server = server(&others).await;
+    let create = async |path: &str, body: Value| {
+        let request = Request::post(path).header("Content-Type", "application/json").extension(admin());
+        let (head, body) = server.handle(&request.body(body.to_string().into()).unwrap()).await.into_parts();
+        let body: Value = serde_json::from_slice(&body.collected().await).unwrap();
+        assert_eq!(head.status, 201, "{body}");
+        body
+    };
+    let spec = json!({ "type": "object", "properties": { "size": { "type": "integer", "default": 3 } } });
+    let schema = json!({ "openAPIV3Schema": { "type": "object", "properties": { "spec": spec } } });
+    let spec = json!({
+        "group": "example.org", "scope": "Cluster", "names": { "plural": "toys", "kind": "Toy" },
+        "versions": [{ "name": "v1", "served": true, "storage": true, "schema": schema }],
+    });
+    let crd = json!({ "metadata": { "name": "toys.example.org" }, "spec": spec });
+    create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).await;
+    controller::reconcile(&server).await.unwrap();
+    let hooks = ["first.example.org", "second.example.org"].map(|name| {
+        json!({
+            "name": name, "admissionReviewVersions": ["v1"], "sideEffects": "None",
+            "clientConfig": { "url": format!("{PLACE}/toys"), "caBundle": BASE64_STANDARD.encode(&others.authority) },
+            "rules": [{ "apiGroups": ["example.org"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["toys"] }],
+        })
+    });
+    let configuration = json!({ "metadata": { "name": "toys" }, "webhooks": hooks });
+    create("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", configuration).await;
+
+    let toy = json!({ "apiVersion": "example.org/v1", "kind": "Toy", "metadata": { "name": "a" } });
+    assert_eq!(create("/apis/example.org/v1/toys", toy).await["spec"], json!({ "size": 3 }));
+    assert_eq!(*specs.lock(), [Value::Null, json!({ "size": 3 })]);
 }

@@ -25,7 +25,7 @@ use crate::StatusError;
 use crate::admission::expressions::{BUDGET, BudgetedEvaluator, Inputs, Stop, Stoppable};
 use crate::admission::matching::MatchCache;
 use crate::admission::reinvocation::Mutators;
-use crate::admission::versioned::VersionedAttributes;
+use crate::admission::versioned::{VersionedAttributes, prune_and_default};
 use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
 use crate::status_error::StatusCause;
 use crate::storage_codec;
@@ -213,6 +213,7 @@ impl<'a> Round<'_, 'a> {
                 true => changed,
                 false => storage_codec::to_version(attributes.schema(), &changed, attributes.served.kind),
             };
+            prune_and_default(attributes, object);
         }
         Ok(has_changed)
     }

@@ -20,6 +20,7 @@ use serde_json::json;
 
 use super::matching::{MatchCache, Pair};
 use super::reinvocation::Mutators;
+use super::versioned::prune_and_default;
 use super::{AdmissionAttributes, Plugin, TxnExtras};
 use crate::StatusError;
 use crate::catalog::ServedResource;
@@ -95,6 +96,7 @@ impl Plugin for Mutating {
             attributes.annotate(&format!("mutation.webhook.admission.k8s.io/{at}"), annotation.to_string());
             if let (Some(made), Some(object)) = (made, object.as_deref_mut()) {
                 *object = storage_codec::to_version(attributes.schema(), &made, attributes.served.kind);
+                prune_and_default(attributes, object);
                 attributes.reinvocation.changed(Mutators::Webhooks);
             }
             if hook.reinvoke_if_needed {
