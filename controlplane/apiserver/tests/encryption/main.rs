@@ -231,3 +231,29 @@ async fn service_account_keys_are_encrypted_like_secrets() {
         assert!(sealed.starts_with(b"k8s:enc:secretbox:v1:a:"), "{place}");
     }
 }
+
+#[tokio::test]
+async fn rotation_reencrypts_custom_resources() {
+    let keys = [
+        "/registry/example.org/toys/n/a",
+        "/registry/example.org/events/a",
+        "/registry/example.com/toys/a",
+        "/registry/apiextensions.k8s.io/customresourcedefinitions/toys.example.org",
+    ];
+    for (resources, count) in [("toys.example.org", 1), ("*.example.org", 2), ("*.*", 4)] {
+        let rules = |names: &[&str]| {
+            Rules::of(text(names).replace("secrets", resources).as_bytes(), "/registry", &world()).unwrap()
+        };
+        let store = EncryptedStore::new(Arc::new(Memory::default()), rules(&["a"]), world());
+        // Built-in Events are left to expire.
+        for key in keys.into_iter().chain(["/registry/events/n/a"]) {
+            store.put(key, 0, Bytes::from("xyzzy")).await.unwrap();
+        }
+        store.set_rules(rules(&["b", "a"]));
+        assert_eq!(store.reencrypt().await, Ok(Reencrypted { written: count, found: count }), "{resources}");
+        store.set_rules(rules(&["b"]));
+        for key in keys {
+            assert_eq!(store.get(key).await.unwrap().found.unwrap().value, "xyzzy", "{resources}: {key}");
+        }
+    }
+}

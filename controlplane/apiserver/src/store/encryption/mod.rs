@@ -101,16 +101,32 @@ impl EncryptedStore {
     pub async fn reencrypt(&self) -> Result<Reencrypted, StoreError> {
         let mut renewed = Reencrypted::default();
         let is_leased = |keys: &Keys| LEASED_FOLDERS.iter().any(|folder| keys.start().ends_with(folder));
-        for keys in self.rules().encrypted_keys().into_iter().filter(|keys| !is_leased(keys)) {
-            let mut pages = self.inner.scan(Range::of(keys)).await?.found;
-            while let Some(page) = pages.next().await {
-                for stored in page?.items {
-                    renewed.found += 1;
-                    renewed.written += usize::from(self.reencrypt_one(stored).await?);
+        let rules = self.rules();
+        for keys in rules.encrypted_keys().into_iter().filter(|keys| !is_leased(keys)) {
+            self.reencrypt_range(keys, |_| true, &mut renewed).await?;
+        }
+        for keys in rules.custom_resource_keys() {
+            self.reencrypt_range(keys, |key| rules.is_encrypted_custom_resource(key), &mut renewed).await?;
+        }
+        Ok(renewed)
+    }
+
+    async fn reencrypt_range(
+        &self,
+        keys: Keys,
+        selects: impl Fn(&[u8]) -> bool,
+        counts: &mut Reencrypted,
+    ) -> Result<(), StoreError> {
+        let mut pages = self.inner.scan(Range::of(keys)).await?.found;
+        while let Some(page) = pages.next().await {
+            for stored in page?.items {
+                if selects(&stored.key) {
+                    counts.found += 1;
+                    counts.written += usize::from(self.reencrypt_one(stored).await?);
                 }
             }
         }
-        Ok(renewed)
+        Ok(())
     }
 
     async fn reencrypt_one(&self, mut current: StoredObject) -> Result<bool, StoreError> {

@@ -7,7 +7,7 @@
 //! Source: k8s.io/apiserver `server/options/encryptionconfig/config.go` (`transformerFromOverrides`),
 //! `server/storage/storage_factory.go`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -156,7 +156,7 @@ impl Rules {
         Ok(())
     }
 
-    /// The keys and prefixes whose values are encrypted.
+    /// The keys and prefixes whose values are encrypted, except those of custom resources.
     pub(super) fn encrypted_keys(&self) -> Vec<Keys> {
         let folders = self.folders.iter().filter(|(_, chain)| chain.is_some());
         let folders = folders.map(|(folder, _)| Keys::Prefix(format!("{}{folder}/", self.prefix)));
@@ -165,6 +165,26 @@ impl Rules {
             false => Keys::Single(key.clone()),
         });
         folders.chain(others).collect()
+    }
+
+    /// Disjoint prefixes that hold all encrypted custom resources, among other keys.
+    pub(super) fn custom_resource_keys(&self) -> Vec<Keys> {
+        let groups: BTreeSet<_> = self.resources.keys().map(|(group, _)| group.as_str()).collect();
+        if groups.contains("*") {
+            return vec![Keys::Prefix(self.prefix.clone())];
+        }
+        let groups = groups.into_iter().filter(|group| group.contains('.'));
+        groups.map(|group| Keys::Prefix(format!("{}{group}/", self.prefix))).collect()
+    }
+
+    /// Whether a key holds an encrypted custom resource. The group of a CRD always contains a dot.
+    pub(super) fn is_encrypted_custom_resource(&self, key: &[u8]) -> bool {
+        let path = String::from_utf8_lossy(key.strip_prefix(self.prefix.as_bytes()).unwrap_or_default());
+        let mut segments = path.split('/');
+        let (Some(group), Some(resource)) = (segments.next(), segments.next()) else { return false };
+        group.contains('.')
+            && !self.folders.contains_key(&format!("{group}/{resource}"))
+            && self.chain(key).is_some()
     }
 
     /// The providers for a key; none if it is stored unencrypted.
