@@ -59,15 +59,17 @@ async fn download(
     let known = known.map(|known| (header::IF_NONE_MATCH, known));
     let headers: Vec<_> = [(header::ACCEPT, "application/json")].into_iter().chain(known).collect();
     let response = remote.get(server, &url, &headers, DOWNLOAD_TIMEOUT).await.ok()?;
-    if response.status() != StatusCode::OK {
-        return None;
+    match response.status() {
+        StatusCode::OK => {}
+        StatusCode::NOT_MODIFIED => return before.cloned(),
+        _ => return None,
     }
     let remote_etag = header_value(response.headers(), header::ETAG.as_str()).to_owned();
     let (body, own, before) = (response.into_body(), format!("{}/", remote.root()), before.cloned());
     let read = move || {
         let tag: String = Sha256::digest(&body).iter().map(|byte| format!("{byte:02X}")).collect();
-        if before.as_ref().is_some_and(|before| before.tag == tag) {
-            return before;
+        if let Some(before) = before.filter(|before| before.tag == tag) {
+            return Some(OpenApiSpec { remote_etag, ..before });
         }
         let document: Value = serde_json::from_slice(&body).ok()?;
         Some(OpenApiSpec { tag, document: Arc::new(filter_by_path_prefix(&document, &own)), remote_etag })

@@ -24,7 +24,7 @@ use super::world::{Others, Way};
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// Serves `things`; what it is asked of one it answers with the headers it got.
-fn serve(asked: &Request<Bytes>) -> Response<Bytes> {
+pub(crate) fn serve(asked: &Request<Bytes>) -> Response<Bytes> {
     let (body, kind) = match asked.uri().path() {
         "/apis" => {
             let kind = json!({ "group": "example.org", "version": "v1", "kind": "Thing" });
@@ -72,6 +72,12 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new() -> World {
+        World::with_handler(serve)
+    }
+
+    pub(crate) fn with_handler(
+        serve: impl Fn(&Request<Bytes>) -> Response<Bytes> + Send + Sync + 'static,
+    ) -> World {
         let is_well = Arc::new(AtomicBool::new(true));
         let well = Arc::clone(&is_well);
         let others = Others::new(move |asked| {

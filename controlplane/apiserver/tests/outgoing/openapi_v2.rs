@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Request;
+use http::{Request, Response};
+use keelson_apiserver::server::Ambient;
 use serde_json::{Value, json};
 
 use super::admission_webhooks::admin;
 use super::clock::settle;
-use super::extensions::World;
+use super::extensions::{World, serve};
 
 const METADATA: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 
@@ -35,9 +36,8 @@ pub(crate) fn document() -> Value {
     })
 }
 
-#[tokio::test]
-async fn one_document_has_what_all_servers_serve() {
-    let world = World::new();
+/// Registers the extension server, and waits until it is available.
+async fn register(world: &World) {
     world.create("/api/v1/namespaces", json!({ "metadata": { "name": "default" } })).await;
     let spec = json!({ "type": "ExternalName", "externalName": "somewhere.example" });
     let service = json!({ "metadata": { "name": "hook" }, "spec": spec });
@@ -50,6 +50,12 @@ async fn one_document_has_what_all_servers_serve() {
     let services = "/apis/apiregistration.k8s.io/v1/apiservices";
     world.create(services, json!({ "metadata": { "name": "v1.example.org" }, "spec": spec })).await;
     world.until("Passed", "all checks passed").await;
+}
+
+#[tokio::test]
+async fn one_document_has_what_all_servers_serve() {
+    let world = World::new();
+    register(&world).await;
     let mut found = Value::Null;
     for _ in 0..200 {
         let (code, text) = world.get("/openapi/v2", "application/json").await;
@@ -78,4 +84,27 @@ async fn one_document_has_what_all_servers_serve() {
     let body = answer.into_body().collected().await;
     let has = |word: &[u8]| body.windows(word.len()).any(|window| window == word);
     assert!(has(b"listThings") && has(b"ObjectMeta_v2") && !has(b"getGroup"));
+}
+
+#[tokio::test]
+async fn not_modified_is_not_retried_like_a_failure() {
+    let (sender, mut revalidations) = tokio::sync::watch::channel(0);
+    let world = World::with_handler(move |request| {
+        if request.uri().path() != "/openapi/v2" {
+            return serve(request);
+        }
+        let response = Response::builder().header("ETag", "\"1\"");
+        if !request.headers().contains_key("If-None-Match") {
+            return response.body(document().to_string().into()).unwrap();
+        }
+        sender.send_modify(|count| *count += 1);
+        response.status(304).body(Bytes::new()).unwrap()
+    });
+    register(&world).await;
+    let clock = &world.others.clock;
+    // The first revalidation may come from a restart of the download task.
+    clock.pass_until(revalidations.wait_for(|count| *count >= 2)).await.unwrap();
+    let since = clock.uptime();
+    clock.pass_until(revalidations.wait_for(|count| *count >= 3)).await.unwrap();
+    assert!(clock.uptime() > since + Duration::from_secs(50), "the refresh interval is a minute");
 }
