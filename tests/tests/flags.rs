@@ -92,6 +92,22 @@ async fn max_txn_ops_and_max_request_bytes() {
 }
 
 #[tokio::test]
+async fn a_value_just_below_max_request_bytes_is_stored_and_survives_a_kill() {
+    for kind in Kind::each(&[]) {
+        for (flags, bytes) in [(&[][..], 1_572_000), (&["--max-request-bytes=5000000"][..], 4_999_000)] {
+            let mut cluster = start_synced(kind, flags).await;
+            put(&client(&cluster), "a", vec![b'x'; bytes]).await.expect("a value below the limit");
+            cluster.member_mut(0).kill();
+            cluster.member_mut(0).start().expect("the server starts again");
+            cluster.wait_ready(READY_WAIT).await.expect("the server is ready again");
+            let request = pb::RangeRequest { key: "a".into(), ..Default::default() };
+            let found = client(&cluster).kv().range(request).await.expect("the value").into_inner();
+            assert_eq!(found.kvs[0].value.len(), bytes);
+        }
+    }
+}
+
+#[tokio::test]
 async fn quota_backend_bytes_raises_the_alarm_and_stops_writes() {
     for kind in Kind::each(&[]) {
         let cluster = start(kind, &["--quota-backend-bytes=1000000"]).await;

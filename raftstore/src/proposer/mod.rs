@@ -34,9 +34,12 @@ use crate::types::{Batch, MemberId};
 /// Bounds of the proposals of one member.
 #[derive(Clone, Debug)]
 pub struct ProposerOptions {
-    /// A batch is closed before it exceeds this; one command may not be larger either. One append and one engine
-    /// write stay well below what delays a heartbeat.
+    /// A batch is closed before it exceeds this, so that one append and one engine write stay well below what delays
+    /// a heartbeat. A larger command is a batch of its own.
     pub batch_bytes_max: usize,
+    /// Largest command, whatever limit the API has for requests. Half of the largest message that peers of every
+    /// release accept: an entry that cannot be replicated would block the log.
+    pub command_bytes_max: usize,
     /// With [`ProposerOptions::window_min`] batches under way, the next one waits for a completion or for this size.
     pub batch_bytes_target: usize,
     /// Batches sent without waiting. Enough that an fsync in progress never keeps the next batch from being queued
@@ -56,6 +59,7 @@ impl Default for ProposerOptions {
     fn default() -> Self {
         ProposerOptions {
             batch_bytes_max: 1 << 20,
+            command_bytes_max: 32 << 20,
             batch_bytes_target: 64 << 10,
             window_min: 16,
             window_max: 64,
@@ -147,7 +151,7 @@ impl Proposals {
         apply_lag: u64,
     ) -> Proposal {
         let bound = codec::encoded_len_bound(command);
-        if bound > self.options.batch_bytes_max {
+        if bound > self.options.command_bytes_max {
             return self.refuse(ProposeError::TooLarge);
         }
         if apply_lag > self.options.apply_lag_max {

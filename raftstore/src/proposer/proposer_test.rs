@@ -135,13 +135,26 @@ fn too_much_waiting_is_refused_and_room_comes_back_with_replies() {
 
 #[test]
 fn lag_and_size_are_refused() {
-    let fixture = fixture(ProposerOptions { batch_bytes_max: 64, ..ProposerOptions::default() });
+    let fixture = fixture(ProposerOptions { command_bytes_max: 64, ..ProposerOptions::default() });
     let large = Command::Put(Put { value: Bytes::from(vec![0; 100]), ..Put::default() });
     let refused = fixture.proposals.propose(&large, Duration::from_secs(1), None, 0).now_or_never();
     assert_eq!(refused, Some(Err(ProposeError::TooLarge)));
     let small = Command::Compact { revision: 1 };
     let refused = fixture.proposals.propose(&small, Duration::from_secs(1), None, 5001).now_or_never();
     assert_eq!(refused, Some(Err(ProposeError::Overloaded)));
+}
+
+#[test]
+fn a_command_larger_than_a_batch_travels_alone() {
+    let fixture = fixture(ProposerOptions::default());
+    let large = Command::Put(Put { value: Bytes::from(vec![0; 1 << 20]), ..Put::default() });
+    let _before = [fixture.put("a"), fixture.put("b")];
+    let _large = fixture.proposals.propose(&large, Duration::from_secs(5), None, 0);
+    let _after = [fixture.put("c"), fixture.put("d")];
+    let commands: Vec<_> = std::iter::from_fn(|| fixture.proposals.take())
+        .map(|(_, batch)| batch::decode(&batch.0).expect("decodes").1.len())
+        .collect();
+    assert_eq!(commands, [2, 1, 2]);
 }
 
 #[test]
