@@ -20,6 +20,8 @@ pub enum CompactionProgress {
     Idle,
     /// A slice was done; there is more.
     Working,
+    /// The disk had no room for the slice; the next step tries the same one again.
+    NoSpace,
     /// The walk for this mark is complete.
     Completed {
         /// Everything dead at this mark is physically gone.
@@ -53,6 +55,10 @@ impl<E: KvEngine> CompactionJob<E> {
             None => (released, Vec::new()),
         };
         match self.common.engine.drop_hist_slice(&from, bytes_max)? {
+            Some(next) if next == from => {
+                self.walk = Some((mark, from));
+                Ok(CompactionProgress::NoSpace)
+            }
             Some(next) => {
                 self.walk = Some((mark, next));
                 Ok(CompactionProgress::Working)

@@ -214,3 +214,24 @@ fn old_databases_leave_no_files() {
     let error = RocksEngine::open(root.path(), RocksOptions::default()).err().expect("refused");
     assert!(error.to_string().contains("db-2"), "{error}");
 }
+
+/// The binding gives no result of a manual compaction, and RocksDB counts its failure in the default family only.
+#[cfg(feature = "rocks")]
+#[test]
+fn a_failed_compaction_is_not_taken_for_done() {
+    use keelson_mvcc::{RocksEngine, RocksOptions};
+    let root = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(root.path(), RocksOptions::default()).unwrap();
+    // Two files that overlap, so that the compaction has to write a third.
+    for value in [b"1", b"2"] {
+        let mut batch = engine.batch();
+        batch.put(Family::Hist, b"k", value);
+        engine.write(batch).unwrap();
+        engine.flush().unwrap();
+    }
+    engine.check_background().unwrap();
+    std::fs::rename(root.path().join("db-1"), root.path().join("moved")).unwrap();
+    let error = engine.drop_hist_slice(b"", u64::MAX).expect_err("no file can be created");
+    assert!(error.to_string().contains("db-1"), "{error}");
+    assert!(engine.check_background().is_err(), "a hard error stays");
+}

@@ -21,6 +21,8 @@ use crate::state_machine::Blocking;
 const SLICE_BYTES: u64 = 4 << 20;
 /// Pause after a slice.
 const PAUSE: Duration = Duration::from_millis(10);
+/// Pause after a slice that found no room; RocksDB waits as long after a failed compaction.
+const NO_SPACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Walks until everything that may go is gone, unless a walk runs already.
 pub(crate) async fn run<RT: AsyncRuntime, E: KvEngine>(core: Arc<Core<RT, E>>) {
@@ -42,6 +44,7 @@ async fn walk<RT: AsyncRuntime, E: KvEngine>(core: &Core<RT, E>) -> Result<(), S
     // A member that stops has no state machine any more; the walk begins again at the next start.
     let Ok(mut job) = job.await else { return Ok(()) };
     let mut walk_began = None;
+    let mut warned = false;
     loop {
         if core.facts.is_stopped() {
             return Ok(());
@@ -58,7 +61,7 @@ async fn walk<RT: AsyncRuntime, E: KvEngine>(core: &Core<RT, E>) -> Result<(), S
             }
         };
         let progress = progress.map_err(|error| error.to_string())?;
-        if progress != CompactionProgress::Idle
+        if !matches!(progress, CompactionProgress::Idle | CompactionProgress::NoSpace)
             && let Some(observer) = &*core.apply_observer.read()
         {
             let now = RT::Instant::now();
@@ -69,6 +72,15 @@ async fn walk<RT: AsyncRuntime, E: KvEngine>(core: &Core<RT, E>) -> Result<(), S
         match progress {
             CompactionProgress::Idle => return Ok(()),
             CompactionProgress::Working => RT::sleep(PAUSE).await,
+            CompactionProgress::NoSpace => {
+                if !std::mem::replace(&mut warned, true) {
+                    tracing::warn!(
+                        member = core.member(),
+                        "no room on the disk to drop compacted history; retrying"
+                    );
+                }
+                RT::sleep(NO_SPACE_PAUSE).await;
+            }
             CompactionProgress::Completed { mark } => {
                 walk_began = None;
                 tracing::debug!(member = core.member(), mark, "compacted history is gone from the disk");

@@ -185,7 +185,7 @@ pub trait KvEngine: Clone + Send + Sync + 'static {
     fn drop_log(&self) -> Result<(), EngineError>;
 
     /// Drops dead rows of `hist` from `from` on, looking at about `bytes_max` bytes; gives the place to continue at,
-    /// `None` at the end. Blocks, meant for a thread of its own.
+    /// `None` at the end, `from` itself if the disk had no room for the slice. Blocks, meant for a thread of its own.
     ///
     /// # Errors
     /// Final.
@@ -207,7 +207,7 @@ pub trait KvEngine: Clone + Send + Sync + 'static {
     /// Final.
     fn replace(&mut self, replacement: Self) -> Result<(), EngineError>;
 
-    /// Fails once a background thread of the engine has met an error.
+    /// Fails once a background thread of the engine has met a hard error. No room for a compaction is not one.
     ///
     /// # Errors
     /// Final.

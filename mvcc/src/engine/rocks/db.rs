@@ -11,6 +11,9 @@ use super::failed;
 use super::options::Shared;
 use crate::engine::{EngineError, Family};
 
+/// Number of flushes and compactions that failed since the database was opened, soft errors included.
+pub(super) const BACKGROUND_ERRORS: &str = "rocksdb.background-errors";
+
 /// An open database. Snapshots own it, so it closes with the last of them.
 pub(crate) struct Db {
     /// `None` only while dropping.
@@ -57,9 +60,9 @@ impl Db {
 
     pub(crate) fn property(&self, name: &str) -> u64 {
         let of = |family| self.raw().property_int_value_cf(self.family(family), name).ok().flatten();
-        if name == "rocksdb.background-errors" {
-            // Kept per database, the same in every family.
-            return of(Family::Meta).unwrap_or(0);
+        if name == BACKGROUND_ERRORS {
+            // RocksDB counts the errors of all families in the default one.
+            return self.raw().property_int_value(name).ok().flatten().unwrap_or(0);
         }
         Family::ALL.into_iter().filter_map(of).sum()
     }

@@ -6,7 +6,7 @@
 //! - RocksDB's own WAL is off, so a crash goes back to the last atomic flush.
 //! - The database named by `current` is complete and flushed when the name is written.
 //! - A database no longer named is removed with its last reader.
-//! - Errors of background threads surface at [`KvEngine::check_background`].
+//! - Hard errors of background threads surface at [`KvEngine::check_background`].
 
 mod db;
 mod dir;
@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch, WriteOptions};
 
-use self::db::Db;
+use self::db::{BACKGROUND_ERRORS, Db};
 use super::{EngineBatch, EngineError, EngineSizes, Family, KvEngine};
 use crate::layout::log_key;
 
@@ -130,10 +130,12 @@ impl KvEngine for RocksEngine {
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         let hist = self.db.family(Family::Hist);
+        let errors_before = self.db.property(BACKGROUND_ERRORS);
         self.db.raw().compact_range_cf_opt(hist, Some(from), end.as_deref(), &options);
         // The binding swallows the result of a manual compaction; what went wrong shows here.
         self.check_background()?;
-        Ok(end)
+        let succeeded = self.db.property(BACKGROUND_ERRORS) == errors_before;
+        Ok(if succeeded { end } else { Some(from.to_vec()) })
     }
 
     fn sizes(&self) -> EngineSizes {
@@ -163,13 +165,15 @@ impl KvEngine for RocksEngine {
     }
 
     fn check_background(&self) -> Result<(), EngineError> {
-        match self.db.property("rocksdb.background-errors") {
-            0 => Ok(()),
-            count => Err(EngineError::new(
-                "work in the background",
-                format_args!("{count} errors, see RocksDB's LOG"),
-            )),
+        if self.db.property(BACKGROUND_ERRORS) == 0 {
+            return Ok(());
         }
+        // The count does not tell the severity. After a hard error RocksDB refuses every write, with the cause; after
+        // a soft one (no room for a compaction) it takes writes and recovers by itself.
+        self.db
+            .raw()
+            .write_opt(WriteBatch::default(), &without_wal())
+            .map_err(failed("work in the background"))
     }
 }
 
