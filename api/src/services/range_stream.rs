@@ -5,6 +5,8 @@
 //! - A compaction in between is noticed and ends the stream (rule 11).
 //! - Only the last message has a header, a count and `more`.
 //! - Rows are encoded where they are read, once, and the next ones when the connection asks for them.
+//! - With a sort target the rows are those of Range, read at once. etcd sorts each chunk and continues behind its last key,
+//!   so that beyond one chunk it repeats and skips keys.
 //!
 //! Source: etcd 3.7 `server/etcdserver/v3_server.go` (`rangeStream`, `adjustChunkLimit`).
 
@@ -18,7 +20,8 @@ use futures::{Stream, stream};
 use http::{Extensions, HeaderMap, Request, Response};
 use keelson_mvcc::KeyValueRef;
 use keelson_mvcc::auth::Access;
-use keelson_mvcc::types::{KeyRange, RangeOptions, ReadError, Revision};
+use keelson_mvcc::types::{KeyRange, KeyValue, RangeOptions, ReadError, Revision};
+use keelson_proto::etcdserverpb::range_request::SortTarget;
 use keelson_proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader};
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
@@ -74,8 +77,17 @@ pub(super) async fn begin(
     let (view, caller) = state.reader(&call).await?;
     let range = KeyRange { key: convert::owned(&request.key), end: convert::owned(&request.range_end) };
     view.auth().check(caller.as_ref(), Access::Read, &range).map_err(errors::from_auth)?;
+    let sorted = if request.sort_target() == SortTarget::Key || request.count_only {
+        None
+    } else {
+        let (view, options) = (view.clone(), convert::range(request.clone()));
+        let reply =
+            state.read_blocking(Size::Long, move || view.range(&options).map_err(errors::from_read)).await?;
+        Some(Sorted { rows: reply.kvs.into_iter(), count: reply.count, more: reply.more })
+    };
     Ok(Cursor {
         range,
+        sorted,
         header: state.header(view.revision()),
         at: if request.revision > 0 { At::Past(request.revision) } else { At::Held(view) },
         judged_at: caller.map(|caller| caller.auth_revision),
@@ -113,9 +125,17 @@ enum At {
     Past(Revision),
 }
 
+/// The unsent part of a range that is sorted by another target than the key.
+struct Sorted {
+    rows: std::vec::IntoIter<KeyValue>,
+    count: i64,
+    more: bool,
+}
+
 /// Where the stream stands.
 pub(super) struct Cursor {
     range: KeyRange,
+    sorted: Option<Sorted>,
     at: At,
     header: ResponseHeader,
     /// Auth revision at which the caller was allowed to read the range, while authentication is on.
@@ -151,6 +171,10 @@ impl Rest for Cursor {
             let count = self.count(&*newest)?;
             return Ok((self.last(Chunk::with_room(0), count, false)?, None));
         }
+        if let Some(sorted) = self.sorted.take() {
+            check_compaction(&*newest, self.revision())?;
+            return self.sorted_piece(sorted, state);
+        }
         let chunk = self.read(&*newest)?;
         self.sent += chunk.rows as i64;
         self.left -= chunk.rows;
@@ -163,14 +187,36 @@ impl Rest for Cursor {
             let count = self.sent + self.count(&*newest)?;
             return Ok((self.last(chunk, count, true)?, None));
         }
+        self.advance(chunk, state)
+    }
+}
+
+impl Cursor {
+    fn sorted_piece(mut self, mut sorted: Sorted, state: &AppState) -> Result<(Bytes, Option<Self>), Status> {
+        let mut chunk = Chunk::with_room(self.room_bytes);
+        sorted.rows.by_ref().take(self.chunk_keys).for_each(|row| chunk.push((&row).into()));
+        if sorted.rows.as_slice().is_empty() {
+            return Ok((self.last(chunk, sorted.count, sorted.more)?, None));
+        }
+        self.sorted = Some(sorted);
+        self.advance(chunk, state)
+    }
+
+    /// Finishes a message that is not the last, and sizes the next one by it.
+    fn advance(mut self, chunk: Chunk, state: &AppState) -> Result<(Bytes, Option<Self>), Status> {
         let bytes = chunk.bytes.len() - FRONT_BYTES;
         self.chunk_keys = next_chunk_keys(chunk.rows, bytes, state.options.request_bytes_max);
         self.room_bytes = bytes / chunk.rows.max(1) * self.chunk_keys;
         Ok((chunk.finish(&[], &[])?, Some(self)))
     }
-}
 
-impl Cursor {
+    fn revision(&self) -> Revision {
+        match &self.at {
+            At::Held(view) => view.revision(),
+            At::Past(revision) => *revision,
+        }
+    }
+
     /// The next rows.
     fn read(&self, newest: &dyn View) -> Result<Chunk, Status> {
         let limit = self.chunk_keys.min(self.left);
@@ -238,9 +284,13 @@ impl Chunk {
             self.next = Some(row.key.to_vec());
             return ControlFlow::Break(());
         }
+        self.push(row);
+        ControlFlow::Continue(())
+    }
+
+    fn push(&mut self, row: KeyValueRef<'_>) {
         self.rows += 1;
         put_row(row, row.encoded_len(), &mut self.bytes);
-        ControlFlow::Continue(())
     }
 
     /// The whole message, `head` and `tail` being the encoded fields before and behind the rows.

@@ -55,6 +55,27 @@ async fn a_limit_leaves_more() {
 }
 
 #[tokio::test]
+async fn a_sort_target_without_an_order_sorts_as_in_range() {
+    let member = Member::alone().await;
+    for number in (0..40u8).rev() {
+        let (key, value) = (format!("k{number:04}").into(), vec![number % 7].into());
+        member.kv().put(pb::PutRequest { key, value, ..Default::default() }).await.unwrap();
+    }
+    let by_creation = collect(&member, pb::RangeRequest { sort_target: 2, ..range("k", "l") }).await;
+    assert_eq!((by_creation.len(), &by_creation[0].kvs[0].key[..]), (3, &b"k0039"[..]));
+    for sort_target in 1..=4 {
+        for (limit, revision, keys_only) in [(0, 0, false), (2, 0, true), (25, 30, false), (0, 1, false)] {
+            let request = pb::RangeRequest { sort_target, limit, revision, keys_only, ..range("k", "l") };
+            let mut parts = collect(&member, request.clone()).await;
+            let kvs = parts.iter().flat_map(|part| part.kvs.clone()).collect();
+            let streamed = pb::RangeResponse { kvs, ..parts.pop().unwrap() };
+            let at_once = member.kv().range(request.clone()).await.unwrap().into_inner();
+            assert_eq!(streamed, at_once, "{request:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn counting_takes_one_message() {
     let member = Member::alone().await;
     fill(&member, 30).await;
