@@ -11,6 +11,7 @@
 mod auto_compaction;
 mod corruption;
 mod disk_space;
+mod folder_lock;
 mod footprint;
 mod health;
 pub(crate) mod identity;
@@ -26,6 +27,7 @@ mod tls;
 mod traces;
 mod work;
 
+pub(crate) use folder_lock::wait_for_folder;
 pub(crate) use node::make_private;
 
 use std::error::Error;

@@ -86,6 +86,10 @@ fn start(resolved: Resolved, fault: Fault) -> Result<ExitCode, ConfigError> {
         }
     }
     data_dir::check_not_etcd(&config.member.data_dir)?;
+    server::wait_for_folder(&config);
+    if lifecycle::is_stop_requested() {
+        return Ok(ended(Ok(()), fault));
+    }
     if !server::is_initialised(&config) {
         config = match discovery::complete(config) {
             Ok(Some(found)) => found,

@@ -27,7 +27,7 @@ use super::table;
 use super::url::{Scheme, Url};
 
 /// The socket of the store's clients, below the data folder.
-const CLIENT_SOCKET: &str = "store.sock";
+pub(crate) const CLIENT_SOCKET: &str = "store.sock";
 /// The peer socket of a single-member cluster.
 const PEER_SOCKET: &str = "peers.sock";
 /// The maximum length of a Unix socket's path.

@@ -263,6 +263,16 @@ fn starts_that_cannot_work_say_why() {
     drop(running);
 }
 
+#[test]
+fn a_start_waits_for_the_folder_of_a_process_that_is_killed() {
+    let place = Place::new();
+    let first = place.up("one", &["--no-kubeconfig"]);
+    let mut second = Running::begin(&place.folder("one"), &place.folder("home"), &["up", "--no-kubeconfig"]);
+    second.wait_for("waiting for another process to release the data folder");
+    drop(first);
+    second.wait_for("ready to serve client requests");
+}
+
 /// A measurement; the targets are those of an optimised program on a machine with nothing else to do:
 /// `cargo test --profile checked --test cli -- --ignored --nocapture fifty_first_starts`
 #[test]
