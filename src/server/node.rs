@@ -16,7 +16,7 @@ use keelson_api::AppState;
 use keelson_api::edge::metrics::EtcdMetrics;
 use keelson_api::services::WatchCodec;
 use keelson_edge::tls::PeerConnector;
-use keelson_mvcc::{RocksEngine, RocksOptions, Store, StoreOptions};
+use keelson_mvcc::{RocksEngine, RocksOptions, Store, StoreError, StoreOptions};
 use keelson_raftstore::log_store::device::WalDevice;
 use keelson_raftstore::options::{MembershipOptions, NodeOptions, Timing};
 use keelson_raftstore::{FatalCause, Handle, LogOptions, NodeParts, StoreEvents};
@@ -284,11 +284,13 @@ async fn start_here(
 
     let db_dir = data_dir.join("db");
     let engine_error = |error: Box<dyn std::error::Error + Send + Sync>| {
-        StartError::new(
-            format!("open the store in {}", db_dir.display()),
-            "replace this member if its data is damaged: remove it, empty its folder, add it again",
-        )
-        .caused_by(error)
+        let remedy = match error.downcast_ref() {
+            Some(StoreError::NeedsUpgrade { .. } | StoreError::UnknownFormat { .. }) => {
+                "keep the data folder, and start the release that the other members run"
+            }
+            _ => "replace this member if its data is damaged: remove it, empty its folder, add it again",
+        };
+        StartError::new(format!("open the store in {}", db_dir.display()), remedy).caused_by(error)
     };
     let engine =
         RocksEngine::open(&db_dir, RocksOptions::default()).map_err(|error| engine_error(Box::new(error)))?;
@@ -314,7 +316,8 @@ async fn start_here(
     keelson_raftstore::start::<openraft_rt_tokio::TokioRuntime, _>(parts).await.map_err(|error| {
         StartError::new(
             "start the member",
-            "check that --data-dir and --wal-dir belong to the same member, and the disk with keelson doctor",
+            "check that this release is not older than the data, that --data-dir and --wal-dir belong to the same member, and \
+             the disk with keelson doctor",
         )
         .caused_by(error)
     })
