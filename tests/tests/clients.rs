@@ -101,3 +101,18 @@ async fn the_rust_client_works_on_one_member() {
 async fn the_rust_client_works_on_three_members() {
     rust(3).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grpc_for_python_works_on_a_unix_socket() {
+    let Some(python) = Program::Python.require() else { return };
+    let script = tests_folder().join("clients/python/unix_socket.py");
+    for kind in Kind::each(&[]) {
+        let mut cluster = Cluster::prepare(Options::new(kind, 1).quick()).expect("a folder");
+        let socket = format!("unix://{}", cluster.folder().join("store@1.sock").display());
+        let urls = format!("--listen-client-urls={},{socket}", cluster.member(0).client_url());
+        cluster.member_mut(0).add_flag(urls);
+        cluster.member_mut(0).start().expect("a start");
+        cluster.wait_ready(READY_WAIT).await.expect("it serves");
+        succeed(&python, &[script.to_str().expect("a path in UTF-8"), &socket], 1);
+    }
+}

@@ -25,6 +25,8 @@ enum Part {
     Integer { value: u64, shift: u32, then: Then },
     /// Before the length of a name, or of a value.
     Length { then: Then },
+    /// In a literal name that is `:authority` so far, with the bytes that are missing for it.
+    AuthorityName(&'static [u8]),
     /// In a string that does not matter.
     Skip { left: u64, then_value: bool },
     /// In the value of an authority.
@@ -39,7 +41,7 @@ enum Then {
     /// The number of a name; 0 if the name follows.
     NameIndex,
     /// The length of a name.
-    Name,
+    Name { huffman: bool },
     /// The length of a value that does not matter.
     Value,
     /// The length of an authority.
@@ -48,6 +50,8 @@ enum Then {
 
 /// `:authority` in HPACK's static table.
 const AUTHORITY_INDEX: u64 = 1;
+/// The same name as a literal, which gRPC's C core sends: plain, and in Huffman codes.
+const AUTHORITY_NAME: [&[u8]; 2] = [b":authority", b"\xb8\x3b\x53\x39\xec\x32\x7d\x7f"];
 /// Longer integers are an error of the client, for the library to find.
 const SHIFT_MAX: u32 = 56;
 
@@ -73,11 +77,21 @@ impl Block {
                 };
             }
             Part::Length { then } => {
+                let huffman = *byte & 0x80 != 0;
                 let then = match *then {
-                    Then::Authority { .. } => Then::Authority { huffman: *byte & 0x80 != 0 },
+                    Then::Name { .. } => Then::Name { huffman },
+                    Then::Authority { .. } => Then::Authority { huffman },
                     other => other,
                 };
                 self.integer(*byte, 7, then);
+            }
+            Part::AuthorityName(missing) => {
+                self.part = match *missing {
+                    [last] if last == byte => Part::Length { then: Then::Authority { huffman: false } },
+                    [next, rest @ ..] if next == byte => Part::AuthorityName(rest),
+                    [] | [_] => Part::Length { then: Then::Value },
+                    [_, rest @ ..] => Part::Skip { left: rest.len() as u64, then_value: true },
+                };
             }
             Part::Skip { left, then_value } => {
                 *left -= 1;
@@ -109,11 +123,14 @@ impl Block {
     fn after(value: u64, then: Then) -> Part {
         match (then, value) {
             (Then::Nothing, _) => Part::Start,
-            (Then::NameIndex, 0) => Part::Length { then: Then::Name },
+            (Then::NameIndex, 0) => Part::Length { then: Then::Name { huffman: false } },
             (Then::NameIndex, AUTHORITY_INDEX) => Part::Length { then: Then::Authority { huffman: false } },
             (Then::NameIndex, _) => Part::Length { then: Then::Value },
-            (Then::Name, 0) => Part::Length { then: Then::Value },
-            (Then::Name, left) => Part::Skip { left, then_value: true },
+            (Then::Name { .. }, 0) => Part::Length { then: Then::Value },
+            (Then::Name { huffman }, left) => match AUTHORITY_NAME[usize::from(huffman)] {
+                name if name.len() as u64 == left => Part::AuthorityName(name),
+                _ => Part::Skip { left, then_value: true },
+            },
             (Then::Value | Then::Authority { .. }, 0) => Part::Start,
             (Then::Value, left) => Part::Skip { left, then_value: false },
             (Then::Authority { huffman }, left) => Part::Authority { left, text: Text::new(huffman) },

@@ -1,12 +1,12 @@
-//! Makes an `:authority` that is a URL acceptable to the HTTP/2 library, in the received bytes.
+//! Makes an `:authority` that is a URL or a path acceptable to the HTTP/2 library, in the received bytes.
 //!
-//! Old gRPC clients (etcdctl 3.4 with `http://` in its endpoint, some clients of Unix sockets) send their whole target
-//! as `:authority`. Go's server takes any text there; `h2` resets such a request as malformed, has no option for it, and
+//! etcdctl 3.4 sends its whole endpoint as `:authority`, and gRPC for Python and Java the path of a Unix socket.
+//! Go's server takes any text there; `h2` resets such a request as malformed, has no option for it, and
 //! its maintainers decline one (hyperium/h2#442, #487, #525). A patched copy of the library would have to follow each of
 //! its security releases; this needs no more than HPACK's framing.
 //!
 //! # Invariants
-//! - Only literal values of `:authority` are touched, and in them only characters that the library would refuse the request for
+//! - Only literal values of `:authority` are touched, and in them only characters that have no place in a host and port
 //!   (the exception: the colon of a host called like a scheme).
 //! - Lengths stay the same, encoded and decoded, so both ends keep equal dynamic tables.
 //! - Total on any byte stream, however it is cut: each replacement differs from its original in the last bit of the code, so

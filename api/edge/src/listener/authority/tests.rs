@@ -179,3 +179,22 @@ proptest::proptest! {
         proptest::prop_assert_eq!(repaired(&stream, piece), repaired(&stream, usize::MAX));
     }
 }
+
+/// The fields as grpcio 1.85 and grpc-java 1.68 send them to a socket `a b@c:1:é.sock`.
+#[test]
+fn the_path_of_a_socket_becomes_an_authority_however_the_field_is_named() {
+    let literal = |huffman| [&[0x40][..], &string(":authority", huffman)].concat();
+    let python = &b"run%2Fa%20b@c:1:%C3%A9.sock"[..];
+    let java = &b"/run/a b@c:1:\xe9.sock"[..];
+    for name in [literal(false), literal(true), vec![0x41]] {
+        for path in [python, java, b"/run/a[1/b]]?c#d@"] {
+            let other = [&[0x40][..], &string(":authoritx", false), &string("a/b", false)].concat();
+            let block = [&other, &name, &[u8::try_from(path.len()).unwrap()][..], path].concat();
+            let stream = [&PREFACE[..], &frame(HEADERS, END_HEADERS, &block)].concat();
+            let out = repaired(&stream, 1);
+            let (before, authority) = out.split_at(out.len() - path.len());
+            assert!(stream.starts_with(before), "other fields stay");
+            assert!(http::uri::Authority::try_from(authority).is_ok(), "{}", authority.escape_ascii());
+        }
+    }
+}

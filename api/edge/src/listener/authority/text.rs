@@ -3,7 +3,7 @@
 //! Source: RFC 7541 appendix B.
 
 /// The characters of an authority, one byte of its code at a time.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Text {
     huffman: bool,
     /// Bits of a code that is not complete.
@@ -14,6 +14,12 @@ pub(super) struct Text {
     /// The first characters, to recognise a scheme.
     head: [u8; SCHEME_BYTES_MAX],
     len: usize,
+    /// The position of the host, behind a scheme if there is one.
+    host_at: usize,
+    /// Between the brackets of an IPv6 address.
+    bracketed: bool,
+    /// The colon before the port has come; there can be no second.
+    has_port: bool,
 }
 
 /// Schemes that clients of etcd put before an address.
@@ -31,7 +37,7 @@ const CODE_BITS_MAX: u32 = 8;
 
 impl Text {
     pub(super) fn new(huffman: bool) -> Self {
-        Text { huffman, code: 0, bits: 0, lost: false, head: [0; SCHEME_BYTES_MAX], len: 0 }
+        Text { huffman, ..Text::default() }
     }
 
     /// Corrects the byte if a character to be replaced ends in it; returns whether it did.
@@ -69,10 +75,23 @@ impl Text {
         self.len += 1;
         match character {
             b'/' => Some(b'3'),
-            b':' if at <= SCHEME_BYTES_MAX && SCHEMES.contains(&&self.head[..at]) => Some(b'B'),
-            // C-core percent-encodes the path of a Unix socket, and does not use Huffman codes.
-            b'%' if !self.huffman => Some(b'.'),
-            _ => None,
+            b':' if at <= SCHEME_BYTES_MAX && SCHEMES.contains(&&self.head[..at]) => {
+                self.host_at = at + "://".len();
+                Some(b'B')
+            }
+            b':' if self.bracketed => None,
+            b':' => std::mem::replace(&mut self.has_port, true).then_some(b'B'),
+            b'[' if at == self.host_at => {
+                self.bracketed = true;
+                None
+            }
+            b']' if self.bracketed => {
+                self.bracketed = false;
+                None
+            }
+            _ if self.huffman || character.is_ascii_alphanumeric() || b"-._~".contains(&character) => None,
+            // The path of a Unix socket, percent-encoded by gRPC's C core and raw from Java. Neither uses Huffman codes for it.
+            _ => Some(b'.'),
         }
     }
 }
