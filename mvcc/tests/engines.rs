@@ -235,3 +235,68 @@ fn a_failed_compaction_is_not_taken_for_done() {
     assert!(error.to_string().contains("db-1"), "{error}");
     assert!(engine.check_background().is_err(), "a hard error stays");
 }
+
+/// A folder on a file system of 64 MiB. Only a new process can have one of its own, so the calling test runs once more in a mount
+/// namespace; `None` in the outer run.
+#[cfg(feature = "rocks")]
+fn small_disk() -> Option<std::path::PathBuf> {
+    const VARIABLE: &str = "KEELSON_TEST_SMALL_DISK";
+    if let Some(folder) = std::env::var_os(VARIABLE) {
+        return Some(folder.into());
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let on_small_disk = |program: &std::path::Path, arguments: &[&str]| {
+        let mount = format!(r#"mount -t tmpfs -o size=64m tmpfs "${VARIABLE}" && exec "$0" "$@""#);
+        let mut command = std::process::Command::new("unshare");
+        command.args(["--map-root-user", "--mount", "sh", "-c", &mount]).arg(program).args(arguments);
+        command.env(VARIABLE, folder.path()).output()
+    };
+    if !on_small_disk("true".as_ref(), &[]).is_ok_and(|output| output.status.success()) {
+        let message = "no file system can be mounted here: run this as root";
+        assert!(std::env::var("KEELSON_REQUIRE_PEERS").as_deref() != Ok("1"), "{message}");
+        println!("SKIPPED: {message}");
+        return None;
+    }
+    // The harness names the threads of tests after them.
+    let test = std::thread::current().name().unwrap().to_owned();
+    let output = on_small_disk(&std::env::current_exe().unwrap(), &["--exact", &test]).unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    None
+}
+
+#[cfg(feature = "rocks")]
+#[test]
+fn a_slice_that_finds_no_room_is_tried_again() {
+    use keelson_mvcc::{RocksEngine, RocksOptions};
+    let Some(disk) = small_disk() else { return };
+    let engine = RocksEngine::open(&disk.join("db"), RocksOptions::default()).unwrap();
+    // Two files that overlap, so that the compaction has to write a third.
+    for value in [b"1", b"2"] {
+        let mut batch = engine.batch();
+        batch.put(Family::Hist, b"k", value);
+        engine.write(batch).unwrap();
+        engine.flush().unwrap();
+    }
+    let tables = || {
+        let files = std::fs::read_dir(disk.join("db/db-1")).unwrap();
+        files.filter(|file| file.as_ref().unwrap().path().extension() == Some("sst".as_ref())).count()
+    };
+    assert_eq!(tables(), 2);
+    let full = std::fs::write(disk.join("ballast"), vec![1; 65 << 20]).unwrap_err();
+    assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
+    // The first try runs out of room; the second is held back by RocksDB, which knows of that.
+    for _ in 0..2 {
+        assert_eq!(engine.drop_hist_slice(b"", u64::MAX).unwrap(), Some(Vec::new()), "the same slice again");
+        engine.check_background().expect("no room is no hard error");
+    }
+
+    std::fs::remove_file(disk.join("ballast")).unwrap();
+    // RocksDB waits a second after each failure.
+    assert!(
+        (0..120).any(|_| engine.drop_hist_slice(b"", u64::MAX).unwrap().is_none()),
+        "room is not noticed"
+    );
+    assert_eq!(tables(), 1);
+    assert_eq!(engine.get(Family::Hist, b"k").unwrap().as_deref(), Some(&b"2"[..]));
+}
