@@ -90,6 +90,14 @@ async fn the_level_waits_for_every_member_and_then_stops_an_old_one() {
         clock::until(READY_WAIT, || async { client.cluster().member_add(add.clone()).await })
             .await
             .expect("added");
+        // It asks the first member that responds for its id, and that one may not have applied the change yet.
+        for member in 0..late {
+            let client = Client::lazy(&cluster.member(member).client_url());
+            let list = pb::MemberListRequest { linearizable: true };
+            clock::until(READY_WAIT, || async { client.cluster().member_list(list).await })
+                .await
+                .expect("listed");
+        }
         assert_too_old(cluster.member_mut(late), level);
         upgrade("check", &url, 0, "nothing to finish");
     }
