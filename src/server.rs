@@ -11,6 +11,7 @@
 mod auto_compaction;
 mod corruption;
 mod disk_space;
+mod first_start;
 mod folder_lock;
 mod footprint;
 mod health;
@@ -168,7 +169,11 @@ async fn serve(config: EffectiveConfig) -> Result<(), StartError> {
         ready = ready_to_serve(&config, &state) => ready?,
     }
     phases::done("store ready");
-    tokio::spawn(node::note_birth(node.identity.clone(), config.member.data_dir.clone(), state.clone()));
+    tokio::spawn(first_start::note_birth(
+        node.identity.clone(),
+        config.member.data_dir.clone(),
+        state.clone(),
+    ));
     tokio::spawn(keelson_api::members::publish(
         state.clone(),
         keelson_api::members::MemberAttributes {

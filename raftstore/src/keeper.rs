@@ -13,6 +13,7 @@ use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
 use openraft::{Instant, ServerState};
 
 use crate::compactor;
+use crate::connected;
 use crate::leader_loss;
 use crate::membership::{self, Plan};
 use crate::node::{Core, FatalCause};
@@ -63,6 +64,7 @@ pub(crate) async fn run<RT: AsyncRuntime, E: KvEngine>(core: Arc<Core<RT, E>>) {
         join(&core).await;
         keeper.lost(&core).await;
         leader_loss::look(&core);
+        connected::observe(&core);
         keeper.tell_changes(&core);
         core.rest();
         RT::sleep(pause).await;

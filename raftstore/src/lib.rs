@@ -45,6 +45,7 @@ pub mod wire;
 mod clock;
 mod compactor;
 mod confirm;
+mod connected;
 mod facts;
 mod handle;
 mod keeper;

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::codec::MembershipRow;
+use crate::connected::Connections;
 use crate::consensus::{MemberError, NewMember};
 use crate::net::message::MemberChange;
 use crate::options::MembershipOptions;
@@ -57,7 +58,7 @@ impl Scene<'_> {
     }
 
     /// Voters and those on their way to it.
-    fn voting(&self) -> Vec<MemberId> {
+    pub(crate) fn voting(&self) -> Vec<MemberId> {
         let nodes = self.membership.nodes().filter(|(id, node)| node.joining || self.is_voter(**id));
         nodes.map(|(id, _)| *id).collect()
     }
@@ -69,6 +70,13 @@ impl Scene<'_> {
 
     fn connected(&self, id: MemberId) -> bool {
         id == self.leader || self.sights.get(&id).is_some_and(|sight| sight.connected)
+    }
+
+    /// The number of voting members that have been connected for the health interval, the leader included.
+    fn active(&self, connections: &Connections, options: &MembershipOptions) -> usize {
+        let steady = |id| connections.get(id).is_some_and(|ms| *ms >= options.health_interval_ms);
+        let voting = self.voting();
+        voting.iter().filter(|id| **id == self.leader || steady(*id)).count()
     }
 
     fn check_urls_are_free(&self, id: MemberId, urls: &[String]) -> Result<(), MemberError> {
@@ -95,20 +103,21 @@ impl Scene<'_> {
     ) -> Result<(), MemberError> {
         let members = voting.len() + extra;
         let started = voting.iter().filter(|id| self.started(**id)).count() + extra_started;
-        if started < members / 2 + 1 { Err(MemberError::NotEnoughStarted) } else { Ok(()) }
+        if started < quorum(members) { Err(MemberError::NotEnoughStarted) } else { Ok(()) }
     }
 }
 
 /// Checks `change` and gives what to propose for it.
 pub(crate) fn plan(
     scene: &Scene<'_>,
+    connections: &Connections,
     change: &MemberChange,
     options: &MembershipOptions,
 ) -> Result<Plan, MemberError> {
     match change {
-        MemberChange::Add(member) => add(scene, member, options),
+        MemberChange::Add(member) => add(scene, connections, member, options),
         MemberChange::Promote(id) => promote(scene, *id, options),
-        MemberChange::Remove(id) => remove(scene, *id, options),
+        MemberChange::Remove(id) => remove(scene, connections, *id, options),
         MemberChange::Update { id, peer_urls } => {
             let node = scene.node(*id)?;
             scene.check_urls_are_free(*id, peer_urls)?;
@@ -117,7 +126,12 @@ pub(crate) fn plan(
     }
 }
 
-fn add(scene: &Scene<'_>, member: &NewMember, options: &MembershipOptions) -> Result<Plan, MemberError> {
+fn add(
+    scene: &Scene<'_>,
+    connections: &Connections,
+    member: &NewMember,
+    options: &MembershipOptions,
+) -> Result<Plan, MemberError> {
     if options.strict {
         let voting = scene.voting();
         // One member is up and grows to two: the start of every cluster that is grown one by one.
@@ -125,7 +139,8 @@ fn add(scene: &Scene<'_>, member: &NewMember, options: &MembershipOptions) -> Re
         if !member.learner && !first_growth {
             scene.check_majority_started(&voting, 1, 0)?;
         }
-        if !voting.iter().all(|id| scene.connected(*id)) {
+        // The new member counts as one that is down.
+        if !first_growth && scene.active(connections, options) < quorum(voting.len() + 1) {
             return Err(MemberError::Unhealthy);
         }
     }
@@ -165,19 +180,21 @@ fn promote(scene: &Scene<'_>, id: MemberId, options: &MembershipOptions) -> Resu
     })))
 }
 
-fn remove(scene: &Scene<'_>, id: MemberId, options: &MembershipOptions) -> Result<Plan, MemberError> {
+fn remove(
+    scene: &Scene<'_>,
+    connections: &Connections,
+    id: MemberId,
+    options: &MembershipOptions,
+) -> Result<Plan, MemberError> {
     let node = scene.node(id)?;
     let voting = scene.is_voter(id) || node.joining;
     if options.strict && voting {
         let others: Vec<_> = scene.voting().into_iter().filter(|other| *other != id).collect();
         scene.check_majority_started(&others, 0, 0)?;
         // One that is down is not part of what keeps the cluster alive: removing it is the repair.
-        if scene.connected(id) {
-            let members = scene.voting();
-            let active = members.iter().filter(|member| scene.connected(**member)).count();
-            if active - 1 < 1 + (members.len() - 1) / 2 {
-                return Err(MemberError::Unhealthy);
-            }
+        let up = id == scene.leader || connections.contains_key(&id);
+        if up && scene.active(connections, options) <= quorum(others.len()) {
+            return Err(MemberError::Unhealthy);
         }
     }
     if scene.is_voter(id) && scene.membership.voter_ids().count() == 1 {
@@ -207,6 +224,10 @@ pub(crate) fn successor(scene: &Scene<'_>) -> Option<MemberId> {
     let others = scene.membership.voter_ids().filter(|id| *id != scene.leader && scene.connected(*id));
     others
         .max_by_key(|id| (scene.sights.get(id).and_then(|sight| sight.matched_next), std::cmp::Reverse(*id)))
+}
+
+fn quorum(members: usize) -> usize {
+    members / 2 + 1
 }
 
 fn with(

@@ -16,10 +16,11 @@ use keelson_watch::Hub;
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::{ChangeMembers, Instant, Precondition, Raft, RaftMetrics, ServerState};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rand::Rng;
 
 use crate::clock::Clock;
+use crate::connected::{self, Connections, Period};
 use crate::consensus::{CallHandler, MemberError, Members, Status, TimeoutCause, TransferError};
 use crate::facts::{Facts, members};
 use crate::handle::Handle;
@@ -81,6 +82,17 @@ pub enum FatalCause {
     /// A write to the log has not come back for too long.
     #[error("a write to the log has been waiting for {0} ms: the disk stalls")]
     DiskStalled(u64),
+    /// The log lacks an entry that the member has acknowledged to the leader.
+    #[error(
+        "member {member:x} has acknowledged entry {acknowledged}, but its log lacks it: its data were put back from an older \
+         copy, or its disk lost synced writes"
+    )]
+    LogReverted {
+        /// The member.
+        member: MemberId,
+        /// The index of that entry.
+        acknowledged: u64,
+    },
 }
 
 /// Why a member did not start.
@@ -108,6 +120,7 @@ pub struct Core<RT: AsyncRuntime, E: KvEngine> {
     pub(crate) log: Arc<Log>,
     pub(crate) links: Arc<Links>,
     pub(crate) facts: Arc<Facts>,
+    pub(crate) connected: Mutex<Period>,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) reads: Reads,
     pub(crate) applied: Progress,
@@ -172,6 +185,12 @@ pub async fn start<RT: AsyncRuntime, E: KvEngine>(parts: NodeParts<E>) -> Result
     let raft = Raft::build(member, config, factory, LogStore::<RT>::new(log.clone()), machine)
         .await
         .map_err(|error| StartError::Raft(error.to_string()))?;
+    let metrics = raft.metrics();
+    links.set_matched(move |peer, vote| {
+        let metrics = metrics.borrow_watched();
+        let replication = metrics.replication.as_ref().filter(|_| metrics.vote == *vote);
+        replication.and_then(|replication| *replication.get(&peer)?).map_or(0, |matched| matched.index + 1)
+    });
     around.running.store(true, Ordering::Release);
     raft.run();
 
@@ -182,6 +201,7 @@ pub async fn start<RT: AsyncRuntime, E: KvEngine>(parts: NodeParts<E>) -> Result
         log,
         links,
         facts,
+        connected: Mutex::default(),
         proposals,
         reads: Reads::default(),
         applied,
@@ -348,9 +368,18 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
         timeout: Duration,
     ) -> Result<LogId, Option<MemberError>> {
         let deadline = RT::Instant::now() + timeout;
+        let options = &self.options.membership;
         loop {
-            let planned = self.with_scene(|scene, at| {
-                membership::plan(scene, change, &self.options.membership).map(|plan| (plan, at))
+            let asked_at = self.with_scene(|_, at| at).ok_or(None)?;
+            let connections = match change {
+                MemberChange::Add(_) | MemberChange::Remove(_) if options.strict => {
+                    connected::ask(self, self.options.timing.election()).await
+                }
+                _ => Connections::new(),
+            };
+            // The answers hold for the membership in which they were asked: the proposal depends on it.
+            let planned = self.with_scene(|scene, _| {
+                membership::plan(scene, &connections, change, options).map(|plan| (plan, asked_at))
             });
             let (plan, at) = planned.ok_or(None)?.map_err(Some)?;
             match self.propose_membership(plan, at).await? {

@@ -138,11 +138,13 @@ pub struct MembershipOptions {
     pub learners_max: usize,
     /// Refuse changes that would leave the members that are up without a quorum.
     pub strict: bool,
+    /// How long a member must have been connected to count for that quorum; etcd's `HealthInterval`.
+    pub health_interval_ms: u64,
 }
 
 impl Default for MembershipOptions {
     fn default() -> Self {
-        MembershipOptions { learners_max: 1, strict: true }
+        MembershipOptions { learners_max: 1, strict: true, health_interval_ms: 5000 }
     }
 }
 

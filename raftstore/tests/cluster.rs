@@ -13,7 +13,7 @@ use common::*;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use keelson_raftstore::{
-    Begin, CallError, CallHandler, MemberError, MemberId, NewMember, ProposeError, TimeoutCause,
+    Begin, CallError, CallHandler, FatalCause, MemberError, MemberId, NewMember, ProposeError, TimeoutCause,
     TransferError,
 };
 use keelson_wal::disk::Crash;
@@ -453,6 +453,67 @@ fn the_leader_can_be_removed_and_a_sole_member_cannot() {
         let alone = Simulated::started(1).await;
         alone.leader().await;
         assert_eq!(alone.node(1).remove_member(1, TIMEOUT).await, Err(MemberError::NotEnoughStarted));
+    });
+}
+
+#[test]
+fn members_are_changed_once_they_have_been_connected_for_five_seconds_whoever_leads() {
+    run(async || {
+        let mut cluster = Simulated::new();
+        cluster.tune = |options| options.membership.health_interval_ms = 5000;
+        for id in 1..=3 {
+            cluster.start(id, bootstrap(1..=3)).await.expect("starts");
+        }
+        let first = cluster.leader().await;
+        let (second, third) = (1 + first % 3, 1 + (first + 1) % 3);
+        let add =
+            async |cluster: &Simulated| cluster.node(first).add_member(new_member(9, true), TIMEOUT).await;
+        SimRuntime::sleep(Duration::from_millis(4500)).await;
+        assert_eq!(add(&cluster).await, Err(MemberError::Unhealthy));
+        assert_eq!(cluster.node(second).remove_member(third, TIMEOUT).await, Err(MemberError::Unhealthy));
+
+        // A new leader does not begin the time anew.
+        SimRuntime::sleep(Duration::from_millis(600)).await;
+        cluster.node(first).transfer_leader(second, TIMEOUT).await.expect("transferred");
+        assert_eq!(cluster.leader().await, second);
+        add(&cluster).await.expect("added");
+
+        // A restart does, however short it is.
+        cluster.crash(third, Crash::KeepAll);
+        cluster.start(third, Begin::Join).await.expect("starts");
+        cluster.leader().await;
+        assert_eq!(cluster.node(second).remove_member(first, TIMEOUT).await, Err(MemberError::Unhealthy));
+        cluster.node(second).remove_member(9, TIMEOUT).await.expect("a learner can always be removed");
+        cluster.crash(third, Crash::KeepAll);
+        cluster.node(second).remove_member(third, TIMEOUT).await.expect("and a member that is down");
+    });
+}
+
+#[test]
+fn a_member_whose_log_went_back_is_stopped_and_the_others_go_on() {
+    run(async || {
+        let mut cluster = Simulated::started(3).await;
+        let leader = cluster.leader().await;
+        let victim = 1 + leader % 3;
+        cluster.stop(victim).await;
+        let machine = &cluster.machines[&victim];
+        let image =
+            Machine { disk: machine.disk.fork(), engine: machine.engine.crashed_copy(), ..machine.clone() };
+        cluster.start(victim, Begin::Join).await.expect("starts");
+        cluster.put(victim, "lost", "v").await.expect("applied");
+        cluster.stop(victim).await;
+        // The leader has an entry to send, so that its append stream meets the old log too.
+        cluster.put(leader, "later", "v").await.expect("applied");
+        assert_eq!(*cluster.fatal.lock(), []);
+
+        cluster.machines.insert(victim, image);
+        cluster.start(victim, Begin::Join).await.expect("starts");
+        let told = cluster.wait("the member to stop", || cluster.fatal.lock().first().cloned()).await;
+        assert!(matches!(told, (_, FatalCause::LogReverted { member, .. }) if member == victim), "{told:?}");
+        SimRuntime::sleep(Duration::from_secs(5)).await;
+        assert_eq!(cluster.get(victim, "lost"), None, "it is not caught up in silence");
+        cluster.put(leader, "after", "v").await.expect("the others go on");
+        assert_eq!(*cluster.fatal.lock(), [told]);
     });
 }
 

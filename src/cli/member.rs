@@ -144,6 +144,9 @@ fn remedy(error: &ReplaceError) -> &'static str {
         ReplaceError::Remote(RemoteError::Tls(_)) => "check --cacert, --cert and --key",
         ReplaceError::Remote(RemoteError::Endpoint(_)) => "correct --endpoints",
         ReplaceError::Remote(RemoteError::Unreachable(_)) => "check --endpoints and that members run",
+        ReplaceError::Remote(RemoteError::Unhealthy(_)) => {
+            "keelson ctl endpoint health --cluster shows the members that are down; bring them back, and run the command again"
+        }
         ReplaceError::Remote(_) => {
             "where the cluster has no quorum, bring one back; where it is lost for good, see keelson recover --help"
         }

@@ -19,6 +19,8 @@ pub use remote::{Access, Remote, RemoteError};
 
 /// Pause between two looks at a member that catches up.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
+/// The wait in all for a cluster that calls itself unhealthy: a member counts five seconds after its start.
+const UNHEALTHY_WAIT: Duration = Duration::from_secs(30);
 
 /// Why a member was not replaced.
 #[derive(Debug, thiserror::Error)]
@@ -62,44 +64,43 @@ pub async fn replace(
     mut tell: impl FnMut(&str),
 ) -> Result<(), ReplaceError> {
     let clock = TokioClock::new();
-    let mut waited = Duration::ZERO;
+    let (mut waited, mut unhealthy) = (Duration::ZERO, Duration::ZERO);
     loop {
         let (members, steps) = look(remote, wanted, removed).await?;
-        match steps.first() {
+        let made = match steps.first() {
             None => return Ok(()),
-            Some(Step::AddLearner) => {
-                let id = remote.add_learner(&wanted.peer_urls).await?;
-                tell(&format!(
-                    "added learner {id:x}; start it now, with an empty folder:\n  {}",
-                    start(&members, wanted)
-                ));
+            Some(Step::AddLearner) => remote.add_learner(&wanted.peer_urls).await.map(|id| {
+                let start = start(&members, wanted);
+                tell(&format!("added learner {id:x}; start it now, with an empty folder:\n  {start}"));
+            }),
+            Some(Step::Promote { id }) => {
+                remote.promote(*id).await.map(|()| tell(&format!("promoted {id:x}: it votes")))
             }
-            Some(Step::Promote { id }) => match remote.promote(*id).await {
-                Ok(()) => tell(&format!("promoted {id:x}: it votes")),
-                Err(RemoteError::NotReady) if waited < wait => {
-                    waited += LOOK_PAUSE;
-                    clock.sleep(LOOK_PAUSE).await;
-                }
-                Err(RemoteError::NotReady) => return Err(ReplaceError::Slow(*id)),
-                Err(error) => return Err(error.into()),
-            },
-            Some(Step::AwaitHealthy { id }) => {
+            Some(Step::AwaitHealthy { .. }) => Err(RemoteError::NotReady),
+            Some(Step::Remove { id }) => remote.remove(*id).await.map(|()| {
+                tell(&format!("removed {id:x}; its folder is of no use any more"));
+                removed = true;
+            }),
+        };
+        match (made, steps.as_slice()) {
+            // The endpoint that answers may have been its own.
+            (Ok(()), [Step::Remove { .. }]) => return Ok(()),
+            (Ok(()), _) => continue,
+            (Err(RemoteError::NotReady), [Step::Promote { id } | Step::AwaitHealthy { id }, ..]) => {
                 if waited >= wait {
                     return Err(ReplaceError::Slow(*id));
                 }
                 waited += LOOK_PAUSE;
-                clock.sleep(LOOK_PAUSE).await;
             }
-            Some(Step::Remove { id }) => {
-                remote.remove(*id).await?;
-                tell(&format!("removed {id:x}; its folder is of no use any more"));
-                // The endpoint that answers may have been its own.
-                if steps.len() == 1 {
-                    return Ok(());
+            (Err(RemoteError::Unhealthy(_)), _) if unhealthy < UNHEALTHY_WAIT => {
+                if unhealthy.is_zero() {
+                    tell("waiting until the members have been connected for five seconds");
                 }
-                removed = true;
+                unhealthy += LOOK_PAUSE;
             }
+            (Err(error), _) => return Err(error.into()),
         }
+        clock.sleep(LOOK_PAUSE).await;
     }
 }
 

@@ -22,6 +22,9 @@ const HEALTH_WAIT: Duration = Duration::from_secs(3);
 /// A change of the membership waits for a majority's disks.
 const CALL_WAIT: Duration = Duration::from_secs(15);
 
+/// The refusal of the strict reconfiguration check.
+const UNHEALTHY: &str = "etcdserver: unhealthy cluster";
+
 /// How to get in.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
@@ -52,6 +55,9 @@ pub enum RemoteError {
     /// The learner has not caught up yet.
     #[error("the learner has not caught up")]
     NotReady,
+    /// Too few members have been connected for five seconds.
+    #[error("{0}: {UNHEALTHY}")]
+    Unhealthy(&'static str),
     /// The cluster refused.
     #[error("{action}: {}", .status.message())]
     Refused {
@@ -169,7 +175,10 @@ impl Remote {
 }
 
 fn refused(action: &'static str) -> impl FnOnce(Status) -> RemoteError {
-    move |status| RemoteError::Refused { action, status: Box::new(status) }
+    move |status| match status.message() {
+        UNHEALTHY => RemoteError::Unhealthy(action),
+        _ => RemoteError::Refused { action, status: Box::new(status) },
+    }
 }
 
 async fn login(

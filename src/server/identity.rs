@@ -37,6 +37,10 @@ pub(crate) struct Identity {
     /// is made again. After that a member without a log has lost it, and must not begin anew.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) first: Option<BTreeMap<u64, Vec<String>>>,
+    /// The index of an acknowledged entry that the log was found to lack. Such a member does not start again: only the leader
+    /// that found it out knows, and without that leader the member would vote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lost_entry: Option<u64>,
 }
 
 /// One of the first members of a cluster.
@@ -61,7 +65,7 @@ pub(crate) enum IdentityError {
 impl Identity {
     /// A new identity, not yet written down.
     pub(crate) fn new(cluster: u64, member: u64) -> Self {
-        Identity { format_version: FORMAT_VERSION, cluster, member, first: None }
+        Identity { format_version: FORMAT_VERSION, cluster, member, first: None, lost_entry: None }
     }
 
     /// How a member without a log begins.

@@ -8,7 +8,7 @@
 //!   from what is durable.
 
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -25,11 +25,11 @@ use keelson_watch::{Hub, HubOptions};
 use tokio::sync::oneshot;
 
 use super::StartError;
-use super::identity::{FirstMember, Identity, IdentityError, cluster_id, first_members};
+use super::first_start::begin_new;
+use super::identity::{Identity, IdentityError};
 use super::no_sync::OptionalSync;
 use super::observe::LogObserver;
 use super::peer_traffic::PeerTraffic;
-use super::peers;
 use crate::config::EffectiveConfig;
 
 /// A running member.
@@ -57,6 +57,10 @@ pub(super) async fn start(
         Some(identity) => identity,
         None => begin_new(config, &connector).await?,
     };
+    if let Some(acknowledged) = identity.lost_entry {
+        let cause = FatalCause::LogReverted { member: identity.member, acknowledged };
+        return Err(StartError::new(cause.to_string(), replace_member(identity.member)));
+    }
     traffic.is_of(identity.member);
     let (stop, stopped) = oneshot::channel();
     let (started, handle) = oneshot::channel();
@@ -121,142 +125,6 @@ impl Node {
     }
 }
 
-/// Decides who a member without data is, and writes it down.
-async fn begin_new(config: &EffectiveConfig, connector: &PeerConnector) -> Result<Identity, StartError> {
-    let data_dir = &config.member.data_dir;
-    if has_data(config) {
-        return Err(StartError::new(
-            format!("{} holds data but no identity.json", data_dir.display()),
-            "restore identity.json from a copy, or replace this member: remove it from the cluster, empty the folder \
-             and add it as a new member",
-        ));
-    }
-    let first = first_members(config);
-    let own = first.iter().find(|member| member.name == config.member.name).cloned().ok_or_else(|| {
-        StartError::new(
-            format!("--initial-cluster does not name this member, {:?}", config.member.name),
-            "add name=peer-url for it",
-        )
-    })?;
-    let identity = if config.cluster.join_existing {
-        join(config, connector, &first, &own).await?
-    } else {
-        refuse_second_birth(connector, &first, &own).await?;
-        let urls = first.iter().map(|member| (member.id, member.peer_urls.clone())).collect();
-        let mut identity = Identity::new(cluster_id(&first), own.id);
-        identity.first = Some(urls);
-        identity
-    };
-    identity.save(data_dir).map_err(identity_error)?;
-    Ok(identity)
-}
-
-/// Writes down that the member has begun, once its cluster has a leader and its log therefore a vote.
-pub(super) async fn note_birth(mut identity: Identity, data_dir: PathBuf, state: AppState) {
-    if identity.first.take().is_none() {
-        return;
-    }
-    loop {
-        let changed = state.consensus.changed();
-        if state.consensus.leader().is_some() {
-            break;
-        }
-        changed.await;
-    }
-    let saved = tokio::task::spawn_blocking(move || identity.save(&data_dir)).await;
-    if let Ok(Err(error)) = saved {
-        tracing::warn!(%error, "cannot record that this member has started; the next start tries again");
-    }
-}
-
-/// Finds this member's id in the cluster it was added to.
-async fn join(
-    config: &EffectiveConfig,
-    connector: &PeerConnector,
-    first: &[FirstMember],
-    own: &FirstMember,
-) -> Result<Identity, StartError> {
-    let mut last_error = None;
-    for url in first.iter().filter(|member| member.id != own.id).flat_map(|member| &member.peer_urls) {
-        match peers::ask(connector, url).await {
-            Ok(answer) => {
-                let mine = |peer: &&peers::Peer| peer.peer_urls.iter().any(|url| own.peer_urls.contains(url));
-                let Some(peer) = answer.members.iter().find(mine) else {
-                    return Err(StartError::new(
-                        format!("the cluster at {url} has no member at {}", own.peer_urls.join(",")),
-                        format!("add it first: etcdctl member add {} --peer-urls=...", config.member.name),
-                    ));
-                };
-                if !peer.name.is_empty() {
-                    return Err(born_before(peer.id));
-                }
-                return Ok(Identity::new(answer.cluster, peer.id));
-            }
-            Err(error) => {
-                tracing::warn!(url, error = %error, "cannot ask a member for the list of members");
-                last_error = Some(error);
-            }
-        }
-    }
-    let error = StartError::new(
-        "no member of the existing cluster answered",
-        "check --initial-cluster and that the other members run",
-    );
-    Err(match last_error {
-        Some(cause) => error.caused_by(cause),
-        None => error,
-    })
-}
-
-/// A member that was up before and comes back with an empty folder has forgotten its votes: it must not come back. And where a cluster
-/// runs that does not know this member, the others that do not either would found a second one beside it.
-async fn refuse_second_birth(
-    connector: &PeerConnector,
-    first: &[FirstMember],
-    own: &FirstMember,
-) -> Result<(), StartError> {
-    let others =
-        first.iter().filter(|member| member.id != own.id).filter_map(|member| member.peer_urls.first());
-    let answers = others.map(|url| async move { Some((url, peers::ask(connector, url).await.ok()?)) });
-    for (url, answer) in futures::future::join_all(answers).await.into_iter().flatten() {
-        match answer.members.iter().find(|peer| peer.id == own.id) {
-            // A name is published by a member that has served.
-            Some(peer) if !peer.name.is_empty() => return Err(born_before(own.id)),
-            // One without members has not begun either.
-            None if !answer.members.is_empty() => {
-                return Err(stranger(own, url, answer.cluster, cluster_id(first)));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
-fn stranger(own: &FirstMember, url: &str, theirs: u64, ours: u64) -> StartError {
-    StartError::new(
-        format!(
-            "cluster id mismatch: cluster {theirs:x} runs at {url} and does not know this member, whose \
-             --initial-cluster is that of {ours:x}"
-        ),
-        format!(
-            "to join it: etcdctl member add {} --peer-urls={}, then start with --initial-cluster-state=existing; for a new \
-             cluster, name addresses at which no other runs",
-            own.name,
-            own.peer_urls.join(",")
-        ),
-    )
-}
-
-fn born_before(id: u64) -> StartError {
-    StartError::new(
-        format!("member {id:x} has already been bootstrapped, but its data folder is empty"),
-        format!(
-            "restore its data, or replace it: etcdctl member remove {id:x}, then etcdctl member add, then start with \
-             --initial-cluster-state=existing"
-        ),
-    )
-}
-
 async fn start_here(
     config: &EffectiveConfig,
     identity: &Identity,
@@ -266,6 +134,8 @@ async fn start_here(
 ) -> Result<Handle<RocksEngine>, StartError> {
     let data_dir = &config.member.data_dir;
     let wal_dir = config.member.wal_dir.clone().unwrap_or_else(|| data_dir.join("wal"));
+    let db_dir = data_dir.join("db");
+    refuse_missing_log(&wal_dir, &db_dir, identity.member)?;
     let wal_identity = WalIdentity { cluster: identity.cluster, member: identity.member };
     let wal_options = WalOptions::new(wal_identity, Box::new(rand::random));
     let disk = OptionalSync { sync: !config.unsafe_no_fsync };
@@ -282,7 +152,6 @@ async fn start_here(
         StartError::new("start the log's threads", "check the limit of processes").caused_by(error)
     })?;
 
-    let db_dir = data_dir.join("db");
     let engine_error = |error: Box<dyn std::error::Error + Send + Sync>| {
         let remedy = match error.downcast_ref() {
             Some(StoreError::NeedsUpgrade { .. } | StoreError::UnknownFormat { .. }) => {
@@ -302,6 +171,7 @@ async fn start_here(
         ..HubOptions::default()
     };
     let hub = Hub::new(hub_options, Arc::new(StoreEvents(store.reader())), Arc::new(WatchCodec));
+    let (own, own_dir) = (identity.clone(), data_dir.clone());
     let parts = NodeParts {
         options: node_options(config, identity),
         device: Arc::new(WalDevice::new(writer, reader)),
@@ -311,7 +181,7 @@ async fn start_here(
         hub,
         transport: super::ports::transport(connector, traffic),
         begin: identity.begin(),
-        on_fatal: Box::new(end_process),
+        on_fatal: Box::new(move |cause| end_process(cause, &own, &own_dir)),
     };
     keelson_raftstore::start::<openraft_rt_tokio::TokioRuntime, _>(parts).await.map_err(|error| {
         StartError::new(
@@ -321,6 +191,25 @@ async fn start_here(
         )
         .caused_by(error)
     })
+}
+
+/// The log is created before the engine. An engine without one has lost the member's votes, and the writes since its last flush.
+fn refuse_missing_log(wal_dir: &Path, db_dir: &Path, member: u64) -> Result<(), StartError> {
+    let has_no_segment = match std::fs::read_dir(wal_dir) {
+        Ok(files) => !files.flatten().any(|file| file.path().extension() == Some("wal".as_ref())),
+        // Other errors are reported when the log is opened.
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    };
+    if !has_no_segment || !db_dir.join("current").exists() {
+        return Ok(());
+    }
+    Err(StartError::new(
+        format!("{} holds data, but {} holds no log", db_dir.display(), wal_dir.display()),
+        format!(
+            "check --wal-dir, and that its disk is mounted; if the log is lost, {}",
+            replace_member(member)
+        ),
+    ))
 }
 
 fn node_options(config: &EffectiveConfig, identity: &Identity) -> NodeOptions {
@@ -333,13 +222,23 @@ fn node_options(config: &EffectiveConfig, identity: &Identity) -> NodeOptions {
         membership: MembershipOptions {
             learners_max: config.cluster.learners_max,
             strict: config.cluster.strict_reconfig_check,
+            ..MembershipOptions::default()
         },
         ..NodeOptions::new(identity.cluster, identity.member)
     }
 }
 
 /// No acknowledgement may follow a failure of log, engine or Raft, so nothing is unwound.
-fn end_process(cause: FatalCause) {
+fn end_process(cause: FatalCause, identity: &Identity, data_dir: &Path) {
+    if let FatalCause::LogReverted { member, acknowledged } = cause {
+        let mut marked = identity.clone();
+        (marked.first, marked.lost_entry) = (None, Some(acknowledged));
+        if let Err(error) = marked.save(data_dir) {
+            tracing::error!(%error, "cannot record that this member must not start again");
+        }
+        tracing::error!(%cause, remedy = replace_member(member), "the member must not vote; ending the process");
+        std::process::exit(1);
+    }
     let error = StartError::new("go on", "see the log above").caused_by(cause);
     tracing::error!(
         cause = error.source().map(ToString::to_string),
@@ -349,11 +248,11 @@ fn end_process(cause: FatalCause) {
     std::process::exit(1);
 }
 
-fn has_data(config: &EffectiveConfig) -> bool {
-    let wal_dir = config.member.wal_dir.clone().unwrap_or_else(|| config.member.data_dir.join("wal"));
-    [wal_dir, config.member.data_dir.join("db")]
-        .iter()
-        .any(|folder| std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()))
+fn replace_member(id: u64) -> String {
+    format!(
+        "replace this member: etcdctl member remove {id:x}, empty its data folder, then etcdctl member add and start with \
+         --initial-cluster-state=existing; if no other member has the data, see keelson recover --help"
+    )
 }
 
 pub(crate) fn make_private(folder: &Path) -> Result<(), StartError> {
@@ -377,7 +276,7 @@ pub(crate) fn make_private(folder: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
-fn identity_error(error: IdentityError) -> StartError {
+pub(super) fn identity_error(error: IdentityError) -> StartError {
     StartError::new("read or write the member's identity", "check the folder's permissions and free space")
         .caused_by(error)
 }

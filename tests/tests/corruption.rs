@@ -143,7 +143,9 @@ async fn a_periodic_check_names_the_damaged_member_which_answers_no_more() {
 
     // What the log advises.
     let remove = pb::MemberRemoveRequest { id: victim_id };
-    client(&cluster, sound).cluster().member_remove(remove).await.expect("a removal");
+    // Refused until the member that was started last has been connected for five seconds.
+    let removal = || async { client(&cluster, sound).cluster().member_remove(remove).await };
+    clock::until(READY_WAIT, removal).await.expect("a removal");
     let disarm = pb::AlarmRequest { action: 2, member_id: victim_id, alarm: 2 };
     client(&cluster, sound).maintenance().alarm(disarm).await.expect("a disarming");
     put(&client(&cluster, sound), "new").await.expect("a put");

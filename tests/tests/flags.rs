@@ -360,6 +360,27 @@ async fn wal_dir_takes_the_log_elsewhere() {
 }
 
 #[tokio::test]
+async fn a_wal_dir_without_the_log_of_the_data_is_refused() {
+    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let mut cluster = start(kind, &[]).await;
+    put(&client(&cluster), "a", "1").await.unwrap();
+    let (own, empty) = (cluster.member(0).data().join("wal"), cluster.folder().join("unmounted"));
+    std::fs::create_dir_all(empty.join("lost+found")).unwrap();
+    let member = cluster.member_mut(0);
+    member.kill();
+    member.add_flag(format!("--wal-dir={}", empty.display()));
+    member.start().unwrap();
+    assert_eq!(member.wait_end(READY_WAIT).expect("it refuses").code(), Some(1));
+    assert!(member.log_text().contains("unmounted holds no log"), "{}", member.log_text());
+
+    member.add_flag(format!("--wal-dir={}", own.display()));
+    member.start().unwrap();
+    cluster.wait_ready(READY_WAIT).await.unwrap();
+    let read = pb::RangeRequest { key: "a".into(), ..Default::default() };
+    assert_eq!(client(&cluster).kv().range(read).await.unwrap().into_inner().count, 1);
+}
+
+#[tokio::test]
 async fn socket_reuse_port_lets_two_listen() {
     for kind in Kind::each(&[]) {
         for (flags, together) in [(&["--socket-reuse-port"][..], true), (&[], false)] {

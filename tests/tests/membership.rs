@@ -2,6 +2,7 @@
 //!
 //! `cargo test -p keelson-tests --test membership`. Every test runs on real etcd first, except where Keelson promises more.
 
+use std::process::Command;
 use std::time::Duration;
 
 use keelson_tests::client::Client;
@@ -110,8 +111,7 @@ async fn kill_noticed(cluster: &mut Cluster, killed: usize, others: &[usize]) {
     let id = client.status().await.expect("a status").header.expect("a header").member_id;
     cluster.member_mut(killed).kill();
     if cluster.options().kind == Kind::Keelson {
-        // Whoever has given no sign of life for an election timeout is lost for the leader.
-        pause_thread(Duration::from_millis(cluster.options().election_ms));
+        // The leader asks every member before a change.
         return;
     }
     // There it is lost for each member when its connections to that one break, which is what the metric counts.
@@ -322,6 +322,56 @@ async fn adding_while_one_is_down_is_refused_unless_the_check_is_off() {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_are_not_added_within_five_seconds_of_the_start() {
+    for kind in Kind::each(NEEDED) {
+        // A lower bound only: a slow machine makes it later.
+        let earliest = Deadline::after(Duration::from_secs(5));
+        let cluster = start(kind, 3).await;
+        let three = shell(&cluster, &[0, 1, 2]);
+        change(&three, &["member", "add", "m4", "--learner", "--peer-urls=http://127.0.0.1:9"], ADDED);
+        assert!(earliest.passed(), "{kind:?}");
+    }
+}
+
+/// etcd ends such a member by a panic, and lets it in again under the next leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_put_back_from_an_older_copy_is_named_and_stays_stopped() {
+    let Some(kind) = Kind::keelson_only(NEEDED) else { return };
+    // Only the leader that got the acknowledgement knows of it, so it has to stay.
+    let mut cluster = Cluster::start(options(kind, 3).steady()).await.expect("the servers start");
+    let leader = cluster.leader(READY_WAIT).await.expect("a leader");
+    let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let rest = shell(&cluster, &[leader]);
+    let victim_id = id(&rest, &cluster.member(victim).peer_url());
+    let (data, copy) = (cluster.member(victim).data().to_owned(), cluster.folder().join("copy"));
+    cluster.member_mut(victim).terminate(READY_WAIT).expect("a stop");
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp").success());
+    cluster.member_mut(victim).start().expect("a start");
+    cluster.wait_member_ready(victim, READY_WAIT).await.expect("it follows again");
+    // Without the third member, the write needs this one's acknowledgement.
+    cluster.member_mut(other).kill();
+    done(&rest, &["put", "a", "1"]);
+    cluster.member_mut(other).start().expect("a start");
+    cluster.wait_member_ready(other, READY_WAIT).await.expect("it follows again");
+    cluster.member_mut(victim).kill();
+    std::fs::remove_dir_all(&data).expect("its data goes");
+    std::fs::rename(&copy, &data).expect("the copy takes its place");
+
+    let refuses = |cluster: &mut Cluster| {
+        let logged = cluster.member(victim).log_text().len();
+        cluster.member_mut(victim).start().expect("a start");
+        let status = cluster.member_mut(victim).wait_end(READY_WAIT).expect("it ends");
+        let log = cluster.member(victim).log_text().split_off(logged);
+        assert_eq!(status.code(), Some(1), "{log}");
+        assert!(log.contains("older copy") && log.contains(&format!("member remove {victim_id}")), "{log}");
+    };
+    refuses(&mut cluster);
+    assert_eq!(done(&rest, &["get", "a"]), "a\n1\n", "broken promise: an acknowledged write is lost");
+    cluster.member_mut(leader).kill();
+    refuses(&mut cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]

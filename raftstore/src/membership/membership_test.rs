@@ -6,6 +6,7 @@ struct World {
     membership: Membership,
     row: MembershipRow,
     sights: BTreeMap<MemberId, Sight>,
+    connections: Connections,
 }
 
 /// Voters, joining, learners; `up` of them are connected and in sync. Member 1 leads.
@@ -18,7 +19,8 @@ fn world(voters: &[u64], joining: &[u64], learners: &[u64], up: &[u64]) -> World
         let up = up.contains(id);
         (*id, Sight { matched_next: up.then_some(100), connected: up })
     });
-    World { sights: sights.collect(), row: MembershipRow::default(), membership }
+    let connections = up.iter().map(|id| (*id, 5000)).collect();
+    World { sights: sights.collect(), connections, row: MembershipRow::default(), membership }
 }
 
 fn check(world: &World, change: MemberChange) -> Result<Plan, MemberError> {
@@ -29,7 +31,7 @@ fn check(world: &World, change: MemberChange) -> Result<Plan, MemberError> {
         sights: &world.sights,
         last_next: 100,
     };
-    plan(&scene, &change, &MembershipOptions::default())
+    plan(&scene, &world.connections, &change, &MembershipOptions::default())
 }
 
 fn add_member(id: u64, learner: bool) -> MemberChange {
@@ -55,10 +57,13 @@ fn a_new_voter_joins_first_and_a_new_learner_stays_one() {
 }
 
 #[test]
-fn adding_needs_a_majority_that_is_up_and_everybody_connected() {
+fn adding_needs_a_quorum_without_the_new_member() {
     assert_eq!(check(&world(&[1, 2, 3], &[], &[], &[2]), add_member(4, false)), Err(MemberError::Unhealthy));
     assert_eq!(check(&world(&[1, 2, 3], &[], &[], &[2]), add_member(4, true)), Err(MemberError::Unhealthy));
     assert!(check(&world(&[1, 2, 3], &[], &[], &[2, 3]), add_member(4, false)).is_ok());
+    let five = |up| check(&world(&[1, 2, 3, 4, 5], &[], &[], up), add_member(6, false));
+    assert!(five(&[2, 3, 4]).is_ok());
+    assert_eq!(five(&[2, 3]), Err(MemberError::Unhealthy));
     // A joining member counts as a voter that is not there.
     assert_eq!(check(&world(&[1], &[2], &[], &[]), add_member(3, false)), Err(MemberError::NotEnoughStarted));
 }
@@ -128,4 +133,18 @@ fn a_joining_member_becomes_a_voter_when_it_is_in_sync() {
     };
     assert_eq!(scene_of(&world(&[1], &[2], &[3], &[3])), None);
     assert_eq!(scene_of(&world(&[1], &[2], &[3], &[2, 3])), Some(vec![1, 2]));
+}
+
+#[test]
+fn a_member_counts_after_five_seconds() {
+    let mut world = world(&[1, 2, 3], &[], &[4], &[2, 3, 4]);
+    world.connections.insert(3, 4999);
+    assert_eq!(check(&world, add_member(5, false)), Err(MemberError::Unhealthy));
+    for voter in 1..=3 {
+        assert_eq!(check(&world, MemberChange::Remove(voter)), Err(MemberError::Unhealthy));
+    }
+    world.connections.insert(2, 0);
+    assert!(check(&world, MemberChange::Remove(4)).is_ok(), "a learner");
+    world.connections.remove(&3);
+    assert!(check(&world, MemberChange::Remove(3)).is_ok(), "a member that is down");
 }

@@ -6,14 +6,15 @@
 //! # Invariants
 //! - `NotDelivered` is said only where the receiver cannot have acted.
 //! - Answers of a stream stay in order.
+//! - A conflict at an entry that the member has acknowledged is an error, and never reaches openraft, which would assert on it.
 //! - A stream whose oldest request stays unanswered for the idle limit ends with an error, otherwise a silent partition would
 //!   hold it for ever.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use super::message::{self, Envelope, Forwarded, Kind, MemberChange, Refusal};
 use super::{Frame, Peer, Route, Transport, TransportError};
 use crate::codec::{MembershipRow, get_vote, put_vote};
 use crate::consensus::MemberError;
+use crate::node::FatalCause;
 use crate::snapshot::SnapshotData;
 use crate::types::{Batch, LogId, MemberId, MemberNode, Types, Vote, log_id};
 use crate::wire::{Reader, WireError};
@@ -60,7 +62,12 @@ pub struct Links {
     addresses: RwLock<BTreeMap<MemberId, Vec<String>>>,
     /// Called when a member of our cluster says that we were removed from it.
     on_removed: Box<dyn Fn() + Send + Sync>,
+    /// Set once Raft runs.
+    matched: OnceLock<Matched>,
 }
+
+/// The index plus one up to which a member has acknowledged the log to the leader with this vote.
+type Matched = Box<dyn Fn(MemberId, &Vote) -> u64 + Send + Sync>;
 
 impl Links {
     /// Links of `member` over `transport`.
@@ -70,7 +77,37 @@ impl Links {
         transport: Arc<dyn Transport>,
         on_removed: impl Fn() + Send + Sync + 'static,
     ) -> Self {
-        Links { cluster, member, transport, addresses: RwLock::default(), on_removed: Box::new(on_removed) }
+        let on_removed = Box::new(on_removed);
+        Links {
+            cluster,
+            member,
+            transport,
+            addresses: RwLock::default(),
+            on_removed,
+            matched: OnceLock::new(),
+        }
+    }
+
+    /// Sets the source of the members' acknowledged positions.
+    pub(crate) fn set_matched(&self, matched: impl Fn(MemberId, &Vote) -> u64 + Send + Sync + 'static) {
+        assert!(self.matched.set(Box::new(matched)).is_ok(), "a member has one Raft");
+    }
+
+    /// The result of an append, unless it shows that `peer` has lost an entry below `matched_next`.
+    fn unless_reverted<RT: AsyncRuntime>(
+        &self,
+        peer: MemberId,
+        matched_next: u64,
+        result: StreamAppendResult<Types<RT>>,
+    ) -> Response<RT> {
+        match &result {
+            Err(StreamAppendError::Conflict(lost)) if lost.index < matched_next => {
+                let cause = FatalCause::LogReverted { member: peer, acknowledged: lost.index };
+                tracing::error!(member = self.member, "{cause}; replace that member");
+                Err(Unreachable::new(&cause).into())
+            }
+            _ => Ok(result),
+        }
     }
 
     /// Learns where a member is; connections to another place are dropped.
@@ -182,6 +219,22 @@ impl Links {
         put_vote(&mut request, &vote);
         let answer = self.call(&peer, Route::Control, request.into(), timeout).await;
         matches!(answer, Err(TransportError::Unreachable(_)))
+    }
+
+    /// Asks a member for how many milliseconds it has been connected to the cluster; `None` if it is down.
+    pub async fn connected_ms(&self, to: MemberId, timeout: Duration) -> Option<u64> {
+        let request = self.begin(to, Kind::Connected).into();
+        let read = |mut reader: Reader| {
+            let (connected, ms) = (reader.bool("connected")?, reader.u64("time connected")?);
+            reader.end()?;
+            Ok(connected.then_some(ms))
+        };
+        match self.ask(to, request, timeout, read).await {
+            Asked::Answered(Ok(connected_ms)) => connected_ms,
+            // Release 0.1.0 does not know the question. It is up, and must not block changes for as long as it runs.
+            Asked::Answered(Err(Refusal::Malformed(_))) => Some(u64::MAX),
+            _ => None,
+        }
     }
 
     /// Asks the leader for a change of the membership.
@@ -300,7 +353,10 @@ impl<RT: AsyncRuntime, E: KvEngine> Network<RT, E> {
         timeout: Duration,
     ) -> Result<StreamAppendResult<Types<RT>>, RPCError<Types<RT>>> {
         let frame = message::append_request(self.links.begin(self.peer.id, Kind::Heartbeat), &request);
-        self.call(Route::Heartbeat, frame, RPCTypes::AppendEntries, timeout, message::get_append_result).await
+        let result =
+            self.call(Route::Heartbeat, frame, RPCTypes::AppendEntries, timeout, message::get_append_result);
+        // A heartbeat names only an entry that was acknowledged.
+        self.links.unless_reverted::<RT>(self.peer.id, u64::MAX, result.await?)
     }
 }
 
@@ -357,6 +413,9 @@ impl<RT: AsyncRuntime, E: KvEngine> RaftNetworkV2<Types<RT>> for Network<RT, E> 
                 let answer = self.heartbeat(first, option.soft_ttl()).await?;
                 return Ok(futures::stream::iter([Ok(answer)]).boxed());
             }
+            // Read before anything is sent: a conflict below it cannot be an old one.
+            let matched_next =
+                self.links.matched.get().map_or(0, |matched| matched(self.peer.id, &first.vote));
             let first = message::append_request(self.links.begin(self.peer.id, Kind::Append), &first);
             let limit = self.idle_limit.max(option.soft_ttl());
             let (sent, ended) = (Arc::new(AtomicU64::new(1)), oneshot::channel());
@@ -372,6 +431,7 @@ impl<RT: AsyncRuntime, E: KvEngine> RaftNetworkV2<Types<RT>> for Network<RT, E> 
                 limit,
                 links: self.links.clone(),
                 peer: self.peer.id,
+                matched_next,
                 _end_requests: ended.0,
             };
             Ok(futures::stream::unfold(Some(state), next_response::<RT>).boxed())
@@ -528,6 +588,8 @@ struct Responses {
     limit: Duration,
     links: Arc<Links>,
     peer: MemberId,
+    /// The peer's acknowledged position when the stream began.
+    matched_next: u64,
     /// Dropped with the responses: ends [`Requests`].
     _end_requests: oneshot::Sender<()>,
 }
@@ -559,9 +621,10 @@ async fn next_response<RT: AsyncRuntime>(
         .and_then(|answer| message::answered(answer).map_err(|error| TransportError::Lost(error.to_string())))
         .map_err(|error| rpc_error::<RT>(error, RPCTypes::AppendEntries, member, state.peer, state.limit));
     let result: Response<RT> = match result {
-        Ok(Ok(reader)) => {
-            message::get_append_result(reader).map_err(|error| NetworkError::new(&error).into())
-        }
+        Ok(Ok(reader)) => match message::get_append_result(reader) {
+            Ok(result) => state.links.unless_reverted::<RT>(state.peer, state.matched_next, result),
+            Err(error) => Err(NetworkError::new(&error).into()),
+        },
         Ok(Err(refusal)) => {
             state.links.refused(state.peer, &refusal);
             Err(Unreachable::new(&refusal).into())
@@ -591,6 +654,7 @@ mod tests {
             limit: Duration::from_secs(1),
             links: Arc::new(Links::new(1, 1, transport, || {})),
             peer: 2,
+            matched_next: 0,
             _end_requests: ended,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");

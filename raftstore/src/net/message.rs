@@ -57,6 +57,7 @@ pub enum Kind {
     Member = 7,
     Call = 8,
     Confirm = 9,
+    Connected = 10,
     Append = 16,
     Snapshot = 17,
 }
@@ -73,6 +74,7 @@ impl Kind {
             7 => Kind::Member,
             8 => Kind::Call,
             9 => Kind::Confirm,
+            10 => Kind::Connected,
             16 => Kind::Append,
             17 => Kind::Snapshot,
             tag => return Err(WireError::Unknown { what: "message kind", tag: tag.into() }),

@@ -2,6 +2,7 @@
 //!
 //! # Invariants
 //! - Nothing is done for a message of another cluster, for another member, or of a member that was removed.
+//! - A member whose log lacks an entry that it has acknowledged ends: it could elect a leader without that entry.
 //! - A malformed message is refused and harms nobody else.
 //! - Entries of small messages are copied out of the receive buffer before they are kept.
 
@@ -16,7 +17,7 @@ use keelson_mvcc::{KvEngine, StoreError};
 use openraft::Snapshot;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::errors::ClientWriteError;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -24,6 +25,7 @@ use super::message::{self, Envelope, Forwarded, Kind, MemberChange, Refusal};
 use super::{Incoming, PeerService};
 use crate::batch;
 use crate::codec::{get_vote, put_vote};
+use crate::connected;
 use crate::node::{Core, FatalCause};
 use crate::snapshot::SnapshotData;
 use crate::types::{Batch, Callback, MemberId, SnapshotMeta, Types};
@@ -89,7 +91,14 @@ async fn call<RT: AsyncRuntime, E: KvEngine>(
             let last = request.entries.last().map(|entry| entry.log_id).or(prev);
             let response = core.raft.append_entries(request).await.map_err(unavailable)?;
             let result = response.into_stream_result(prev, last);
-            if !matches!(result, Err(openraft::raft::StreamAppendError::HigherVote(_))) {
+            // A heartbeat names the last entry that this member has acknowledged to its sender.
+            if let Err(StreamAppendError::Conflict(acknowledged)) = &result {
+                let cause =
+                    FatalCause::LogReverted { member: core.member(), acknowledged: acknowledged.index };
+                core.fatal(cause.clone());
+                return Err(unavailable(cause));
+            }
+            if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
                 core.facts.heard_from(leader, term);
             }
             message::put_append_result::<Types<RT>>(&mut out, &result);
@@ -120,6 +129,12 @@ async fn call<RT: AsyncRuntime, E: KvEngine>(
             // The promise alone decides; whether this member has heard that the candidate won does not matter.
             let yes = core.log.promised().is_some_and(|vote| vote.leader_id == asked.leader_id);
             out.put_u8(yes.into());
+        }
+        Kind::Connected => {
+            reader.end()?;
+            let connected_ms = connected::observe(&core);
+            out.put_u8(connected_ms.is_some().into());
+            out.put_u64_le(connected_ms.unwrap_or(0));
         }
         Kind::Member => {
             let timeout = Duration::from_millis(reader.u64("timeout")?);
@@ -204,7 +219,7 @@ async fn append_stream<RT: AsyncRuntime, E: KvEngine>(
     let facts = core.facts.clone();
     let answers = core.raft.stream_append(input).map(move |result| match result {
         Ok(result) => {
-            if !matches!(result, Err(openraft::raft::StreamAppendError::HigherVote(_))) {
+            if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
                 facts.heard_from(vote.leader_id.voted_for, vote.leader_id.term);
             }
             let mut out = BytesMut::with_capacity(32);

@@ -89,6 +89,7 @@ pub fn options(member: MemberId) -> NodeOptions {
     options.timing.election_ms = 900;
     options.timing.keeper_ms = 20;
     options.timing.sweep_ms = 20;
+    options.membership.health_interval_ms = 0;
     options
 }
 

@@ -122,6 +122,7 @@ impl Plan {
         options.timing.stall_ms = 100;
         options.timing.stall_transfer_ms = 150;
         options.timing.stall_fatal_ms = 1000;
+        options.membership.health_interval_ms = 0;
         options.group = GroupOptions { bytes_max: 1 << 10, entries_max: 8 };
         options.keeping = self.keeping.clone();
         options

@@ -66,7 +66,7 @@ pub(super) async fn explain(client: &Client, status: &Status) -> Failure {
         "rpc not supported for learner" => failure.help("ask a voting member: `endpoint status --cluster -w table` shows which are learners"),
         "requested lease not found" => failure.help("it has run out or been revoked: `lease list` shows those there are, `lease grant` makes one"),
         "member not found" => failure.help("`member list` shows the ids there are"),
-        "unhealthy cluster" => failure.help("members must be connected before others are added or removed: `endpoint health --cluster` shows which are not"),
+        "unhealthy cluster" => failure.help("members must have been connected for five seconds before others are added or removed: `endpoint health --cluster` shows which are not"),
         "can only promote a learner member which is in sync with leader" => failure.help("wait until it has caught up: `endpoint status --cluster -w table` shows the applied index of each"),
         "re-configuration failed due to not enough started members" => failure.help("start the members that were added before, or remove them"),
         "not leader" => failure.help("give the endpoint of the leader, or of all members: `endpoint status --cluster -w table` shows it"),
