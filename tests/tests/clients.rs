@@ -108,7 +108,7 @@ async fn grpc_for_python_works_on_a_unix_socket() {
     let script = tests_folder().join("clients/python/unix_socket.py");
     for kind in Kind::each(&[]) {
         let mut cluster = Cluster::prepare(Options::new(kind, 1).quick()).expect("a folder");
-        let socket = format!("unix://{}", cluster.folder().join("store@1.sock").display());
+        let socket = format!("unix://{}", cluster.folder().join("store.sock").display());
         let urls = format!("--listen-client-urls={},{socket}", cluster.member(0).client_url());
         cluster.member_mut(0).add_flag(urls);
         cluster.member_mut(0).start().expect("a start");

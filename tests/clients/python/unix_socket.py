@@ -12,7 +12,7 @@ with grpc.insecure_channel(sys.argv[1]) as channel:
     kv = rpc.KVStub(channel)
     # Later requests name the authority by its place in the table of header fields.
     for value in (b"1", b"2"):
-        kv.Put(rpc.PutRequest(key=b"a", value=value), timeout=60, wait_for_ready=True)
+        kv.Put(rpc.PutRequest(key=b"a", value=value), timeout=60)
         got = [row.value for row in kv.Range(rpc.RangeRequest(key=b"a"), timeout=60).kvs]
         if got != [value]:
             sys.exit(f"FAILED: {got!r} instead of {value!r}")
