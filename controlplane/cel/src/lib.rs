@@ -38,7 +38,6 @@ pub mod formats {
 }
 pub use escaping::escape_identifier;
 pub use functions::authz::{Authorization, AuthzCheck, CelAuthorizer, Decision};
-pub use functions::regexp::pattern;
 pub use map::Map;
 pub use program::{CelActivation, Evaluation, PER_CALL_COST_LIMIT, Program};
 pub use source::Issues;

@@ -7,9 +7,8 @@
 
 use std::sync::OnceLock;
 
-use keelson_cel::pattern;
+use keelson_regexp::Regexp;
 use keelson_schema::{Object, Text, Value};
-use regex::Regex;
 
 use crate::cel::Rule;
 use crate::formats::KnownFormat;
@@ -157,7 +156,7 @@ pub(crate) struct Bound {
 #[derive(Debug)]
 pub(crate) struct Pattern {
     pub(crate) text: String,
-    compiled: OnceLock<Result<Regex, String>>,
+    compiled: OnceLock<Result<Regexp, keelson_regexp::Error>>,
 }
 
 impl Pattern {
@@ -169,9 +168,9 @@ impl Pattern {
     ///
     /// # Errors
     /// The pattern does not compile.
-    pub(crate) fn is_match(&self, text: &str) -> Result<bool, &str> {
-        let ready = self.compiled.get_or_init(|| pattern(&self.text));
-        ready.as_ref().map(|pattern| pattern.is_match(text)).map_err(String::as_str)
+    pub(crate) fn is_match(&self, text: &str) -> Result<bool, &keelson_regexp::Error> {
+        let ready = self.compiled.get_or_init(|| Regexp::new(&self.text));
+        ready.as_ref().map(|pattern| pattern.is_match(text))
     }
 }
 

@@ -53,6 +53,7 @@ pub static TARGETS: &[Target] = &[
     targets::settings::TARGET,
     targets::ctl_lines::TARGET,
     targets::redaction::TARGET,
+    targets::patterns::TARGET,
 ];
 
 /// The folder of inputs that once failed. Cargo names the package's folder to its tests; the program itself is run at the root of

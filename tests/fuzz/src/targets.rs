@@ -10,6 +10,7 @@ pub mod handshakes;
 pub mod header_blocks;
 pub mod log_commands;
 pub mod member_snapshot;
+pub mod patterns;
 pub mod peer_messages;
 pub mod redaction;
 pub mod requests;

@@ -5,10 +5,12 @@
 //!
 //! Source: cel-go, cel/validator.go, ext/formatting.go.
 
+use keelson_regexp::Regexp;
+
 use super::{Reference, TypeInfo};
 use crate::ast::{Call, Constant, ExprKind, Expression, Id};
 use crate::functions::format::{self, Clause};
-use crate::functions::{strings, time};
+use crate::functions::time;
 use crate::source::Errors;
 use crate::syntax::Parsed;
 use crate::types::Type;
@@ -159,7 +161,7 @@ fn is_valid_literal(function: &str, constant: &Constant) -> bool {
         ("duration", Constant::String(text)) => keelson_schema::go::duration::parse(text).is_ok(),
         ("timestamp", Constant::String(text)) => time::parse(text).is_some(),
         ("timestamp", Constant::Int(seconds)) => time::is_in_range(*seconds),
-        ("matches", Constant::String(pattern)) => strings::pattern(pattern).is_ok(),
+        ("matches", Constant::String(pattern)) => Regexp::new(pattern).is_ok(),
         _ => true,
     }
 }

@@ -10,8 +10,6 @@ use keelson_schema::Text;
 use super::{Run, check_size};
 use crate::value::{EvalError, Value, ValueResult, error, no_overload};
 
-pub(crate) use super::regexp::pattern;
-
 pub(super) fn run(id: &str) -> Option<Run> {
     let run: Run = match id {
         "string_char_at_int" => char_at,

@@ -13,8 +13,8 @@ mod plan;
 
 use std::sync::Arc;
 
+use keelson_regexp::Regexp;
 use keelson_schema::Text;
-use regex::Regex;
 
 pub(crate) use self::cost::{AUTHZ_CHECK_COST, REGEX_LENGTH_FACTOR, STRING_TRAVERSAL_FACTOR, has_unit_cost};
 pub(crate) use self::plan::plan;
@@ -130,7 +130,7 @@ struct Call {
     overloads: Vec<&'static Overload>,
     arguments: Vec<Step>,
     /// The pattern, if it is constant.
-    pattern: Option<Arc<Regex>>,
+    pattern: Option<Arc<Regexp>>,
     /// Whether it accepts errors as arguments.
     non_strict: bool,
 }

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use keelson_regexp::Regexp;
 use keelson_schema::Text;
 
 use super::{Attribute, Call, Fold, Local, Program, Qualifier, Root, Step};
@@ -15,7 +16,6 @@ use crate::ast::{self, Constant, ExprKind, Expression};
 use crate::call;
 use crate::check::{Reference, TypeInfo};
 use crate::environment::Environment;
-use crate::functions::regexp;
 use crate::map::Map;
 use crate::types::Type;
 use crate::value::{List, Value};
@@ -200,7 +200,7 @@ impl Planner<'_> {
                 }
             }
             ("matches" | "find" | "findAll", [_, Step::Constant(Value::String(pattern)), ..]) => {
-                call.pattern = Some(Arc::new(regexp::pattern(pattern)?));
+                call.pattern = Some(Arc::new(Regexp::new(pattern).map_err(|why| why.to_string())?));
             }
             _ => {}
         }

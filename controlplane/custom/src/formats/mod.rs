@@ -12,9 +12,9 @@ use std::sync::LazyLock;
 
 use keelson_cel::formats;
 use keelson_kinds::validate::{lenient_address, lenient_cidr};
+use keelson_regexp::Regexp;
 use keelson_schema::go::{ip, url};
 use keelson_schema::names;
-use regex::Regex;
 
 use crate::node::SchemaType;
 
@@ -163,9 +163,9 @@ fn is_uuid_of(text: &str, version: u8) -> bool {
 
 /// Letters, digits and symbols of any language; whole names end with a domain without digits.
 fn is_hostname(text: &str) -> bool {
-    static LETTERS: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"^[a-zA-Z0-9\p{S}\p{L}-]+$").expect("a pattern"));
-    static DOMAIN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^\p{L}+$").expect("a pattern"));
+    static LETTERS: LazyLock<Regexp> =
+        LazyLock::new(|| Regexp::new(r"^[a-zA-Z0-9\p{S}\p{L}-]+$").expect("a pattern"));
+    static DOMAIN: LazyLock<Regexp> = LazyLock::new(|| Regexp::new(r"^\p{L}+$").expect("a pattern"));
     let is_part = |part: &str| part.len() <= 63 && LETTERS.is_match(part) && !part.starts_with('-');
     if text.len() > 255 || !text.split('.').all(is_part) {
         return false;

@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use regex::Regex;
+use keelson_regexp::Regexp;
 
 fn digits(text: &str) -> impl DoubleEndedIterator<Item = u32> + '_ {
     text.chars().filter_map(|digit| digit.to_digit(10))
@@ -12,7 +12,7 @@ fn digits(text: &str) -> impl DoubleEndedIterator<Item = u32> + '_ {
 
 /// Characters between the digits are ignored.
 pub(super) fn is_credit_card(text: &str) -> bool {
-    static KNOWN: LazyLock<Regex> = LazyLock::new(|| {
+    static KNOWN: LazyLock<Regexp> = LazyLock::new(|| {
         let cards = [
             "4[0-9]{12}([0-9]{3})?",
             "5[1-5][0-9]{14}",
@@ -21,7 +21,7 @@ pub(super) fn is_credit_card(text: &str) -> bool {
             "3(0[0-5]|[68][0-9])[0-9]{11}",
             "(2131|1800|35[0-9]{3})[0-9]{11}",
         ];
-        Regex::new(&format!("^({})$", cards.join("|"))).expect("a pattern")
+        Regexp::new(&format!("^({})$", cards.join("|"))).expect("a pattern")
     });
     let number: String = text.chars().filter(char::is_ascii_digit).collect();
     let doubled = |digit: u32| if digit < 5 { digit * 2 } else { digit * 2 - 9 };

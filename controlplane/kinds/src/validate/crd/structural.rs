@@ -167,7 +167,7 @@ fn value_validation(out: &mut ErrorList, schema: &FieldRef, level: Level, skip_a
     }
     let pattern = schema.get("pattern");
     if !pattern.is_empty()
-        && let Err(why) = keelson_cel::pattern(pattern.str())
+        && let Err(why) = keelson_regexp::Regexp::new(pattern.str())
     {
         out.invalid(&pattern, format!("must be a valid regular expression, but isn't: {why}"));
     }

@@ -1,0 +1,3 @@
+module keelson.test/regexp/record
+
+go 1.26.0
