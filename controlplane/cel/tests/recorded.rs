@@ -177,11 +177,8 @@ fn differences(
     found
 }
 
-#[test]
-fn expressions_are_answered_as_upstream() {
-    let mut text = String::new();
-    let packed = &include_bytes!("recorded/expressions.jsonl.gz")[..];
-    flate2::read::GzDecoder::new(packed).read_to_string(&mut text).unwrap();
+/// Checks the lines of a recording.
+fn replay(text: &str) {
     let inputs = Inputs::read();
     let environments: BTreeMap<&str, Environment> =
         ["new", "stored", "patch"].map(|name| (name, environment(name))).into();
@@ -204,4 +201,22 @@ fn expressions_are_answered_as_upstream() {
     let texts: Vec<String> =
         told.iter().map(|(aspect, (count, list))| format!("== {aspect}: {count}\n{list}")).collect();
     assert!(told.is_empty(), "{}", texts.join("\n"));
+}
+
+#[test]
+fn expressions_are_answered_as_upstream() {
+    let mut text = String::new();
+    let packed = &include_bytes!("recorded/expressions.jsonl.gz")[..];
+    flate2::read::GzDecoder::new(packed).read_to_string(&mut text).unwrap();
+    replay(&text);
+}
+
+#[test]
+fn global_and_member_forms_cost_what_they_cost_upstream() {
+    replay(include_str!("recorded/forms.jsonl"));
+}
+
+#[test]
+fn matches_find_and_find_all_read_patterns_as_go() {
+    replay(include_str!("recorded/patterns.jsonl"));
 }

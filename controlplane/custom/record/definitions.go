@@ -32,14 +32,18 @@ type Definition struct {
 // selfType is the name of the type of a value, which has a random number, and of its parts.
 var selfType = regexp.MustCompile(`selfType\d+(\.[\w@-]+)*`)
 
+var scheme = runtime.NewScheme()
+
+func init() { install.Install(scheme) }
+
+// internal is a CRD with this schema, as validation takes it.
+func internal(schema *props) *apiextensions.CustomResourceDefinition {
+	made := &apiextensions.CustomResourceDefinition{}
+	check(scheme.Convert(definition(schema), made, nil))
+	return made
+}
+
 func recordDefinitions(write func(any)) {
-	scheme := runtime.NewScheme()
-	install.Install(scheme)
-	internal := func(schema *props) *apiextensions.CustomResourceDefinition {
-		made := &apiextensions.CustomResourceDefinition{}
-		check(scheme.Convert(definition(schema), made, nil))
-		return made
-	}
 	// The CRD that wraps each schema, in its storage version.
 	kept := &apiextensionsv1beta1.CustomResourceDefinition{}
 	check(scheme.Convert(internal(&props{Type: "object"}), kept, nil))

@@ -5,6 +5,9 @@
 //	go run . owners | gzip -9n > ../tests/recorded/owners.jsonl.gz
 //	go run . columns > ../tests/recorded/columns.jsonl
 //	go run . definitions | gzip -9n > ../tests/recorded/definitions.jsonl.gz
+//	go run . forms > ../tests/recorded/forms.jsonl
+//	go run . patterns > ../tests/recorded/patterns.jsonl
+//	go run . matches > ../tests/recorded/matches.jsonl
 //
 // A line is a schema with its objects. Upstream walks maps in random order: where that shows, errors are recorded sorted.
 package main
@@ -60,7 +63,10 @@ func main() {
 	encoder.SetEscapeHTML(false)
 	write := func(line any) { check(encoder.Encode(line)) }
 	if len(os.Args) > 1 {
-		map[string]func(func(any)){"owners": recordOwners, "columns": recordColumns, "definitions": recordDefinitions}[os.Args[1]](write)
+		map[string]func(func(any)){
+			"owners": recordOwners, "columns": recordColumns, "definitions": recordDefinitions,
+			"forms": recordForms, "patterns": recordPatterns, "matches": recordMatches,
+		}[os.Args[1]](write)
 		check(out.Flush())
 		return
 	}

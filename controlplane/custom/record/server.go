@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"sort"
+	"strings"
 
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
@@ -48,7 +49,9 @@ func newServer(props *apiextensionsv1.JSONSchemaProps) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if errs := structuralschema.ValidateStructural(nil, structural); len(errs) > 0 {
+	// A server also serves a stored CRD whose pattern is invalid.
+	isOfPattern := func(err error) bool { return strings.Contains(err.Error(), "must be a valid regular expression") }
+	if errs := structuralschema.ValidateStructural(nil, structural).Filter(isOfPattern); len(errs) > 0 {
 		return nil, errs.ToAggregate()
 	}
 	structural = structural.DeepCopy()

@@ -17,11 +17,13 @@ use serde_json::Value as Json;
 /// are stripped everywhere, and the error names the type.
 const FORMATS: [&str; 2] = ["in body must be of type float: ", "in body must be of type other: "];
 
-fn lines() -> Vec<Json> {
+/// The CRD around each schema, and the lines of the generated schemas.
+fn generated() -> (Json, String) {
     let packed = include_bytes!("recorded/definitions.jsonl.gz");
     let mut text = String::new();
     flate2::read::GzDecoder::new(&packed[..]).read_to_string(&mut text).unwrap();
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    let (around, lines) = text.split_once('\n').unwrap();
+    (serde_json::from_str(around).unwrap(), lines.to_owned())
 }
 
 /// A CRD with this schema, in its storage version.
@@ -48,14 +50,13 @@ fn messages(errors: &[FieldError]) -> Vec<String> {
     texts
 }
 
-#[test]
-fn crd_errors_match_upstream() {
-    let mut lines = lines().into_iter();
-    let around = lines.next().unwrap();
+/// Checks the lines of a recording, and returns the numbers of equal and of skipped ones.
+fn replay(around: &Json, lines: &str) -> (usize, usize) {
     let (mut equal, mut skipped, mut wrong) = (0, 0, Vec::new());
-    for line in lines {
-        let object = definition(&around, &line["schema"]);
-        let old = (!line["old"].is_null()).then(|| definition(&around, &line["old"]));
+    for line in lines.lines() {
+        let line: Json = serde_json::from_str(line).unwrap();
+        let object = definition(around, &line["schema"]);
+        let old = (!line["old"].is_null()).then(|| definition(around, &line["old"]));
         let rules = Rules::of("apiextensions.k8s.io", "CustomResourceDefinition");
         let found = match &old {
             None => validate::created(&rules, false, subdomain_name, object.clone()),
@@ -63,12 +64,13 @@ fn crd_errors_match_upstream() {
         };
         let theirs: Vec<&str> =
             line["errors"].as_array().into_iter().flatten().map(|text| text.as_str().unwrap()).collect();
-        assert_eq!(found.errors, Vec::new(), "{}", line["schema"]);
         if theirs.iter().any(|text| FORMATS.iter().any(|format| text.contains(format))) {
             skipped += 1;
             continue;
         }
-        let ours = messages(&validate_crd(&object, old.as_ref()));
+        // As in the server, defaults and rules are checked only in an otherwise valid CRD.
+        let errors = if found.errors.is_empty() { validate_crd(&object, old.as_ref()) } else { found.errors };
+        let ours = messages(&errors);
         if ours == theirs {
             equal += 1;
             continue;
@@ -78,5 +80,25 @@ fn crd_errors_match_upstream() {
         wrong.push(format!("{}\n  missing {missing:#?}\n  more    {more:#?}", line["schema"]));
     }
     assert!(wrong.is_empty(), "{} of {equal}\n{}", wrong.len(), wrong.join("\n"));
+    (equal, skipped)
+}
+
+#[test]
+fn crd_errors_match_upstream() {
+    let (around, lines) = generated();
+    let (equal, skipped) = replay(&around, &lines);
     assert!(equal > 1000 && skipped < 5, "only {equal} cases, without {skipped}");
+}
+
+#[test]
+fn schema_patterns_are_accepted_and_refused_as_in_go() {
+    let (equal, _) = replay(&generated().0, include_str!("recorded/patterns.jsonl"));
+    assert!(equal > 50, "only {equal} cases");
+}
+
+/// The parts of a URL have no estimated size, so upstream refuses `matches` on them in both forms, whatever `maxLength` says.
+#[test]
+fn rules_meet_the_budget_as_upstream_in_global_and_member_form() {
+    let (equal, _) = replay(&generated().0, include_str!("recorded/forms.jsonl"));
+    assert!(equal > 100, "only {equal} cases");
 }

@@ -11,13 +11,6 @@ use serde_json::Value as Json;
 /// A mismatch: the aspect, the object, and both results.
 type Difference = (&'static str, String, String, String);
 
-fn lines() -> Vec<Json> {
-    let packed = include_bytes!("recorded/objects.jsonl.gz");
-    let mut text = String::new();
-    flate2::read::GzDecoder::new(&packed[..]).read_to_string(&mut text).unwrap();
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
-
 fn bytes(value: &Json) -> Bytes {
     value.to_string().into_bytes().into()
 }
@@ -94,10 +87,11 @@ fn differences(structure: &StructuralSchema, case: &Json) -> Vec<Difference> {
     found
 }
 
-#[test]
-fn pruning_defaulting_and_validation_match_upstream() {
+/// Checks the lines of a recording, and returns the number of cases.
+fn replay(text: &str) -> usize {
     let (mut cases, mut wrong) = (0, BTreeMap::<&str, Vec<String>>::new());
-    for line in lines() {
+    for line in text.lines() {
+        let line: Json = serde_json::from_str(line).unwrap();
         let structure = structure(&line["schema"]);
         for case in line["cases"].as_array().unwrap() {
             cases += 1;
@@ -117,5 +111,19 @@ fn pruning_defaulting_and_validation_match_upstream() {
         std::fs::write(path, all.join("\n")).unwrap();
     }
     assert!(wrong.is_empty(), "of {cases} cases\n{}", told.join("\n"));
+    cases
+}
+
+#[test]
+fn pruning_defaulting_and_validation_match_upstream() {
+    let packed = include_bytes!("recorded/objects.jsonl.gz");
+    let mut text = String::new();
+    flate2::read::GzDecoder::new(&packed[..]).read_to_string(&mut text).unwrap();
+    let cases = replay(&text);
     assert!(cases > 5000, "only {cases} cases");
+}
+
+#[test]
+fn schema_patterns_match_as_in_go() {
+    assert!(replay(include_str!("recorded/matches.jsonl")) >= 20);
 }
