@@ -1,7 +1,8 @@
 //! Reads the configuration file: YAML (or JSON, which is YAML), keys as the flags, TLS settings in two maps.
 //!
-//! Differs from etcd: an unknown key is refused (etcd skips it, and so a misspelt `client-cert-auth` opens the store); durations
-//! may be written `10m` as well as in integer nanoseconds; lists may be YAML lists everywhere.
+//! Differs from etcd: an unknown key, a repeated key and a second document are refused (etcd skips them, and so a misspelt
+//! `client-cert-auth` opens the store); durations may be written `10m` as well as in integer nanoseconds; lists may be YAML
+//! lists everywhere.
 //!
 //! # Invariants
 //! - Every key is a setting, a key etcd 3.7 itself skips, or an error with a suggestion.
@@ -10,6 +11,7 @@
 
 use std::path::Path;
 
+use keelson_schema::yaml;
 use serde_json::{Map, Value as Yaml};
 
 use super::discovery;
@@ -24,14 +26,14 @@ use super::table::{Table, retired};
 /// # Errors
 /// The first fault: the file, its syntax, an unknown key, a value of the wrong kind.
 pub(super) fn read(path: &Path, table: Table) -> Result<(Given, Vec<String>), ConfigError> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|source| ConfigError::FileRead { path: path.to_owned(), source })?;
+    let text =
+        std::fs::read(path).map_err(|source| ConfigError::FileRead { path: path.to_owned(), source })?;
     Reader { path, text: &text, table, given: Given::default(), remarks: Vec::new() }.run()
 }
 
 struct Reader<'a> {
     path: &'a Path,
-    text: &'a str,
+    text: &'a [u8],
     table: Table,
     given: Given,
     remarks: Vec<String>,
@@ -40,13 +42,19 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn run(mut self) -> Result<(Given, Vec<String>), ConfigError> {
         let syntax = |problem: String| ConfigError::FileSyntax { path: self.path.to_owned(), problem };
-        // A file of comments only is a file without settings.
-        let root: Option<Yaml> =
-            serde_saphyr::from_str(self.text).map_err(|error| syntax(error.to_string()))?;
-        let root = match root {
-            None | Some(Yaml::Null) => Map::new(),
-            Some(Yaml::Object(map)) => map,
-            Some(_) => return Err(syntax("it is not a map of settings".to_owned())),
+        let converted = yaml::file_to_json(self.text).map_err(syntax)?;
+        if let Some(problem) = converted.written_twice {
+            return Err(syntax(problem));
+        }
+        if converted.documents_left_out > 0 {
+            let problem = "it has several YAML documents; put all settings in one, at the same indentation";
+            return Err(syntax(problem.to_owned()));
+        }
+        let root = match serde_json::from_slice(&converted.json).map_err(|error| syntax(error.to_string()))? {
+            // A file of comments only is a file without settings.
+            Yaml::Null => Map::new(),
+            Yaml::Object(map) => map,
+            _ => return Err(syntax("it is not a map of settings".to_owned())),
         };
         for (key, value) in &root {
             self.top_level(key, value)?;
@@ -142,6 +150,12 @@ impl Reader<'_> {
     fn set(&mut self, setting: &'static Setting, value: &Yaml) -> Result<(), ConfigError> {
         let text = match value {
             Yaml::Null => return Ok(()),
+            // YAML knows three spellings of each of these words, and a switch may have any.
+            Yaml::String(text) if setting.kind == Kind::Switch => match text.to_ascii_lowercase().as_str() {
+                "true" | "yes" | "on" => true.to_string(),
+                "false" | "no" | "off" => false.to_string(),
+                _ => text.clone(),
+            },
             Yaml::String(text) => text.clone(),
             Yaml::Bool(on) => on.to_string(),
             // As etcd's: a bare number is nanoseconds.
@@ -180,15 +194,15 @@ impl Reader<'_> {
             .find(key)
             .map(Setting::file_path)
             .or_else(|| suggest::nearest(shown, paths.iter().map(String::as_str)).map(str::to_owned));
-        let line =
-            self.text
-                .lines()
-                .position(|line| {
-                    line.trim_start().trim_start_matches(['"', '\'']).strip_prefix(key).is_some_and(|rest| {
-                        rest.trim_start_matches(['"', '\'']).trim_start().starts_with(':')
-                    })
-                })
-                .map(|index| index + 1);
+        let line = String::from_utf8_lossy(self.text)
+            .lines()
+            .position(|line| {
+                line.trim_start()
+                    .trim_start_matches(['"', '\''])
+                    .strip_prefix(key)
+                    .is_some_and(|rest| rest.trim_start_matches(['"', '\'']).trim_start().starts_with(':'))
+            })
+            .map(|index| index + 1);
         ConfigError::UnknownKey { path: self.path.to_owned(), key: shown.to_owned(), line, nearest }
     }
 }

@@ -6,9 +6,9 @@ use super::*;
 use crate::config::table;
 use crate::config::value::Value;
 
-fn read_text(text: &str) -> Result<(Given, Vec<String>), ConfigError> {
+fn read_text(text: impl AsRef<[u8]>) -> Result<(Given, Vec<String>), ConfigError> {
     let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(text.as_bytes()).unwrap();
+    file.write_all(text.as_ref()).unwrap();
     read(file.path(), table::STORE)
 }
 
@@ -50,6 +50,31 @@ fn reads_a_file_as_etcd_ships_it() {
     assert_eq!(given.value("grpc-keepalive-timeout").text(), "30s");
     assert_eq!(given.source("name"), Source::File);
     assert_eq!(remarks.len(), 2, "{remarks:?}");
+}
+
+#[test]
+fn yaml_is_read_as_etcd_reads_it() {
+    let text =
+        "\u{feff}max-txn-ops: 010\r\nlog-outputs: [a:]\r\nname: 'one\r\ntwo'\r\ndata-dir: |\r\n  /data";
+    let in_utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [text.as_bytes(), &in_utf_16] {
+        let (given, _) = read_text(bytes).unwrap();
+        let found = ["max-txn-ops", "log-outputs", "name", "data-dir"].map(|name| given.value(name).text());
+        assert_eq!(found, ["8", "a:", "one two", "/data"]);
+    }
+}
+
+#[test]
+fn yaml_1_2_and_overridden_merges_are_read() {
+    let (given, _) = read_text(
+        "%YAML 1.2\n---\n\
+         pre-vote: fAlse\n\t\n\
+         client-transport-security: &tls {cert-file: /c.pem, key-file: /k.pem}\n\
+         peer-transport-security: {<<: *tls, cert-file: /p.pem}\n---\n",
+    )
+    .unwrap();
+    let found = ["pre-vote", "peer-cert-file", "peer-key-file"].map(|name| given.value(name).text());
+    assert_eq!(found, ["false", "/p.pem", "/k.pem"]);
 }
 
 #[test]
@@ -123,5 +148,7 @@ fn faults_name_the_key_and_the_remedy() {
     check("name: [a, b]\n", "name wants a single value", "");
     check("- a\n", "not a map", "");
     check("name: a\nname: b\n", "parse the configuration file", "");
+    check("name: a\n---\nname: b\n", "several YAML documents", "");
+    check("  name: a\ndata-dir: b\n", "several YAML documents", "");
     check("name: 'a\n", "parse the configuration file", "");
 }

@@ -100,7 +100,7 @@ fn parse(text: &[u8]) -> Result<Map<String, Value>, String> {
     if text.trim_ascii().is_empty() {
         return Ok(Map::new());
     }
-    let json = yaml::to_json(text)?.json;
+    let json = yaml::file_to_json(text)?.json;
     let root = match serde_json::from_slice(&json).map_err(|error| error.to_string())? {
         Value::Object(root) => root,
         Value::Null => Map::new(),

@@ -72,6 +72,24 @@ fn unknown_fields_stay_and_the_previous_context_is_reported() {
 }
 
 #[test]
+fn files_are_read_as_kubectl_reads_them_or_else_as_yaml_1_2() {
+    let text =
+        "\u{feff}extra:\r\n  wrapped: 'one\r\n  two'\r\n  addresses: [2001:db8::]\r\n  block: |\r\n    end";
+    let read = serde_json::json!({ "wrapped": "one two", "addresses": ["2001:db8::"], "block": "end" });
+    for (bytes, expected) in [
+        (text.as_bytes().to_vec(), read.clone()),
+        (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), read),
+        (b"%YAML 1.2\n---\nextra: [https://a?b]\n\t\n".to_vec(), serde_json::json!(["https://a?b"])),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("config");
+        fs::write(&file, bytes).unwrap();
+        places(folder.path(), &["config"]).add_context(&entry()).unwrap();
+        assert_eq!(tree(&fs::read(&file).unwrap())["extra"], expected);
+    }
+}
+
+#[test]
 fn entering_again_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let places = places(folder.path(), &["config"]);

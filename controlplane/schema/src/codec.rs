@@ -45,6 +45,8 @@ pub struct Decoded {
     pub object: Object,
     /// Strict decoding errors: unknown and duplicate fields.
     pub strict: Vec<String>,
+    /// The number of YAML documents after the first, which alone is decoded.
+    pub documents_left_out: usize,
 }
 
 /// A decoding error.
@@ -85,7 +87,8 @@ pub fn decode(
         Format::Yaml => {
             let converted = yaml::to_json(body).map_err(CodecError::Malformed)?;
             let found = if strict { converted.duplicates.into_iter().collect() } else { Vec::new() };
-            decode_json(schema, &Bytes::from(converted.json), body, default, strict, found)
+            let decoded = decode_json(schema, &Bytes::from(converted.json), body, default, strict, found)?;
+            Ok(Decoded { documents_left_out: converted.documents_left_out, ..decoded })
         }
         Format::Protobuf => decode_protobuf(schema, body, default),
     }
@@ -113,7 +116,7 @@ fn decode_json(
     // Reading the kind has checked the syntax.
     let decoded = json::decode_checked(schema, id, data, strict).map_err(CodecError::Malformed)?;
     found.extend(decoded.strict);
-    Ok(Decoded { meta, id, object: decoded.object, strict: found })
+    Ok(Decoded { meta, id, object: decoded.object, strict: found, documents_left_out: 0 })
 }
 
 fn decode_protobuf(schema: Schema, body: &Bytes, default: Option<&TypeMeta>) -> Result<Decoded, CodecError> {
@@ -145,7 +148,7 @@ fn decode_protobuf(schema: Schema, body: &Bytes, default: Option<&TypeMeta>) -> 
     envelope.kind = meta.kind.as_str().into();
     envelope.api_version = meta.api_version().into();
     let object = proto::decode(schema, id, &envelope).map_err(malformed)?;
-    Ok(Decoded { meta, id, object, strict: Vec::new() })
+    Ok(Decoded { meta, id, object, strict: Vec::new(), documents_left_out: 0 })
 }
 
 fn registered(schema: Schema, meta: &TypeMeta, body: impl FnOnce() -> String) -> Result<TypeId, CodecError> {

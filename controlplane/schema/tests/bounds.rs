@@ -101,3 +101,10 @@ fn what_is_deep_and_long_is_not_indented_for_ever() {
     assert!(written.len() < 20 * deep.len());
     assert!(json::compacted(&written) == deep.as_bytes());
 }
+
+#[test]
+fn tag_directives_are_neither_searched_nor_copied_for_each_node() {
+    let handles: String = (0..50_000).map(|at| format!("%TAG !h{at}! x\n")).collect();
+    let text = format!("{handles}%TAG !z! {}\n--- [{}]", "x".repeat(1 << 20), "!z!a 1,".repeat(100_000));
+    assert_eq!(yaml::to_json(text.as_bytes()).unwrap().json.len(), 400_001);
+}

@@ -157,10 +157,7 @@ fn bodies_of_every_kind_are_read_and_written_as_upstream_does() {
         if strict.contains("duplicate field") && has_residue() {
             continue;
         }
-        // To Go's YAML 1.1 a line separator ends a line, to the parser used here, of YAML 1.2, it does not.
-        if !String::from_utf8_lossy(&text).contains('\u{2028}') {
-            yaml.push(Case { form: b'y', body: text });
-        }
+        yaml.push(Case { form: b'y', body: text });
         if message.is_empty() {
             continue;
         }
@@ -243,10 +240,7 @@ fn yaml_by_hand_is_read_as_upstream_does() {
         let mut maker =
             Maker { schema, random: &mut random, wrong_one_in: [0, 40][at % 2], out: String::new() };
         maker.object(&kind.api_version, &kind.name, kind.id);
-        // YAML refuses half of a pair of surrogates.
-        if !maker.out.contains("\\ud83d") {
-            cases.push(Case { form: b'y', body: maker.out.into_bytes() });
-        }
+        cases.push(Case { form: b'y', body: maker.out.into_bytes() });
     }
     compare(Schema::current(), "yaml by hand", &cases, |_, _| false);
 }

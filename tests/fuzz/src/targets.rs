@@ -18,6 +18,7 @@ pub mod tokens;
 pub mod transactions;
 pub mod wal_damage;
 pub mod wal_records;
+pub mod yaml;
 
 /// The naive model of the store and the driver of its own tests.
 #[allow(unexpected_cfgs, reason = "another package's test support")]

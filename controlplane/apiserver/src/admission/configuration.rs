@@ -79,7 +79,7 @@ pub fn read(settings: &mut Settings, text: &Bytes, files: Files<'_>) -> Result<(
 }
 
 fn value(text: &Bytes) -> Result<serde_json::Value, ConfigurationError> {
-    let json = yaml::to_json(text).map_err(ConfigurationError)?.json;
+    let json = yaml::file_to_json(text).map_err(ConfigurationError)?.json;
     serde_json::from_slice(&json).map_err(|error| ConfigurationError(error.to_string()))
 }
 

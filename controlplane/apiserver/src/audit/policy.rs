@@ -154,7 +154,8 @@ impl Policy {
     /// # Errors
     /// A policy that upstream rejects. Unknown fields are logged and ignored, as upstream does.
     pub fn parse(text: &[u8]) -> Result<Policy, PolicyError> {
-        let json = yaml::to_json(text).map_err(|why| PolicyError(format!("failed decoding: {why}")))?.json;
+        let json =
+            yaml::file_to_json(text).map_err(|why| PolicyError(format!("failed decoding: {why}")))?.json;
         let file: Said =
             serde_json::from_slice(&json).map_err(|why| PolicyError(format!("failed decoding: {why}")))?;
         if (file.api_version.as_str(), file.kind.as_str()) != ("audit.k8s.io/v1", "Policy") {

@@ -69,7 +69,7 @@ impl Credentials {
         text: &Bytes,
         read: impl Fn(&str) -> Result<Vec<u8>, String>,
     ) -> Result<Credentials, CredentialsError> {
-        let found = yaml::to_json(text).map_err(CredentialsError)?;
+        let found = yaml::file_to_json(text).map_err(CredentialsError)?;
         let found: Value = serde_json::from_slice(&found.json).map_err(|error| refused(&error))?;
         let named = |list: &str, one: &str, name: &str| {
             let mut all = found[list].as_array().into_iter().flatten();

@@ -32,6 +32,7 @@ pub(crate) use quote::write_bytes;
 pub use quote::{compact, compacted, write_string};
 pub(crate) use scan::Scanner;
 pub use shallow::Shallow;
+pub(crate) use shapes::BASE64;
 pub use shapes::base64_error_offset;
 pub use syntax::check;
 pub use unstructured::{to_comparable, to_unstructured};

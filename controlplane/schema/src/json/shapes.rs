@@ -18,7 +18,7 @@ use crate::table::{Shape, ShapeId, Table};
 use crate::{Object, Text, Value};
 
 /// Go's decoder: padding is wanted, bits that the padding leaves over are ignored.
-const BASE64: GeneralPurpose = GeneralPurpose::new(
+pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new()
         .with_decode_padding_mode(DecodePaddingMode::RequireCanonical)

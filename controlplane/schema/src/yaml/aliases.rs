@@ -6,7 +6,10 @@
 //!
 //! Source: go.yaml.in/yaml/v2, decode.go, `allowedAliasRatio`.
 
-use super::node::{Kind, Node};
+use super::node::{Document, Kind, Node, Tag};
+
+/// The error of a document beyond the limit.
+pub(super) const EXCESSIVE: &str = "yaml: document contains excessive aliasing";
 
 /// How much text aliases may repeat: more than an object can have. Go's library counts only nodes.
 const REPEATED_MAX: u64 = 4 << 20;
@@ -21,19 +24,21 @@ pub(super) struct Weight {
 }
 
 impl Weight {
-    pub(super) fn of(kind: &Kind) -> Weight {
+    /// The weight of a node that is not complete: an alias of it stands within it.
+    pub(super) const UNKNOWN: Weight = Weight { nodes: 0, text_bytes: 0, may_fail: true };
+
+    pub(super) fn of(kind: &Kind<'_>, document: &Document<'_>) -> Weight {
         let one = Weight { nodes: 1, ..Weight::default() };
         match kind {
-            Kind::Scalar { text, tag, .. } => {
-                Weight { text_bytes: text.len() as u64, may_fail: tag.is_some(), ..one }
+            Kind::Scalar { text, tag } => {
+                Weight { text_bytes: text.len() as u64, may_fail: may_be_violated(*tag), ..one }
             }
-            Kind::List(items) => items.iter().fold(one, |sum, item| sum.and(item.weight)),
-            Kind::Map(entries) => {
-                let all = entries.iter().fold(one, |sum, (key, value)| sum.and(key.weight).and(value.weight));
-                Weight { may_fail: all.may_fail || entries.iter().any(|(key, _)| is_unusual(key)), ..all }
-            }
-            Kind::Alias { target: Some(target), .. } => one.and(target.weight),
-            Kind::Alias { target: None, .. } => Weight { may_fail: true, ..one },
+            Kind::List(items) => items.iter().fold(one, |sum, &item| sum.and(document[item].weight)),
+            Kind::Map(entries) => entries.iter().fold(one, |sum, &(key, value)| {
+                let sum = sum.and(document[key].weight).and(document[value].weight);
+                Weight { may_fail: sum.may_fail || is_unusual(&document[key]), ..sum }
+            }),
+            Kind::Alias { target, .. } => one.and(document[*target].weight),
         }
     }
 
@@ -46,13 +51,16 @@ impl Weight {
     }
 }
 
+fn may_be_violated(tag: Tag) -> bool {
+    matches!(tag, Tag::Binary | Tag::Typed(_))
+}
+
 /// Whether a key is a merge key or may be invalid.
-fn is_unusual(key: &Node) -> bool {
+fn is_unusual(key: &Node<'_>) -> bool {
     !matches!(&key.kind, Kind::Scalar { text, .. } if text != "<<")
 }
 
 /// The nodes built so far, and how many of them only because of aliases.
-#[derive(Default)]
 pub(super) struct AliasCounter {
     built: u64,
     aliased: u64,
@@ -60,6 +68,11 @@ pub(super) struct AliasCounter {
 }
 
 impl AliasCounter {
+    /// The count before the root: to Go's library the document is a node.
+    pub(super) fn new() -> AliasCounter {
+        AliasCounter { built: 1, aliased: 0, repeated_bytes: 0 }
+    }
+
     /// Counts a node; `text_bytes` are those of a scalar.
     pub(super) fn count(&mut self, is_aliased: bool, text_bytes: usize) {
         self.built += 1;
@@ -82,26 +95,26 @@ impl AliasCounter {
 }
 
 /// The precheck: whether converting a document would certainly exceed the alias limit.
-pub(super) fn are_excessive(root: &Node) -> bool {
-    let mut tally = AliasCounter::default();
-    let mut left = vec![root];
-    while let Some(node) = left.pop() {
-        match &node.kind {
+pub(super) fn are_excessive(document: &Document<'_>) -> bool {
+    let mut tally = AliasCounter::new();
+    let mut left = Vec::from_iter(document.root());
+    while let Some(id) = left.pop() {
+        match &document[id].kind {
             // Within an alias the share of aliased nodes only grows, so its end shows whether it went too far.
-            Kind::Alias { target: Some(target), .. } if !target.weight.may_fail => {
-                let Weight { nodes, text_bytes, .. } = target.weight;
+            Kind::Alias { target, .. } if !document[*target].weight.may_fail => {
+                let Weight { nodes, text_bytes, .. } = document[*target].weight;
                 tally.built = tally.built.saturating_add(nodes).saturating_add(1);
                 tally.aliased = tally.aliased.saturating_add(nodes);
                 tally.repeated_bytes = tally.repeated_bytes.saturating_add(text_bytes);
             }
-            Kind::Scalar { tag: None, .. } => tally.count(false, 0),
+            Kind::Scalar { tag, .. } if !may_be_violated(*tag) => tally.count(false, 0),
             Kind::List(items) => {
                 tally.count(false, 0);
-                left.extend(items.iter().rev().map(|item| &**item));
+                left.extend(items.iter().rev());
             }
-            Kind::Map(entries) if !entries.iter().any(|(key, _)| is_unusual(key)) => {
+            Kind::Map(entries) if !entries.iter().any(|&(key, _)| is_unusual(&document[key])) => {
                 tally.count(false, 0);
-                left.extend(entries.iter().rev().flat_map(|(key, value)| [&**value, &**key]));
+                left.extend(entries.iter().rev().flat_map(|&(key, value)| [value, key]));
             }
             _ => return false,
         }

@@ -1,145 +1,102 @@
-//! The node tree of a YAML document, before scalars are resolved.
+//! The nodes of a YAML document, before scalars are resolved.
 //!
 //! # Invariants
-//! - An alias points at a complete node, or at nothing if it stands inside its own anchor.
-//! - No more nesting than a tree may have.
-//! - Chains of aliases cost no stack.
+//! - Nodes refer to each other by index, so dropping a chain of aliases costs no stack.
+//! - An alias points at a node that started before it, possibly one that contains it.
 //!
-//! Source: go.yaml.in/yaml/v2, decode.go, `parser`; the events are those of the crate granit-parser.
+//! Source: go.yaml.in/yaml/v2, decode.go, `node`.
 
-use std::rc::Rc;
-
-use granit_parser::{Event, Parser, ScalarStyle, Tag};
-use hashbrown::HashMap;
+use std::borrow::Cow;
+use std::ops::Index;
 
 use super::aliases::Weight;
-use crate::json::TREE_DEPTH_MAX;
 
-/// A node of the document.
+/// The error for more nesting than a tree may have.
+pub(super) const TOO_DEEP: &str = "yaml: exceeded max depth";
+
+/// The index of a node in its document.
+pub(super) type NodeId = usize;
+
+/// The nodes in the order of their starts: the root is the first.
+#[derive(Debug, Default)]
+pub(super) struct Document<'a> {
+    nodes: Vec<Node<'a>>,
+}
+
 #[derive(Debug)]
-pub(super) struct Node {
+pub(super) struct Node<'a> {
+    /// Counted from 1.
     pub(super) line: usize,
-    pub(super) kind: Kind,
+    pub(super) kind: Kind<'a>,
     pub(super) weight: Weight,
 }
 
 #[derive(Debug)]
-pub(super) enum Kind {
-    Scalar { text: String, plain: bool, tag: Option<String> },
-    List(Vec<Rc<Node>>),
-    Map(Vec<(Rc<Node>, Rc<Node>)>),
-    Alias { name: String, target: Option<Rc<Node>> },
+pub(super) enum Kind<'a> {
+    Scalar { text: Cow<'a, str>, tag: Tag },
+    List(Vec<NodeId>),
+    Map(Vec<(NodeId, NodeId)>),
+    Alias { name: &'a str, target: NodeId },
 }
 
-/// The events of a text, and the anchors met so far.
-pub(super) struct Reader<'a> {
-    parser: Parser<'a, granit_parser::StrInput<'a>>,
-    text: &'a str,
-    anchors: HashMap<usize, Rc<Node>>,
-    /// The same nodes in the order in which they were complete.
-    anchored: Vec<Rc<Node>>,
-    depth: usize,
+/// What the tag and the style of a scalar say about its type.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Tag {
+    /// Plain and without a tag: the text decides.
+    Implicit,
+    /// Quoted, a block, `!!str`, or a tag without a meaning.
+    String,
+    /// `!!merge` or `!`: a string, unless it is the key `<<`.
+    Merge,
+    Binary,
+    /// A tag that the text must agree with, as errors show it.
+    Typed(&'static str),
 }
 
-/// Aliases of aliases form a chain as long as the input, and dropping its end would recurse through all of it. So the newest
-/// node is dropped first, while its target is still referenced here.
-impl Drop for Reader<'_> {
-    fn drop(&mut self) {
-        self.anchors.clear();
-        while let Some(node) = self.anchored.pop() {
-            drop(node);
-        }
-    }
-}
-
-impl<'a> Reader<'a> {
-    pub(super) fn new(text: &'a str) -> Reader<'a> {
-        Reader {
-            parser: Parser::new_from_str(text),
-            text,
-            anchors: HashMap::new(),
-            anchored: Vec::new(),
-            depth: 0,
-        }
-    }
-
-    fn next(&mut self) -> Result<(Event<'a>, usize, String), String> {
-        loop {
-            let Some(next) = self.parser.next_event() else {
-                return Ok((Event::StreamEnd, 0, String::new()));
-            };
-            let (event, span) =
-                next.map_err(|error| format!("yaml: line {}: {}", error.marker().line(), error.info()))?;
-            match event {
-                Event::Comment(..) | Event::StreamStart | Event::DocumentStart(..) | Event::Anchor(..) => {}
-                Event::Alias(_) => {
-                    let name = span.slice(self.text).unwrap_or_default().trim_start_matches('*').to_owned();
-                    return Ok((event, span.start.line(), name));
-                }
-                _ => return Ok((event, span.start.line(), String::new())),
-            }
-        }
-    }
-
-    /// The first document, if any. It must be dropped before the reader.
-    pub(super) fn document(&mut self) -> Result<Option<Rc<Node>>, String> {
-        let (event, line, name) = self.next()?;
-        match event {
-            Event::StreamEnd | Event::DocumentEnd => Ok(None),
-            event => self.node(event, line, name).map(Some),
-        }
-    }
-
-    fn node(&mut self, event: Event<'a>, line: usize, name: String) -> Result<Rc<Node>, String> {
-        self.depth += 1;
-        if self.depth > TREE_DEPTH_MAX {
-            return Err("yaml: exceeded max depth".to_owned());
-        }
-        let (kind, anchor) = match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                let tag = tag.as_deref().map(short_tag);
-                (Kind::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain, tag }, anchor)
-            }
-            Event::SequenceStart(_, anchor, _) => {
-                let mut items = Vec::new();
-                loop {
-                    match self.next()? {
-                        (Event::SequenceEnd | Event::StreamEnd, ..) => break,
-                        (event, line, name) => items.push(self.node(event, line, name)?),
-                    }
-                }
-                (Kind::List(items), anchor)
-            }
-            Event::MappingStart(_, anchor, _) => {
-                let mut entries = Vec::new();
-                loop {
-                    let key = match self.next()? {
-                        (Event::MappingEnd | Event::StreamEnd, ..) => break,
-                        (event, line, name) => self.node(event, line, name)?,
-                    };
-                    let (event, line, name) = self.next()?;
-                    entries.push((key, self.node(event, line, name)?));
-                }
-                (Kind::Map(entries), anchor)
-            }
-            Event::Alias(target) => (Kind::Alias { name, target: self.anchors.get(&target).cloned() }, 0),
-            _ => return Err("yaml: unknown problem parsing YAML content".to_owned()),
+impl Tag {
+    /// The tag that a prefix and a suffix spell. They are not joined, since a long prefix may be used by every node.
+    pub(super) fn named(prefix: &[u8], suffix: &[u8]) -> Tag {
+        let spells = |namespace: &str, name: &str| {
+            prefix.iter().chain(suffix).eq(namespace.as_bytes().iter().chain(name.as_bytes()))
         };
-        self.depth -= 1;
-        let node = Rc::new(Node { line, weight: Weight::of(&kind), kind });
-        if anchor != 0 {
-            self.anchors.insert(anchor, Rc::clone(&node));
-            self.anchored.push(Rc::clone(&node));
+        let is = |short: &str| spells("tag:yaml.org,2002:", &short[2..]);
+        match ["!!int", "!!float", "!!bool", "!!null", "!!timestamp"].into_iter().find(|short| is(short)) {
+            Some(short) => Tag::Typed(short),
+            None if is("!!binary") => Tag::Binary,
+            None if is("!!merge") || spells("", "!") => Tag::Merge,
+            None => Tag::String,
         }
-        Ok(node)
+    }
+
+    /// The tag of a scalar that has none written.
+    pub(super) fn of_style(plain: bool) -> Tag {
+        if plain { Tag::Implicit } else { Tag::String }
     }
 }
 
-/// `!!int` of a tag of YAML's own; others whole.
-fn short_tag(tag: &Tag) -> String {
-    let whole = tag.to_string();
-    match whole.strip_prefix("tag:yaml.org,2002:") {
-        Some(name) => format!("!!{name}"),
-        None => whole,
+impl<'a> Document<'a> {
+    pub(super) fn root(&self) -> Option<NodeId> {
+        (!self.nodes.is_empty()).then_some(0)
+    }
+
+    /// Starts a node, so that aliases within it can point at it.
+    pub(super) fn start(&mut self, line: usize) -> NodeId {
+        self.nodes.push(Node { line, kind: Kind::List(Vec::new()), weight: Weight::UNKNOWN });
+        self.nodes.len() - 1
+    }
+
+    /// Gives a started node its content.
+    pub(super) fn finish(&mut self, id: NodeId, kind: Kind<'a>) -> NodeId {
+        self.nodes[id].weight = Weight::of(&kind, self);
+        self.nodes[id].kind = kind;
+        id
+    }
+}
+
+impl<'a> Index<NodeId> for Document<'a> {
+    type Output = Node<'a>;
+
+    fn index(&self, id: NodeId) -> &Node<'a> {
+        &self.nodes[id]
     }
 }

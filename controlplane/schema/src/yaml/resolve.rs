@@ -18,6 +18,20 @@ pub(super) enum Plain {
     String,
 }
 
+impl Plain {
+    /// The tag of its type, as errors show it.
+    pub(super) fn tag(&self) -> &'static str {
+        match self {
+            Plain::Null => "!!null",
+            Plain::Bool(_) => "!!bool",
+            Plain::Int(_) | Plain::Uint(_) => "!!int",
+            Plain::Float(_) => "!!float",
+            Plain::Timestamp => "!!timestamp",
+            Plain::String => "!!str",
+        }
+    }
+}
+
 /// Resolves a plain scalar; a date only if the scalar has no tag.
 pub(super) fn resolve(text: &str, dates: bool) -> Plain {
     let first = match text.bytes().next() {
@@ -26,7 +40,7 @@ pub(super) fn resolve(text: &str, dates: bool) -> Plain {
     };
     match first {
         b'y' | b'Y' | b'n' | b'N' | b't' | b'T' | b'f' | b'F' | b'o' | b'O' | b'~' => word(text),
-        b'.' => special(text).unwrap_or_else(|| float(text)),
+        b'.' => special(text).unwrap_or_else(|| fraction(text)),
         b'+' | b'-' | b'0'..=b'9' => special(text).unwrap_or_else(|| number(text, dates)),
         _ => Plain::String,
     }
@@ -54,6 +68,14 @@ fn special(text: &str) -> Option<Plain> {
     }))
 }
 
+/// A float that starts with its point. Here an underscore may stand only between two digits.
+fn fraction(text: &str) -> Plain {
+    let is_digit = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_digit);
+    let bytes = text.as_bytes();
+    let separates = |(at, _): (usize, _)| is_digit(bytes.get(at - 1)) && is_digit(bytes.get(at + 1));
+    if text.match_indices('_').all(separates) { float(&text.replace('_', "")) } else { Plain::String }
+}
+
 fn float(text: &str) -> Plain {
     match text.parse::<f64>() {
         Ok(number) if is_float(text) && number.is_finite() => Plain::Float(number),
@@ -78,7 +100,11 @@ fn number(text: &str, dates: bool) -> Plain {
             _ => {}
         }
     }
-    float(&plain)
+    // Go's library takes a sign after the binary prefix too.
+    match plain.strip_prefix("0b").map(|digits| i64::from_str_radix(digits, 2)) {
+        Some(Ok(number)) => Plain::Int(number),
+        _ => float(&plain),
+    }
 }
 
 /// A number without a sign, in base 2, 8, 10 or 16 by its prefix.
@@ -140,7 +166,8 @@ fn date(text: &str) -> Option<()> {
         return Some(());
     }
     let zoned = !rest.starts_with(' ');
-    let (_, rest) = short(rest.strip_prefix(['T', 't', ' '])?, 23)?;
+    let (_, rest) =
+        short(if zoned { rest.strip_prefix(['T', 't'])? } else { rest.trim_start_matches(' ') }, 23)?;
     let (_, rest) = short(rest.strip_prefix(':')?, 59)?;
     let (_, mut rest) = short(rest.strip_prefix(':')?, 59)?;
     if let Some(fraction) = rest.strip_prefix(['.', ',']) {

@@ -39,7 +39,7 @@ fn read<T: DeserializeOwned>(text: &Bytes, kind: &str) -> Result<T, Configuratio
     if text.trim_ascii().is_empty() {
         return Err(ConfigurationError("empty config data".to_owned()));
     }
-    let json = yaml::to_json(text).map_err(ConfigurationError)?.json;
+    let json = yaml::file_to_json(text).map_err(ConfigurationError)?.json;
     let mut found: serde_json::Value =
         serde_json::from_slice(&json).map_err(|error| ConfigurationError(error.to_string()))?;
     let is_text = |name: &str| found[name].as_str().is_some_and(|text| !text.is_empty());

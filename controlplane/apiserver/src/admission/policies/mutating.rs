@@ -263,7 +263,7 @@ impl<'a> Round<'_, 'a> {
                     version: kind.version.into(),
                     kind: kind.kind.into(),
                 };
-                Decoded { meta, id, object, strict }
+                Decoded { meta, id, object, strict, documents_left_out: 0 }
             }
         };
         if !decoded.strict.is_empty() {

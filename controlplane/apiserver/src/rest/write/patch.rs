@@ -242,7 +242,7 @@ impl Call<'_> {
         let kind = self.served.kind;
         let meta =
             TypeMeta { group: kind.group.into(), version: kind.version.into(), kind: kind.kind.into() };
-        Decoded { meta, id: self.id, object: decoded.object, strict: decoded.strict }
+        Decoded { meta, id: self.id, object: decoded.object, strict: decoded.strict, documents_left_out: 0 }
     }
 }
 

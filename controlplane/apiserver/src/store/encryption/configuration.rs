@@ -115,7 +115,7 @@ impl Configuration {
     /// # Errors
     /// An invalid configuration. The message contains no key.
     pub(super) fn parse(text: &[u8]) -> Result<Configuration, String> {
-        let json = yaml::to_json(text).map_err(|_| "not valid YAML".to_owned())?.json;
+        let json = yaml::file_to_json(text).map_err(|_| "not valid YAML".to_owned())?.json;
         let found: Configuration = serde_json::from_slice(&json).map_err(|error| without_values(&error))?;
         let meant = ("apiserver.config.k8s.io/v1", "EncryptionConfiguration");
         if (found.api_version.as_str(), found.kind.as_str()) != meant {
