@@ -13,3 +13,4 @@ mod raw;
 mod requests;
 mod streams;
 mod watches;
+mod yaml;

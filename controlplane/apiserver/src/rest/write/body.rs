@@ -3,6 +3,7 @@
 //! # Invariants
 //! - Kind and version default to those of the resource.
 //! - Another version of the same kind is rejected.
+//! - YAML documents after the first are left out, as upstream does, but with a warning whatever `fieldValidation` says.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers` (`transformDecodeError`, `fieldValidation`).
 
@@ -19,13 +20,15 @@ use keelson_schema::go::quoted;
 
 /// The location of upstream's scheme. Its errors contain it, and clients have come to expect that.
 pub(super) const SCHEME: &str = "in scheme \"pkg/runtime/scheme.go:111\"";
+/// What precedes an error of the YAML parser in those of an apply.
+pub(super) const NOT_CONVERTED: &str = "error converting YAML to JSON: ";
 /// Maximum number of body bytes quoted in an error.
 const SUMMARY_BYTES: usize = 30;
 
 /// A decoded body.
 pub(in crate::rest) struct DecodedBody {
     pub(in crate::rest) object: Object,
-    /// Warnings about unknown and duplicate fields.
+    /// Warnings about unknown and duplicate fields, and documents that were left out.
     pub(in crate::rest) warnings: Vec<String>,
 }
 
@@ -73,11 +76,10 @@ impl Call<'_> {
                 "the API version in the data ({found}) {why} ({wanted})"
             )));
         }
-        let warnings = if strict {
-            decoded.strict.iter().flat_map(|found| split_yaml_errors(found)).collect()
-        } else {
-            Vec::new()
-        };
+        let mut warnings = Vec::from_iter(left_out_warning(decoded.documents_left_out));
+        if strict {
+            warnings.extend(decoded.strict.iter().flat_map(|found| split_yaml_errors(found)));
+        }
         let meta = decoded.meta.clone();
         let object = self
             .default_and_convert(decoded)
@@ -134,9 +136,21 @@ impl Call<'_> {
     }
 }
 
+/// The warning about the YAML documents after the first.
+pub(super) fn left_out_warning(count: usize) -> Option<String> {
+    let others = match count {
+        0 => return None,
+        1 => "1 more was".to_owned(),
+        _ => format!("{count} more were"),
+    };
+    Some(format!(
+        "only the first YAML document of the request body was read, {others} left out: send each in a request of its own"
+    ))
+}
+
 /// The YAML decoder joins its errors in one string; each line becomes a warning.
-fn split_yaml_errors(found: &str) -> Vec<String> {
-    match found.strip_prefix("yaml: unmarshal errors:\n") {
+pub(super) fn split_yaml_errors(found: &str) -> Vec<String> {
+    match found.strip_prefix(NOT_CONVERTED).unwrap_or(found).strip_prefix("yaml: unmarshal errors:\n") {
         Some(lines) => lines.lines().map(|line| line.trim().to_owned()).collect(),
         None => vec![found.to_owned()],
     }

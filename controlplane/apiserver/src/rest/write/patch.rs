@@ -15,7 +15,7 @@ use keelson_schema::codec::{self, CodecError, Decoded, Format};
 use keelson_schema::json::{self, Shallow, TypeMeta};
 use keelson_schema::{Object, Value, yaml};
 
-use super::body::SCHEME;
+use super::body::{NOT_CONVERTED, SCHEME, left_out_warning, split_yaml_errors};
 use crate::StatusError;
 use crate::field::{ErrorType, FieldError};
 use crate::metadata;
@@ -43,6 +43,14 @@ enum Patch {
 struct ParsedPatch {
     patch: Patch,
     strict: Vec<String>,
+    /// The number of YAML documents after the first.
+    documents_left_out: usize,
+}
+
+impl ParsedPatch {
+    fn new(patch: Patch, strict: Vec<String>) -> ParsedPatch {
+        ParsedPatch { patch, strict, documents_left_out: 0 }
+    }
 }
 
 /// The patched object and its warnings.
@@ -83,7 +91,9 @@ impl Call<'_> {
             match done {
                 Ok((code, object, warnings)) => {
                     let response = self.object_response(&negotiated, code, &object);
-                    return Ok(response::with_warnings(response, &warnings));
+                    let response = response::with_warnings(response, &warnings);
+                    let left_out = left_out_warning(read.documents_left_out);
+                    return Ok(response::with_first_warning(response, left_out.as_deref()));
                 }
                 Err(newer) => current = Some(newer),
             }
@@ -216,7 +226,11 @@ impl Call<'_> {
         let mut decoded = self.as_decoded(json::Decoded { object, strict: Vec::new() });
         self.prune_and_default(&mut decoded);
         let object = self.default_and_convert(decoded).map_err(StatusError::unclassified)?;
-        let warnings = if options.field_validation == "Ignore" { Vec::new() } else { strict.to_vec() };
+        let warnings = if options.field_validation == "Ignore" {
+            Vec::new()
+        } else {
+            strict.iter().flat_map(|found| split_yaml_errors(found)).collect()
+        };
         Ok(Patched { object, warnings })
     }
 
@@ -291,7 +305,9 @@ impl PatchType {
     /// Whether the body is well-formed.
     fn check(self, body: &Bytes) -> Result<(), StatusError> {
         if self == PatchType::Apply {
-            let why = yaml::to_json(body).err();
+            // Upstream passes what looks like JSON, so its errors are those of decoding.
+            let why =
+                if body.trim_ascii_start().starts_with(b"{") { None } else { yaml::to_json(body).err() };
             return why
                 .map_or(Ok(()), |why| Err(StatusError::bad_request(format!("error encoding patch: {why}"))));
         }
@@ -323,24 +339,30 @@ impl PatchType {
                     return Err(StatusError::too_large(&format!("{why} {OPERATIONS_MAX}, got {count}")));
                 }
                 let found = found.into_iter().map(|found| format!("json patch {found}")).collect();
-                Ok(ParsedPatch { patch: Patch::Json(patch), strict: found })
+                Ok(ParsedPatch::new(Patch::Json(patch), found))
             }
             PatchType::Merge => {
                 let decoded = json::decode_untyped(text, strict).map_err(undecodable)?;
                 if Shallow::new(text).is_none() {
                     return Err(StatusError::bad_request("Invalid JSON Patch"));
                 }
-                Ok(ParsedPatch { patch: Patch::Merge(text.clone()), strict: decoded.strict })
+                Ok(ParsedPatch::new(Patch::Merge(text.clone()), decoded.strict))
             }
             PatchType::Strategic => {
                 let decoded = json::decode_untyped(text, strict).map_err(StatusError::bad_request)?;
-                Ok(ParsedPatch { patch: Patch::Strategic(decoded.object), strict: decoded.strict })
+                Ok(ParsedPatch::new(Patch::Strategic(decoded.object), decoded.strict))
             }
             PatchType::Apply => {
-                let converted = yaml::to_json(text).map_err(undecodable)?;
-                let decoded = json::decode_untyped(&converted.json.into(), false).map_err(undecodable)?;
-                let twice = converted.duplicates.map(|why| format!("error converting YAML to JSON: {why}"));
-                Ok(ParsedPatch { patch: Patch::Apply(decoded.object), strict: twice.into_iter().collect() })
+                let converted =
+                    yaml::to_json(text).map_err(|why| undecodable(format!("{NOT_CONVERTED}{why}")))?;
+                let decoded = json::decode_untyped(&converted.json.into(), false).map_err(|why| {
+                    undecodable(format!("error unmarshaling JSON: while decoding JSON: {why}"))
+                })?;
+                Ok(ParsedPatch {
+                    patch: Patch::Apply(decoded.object),
+                    strict: Vec::from_iter(converted.duplicates.map(|why| format!("{NOT_CONVERTED}{why}"))),
+                    documents_left_out: converted.documents_left_out,
+                })
             }
         }
     }
