@@ -28,7 +28,6 @@ const DISCOVERY_WAITING: &[(&str, &str)] = &[
 
 /// As above; a name that ends with `*` stands for all that begin so.
 const REQUESTS_WAITING: &[(&str, &str)] = &[
-    ("patch: apply, not YAML", "the words of upstream's YAML reader"),
     ("patch: result of a wrong type", "the record has a revision inside a text"),
     ("patch: merge, of a wrong type", "the record has a revision inside a text"),
     ("patch: merge, another kind", "the record has a revision inside a text"),
@@ -38,7 +37,7 @@ const REQUESTS_WAITING: &[(&str, &str)] = &[
 
 const LISTS_WAITING: &[(&str, &str)] = &[];
 
-const BODIES_WAITING: &[(&str, &str)] = &[("yaml that is none", "the words of upstream's YAML reader")];
+const BODIES_WAITING: &[(&str, &str)] = &[];
 
 const OBJECTS_WAITING: &[(&str, &str)] =
     &[("create certificatesigningrequests jane", "the id of the certificate that asks")];
