@@ -13,6 +13,7 @@ use keelson_schema::{Object, Value};
 use tokio::sync::OnceCell;
 
 use super::expressions::CachingAuthorizer;
+use super::versioned::Conversions;
 use super::{AdmissionAttributes, Operation};
 use crate::StatusError;
 use crate::catalog::{ServedResource, Version};
@@ -32,6 +33,8 @@ pub(super) struct MatchCache<'a> {
     namespace: OnceCell<Option<Arc<Object>>>,
     /// Authorization decisions for their expressions.
     pub(super) authorizer: CachingAuthorizer,
+    /// The objects in the versions that were matched.
+    pub(super) conversions: Conversions,
 }
 
 impl<'a> MatchCache<'a> {

@@ -2,19 +2,23 @@
 //!
 //! # Invariants
 //! - It has the same fields as upstream's `AdmissionRequest`.
+//! - A custom resource is converted by its CRD's webhook, if that has one.
 //!
 //! Source: k8s.io/apiserver `admission/plugin/cel/condition.go` (`CreateAdmissionRequest`),
 //! `admission/plugin/webhook/request/admissionreview.go`.
 
 use std::borrow::Cow;
+use std::slice;
 
 use keelson_schema::{Object, Text, Value};
+use parking_lot::Mutex;
 
 use super::expressions::Objects;
 use super::matching::{Pair, name, namespace};
 use super::{AdmissionAttributes, Operation};
 use crate::access::review::user;
 use crate::catalog::ServedResource;
+use crate::crd::CrdConverter;
 use crate::metadata;
 use crate::request::options::{DeleteOptions, WriteOptions};
 use crate::storage_codec;
@@ -29,12 +33,16 @@ pub(super) struct VersionedAttributes<'s> {
 
 impl<'s> VersionedAttributes<'s> {
     /// `served` is the resource as which the object is seen.
-    pub(super) fn new(
+    ///
+    /// # Errors
+    /// The message of a failed conversion.
+    pub(super) async fn new(
         attributes: &AdmissionAttributes<'_>,
         served: &ServedResource,
         (object, old): Pair<'s>,
         namespace: Option<&'s Object>,
-    ) -> VersionedAttributes<'s> {
+        conversions: &Conversions,
+    ) -> Result<VersionedAttributes<'s>, String> {
         let mut request = request(attributes, served, object);
         request.set(Text::fixed("uid"), Value::from(""));
         // The objects are separate variables.
@@ -45,8 +53,8 @@ impl<'s> VersionedAttributes<'s> {
             _ => Value::Object(options(attributes, (object, old))),
         };
         request.set(Text::fixed("options"), options);
-        let shown = |object| in_version(attributes, served, object);
-        VersionedAttributes { object: object.map(shown), old: old.map(shown), namespace, request }
+        let (object, old) = conversions.pair(attributes, served, (object, old)).await?;
+        Ok(VersionedAttributes { object, old, namespace, request })
     }
 
     pub(super) fn objects<'o>(&'o self, parameters: Option<&'o Object>) -> Objects<'o> {
@@ -60,21 +68,97 @@ impl<'s> VersionedAttributes<'s> {
     }
 }
 
-/// An object in the version of a resource.
-pub(super) fn in_version<'o>(
+/// The object and the old one in the version that was matched.
+pub(super) type VersionedPair<'o> = (Option<Cow<'o, Object>>, Option<Cow<'o, Object>>);
+
+/// Converts the objects of a request. The results of a conversion webhook are cached, since many policies may match one version.
+#[derive(Debug, Default)]
+pub(super) struct Conversions {
+    /// Each original with its converted form.
+    cached: Mutex<Vec<(Object, Object)>>,
+}
+
+impl Conversions {
+    /// The object and the old one in the version of a resource.
+    ///
+    /// # Errors
+    /// The message of a failed conversion.
+    pub(super) async fn pair<'o>(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        served: &ServedResource,
+        (object, old): Pair<'o>,
+    ) -> Result<VersionedPair<'o>, String> {
+        let old = self.one(attributes, served, old).await?;
+        Ok((self.one(attributes, served, object).await?, old))
+    }
+
+    async fn one<'o>(
+        &self,
+        attributes: &AdmissionAttributes<'_>,
+        served: &ServedResource,
+        object: Option<&'o Object>,
+    ) -> Result<Option<Cow<'o, Object>>, String> {
+        let Some(object) = object else { return Ok(None) };
+        if served.kind == attributes.served.kind {
+            return Ok(Some(Cow::Borrowed(object)));
+        }
+        if !needs_webhook(attributes, served) {
+            return Ok(Some(Cow::Owned(convert(attributes, served, object).await?)));
+        }
+        let api_version = served.kind.api_version();
+        let is_it = |pair: &&(Object, Object)| pair.1.api_version() == api_version && pair.0 == *object;
+        let cached = self.cached.lock().iter().find(is_it).map(|(_, converted)| converted.clone());
+        if let Some(converted) = cached {
+            return Ok(Some(Cow::Owned(converted)));
+        }
+        let converted = convert(attributes, served, object).await?;
+        self.cached.lock().push((object.clone(), converted.clone()));
+        Ok(Some(Cow::Owned(converted)))
+    }
+}
+
+/// Whether the objects of the request reach the version of a resource through a conversion webhook.
+pub(super) fn needs_webhook(attributes: &AdmissionAttributes<'_>, served: &ServedResource) -> bool {
+    served.kind != attributes.served.kind && served.custom.as_ref().is_some_and(|custom| custom.has_webhook())
+}
+
+/// An object in the version of a resource, which is not the object's own.
+async fn convert(
     attributes: &AdmissionAttributes<'_>,
     served: &ServedResource,
-    object: &'o Object,
-) -> Cow<'o, Object> {
-    match served.kind == attributes.served.kind {
-        true => Cow::Borrowed(object),
-        false => Cow::Owned(storage_codec::to_version(attributes.schema(), object, served.kind)),
+    object: &Object,
+) -> Result<Object, String> {
+    let Some(custom) = served.custom.as_ref().filter(|custom| custom.has_webhook()) else {
+        return Ok(storage_codec::to_version(attributes.schema(), object, served.kind));
+    };
+    let converter = CrdConverter::new(custom, attributes.server);
+    let converted = converter.convert(slice::from_ref(object), &served.kind.api_version()).await;
+    Ok(converted.map_err(|(_, why)| why)?.pop().unwrap_or_default())
+}
+
+/// An object that was mutated in the version of `served`, in the version of the request, pruned and defaulted.
+///
+/// # Errors
+/// The message of a failed conversion.
+pub(super) async fn to_request_version(
+    attributes: &AdmissionAttributes<'_>,
+    served: &ServedResource,
+    mut object: Object,
+) -> Result<Object, String> {
+    if served.kind != attributes.served.kind {
+        if let Some(structure) = served.custom.as_ref().and_then(|custom| custom.structure()) {
+            structure.apply_defaults(&mut object);
+        }
+        object = convert(attributes, attributes.served, &object).await?;
     }
+    prune_and_default(attributes, &mut object);
+    Ok(object)
 }
 
 /// Prunes and defaults a mutated custom resource, which must be in the version of the request. Built-in kinds, `Scale` among
 /// them, are pruned and defaulted when they are decoded.
-pub(super) fn prune_and_default(attributes: &AdmissionAttributes<'_>, object: &mut Object) {
+fn prune_and_default(attributes: &AdmissionAttributes<'_>, object: &mut Object) {
     let custom = attributes.served.custom.as_ref().filter(|_| attributes.subresource() != "scale");
     if let Some(structure) = custom.and_then(|custom| custom.structure()) {
         structure.prune(object);

@@ -88,6 +88,21 @@ async fn webhooks_are_asked_and_obeyed_as_upstream_does() {
     wrong.check(exchanges.len());
 }
 
+/// Webhooks and policies that match another version of a custom resource see it as its conversion webhook returns it.
+#[tokio::test]
+async fn admission_converts_to_equivalent_versions_as_upstream_does() {
+    let record = include_str!("../../../../tests/fixtures/kubernetes/equivalent.json");
+    let exchanges: Vec<Value> = serde_json::from_str(record).unwrap();
+    let world = Recorded::new().await;
+    let mut wrong = Wrong::new(&[]);
+    for exchange in &exchanges {
+        let Answered { difference, mut asked, .. } = world.replay(exchange).await;
+        controller::reconcile(&world.server).await.unwrap();
+        wrong.note(exchange, difference.or_else(|| questions(&mut asked, &exchange["calls"])));
+    }
+    wrong.check(exchanges.len());
+}
+
 /// A hundred writes wait for a webhook that never answers: each is refused or done as its `failurePolicy` says, once the time of the
 /// webhook is over, and whoever asks for something else meanwhile is answered at once.
 #[tokio::test]

@@ -14,6 +14,7 @@ use super::source::{Binding, Policy, PolicySource};
 use crate::StatusError;
 use crate::admission::AdmissionAttributes;
 use crate::admission::matching::{MatchCache, Pair, namespace};
+use crate::admission::versioned::needs_webhook;
 use crate::catalog::ServedResource;
 
 pub(super) struct Invocation<'a> {
@@ -76,6 +77,17 @@ pub(super) async fn invocations<'a>(
                 }
                 Err(why) => Err(why),
             };
+            // A failed conversion is a configuration error, so the failure policy applies to it.
+            if needs_webhook(attributes, served)
+                && found.as_ref().is_ok_and(|found| !found.is_empty())
+                && let Err(why) = known.conversions.pair(attributes, served, pair).await
+            {
+                all.push(match configured.is_mutating() {
+                    true => config_error(None, why),
+                    false => config_error(Some(binding), format!("failed to convert object version: {why}")),
+                });
+                continue;
+            }
             match found {
                 Ok(found) => all.extend(found.into_iter().map(|parameters| {
                     let (policy, binding) = (Arc::clone(&policy), Arc::clone(binding));

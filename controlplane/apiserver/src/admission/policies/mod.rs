@@ -148,12 +148,10 @@ async fn evaluate<'a>(
     pair: Pair<'_>,
     known: &MatchCache<'a>,
 ) -> Result<ValidateResult, StatusError> {
-    let seen = VersionedAttributes::new(
-        attributes,
-        invocation.served,
-        pair,
-        known.namespace_object(attributes).await?,
-    );
+    let namespace = known.namespace_object(attributes).await?;
+    let seen =
+        VersionedAttributes::new(attributes, invocation.served, pair, namespace, &known.conversions).await;
+    let seen = seen.map_err(|why| StatusError::internal(&why))?;
     let objects = seen.objects(invocation.parameters.as_ref());
     let judge = |inputs: &Inputs<'_>| validator::validate(&invocation.policy, inputs);
     known.authorizer.complete(attributes, &objects, judge).await

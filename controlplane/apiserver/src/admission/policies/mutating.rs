@@ -25,7 +25,7 @@ use crate::StatusError;
 use crate::admission::expressions::{BUDGET, BudgetedEvaluator, Inputs, Stop, Stoppable};
 use crate::admission::matching::MatchCache;
 use crate::admission::reinvocation::Mutators;
-use crate::admission::versioned::{VersionedAttributes, prune_and_default};
+use crate::admission::versioned::{VersionedAttributes, to_request_version};
 use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
 use crate::status_error::StatusCause;
 use crate::storage_codec;
@@ -166,12 +166,9 @@ impl<'a> Round<'_, 'a> {
     ) -> Result<bool, StatusError> {
         let Invocation { policy, served, parameters, .. } = invocation;
         let Round { attributes, old, known } = *self;
-        let mut seen = VersionedAttributes::new(
-            attributes,
-            served,
-            (Some(&*object), old),
-            known.namespace_object(attributes).await?,
-        );
+        let (pair, namespace) = ((Some(&*object), old), known.namespace_object(attributes).await?);
+        let seen = VersionedAttributes::new(attributes, served, pair, namespace, &known.conversions).await;
+        let mut seen = seen.map_err(|why| StatusError::internal(&why))?;
         let conditions = |inputs: &Inputs<'_>| policy.conditions.matches(inputs, &policy.variables);
         match known.authorizer.complete(attributes, &seen.objects(parameters.as_ref()), conditions).await? {
             Ok(true) => {}
@@ -209,11 +206,9 @@ impl<'a> Round<'_, 'a> {
             }
         }
         if let Some(changed) = seen.object.filter(|_| has_changed).map(Cow::into_owned) {
-            *object = match served.kind == attributes.served.kind {
-                true => changed,
-                false => storage_codec::to_version(attributes.schema(), &changed, attributes.served.kind),
-            };
-            prune_and_default(attributes, object);
+            let converted = to_request_version(attributes, served, changed).await;
+            *object = converted
+                .map_err(|why| StatusError::internal(&format!("failed to convert object: {why}")))?;
         }
         Ok(has_changed)
     }

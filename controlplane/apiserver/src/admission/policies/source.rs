@@ -110,6 +110,10 @@ impl PolicySource {
         }
     }
 
+    pub(super) fn is_mutating(&self) -> bool {
+        self.kinds[0].kind == "MutatingAdmissionPolicy"
+    }
+
     /// The policies that are bound, each with its bindings.
     pub(super) async fn read(
         &self,

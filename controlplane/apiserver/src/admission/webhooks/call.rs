@@ -12,8 +12,7 @@ use super::review;
 use super::source::{Hook, Phase};
 use crate::StatusError;
 use crate::admission::AdmissionAttributes;
-use crate::admission::matching::Pair;
-use crate::admission::versioned::in_version;
+use crate::admission::versioned::VersionedPair;
 use crate::catalog::ServedResource;
 use crate::metadata;
 use crate::outgoing::ReviewKind;
@@ -41,12 +40,12 @@ impl From<StatusError> for Failure {
     }
 }
 
-/// `served` is the resource as which the webhook sees the object.
+/// `served` is the resource as which the webhook sees the objects, which are in its version.
 pub(super) async fn call<'o>(
     attributes: &AdmissionAttributes<'_>,
     hook: &Hook,
     served: &ServedResource,
-    (object, old): Pair<'o>,
+    (object, old): VersionedPair<'o>,
 ) -> Result<Admitted<'o>, Failure> {
     let server = attributes.server;
     if attributes.dry_run && !hook.supports_dry_run {
@@ -67,8 +66,6 @@ pub(super) async fn call<'o>(
     let mut random = [0; 16];
     server.ambient.random(&mut random);
     let uid = metadata::uid(random);
-    let object = object.map(|object| in_version(attributes, served, object));
-    let old = old.map(|old| in_version(attributes, served, old));
     let question = review::review(attributes, served, hook.phase, &uid, (object.as_deref(), old.as_deref()));
 
     let failed = |why: &dyn std::fmt::Display| Failure::CallFailed(format!("failed to call webhook: {why}"));

@@ -18,13 +18,12 @@ use futures::future::join_all;
 use keelson_schema::Object;
 use serde_json::json;
 
-use super::matching::{MatchCache, Pair};
+use super::matching::MatchCache;
 use super::reinvocation::Mutators;
-use super::versioned::prune_and_default;
+use super::versioned::{VersionedPair, to_request_version};
 use super::{AdmissionAttributes, Plugin, TxnExtras};
 use crate::StatusError;
 use crate::catalog::ServedResource;
-use crate::storage_codec;
 use call::{Admitted, Failure};
 use source::{Hook, HookSource, Phase};
 
@@ -89,14 +88,16 @@ impl Plugin for Mutating {
                 continue;
             }
             let at = format!("round_{round}_index_{index}");
+            let pair = known.conversions.pair(attributes, served, pair).await;
+            let pair = pair.map_err(|why| hook.phase.conversion_error(&why))?;
             let made = call_mutating(attributes, hook, served, pair, extras, &at).await?;
             // The call may have taken long, so cached lookups may be stale.
             known = MatchCache::default();
             let annotation = json!({ "configuration": hook.configuration, "webhook": hook.name, "mutated": made.is_some() });
             attributes.annotate(&format!("mutation.webhook.admission.k8s.io/{at}"), annotation.to_string());
             if let (Some(made), Some(object)) = (made, object.as_deref_mut()) {
-                *object = storage_codec::to_version(attributes.schema(), &made, attributes.served.kind);
-                prune_and_default(attributes, object);
+                *object =
+                    to_request_version(attributes, served, made).await.map_err(StatusError::unclassified)?;
                 attributes.reinvocation.changed(Mutators::Webhooks);
             }
             if hook.reinvoke_if_needed {
@@ -113,7 +114,7 @@ async fn call_mutating(
     attributes: &AdmissionAttributes<'_>,
     hook: &Hook,
     served: &ServedResource,
-    pair: Pair<'_>,
+    pair: VersionedPair<'_>,
     extras: &mut TxnExtras,
     at: &str,
 ) -> Result<Option<Object>, StatusError> {
@@ -176,16 +177,18 @@ impl Plugin for Validating {
         extras: &mut TxnExtras,
     ) -> Result<(), StatusError> {
         let hooks = self.0.read(attributes).await?;
-        let (known, mut asked) = (MatchCache::default(), Vec::new());
+        let (known, mut asked, mut calls) = (MatchCache::default(), Vec::new(), Vec::new());
         for hook in hooks.iter().flat_map(|hooks| hooks.iter()) {
             if let Some(served) = matching::should_call(attributes, hook, (object, old), &known).await? {
-                asked.push((hook, served));
+                let pair = known.conversions.pair(attributes, served, (object, old)).await;
+                let pair = pair.map_err(|why| hook.phase.conversion_error(&why))?;
+                calls.push(call::call(attributes, hook, served, pair));
+                asked.push(hook);
             }
         }
-        let all = asked.iter().map(|(hook, served)| call::call(attributes, hook, served, (object, old)));
-        let all = join_all(all).await;
+        let all = join_all(calls).await;
         let mut refused = None;
-        for (index, ((hook, _), result)) in asked.iter().zip(all).enumerate() {
+        for (index, (hook, result)) in asked.iter().zip(all).enumerate() {
             let key = || format!("failed-open.validating.webhook.admission.k8s.io/round_0_index_{index}");
             if let Err(refusal) = apply_failure_policy(attributes, hook, result, extras, key) {
                 refused.get_or_insert(refusal);
