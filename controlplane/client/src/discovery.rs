@@ -2,6 +2,8 @@
 //!
 //! Source: client-go `discovery` (`ServerPreferredResources`), `restmapper`.
 
+use std::collections::HashSet;
+
 use serde::Deserialize;
 
 use crate::client::{Client, null_as_empty};
@@ -11,7 +13,7 @@ use crate::views::View;
 const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// A resource in one version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Resource {
     /// API group, empty for the core one.
     pub group: String,
@@ -115,14 +117,14 @@ impl Discovered {
     fn add(&mut self, groups: Groups) {
         let Discovered { resources: found, failed_group_versions: unknown } = self;
         for group in groups.items {
+            let mut names = HashSet::new();
             for version in group.versions {
                 if version.freshness == "Stale" && version.resources.is_empty() {
                     unknown.push(format!("{}/{}", group.metadata.name, version.version));
                 }
                 for served in version.resources {
                     let Some(kind) = served.response_kind else { continue };
-                    let preferred =
-                        !found.iter().any(|known| known.is(&group.metadata.name, &served.resource));
+                    let preferred = names.insert(served.resource.clone());
                     found.push(Resource {
                         group: group.metadata.name.clone(),
                         version: version.version.clone(),

@@ -143,7 +143,10 @@ impl Informers {
 
     fn informer(&self, resource: &Resource, selection: Selection) -> Arc<Informer> {
         let mut known = self.known.lock();
-        known.retain(|_, informer| informer.strong_count() > 0);
+        // Sweeping only before the map grows keeps the start of an informer per custom resource linear.
+        if known.len() == known.capacity() {
+            known.retain(|_, informer| informer.strong_count() > 0);
+        }
         let key = (resource.path(&selection.namespace, ""), selection);
         if let Some(informer) = known.get(&key).and_then(Weak::upgrade) {
             return informer;

@@ -6,6 +6,7 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/resourcequota`.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub(crate) struct ResourceQuotaController {
     clock: Arc<dyn Clock>,
     quotas: Cache<ResourceQuota>,
     evaluators: Vec<(Resource, Evaluator)>,
+    /// The position of each resource in `evaluators`.
+    positions: HashMap<Resource, usize>,
     queue: WorkQueue<NamespacedName>,
 }
 
@@ -39,18 +42,19 @@ impl ResourceQuotaController {
         let evaluator = |resource: &Resource| {
             Evaluator::of(&resource.group, &resource.name).map(|evaluator| (resource.clone(), evaluator))
         };
+        let evaluators: Vec<_> = context.resources.iter().filter(is_counted).filter_map(evaluator).collect();
         ResourceQuotaController {
             client: context.client.clone(),
             clock: Arc::clone(&context.clock),
             quotas: context.informers.cache(),
-            evaluators: context.resources.iter().filter(is_counted).filter_map(evaluator).collect(),
+            positions: evaluators.iter().map(|(resource, _)| resource.clone()).zip(0..).collect(),
+            evaluators,
             queue: WorkQueue::new(Arc::clone(&context.clock)),
         }
     }
 
     fn evaluator(&self, resource: &Resource) -> Option<&Evaluator> {
-        let found = self.evaluators.iter().find(|(known, _)| known.is(&resource.group, &resource.name));
-        found.map(|(_, evaluator)| evaluator)
+        self.positions.get(resource).map(|&position| &self.evaluators[position].1)
     }
 
     async fn reconcile(&self, NamespacedName { namespace, name }: NamespacedName) -> Result<(), ApiError> {

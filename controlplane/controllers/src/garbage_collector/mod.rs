@@ -11,7 +11,9 @@
 mod graph;
 mod warning;
 
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::{BoxFuture, try_join_all};
 use keelson_client::views::{Metadata, OwnerReference, Uid};
@@ -31,6 +33,10 @@ pub(crate) struct GarbageCollector {
     client: Client,
     events: EventRecorder,
     resources: Arc<[Resource]>,
+    /// The position of each in `resources`.
+    positions: HashMap<Resource, usize>,
+    /// Whether the workers have started.
+    is_running: AtomicBool,
     graph: Mutex<Graph>,
     queue: WorkQueue<Uid>,
 }
@@ -65,6 +71,8 @@ impl GarbageCollector {
             events: EventRecorder::new(&context.client, &context.clock, "garbage-collector-controller"),
             client: context.client.clone(),
             resources: Arc::clone(&context.resources),
+            positions: context.resources.iter().cloned().zip(0..).collect(),
+            is_running: AtomicBool::new(false),
             graph: Mutex::new(Graph::new(kinds.collect())),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
         }
@@ -262,13 +270,15 @@ impl Controller for GarbageCollector {
     }
 
     fn on_event(&self, resource: &Resource, event: &Event) {
-        let Some(position) = self.resources.iter().position(|known| known == resource) else { return };
+        let Some(&position) = self.positions.get(resource) else { return };
         let affected = {
             let mut graph = self.graph.lock();
             match event {
                 Event::Applied { new, .. } => graph.applied(position, new),
                 Event::Deleted(object) => graph.deleted(&object.metadata().uid),
-                Event::Synced => graph.synced(),
+                Event::Synced if self.is_running.load(Ordering::Relaxed) => graph.synced(),
+                // The dependents of unknown owners are all still queued, and a search for each resource would be quadratic.
+                Event::Synced => Vec::new(),
             }
         };
         affected.into_iter().for_each(|uid| self.queue.add(uid));
@@ -279,6 +289,7 @@ impl Controller for GarbageCollector {
     }
 
     fn run(&self) -> BoxFuture<'_, ()> {
+        self.is_running.store(true, Ordering::Relaxed);
         Box::pin(self.queue.run(WORKERS, |uid| self.reconcile(uid)))
     }
 }
