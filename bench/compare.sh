@@ -6,20 +6,25 @@
 #   bench/compare.sh --profile full        all rows with the data the targets are stated for, an hour and a half
 #   bench/compare.sh --profile kubernetes  the API server beside kube-apiserver with etcd, ten minutes
 #   bench/compare.sh --profile deployments from the creation of a Deployment until its pods are ready, beside the real control plane
+#   bench/compare.sh --profile definitions from the creation of a CRD until it is established, beside kube-apiserver with etcd
 #   bench/compare.sh --rows put-1,T9       these rows again; the others stay as they are in the raw figures
 #   bench/compare.sh --also old=/usr/bin/etcd
 # Servers are pinned to core 0 and the load generator to core 1, so that the client's own cost does not hide the
 # ratio; memory and CPU time are those of the server processes alone.
 # Raw figures go to bench/report, page and plots to docs; KEELSON_BENCH_OUT names one other folder for all of them.
+# KEELSON_BENCH_PROGRAM names a built keelson to measure; without it, this clone is built.
 set -eu
 
+keelson=${KEELSON_BENCH_PROGRAM:+$(realpath "$KEELSON_BENCH_PROGRAM")}
 cd "$(dirname "$0")/.."
 . scripts/lib/common.sh
-ensure_toolchain
-ensure_built_rocksdb
-use_shared_target
-cargo build --release --bin keelson
-keelson=$(target_dir)/release/keelson
+if [ -z "$keelson" ]; then
+  ensure_toolchain
+  ensure_built_rocksdb
+  use_shared_target
+  cargo build --release --bin keelson
+  keelson=$(target_dir)/release/keelson
+fi
 
 data=${KEELSON_BENCH_OUT:-bench/report}
 mkdir -p "$data"
@@ -41,13 +46,13 @@ etcd=$(tests/peers/build.sh etcd)
 against="etcd=$etcd"
 apiserver=
 case $profile in
-  kubernetes | deployments)
+  kubernetes | deployments | definitions)
     apiserver=$(tests/peers/build.sh kube-apiserver)
     peer="$(tests/peers/build.sh kube-peer) -etcd=$etcd -apiserver=$apiserver -durable"
     ;;
 esac
 case $profile in
-  kubernetes) against="kube-apiserver=$peer serve" ;;
+  kubernetes | definitions) against="kube-apiserver=$peer serve" ;;
   deployments)
     manager=$(tests/peers/build.sh kube-controller-manager)
     scheduler=$(tests/peers/build.sh kube-scheduler)

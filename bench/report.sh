@@ -26,10 +26,13 @@ section() {
     full) printf '# With the data the targets are stated for\n\n' ;;
     kubernetes) printf '# The API server beside kube-apiserver with etcd\n\n' ;;
     deployments) printf '# The control plane beside the real one\n\n' ;;
+    definitions) printf '# CustomResourceDefinitions beside kube-apiserver with etcd\n\n' ;;
   esac
   cat "$data/$name.about"
   printf '\n'
   [ "$1" != quick ] || printf 'This is the quick profile: less data in lists, keys and restarts than the targets are stated for.\n\n'
+  [ "$1" != definitions ] || printf '%s\n\n' \
+    "Keelson also runs its controllers, which watch every custom resource; kube-apiserver runs without a controller manager."
   cat "$table"
 }
 {
@@ -38,6 +41,7 @@ section() {
   section full
   section kubernetes
   section deployments
+  section definitions
   echo
   cat bench/report/benchmarks.tail.md
 } > "$out/benchmarks.md"

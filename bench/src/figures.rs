@@ -83,6 +83,8 @@ metrics! {
     CpuPerOperation = "server_cpu_us_per_operation", "server CPU us/request", Fraction, Lower;
     /// Server CPU time per pod that came to run, all components.
     CpuPerPod = "server_cpu_us_per_pod", "server CPU us/pod", Fraction, Lower;
+    /// Server CPU time per new CustomResourceDefinition, all components.
+    CpuPerDefinition = "server_cpu_us_per_definition", "server CPU ms/definition", Microseconds, Lower;
     /// Server CPU time per delivered event, all members.
     CpuPerEvent = "server_cpu_us_per_event", "server CPU us/event", Fraction, Lower;
     /// Bytes that reached the disk of the data directories per request, whoever wrote them.
@@ -122,6 +124,10 @@ metrics! {
     RestartMs = "restart_ms", "restart ms", Milliseconds, Lower;
     /// From the request that makes a Deployment until all its pods are ready.
     RolloutMs = "rollout_ms", "ms until all are ready", Milliseconds, Lower;
+    /// From the request that makes a CustomResourceDefinition until it is established.
+    EstablishedMs = "established_ms", "ms until one is established", Milliseconds, Lower;
+    /// The same for ten that are made at once.
+    TenEstablishedMs = "ten_established_ms", "ms until ten are established", Milliseconds, Lower;
     /// From the loss of the leader to the next acknowledged write.
     LeaderLossMs = "leader_loss_ms", "no writes for ms", Milliseconds, Lower;
 }

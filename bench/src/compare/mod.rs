@@ -104,7 +104,7 @@ pub async fn run(options: CompareOptions) -> Result<(), CompareError> {
     let arguments: &[&str] = match options.profile {
         Profile::Quick | Profile::Full => &["store"],
         // The other one has no controllers to make the accounts of pods, and nobody who runs these.
-        Profile::Kubernetes => {
+        Profile::Kubernetes | Profile::Definitions => {
             &["up", "--nodes=0", "--disable-scheduler", "--disable-admission-plugins=ServiceAccount"]
         }
         Profile::Deployments => &["up", "--nodes=0"],
@@ -114,7 +114,7 @@ pub async fn run(options: CompareOptions) -> Result<(), CompareError> {
     let mut programs = vec![ours, options.against.clone()];
     programs.extend(options.also.iter().cloned());
     let runs = options.runs.unwrap_or(match options.profile {
-        Profile::Quick => 1,
+        Profile::Quick | Profile::Definitions => 1,
         Profile::Kubernetes | Profile::Deployments => 3,
         Profile::Full => 5,
     });

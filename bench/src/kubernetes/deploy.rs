@@ -6,14 +6,12 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
-use bytes::BytesMut;
 use http::Method;
-use serde_json::Value;
 
 use super::Options;
-use super::client::{self, Answer, JSON, Prepared};
+use super::client::{self, Prepared};
+use super::events::{Watch, has_condition};
 use super::objects::{self, DEPLOYMENTS};
 use super::servers::Servers;
 use crate::client::{CallError, Connection};
@@ -25,8 +23,6 @@ use crate::progress::Progress;
 
 const NODES: u64 = 20;
 const NODES_PATH: &str = "/api/v1/nodes";
-/// Nodes are there after a second or two, and pods of the largest row after a minute.
-const READY_WITHIN: Duration = Duration::from_secs(300);
 
 /// The nodes, which end with this.
 struct Nodes(Child);
@@ -59,12 +55,11 @@ pub(super) async fn run(
     progress: &Progress,
 ) -> Result<Figures, RunError> {
     let _nodes = Nodes::start(servers, directory)?;
-    let mut nodes = Watch::open(connection, NODES_PATH).await?;
+    let mut nodes = Watch::open(connection, NODES_PATH, "").await?;
     let mut ready = std::collections::HashSet::new();
     while ready.len() < NODES as usize {
         let node = nodes.next().await?;
-        let conditions = node["status"]["conditions"].as_array().into_iter().flatten();
-        if conditions.into_iter().any(|known| known["type"] == "Ready" && known["status"] == "True") {
+        if has_condition(&node, "Ready") {
             ready.insert(node["metadata"]["name"].to_string());
         }
         progress.pieces(ready.len() as u64, NODES, "nodes");
@@ -73,7 +68,7 @@ pub(super) async fn run(
     pause(options.settle).await;
 
     let target = servers.target();
-    let mut deployments = Watch::open(connection, DEPLOYMENTS).await?;
+    let mut deployments = Watch::open(connection, DEPLOYMENTS, "").await?;
     let create = Prepared::send(connection, Method::POST, DEPLOYMENTS, objects::deployment(options.pods));
     let before = target.usage().ok_or(CallError::NoPids)?;
     let clock = Clock::start();
@@ -93,35 +88,4 @@ pub(super) async fn run(
     figures.set(Metric::CpuPerPod, cpu.as_secs_f64() * 1e6 / options.pods as f64);
     figures.set(Metric::Resident, after.resident_bytes as f64);
     Ok(figures)
-}
-
-/// The objects at a path, as they are and as they change.
-struct Watch {
-    path: &'static str,
-    answer: Answer,
-    unread: BytesMut,
-}
-
-impl Watch {
-    async fn open(connection: &mut Connection, path: &'static str) -> Result<Watch, CallError> {
-        let seconds = READY_WITHIN.as_secs();
-        let request = Prepared::get(connection, &format!("{path}?watch=true&timeoutSeconds={seconds}"), JSON);
-        Ok(Watch { path, answer: client::open(connection, &request).await?, unread: BytesMut::new() })
-    }
-
-    /// The next object that is told of.
-    async fn next(&mut self) -> Result<Value, CallError> {
-        let failed = |reason: String| CallError::Answer { path: self.path, reason };
-        loop {
-            if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
-                let line = self.unread.split_to(end + 1);
-                let mut event: Value =
-                    serde_json::from_slice(&line).map_err(|error| failed(error.to_string()))?;
-                return Ok(event["object"].take());
-            }
-            let piece = self.answer.piece().await?;
-            let waited = || failed(format!("it was not so within {} s", READY_WITHIN.as_secs()));
-            self.unread.extend_from_slice(&piece.ok_or_else(waited)?);
-        }
-    }
 }

@@ -5,7 +5,9 @@
 //! - CPU time and memory are those of the API server and its store together.
 
 mod client;
+mod definitions;
 mod deploy;
+mod events;
 mod hostile;
 mod objects;
 mod servers;
@@ -55,6 +57,8 @@ pub enum Kind {
     Footprint,
     /// A Deployment with so many pods, until all are ready on simulated nodes.
     Deploy,
+    /// New CustomResourceDefinitions beside so many others, until they are established.
+    Define(u64),
 }
 
 /// What to do, and how much of it.
@@ -124,6 +128,9 @@ pub async fn run(
             hostile::beside(attack, &servers, &mut connections[0], options, progress).await?
         }
         Kind::Deploy => deploy::run(&servers, &mut connections[0], options, directory, progress).await?,
+        Kind::Define(existing) => {
+            definitions::run(&target, &connections[0], existing, options.settle, progress).await?
+        }
         Kind::Footprint => {
             let mut figures = Figures::default();
             figures.set(Metric::StartMs, servers.ready_after.as_secs_f64() * 1e3);

@@ -18,6 +18,8 @@ pub(super) const CONFIG_MAPS: &str = "/api/v1/namespaces/bench/configmaps";
 pub(super) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/bench/deployments";
 /// Their path.
 pub(super) const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/bench/leases";
+/// Their path.
+pub(super) const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 fn encoded(object: &Value) -> Bytes {
     Bytes::from(object.to_string())
@@ -82,6 +84,71 @@ pub(super) fn deployment(replicas: u64) -> Bytes {
                 "metadata": { "labels": labels },
                 "spec": { "containers": [{ "name": "nginx", "image": "nginx" }] },
             },
+        },
+    }))
+}
+
+/// The definitions of an operator share a group.
+const DEFINITIONS_PER_GROUP: u64 = 10;
+
+fn definition_group(number: u64) -> String {
+    format!("operator{}.example.com", number / DEFINITIONS_PER_GROUP)
+}
+
+pub(super) fn definition_name(number: u64) -> String {
+    format!("widget{number}s.{}", definition_group(number))
+}
+
+/// A CustomResourceDefinition as operators have them: some 20 kB, with 90 described fields, patterns, defaults and a rule.
+pub(super) fn definition(number: u64) -> Bytes {
+    let mut random = Random::new(number);
+    let mut described = |mut schema: Value| {
+        let words: Vec<String> = (0..20).map(|_| random.name(6)).collect();
+        schema["description"] = words.join(" ").into();
+        schema
+    };
+    let mut sections = serde_json::Map::new();
+    for section in 0..9 {
+        let fields = [
+            (
+                "name",
+                json!({ "type": "string", "maxLength": 63, "pattern": "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$" }),
+            ),
+            ("image", json!({ "type": "string" })),
+            ("enabled", json!({ "type": "boolean", "default": true })),
+            ("replicas", json!({ "type": "integer", "format": "int32", "minimum": 0 })),
+            ("policy", json!({ "type": "string", "enum": ["Always", "IfNotPresent", "Never"] })),
+            ("port", json!({ "x-kubernetes-int-or-string": true })),
+            ("expires", json!({ "type": "string", "format": "date-time" })),
+            ("arguments", json!({ "type": "array", "items": { "type": "string" } })),
+            ("labels", json!({ "type": "object", "additionalProperties": { "type": "string" } })),
+        ];
+        let fields: serde_json::Map<String, Value> =
+            fields.into_iter().map(|(name, schema)| (name.to_owned(), described(schema))).collect();
+        let schema = json!({ "type": "object", "required": ["name"], "properties": fields });
+        sections.insert(format!("section{section}"), described(schema));
+    }
+    let rule =
+        json!({ "rule": "has(self.section0) || !has(self.section1)", "message": "section1 needs section0" });
+    let spec = json!({ "type": "object", "properties": sections, "x-kubernetes-validations": [rule] });
+    let status = json!({ "type": "object", "properties": { "phase": { "type": "string" } } });
+    let schema = json!({ "type": "object", "properties": { "spec": spec, "status": status } });
+    encoded(&json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": { "name": definition_name(number) },
+        "spec": {
+            "group": definition_group(number),
+            "scope": "Namespaced",
+            "names": { "plural": format!("widget{number}s"), "kind": format!("Widget{number}") },
+            "versions": [{
+                "name": "v1",
+                "served": true,
+                "storage": true,
+                "subresources": { "status": {} },
+                "additionalPrinterColumns": [{ "name": "Phase", "type": "string", "jsonPath": ".status.phase" }],
+                "schema": { "openAPIV3Schema": schema },
+            }],
         },
     }))
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{REPORTED, Row, row};
+use super::{AHEAD, REPORTED, Row, row};
 use crate::compare::scenario::Scenario;
 use crate::figures::Metric;
 use crate::kubernetes::{Attack, Kind, Options};
@@ -127,4 +127,26 @@ pub(super) fn deployments() -> Vec<Row> {
         deployment("deploy-100", 100, REPORTED),
         deployment("deploy-1000", 1000, 0.33),
     ]
+}
+
+/// New CustomResourceDefinitions until they are established, beside more and more others.
+pub(super) fn definitions() -> Vec<Row> {
+    let beside = |name, existing| {
+        let options = Options {
+            kind: Kind::Define(existing),
+            clients: 1,
+            pods: 0,
+            timing: Timing { pace: Pace::Closed, warm_up: Duration::ZERO, duration: Duration::ZERO },
+            settle: Duration::from_secs(2),
+        };
+        let what = format!("new CRDs of 20 kB beside {existing} others, median of 5");
+        let costs = [
+            ("", Metric::EstablishedMs, AHEAD),
+            ("", Metric::TenEstablishedMs, AHEAD),
+            ("", Metric::CpuPerDefinition, REPORTED),
+            ("", Metric::Resident, REPORTED),
+        ];
+        row(name, "definitions", what, 1, Scenario::Kubernetes(options), &costs)
+    };
+    vec![beside("definitions-0", 0), beside("definitions-150", 150), beside("definitions-1500", 1500)]
 }

@@ -34,6 +34,8 @@ pub enum Profile {
     /// The control plane beside the real one, on simulated nodes, three runs of each row. Nobody answers at the addresses of their pods:
     /// run it in a network without a way out, as `bench/compare.sh` does.
     Deployments,
+    /// New CustomResourceDefinitions beside 0, 150 and 1,500 others, against kube-apiserver with etcd; one run of each row.
+    Definitions,
 }
 
 /// A figure of a row that is to reach a ratio to etcd's.
@@ -73,6 +75,7 @@ pub fn rows(profile: Profile) -> Vec<Row> {
         Profile::Full => Size::FULL,
         Profile::Kubernetes => return kubernetes::rows(),
         Profile::Deployments => return kubernetes::deployments(),
+        Profile::Definitions => return kubernetes::definitions(),
     };
     [
         kv::puts(size),
