@@ -14,6 +14,7 @@
 //! | `KEELSON_TEST_RECORD` | `1`: tests with a recorded table print or write what the servers answer instead of comparing |
 //! | `KEELSON_TEST_LIST` | `1`: the suite `kubectl` makes its list of known differences true |
 //! | `KEELSON_TEST_KILLS` | how often the suite `informers` kills the server; default 100 |
+//! | `KEELSON_TEST_ROUNDS` | how often each kubectl of the suite `kubectl` applies a CRD and waits for it; default 3 |
 //! | `KEELSON_UPGRADE_KILLS` | kills after each of the nine steps of the mixed quorum in the suite `upgrade`; default 2 |
 
 use std::path::PathBuf;

@@ -30,6 +30,7 @@ pub mod metrics;
 mod offload;
 mod openapi;
 pub mod outgoing;
+mod reflector;
 pub mod request;
 mod request_head;
 pub mod response;

@@ -32,7 +32,7 @@ pub(crate) async fn handle(
     let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
     match parts.as_slice() {
         ["" | "index.html"] => {
-            let offered = server.current_catalog().await?;
+            let offered = server.current_catalog(None).await?;
             Ok(index(server, &offered))
         }
         ["version"] => {
@@ -59,14 +59,14 @@ pub(crate) async fn handle(
             )
         }
         ["apis"] => {
-            let offered = server.current_catalog().await?;
+            let offered = server.current_catalog(None).await?;
             if let Some(found) = aggregated_response(&offered, false, headers) {
                 return Ok(found);
             }
             let groups = server.aggregation.sorted_by_api_service(offered.groups());
             discovery_response(server, headers, query, "APIGroupList", &legacy::groups(&groups))
         }
-        ["apis", group] => match server.current_catalog().await?.group(group) {
+        ["apis", group] => match server.current_catalog(Some(*group)).await?.group(group) {
             Some(group) if !group.name.is_empty() => {
                 discovery_response(server, headers, query, "APIGroup", &legacy::group(group))
             }
@@ -79,7 +79,7 @@ pub(crate) async fn handle(
         }
         ["api", version] => resources(server, &server.catalog, method, headers, query, "", version),
         ["apis", group, version] => {
-            let offered = server.current_catalog().await?;
+            let offered = server.current_catalog(Some(*group)).await?;
             resources(server, &offered, method, headers, query, group, version)
         }
         _ => Ok(response::page_not_found()),

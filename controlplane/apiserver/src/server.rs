@@ -438,9 +438,9 @@ impl Server {
         Ok(response::with_first_warning(response, warning.as_deref()))
     }
 
-    /// The catalog with the groups of CRDs and extension servers.
-    pub(crate) async fn current_catalog(&self) -> Result<Cow<'_, Catalog>, StatusError> {
-        let defined = self.crds.groups().await?;
+    /// The catalog with the groups of CRDs and extension servers. With `only`, the CRDs of other groups are left out.
+    pub(crate) async fn current_catalog(&self, only: Option<&str>) -> Result<Cow<'_, Catalog>, StatusError> {
+        let defined = self.crds.groups(only).await?;
         // The catalog is large: it is copied only if there are CRDs or extension servers.
         let here = match defined.is_empty() {
             true => Cow::Borrowed(&self.catalog),

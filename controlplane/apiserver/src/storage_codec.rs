@@ -38,6 +38,11 @@ impl<T: Clone> ParseCache<T> {
         self.entries.lock().get(key).map(|(_, said)| said.clone())
     }
 
+    /// Forgets a deleted key.
+    pub(crate) fn remove(&self, key: &[u8]) {
+        self.entries.lock().remove(key);
+    }
+
     /// The cached result, or that of `read`. Errors are not cached.
     pub(crate) fn get<E>(&self, stored: &StoredObject, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         if let Some((revision, said)) = self.entries.lock().get(&stored.key)

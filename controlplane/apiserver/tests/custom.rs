@@ -1,8 +1,12 @@
 //! Custom resources: what a real kube-apiserver answered (`tests/fixtures/kubernetes`), and what we answer.
 
+#[path = "common/clock.rs"]
+mod clock;
 mod common;
 #[path = "common/replay.rs"]
 mod replay;
+#[path = "custom/running.rs"]
+mod running;
 
 use std::sync::Arc;
 

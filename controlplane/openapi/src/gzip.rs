@@ -24,7 +24,7 @@ const HEAD: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 const LAST: [u8; 2] = [3, 0];
 
 /// A compressed piece of a document. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Chunk {
     /// The top-level object in which it ends; additions to that object follow it.
     within: &'static str,
@@ -60,8 +60,8 @@ pub(crate) fn join<'a>(parts: impl Iterator<Item = &'a Chunk>) -> Gzipped {
 }
 
 /// A document with further members spliced into its top-level objects.
-pub(crate) fn splice(document: &[Chunk], more: &[Chunk]) -> Gzipped {
-    let added = |within| more.iter().filter(move |more| more.within == within);
+pub(crate) fn splice<'a>(document: &'a [Chunk], more: &(impl Iterator<Item = &'a Chunk> + Clone)) -> Gzipped {
+    let added = |within| more.clone().filter(move |more| more.within == within);
     join(document.iter().flat_map(|part| std::iter::once(part).chain(added(part.within))))
 }
 
@@ -214,10 +214,10 @@ mod tests {
         let document = join(write(JsonWriter::new(), &["/a", "/b"]).iter());
         assert_eq!(read(&document)["paths"].as_object().unwrap().len(), 2);
         let more = write(JsonWriter::added(), &["/c", "/d", "/e"]);
-        let grown = read(&splice(&document.parts, &more));
+        let grown = read(&splice(&document.parts, &more.iter()));
         assert_eq!(grown["paths"]["/e"]["is"], "/e".repeat(100));
         assert_eq!(grown["paths"].as_object().unwrap().len(), 5);
         assert_eq!(grown["types"].as_object().unwrap().len(), 2);
-        assert_eq!(read(&splice(&document.parts, &[])), read(&document));
+        assert_eq!(read(&splice(&document.parts, &[].iter())), read(&document));
     }
 }

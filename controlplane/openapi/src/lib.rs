@@ -21,6 +21,6 @@ mod publisher;
 mod routes;
 pub mod texts;
 
-pub use custom::{PublishedCrd, custom};
+pub use custom::{PublishedCrd, V2Fragment, custom};
 pub use publisher::{Document, DocumentFormat, Group, Publisher, Resource, Version};
 pub use texts::describe;

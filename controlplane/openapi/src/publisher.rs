@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::custom::{self, PublishedCrd};
+use crate::custom::V2Fragment;
 use crate::document::{self, Sink, WebService};
 use crate::gnostic::{self, Encoder};
 use crate::gzip::{self, Gzipped, JsonWriter};
@@ -168,31 +168,15 @@ impl Publisher {
         self.get_or_build_v2(format).document()
     }
 
-    /// The v2 document with CRDs. `state` changes whenever they do; only then is `crds` called.
-    pub fn v2_with_crds(
-        &self,
-        format: DocumentFormat,
-        state: &str,
-        crds: impl FnOnce() -> Vec<PublishedCrd>,
-    ) -> Document {
+    /// The v2 document with CRDs, whose fragments have the same format. `state` changes whenever they do.
+    pub fn v2_with_crds(&self, format: DocumentFormat, state: &str, crds: &[V2Fragment]) -> Document {
         let cached = self.get_or_build_v2(format);
         let tag = gzip::etag(Sha256::new().chain_update(&*cached.etag).chain_update(state));
         let mut grown = self.with_crds.lock();
         if let Some(found) = known(&mut grown, format, &tag) {
             return found;
         }
-        let more = match format {
-            DocumentFormat::Json => {
-                let mut text = JsonWriter::added();
-                custom::v2(self.schema, &crds(), &mut text);
-                text.finish().0
-            }
-            DocumentFormat::Protobuf => {
-                let mut encoder = Encoder::new(&gnostic::v2::DOCUMENT);
-                custom::v2(self.schema, &crds(), &mut encoder);
-                vec![gzip::part(&encoder.bytes)]
-            }
-        };
+        let more = crds.iter().flat_map(|fragment| fragment.0.iter());
         let made = Document::new(&tag, gzip::splice(&cached.whole.parts, &more));
         grown.push((format, made.clone()));
         made

@@ -9,7 +9,9 @@ use std::io::Read;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
-use keelson_openapi::{Document, DocumentFormat, Group, PublishedCrd, Publisher, Resource, Version, custom};
+use keelson_openapi::{
+    Document, DocumentFormat, Group, PublishedCrd, Publisher, Resource, V2Fragment, Version, custom,
+};
 use keelson_schema::Schema;
 use serde_json::Value;
 use wire::{fields, sorted};
@@ -209,7 +211,10 @@ fn the_document_of_version_2_has_custom_groups_as_upstreams() {
     let publisher = Publisher::new(schema, "v1".to_owned(), vec![Group { name: "", versions }]);
     let before = read(&publisher.v2(DocumentFormat::Json));
 
-    let grown = publisher.v2_with_crds(DocumentFormat::Json, "1", || all(&record));
+    let fragments = |format| -> Vec<V2Fragment> {
+        all(&record).chunks(1).map(|defined| V2Fragment::new(schema, defined, format)).collect()
+    };
+    let grown = publisher.v2_with_crds(DocumentFormat::Json, "1", &fragments(DocumentFormat::Json));
     let mut added = read(&grown);
     for (part, members) in added.as_object_mut().unwrap() {
         let known = before[part].as_object();
@@ -224,12 +229,13 @@ fn the_document_of_version_2_has_custom_groups_as_upstreams() {
         .unwrap()
         .retain(|_, members| members.as_object().is_some_and(|all| !all.is_empty()));
     compare("v2", added, wanted);
-    let protobuf = publisher.v2_with_crds(DocumentFormat::Protobuf, "1", || all(&record));
+    let protobuf =
+        publisher.v2_with_crds(DocumentFormat::Protobuf, "1", &fragments(DocumentFormat::Protobuf));
     compare_protobuf("v2", &protobuf, wanted, [&[8, 2], &[9, 1]]);
 
     assert_eq!(protobuf.etag, grown.etag);
-    let again = publisher.v2_with_crds(DocumentFormat::Json, "1", || panic!("nothing has changed"));
+    let again = publisher.v2_with_crds(DocumentFormat::Json, "1", &[]);
     assert_eq!(again.gzipped, grown.gzipped);
-    assert_ne!(publisher.v2_with_crds(DocumentFormat::Json, "2", Vec::new).etag, grown.etag);
+    assert_ne!(publisher.v2_with_crds(DocumentFormat::Json, "2", &[]).etag, grown.etag);
     assert_eq!(read(&publisher.v2(DocumentFormat::Json)), before);
 }

@@ -6,6 +6,8 @@
 //! `tests/peers/build.sh etcd kube-apiserver kubectl kubectl-1.25 kubectl-1.29 kube-peer`, then
 //! `KEELSON_TEST_RECORD=1 cargo test -p keelson-tests --test kubectl`.
 
+mod definitions;
+
 use std::path::Path;
 use std::sync::Mutex;
 

@@ -13,9 +13,10 @@ use http::Method;
 use keelson_schema::table::groups;
 use keelson_schema::{Object, Text, Value};
 
-use super::{GROUP, KIND, PATH};
+use super::{ApiServices, GROUP, KIND, PATH};
 use crate::StatusError;
 use crate::catalog::Kind;
+use crate::crd::Crd;
 use crate::crd::controller::{Condition, set};
 use crate::loopback::{self, LoopbackError};
 use crate::server::Server;
@@ -50,40 +51,72 @@ enum Action {
 pub(super) struct AutoRegister {
     /// The APIServices that existed at startup; none before the first sync.
     at_start: Option<HashSet<String>>,
+    /// The APIServices of built-in groups.
+    built_in: BTreeMap<String, Desired>,
+    /// The APIServices that CRDs need, each with the number of those CRDs.
+    custom: HashMap<String, (Desired, usize)>,
+    /// The names of the APIServices that each CRD needs.
+    by_crd: HashMap<String, Vec<String>>,
+    /// The APIServices to sync.
+    queue: BTreeSet<String>,
     /// The APIServices that have been synced.
     synced: HashSet<String>,
 }
 
 impl AutoRegister {
-    /// Syncs the local APIServices. `current` lists all existing ones.
+    /// Queues an APIService for the next sync.
+    pub(super) fn enqueue(&mut self, name: String) {
+        self.queue.insert(name);
+    }
+
+    /// Records the served versions of a CRD, none after its deletion, and queues the APIServices concerned.
+    pub(super) fn crd_changed(&mut self, name: String, crd: Option<&Crd>) {
+        for service in self.by_crd.remove(&name).unwrap_or_default() {
+            match self.custom.get_mut(&service) {
+                Some((_, crds)) if *crds > 1 => *crds -= 1,
+                _ => drop(self.custom.remove(&service)),
+            }
+            self.queue.insert(service);
+        }
+        let Some(crd) = crd else { return };
+        let services = self.by_crd.entry(name).or_default();
+        for &version in &crd.served {
+            let desired = Desired { group: crd.group, version, priorities: CRD_PRIORITIES, managed: ALWAYS };
+            let service = desired.name();
+            self.custom.entry(service.clone()).or_insert((desired, 0)).1 += 1;
+            self.queue.insert(service.clone());
+            services.push(service);
+        }
+    }
+
+    /// Syncs the queued APIServices, and at first those of built-in groups.
     ///
     /// # Errors
-    /// The store failed, or a write did; the latter is logged, and retried.
-    pub(super) async fn sync(&mut self, server: &Server, current: &[Object]) -> Result<(), StatusError> {
-        let current: HashMap<&str, &Object> = current.iter().map(|object| (name(object), object)).collect();
-        let first = self
-            .at_start
-            .get_or_insert_with(|| current.keys().map(|name| (*name).to_owned()).collect())
-            .clone();
-        let desired = desired_services(server).await?;
-        let names: BTreeSet<&str> =
-            current.keys().copied().chain(desired.keys().map(String::as_str)).collect();
-        for name in names {
-            let (desired, current) = (desired.get(name), current.get(name).copied());
-            let act = act(desired, current, first.contains(name), self.synced.contains(name));
-            let done = match act {
+    /// A write failed; it is logged, and its APIService stays queued.
+    pub(super) async fn sync(&mut self, server: &Server, services: &ApiServices) -> Result<(), StatusError> {
+        if self.at_start.is_none() {
+            self.at_start = Some(services.keys().cloned().collect());
+            self.built_in = built_in_services(server);
+            self.queue.extend(self.built_in.keys().cloned());
+        }
+        while let Some(name) = self.queue.pop_first() {
+            let desired = self.built_in.get(&name).or(self.custom.get(&name).map(|(desired, _)| desired));
+            let current = services.get(&name);
+            let is_first = self.at_start.as_ref().is_some_and(|first| first.contains(&name));
+            let done = match act(desired, current, is_first, self.synced.contains(&name)) {
                 Action::Leave => mark_local_available(server, current).await,
                 act => write(server, act, desired, current).await,
             };
             match done {
                 Err(error) if !error.lost_race() => {
                     tracing::warn!(name, error = %error, "could not sync local APIService");
+                    self.queue.insert(name);
                     return Err(StatusError::unavailable(error.to_string()));
                 }
-                // A conflict: the other write triggers another sync.
+                // A conflict: the other write queues it again.
                 Err(_) => {}
                 Ok(()) => {
-                    self.synced.insert(name.to_owned());
+                    self.synced.insert(name);
                 }
             }
         }
@@ -95,24 +128,19 @@ fn name(object: &Object) -> &str {
     object.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The desired APIServices, by name.
-async fn desired_services(server: &Server) -> Result<BTreeMap<String, Desired>, StatusError> {
+/// The APIServices of built-in groups, by name.
+fn built_in_services(server: &Server) -> BTreeMap<String, Desired> {
     let mut found = BTreeMap::new();
-    let mut add = |group: &'static str, version: &'static str, priorities, managed| {
-        let desired = Desired { group, version, priorities, managed };
-        found.entry(format!("{version}.{group}")).or_insert(desired);
-    };
     for group in server.catalog.groups().iter().filter(|group| group.name != GROUP) {
         for version in &group.versions {
             if let Some(priorities) = groups::priority(group.name, version.name) {
-                add(group.name, version.name, priorities, AT_START);
+                let desired =
+                    Desired { group: group.name, version: version.name, priorities, managed: AT_START };
+                found.insert(desired.name(), desired);
             }
         }
     }
-    for definition in server.crds.all().await? {
-        definition.served.iter().for_each(|version| add(definition.group, version, CRD_PRIORITIES, ALWAYS));
-    }
-    Ok(found)
+    found
 }
 
 /// Upstream's decision table.
@@ -137,6 +165,10 @@ fn act(desired: Option<&Desired>, current: Option<&Object>, is_first: bool, is_d
 }
 
 impl Desired {
+    fn name(&self) -> String {
+        format!("{}.{}", self.version, self.group)
+    }
+
     fn matches(&self, current: &Object) -> bool {
         let spec = current.object("spec").cloned().unwrap_or_default();
         let text = |name: &str| spec.str(name).unwrap_or_default().to_owned();
@@ -165,7 +197,7 @@ impl Desired {
         object.set("apiVersion", Value::from(KIND.api_version().as_str()));
         object.set("kind", Value::from(KIND.kind));
         let metadata = object.child("metadata");
-        metadata.set("name", Value::from(format!("{}.{}", self.version, self.group).as_str()));
+        metadata.set("name", Value::from(self.name().as_str()));
         metadata.child("labels").set(Text::fixed(LABEL), Value::from(self.managed));
         object.set("spec", Value::Object(self.spec()));
         object

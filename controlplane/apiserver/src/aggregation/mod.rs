@@ -13,6 +13,7 @@
 //! - Without extension servers, a request costs one load of a flag.
 //! - An APIService is written as any client would write it, and only where something changes, so several servers may do it at
 //!   once.
+//! - Only the APIServices and CRDs that have changed are read and decoded.
 //!
 //! Source: k8s.io/kube-aggregator `pkg/apiserver`, `pkg/controllers`.
 
@@ -24,24 +25,27 @@ mod openapi_v2;
 mod proxy;
 mod remote;
 
+use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::{self, Either};
-use keelson_schema::{Object, Value};
+use keelson_schema::Object;
 use parking_lot::RwLock;
+use tokio::task::yield_now;
 
 use crate::StatusError;
 use crate::catalog::Kind;
 use crate::crd::{self, is_condition_true};
 use crate::outgoing::Login;
+use crate::reflector::{Delta, Reflector};
 use crate::request_head::RequestHead;
-use crate::rest::from_store_error;
 use crate::server::Server;
 use crate::storage_codec;
-use crate::store::{Keys, Range, StoreError, StoreEvent, Watch};
+use crate::store::{Keys, StoreError, StoreEvent, StoredObject, Watch};
 use autoregister::AutoRegister;
 pub(crate) use proxy::forward;
 use remote::ExtensionServer;
@@ -59,6 +63,9 @@ const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// All extension servers.
 type Remotes = Arc<[Arc<ExtensionServer>]>;
+
+/// All APIServices, by name.
+type ApiServices = BTreeMap<String, Object>;
 
 #[derive(Default)]
 pub(crate) struct Aggregation {
@@ -105,10 +112,10 @@ impl Aggregation {
     }
 
     /// Updates the extension servers from APIServices. Those with an unchanged spec keep their state.
-    fn update(&self, services: &[Object]) {
+    fn update(&self, services: &ApiServices) {
         let known = self.remotes();
         let found: Vec<Arc<ExtensionServer>> =
-            services.iter().filter_map(|service| ExtensionServer::read(service, &known)).collect();
+            services.values().filter_map(|service| ExtensionServer::read(service, &known)).collect();
         let is_same = found.len() == known.len() && found.iter().zip(&*known).all(|(a, b)| Arc::ptr_eq(a, b));
         if !is_same {
             self.any.store(!found.is_empty(), Ordering::Relaxed);
@@ -132,12 +139,12 @@ impl Server {
 /// # Errors
 /// The store failed.
 pub async fn begin(server: &Server) -> Result<(), StatusError> {
-    list_api_services(server).await.map(drop)
+    Controller::new().receive_services(server).await
 }
 
 /// Runs the APIService controllers; never returns.
 pub async fn run(server: &Server) {
-    let mut register = AutoRegister::default();
+    let mut controller = Controller::new();
     loop {
         let remotes = server.aggregation.remotes();
         let tended = async {
@@ -146,56 +153,92 @@ pub async fn run(server: &Server) {
             future::join_all(remotes.iter().map(|remote| tend(remote))).await;
             future::pending::<()>().await;
         };
-        let others = sync_until_remotes_change(server, &remotes, &mut register);
+        let others = controller.sync_until_remotes_change(server, &remotes);
         // The tasks of unchanged servers restart too, which is rare and harmless.
         future::select(Box::pin(others), Box::pin(tended)).await;
     }
 }
 
-/// Syncs APIServices and CRDs until the set of extension servers changes.
-async fn sync_until_remotes_change(server: &Server, remotes: &Remotes, register: &mut AutoRegister) {
-    loop {
-        let settled = async {
-            let (services, revision) = list_api_services(server).await?;
-            register.sync(server, &services).await?;
-            Ok::<u64, StatusError>(revision)
-        };
-        let seen = settled.await;
-        if !Arc::ptr_eq(remotes, &server.aggregation.remotes()) {
-            return;
+/// The state of the APIService controllers.
+struct Controller {
+    service_changes: Reflector,
+    crd_changes: Reflector,
+    services: ApiServices,
+    register: AutoRegister,
+}
+
+impl Controller {
+    fn new() -> Controller {
+        Controller {
+            service_changes: Reflector::new(FOLDER),
+            crd_changes: Reflector::new(crd::KEY_PREFIX),
+            services: ApiServices::new(),
+            register: AutoRegister::default(),
         }
-        match seen {
-            Ok(revision) => changed(server, revision).await,
-            Err(error) => {
-                tracing::warn!(error = %error.message, "could not sync APIServices; retrying");
-                server.ambient.sleep(RETRY_DELAY).await;
+    }
+
+    /// Syncs APIServices and CRDs until the set of extension servers changes.
+    async fn sync_until_remotes_change(&mut self, server: &Server, remotes: &Remotes) {
+        loop {
+            let synced = self.sync(server).await;
+            if !Arc::ptr_eq(remotes, &server.aggregation.remotes()) {
+                return;
+            }
+            match synced {
+                Ok(()) => {
+                    let services = pin!(self.service_changes.changed(server));
+                    future::select(services, pin!(self.crd_changes.changed(server))).await;
+                    server.ambient.sleep(DEBOUNCE).await;
+                }
+                Err(error) => {
+                    tracing::warn!(error = %error.message, "could not sync APIServices; retrying");
+                    server.ambient.sleep(RETRY_DELAY).await;
+                }
             }
         }
     }
-}
 
-/// Lists the APIServices, with the list's revision, and updates the extension servers and metrics from them.
-async fn list_api_services(server: &Server) -> Result<(Vec<Object>, u64), StatusError> {
-    let range = Range::of(Keys::Prefix(FOLDER.to_owned()));
-    let found = server.store.list(range).await.map_err(|error| from_store_error(&error))?;
-    // Undecodable objects are reported to the clients that read them.
-    let open = |stored| storage_codec::decode(server.catalog.schema(), stored, KIND).ok();
-    let services: Vec<Object> = found.found.items.iter().filter_map(open).collect();
-    server.aggregation.update(&services);
-    let unavailable = &server.metrics().unavailable;
-    unavailable.clear();
-    for service in &services {
-        let name = service.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default();
-        unavailable.with(&[name]).set_bool(!is_condition_true(service, "Available"));
+    async fn sync(&mut self, server: &Server) -> Result<(), StatusError> {
+        // APIServices come first: one that another server has registered follows its CRD in the store.
+        self.receive_services(server).await?;
+        for (name, stored) in newest(self.crd_changes.take(server).await?) {
+            self.register.crd_changed(name, stored.and_then(|stored| server.crds.parse(&stored)).as_deref());
+            // The CRD controller shares this task.
+            yield_now().await;
+        }
+        self.register.sync(server, &self.services).await
     }
-    Ok((services, found.revision))
+
+    /// Applies the changes of APIServices to the cache, the extension servers and the metrics.
+    async fn receive_services(&mut self, server: &Server) -> Result<(), StatusError> {
+        let changes = newest(self.service_changes.take(server).await?);
+        if changes.is_empty() {
+            return Ok(());
+        }
+        for (name, stored) in changes {
+            // Undecodable objects are reported to the clients that read them.
+            match stored.and_then(|stored| storage_codec::decode(server.catalog.schema(), &stored, KIND).ok())
+            {
+                Some(service) => self.services.insert(name.clone(), service),
+                None => self.services.remove(&name),
+            };
+            self.register.enqueue(name);
+        }
+        server.aggregation.update(&self.services);
+        let unavailable = &server.metrics().unavailable;
+        unavailable.clear();
+        for (name, service) in &self.services {
+            unavailable.with(&[name.as_str()]).set_bool(!is_condition_true(service, "Available"));
+        }
+        Ok(())
+    }
 }
 
-/// Completes shortly after an APIService or a CRD has changed.
-async fn changed(server: &Server, revision: u64) {
-    let folders = [FOLDER, crd::KEY_PREFIX].map(|folder| Keys::Prefix(folder.to_owned()));
-    wait_for_change(server, folders, revision, |_| true).await;
-    server.ambient.sleep(DEBOUNCE).await;
+/// The last change of each object.
+fn newest(deltas: Vec<Delta>) -> BTreeMap<String, Option<StoredObject>> {
+    let mut found = BTreeMap::new();
+    found.extend(deltas.into_iter().map(|delta| (delta.name, delta.stored)));
+    found
 }
 
 /// Completes once a value of some keys that `counts` was written, or a key deleted.
@@ -226,7 +269,7 @@ async fn wait_for_change<const N: usize>(
 
 /// The output of `work`; none on timeout.
 async fn with_timeout<T>(server: &Server, time: Duration, work: impl Future<Output = T>) -> Option<T> {
-    match future::select(std::pin::pin!(work), server.ambient.sleep(time)).await {
+    match future::select(pin!(work), server.ambient.sleep(time)).await {
         Either::Left((done, _)) => Some(done),
         Either::Right(_) => None,
     }

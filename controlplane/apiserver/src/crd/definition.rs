@@ -6,8 +6,9 @@
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/apiserver/customresource_discovery_controller.go`.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use keelson_openapi::V2Fragment;
 use keelson_schema::table::Resource;
 use keelson_schema::{Object, Schema, Value};
 
@@ -23,6 +24,8 @@ const VERBS_TERMINATING: &str = "delete,deletecollection,get,list,watch";
 #[derive(Debug)]
 pub(crate) struct Crd {
     pub(crate) group: &'static str,
+    /// Its resource version.
+    pub(super) revision: u64,
     /// Whether discovery lists it.
     pub(crate) is_established: bool,
     /// Whether its names are accepted, so that requests are served.
@@ -34,6 +37,8 @@ pub(crate) struct Crd {
     pub(crate) versions: Vec<Version>,
     /// The storage version, whether it is served or not.
     pub(crate) storage_version: Option<Version>,
+    /// Its share of the OpenAPI v2 document in JSON and in protobuf, built on first use.
+    pub(super) v2_fragments: [OnceLock<V2Fragment>; 2],
 }
 
 /// Whether a condition of a CRD, or of any object, is true.
@@ -66,6 +71,7 @@ impl Crd {
         let resources = |version| resources(schema, object, version, &shared);
         Crd {
             group: shared.group,
+            revision: shared.revision,
             is_established,
             is_accepted: is_established || is_condition_true(object, "NamesAccepted"),
             namespaced: shared.namespaced,
@@ -75,6 +81,7 @@ impl Crd {
                 .collect(),
             versions: said("served").map(resources).collect(),
             storage_version: said("storage").next().map(resources),
+            v2_fragments: Default::default(),
         }
     }
 

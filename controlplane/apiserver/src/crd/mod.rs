@@ -3,6 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `definition.rs` | one parsed CRD: versions, resources, names |
+//! | `listing.rs` | all CRDs, for discovery |
 //! | `serving_info.rs` | schema, subresources and columns of one version |
 //! | `conversion_webhook.rs` | the client of conversion webhooks |
 //! | `converter.rs` | batching and retries of conversions |
@@ -24,6 +25,7 @@ mod conversion_webhook;
 mod converter;
 mod definition;
 mod interner;
+mod listing;
 mod metrics;
 mod openapi_documents;
 mod serving_info;
@@ -36,7 +38,7 @@ pub(crate) use metrics::CrdMetrics;
 pub use serving_info::ServingInfo;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use keelson_schema::Schema;
@@ -47,7 +49,9 @@ use crate::catalog::{Group, Kind, Version};
 use crate::request::RequestInfo;
 use crate::rest::from_store_error;
 use crate::storage_codec::{self, ParseCache};
-use crate::store::{At, Keys, Range, Store, StoredObject};
+use crate::store::{At, Store, StoredObject};
+use controller::RunningController;
+use listing::Listing;
 
 pub(crate) const KEY_PREFIX: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
 /// Maximum number of cached parsed CRDs.
@@ -63,14 +67,20 @@ pub(crate) struct CrdRegistry {
     parsed: ParseCache<Arc<Crd>>,
     /// Group, kind and resource of recent lookups, newest first.
     kinds: Mutex<Vec<(&'static str, &'static str, &'static str)>>,
-    /// The generation at which each CRD's schemas were last checked.
-    schema_checked: Mutex<HashMap<String, i64>>,
+    listing: Mutex<Listing>,
+    controller: RunningController,
 }
 
 impl CrdRegistry {
     pub(crate) fn new(schema: Schema, store: Arc<dyn Store>) -> CrdRegistry {
-        let read = ParseCache::new(PARSED_MAX);
-        CrdRegistry { schema, store, parsed: read, kinds: Mutex::default(), schema_checked: Mutex::default() }
+        CrdRegistry {
+            schema,
+            store,
+            parsed: ParseCache::new(PARSED_MAX),
+            kinds: Mutex::default(),
+            listing: Mutex::default(),
+            controller: RunningController::default(),
+        }
     }
 
     /// The CRD whose resource a request is for, if it is served in the version and the scope of the request.
@@ -116,17 +126,13 @@ impl CrdRegistry {
 
     /// All CRDs that are served, in the order of their names.
     pub(crate) async fn all(&self) -> Result<Vec<Arc<Crd>>, StatusError> {
-        Ok(self.list_stored().await?.iter().filter_map(|stored| self.parse(stored)).collect())
+        Ok(self.list().await?.values().cloned().collect())
     }
 
-    async fn list_stored(&self) -> Result<Vec<StoredObject>, StatusError> {
-        let range = Range::of(Keys::Prefix(KEY_PREFIX.to_owned()));
-        Ok(self.store.list(range).await.map_err(|error| from_store_error(&error))?.found.items)
-    }
-
-    /// The groups of CRDs, for discovery.
-    pub(crate) async fn groups(&self) -> Result<Vec<Group>, StatusError> {
-        Ok(groups(&self.all().await?))
+    /// The groups of CRDs, for discovery: all, or only one.
+    pub(crate) async fn groups(&self, only: Option<&str>) -> Result<Vec<Group>, StatusError> {
+        let all = self.list().await?;
+        Ok(groups(all.values().filter(|crd| only.is_none_or(|only| crd.group == only))))
     }
 
     /// The last parsed CRD of a request's resource, without reading the store.
@@ -134,21 +140,8 @@ impl CrdRegistry {
         self.parsed.last(format!("{KEY_PREFIX}{}.{}", info.resource, info.group).as_bytes())
     }
 
-    /// The structural check is slow, so it runs once per generation.
-    fn is_schema_checked(&self, id: &str, generation: i64) -> bool {
-        self.schema_checked.lock().get(id) == Some(&generation)
-    }
-
-    fn set_schema_checked(&self, id: String, generation: i64) {
-        let mut judged = self.schema_checked.lock();
-        if judged.len() >= PARSED_MAX {
-            judged.clear();
-        }
-        judged.insert(id, generation);
-    }
-
     /// None for an undecodable CRD; a get of the CRD itself reports the error.
-    fn parse(&self, stored: &StoredObject) -> Option<Arc<Crd>> {
+    pub(crate) fn parse(&self, stored: &StoredObject) -> Option<Arc<Crd>> {
         let read = || {
             storage_codec::decode(self.schema, stored, KIND)
                 .map(|object| Arc::new(Crd::read(self.schema, &object)))
@@ -157,10 +150,15 @@ impl CrdRegistry {
     }
 }
 
+/// The group in the name of a CRD, which is `PLURAL.GROUP`.
+fn group_of(name: &str) -> &str {
+    name.split_once('.').map_or("", |(_, group)| group)
+}
+
 /// The groups of established CRDs: groups by name, versions as clients prefer them.
-fn groups(all: &[Arc<Crd>]) -> Vec<Group> {
+fn groups<'a>(all: impl Iterator<Item = &'a Arc<Crd>>) -> Vec<Group> {
     let mut found: BTreeMap<&'static str, Vec<Version>> = BTreeMap::new();
-    for crd in all.iter().filter(|crd| crd.is_established) {
+    for crd in all.filter(|crd| crd.is_established) {
         for version in &crd.versions {
             let versions = found.entry(crd.group).or_default();
             match versions.iter_mut().find(|known| known.name == version.name) {

@@ -9,6 +9,7 @@ use keelson_custom::{PrinterColumns, ScalePaths, StructuralSchema, ValidationCon
 use keelson_kinds::validate::ValidationResult;
 use keelson_merge::apply::{MergeSchema, ReplicasPath};
 use keelson_schema::{Object, Schema, Value, json};
+use sha2::{Digest, Sha256};
 
 use super::conversion_webhook::ConversionWebhook;
 use super::definition::{has_flag, versions};
@@ -40,7 +41,8 @@ pub(super) struct CrdInfo {
     pub(super) revision: u64,
     /// None if conversion only changes `apiVersion`.
     pub(super) conversion: Option<ConversionWebhook>,
-    spec_and_names: [Option<Value>; 2],
+    /// A digest, since the spec is larger than everything else here.
+    spec_and_names: [u8; 32],
     pub(super) group: &'static str,
     pub(super) names: AcceptedNames,
     pub(super) namespaced: bool,
@@ -97,8 +99,12 @@ impl CrdInfo {
     }
 }
 
-fn spec_and_names(crd: &Object) -> [Option<Value>; 2] {
-    [crd.get("spec").cloned(), crd.at(&["status", "acceptedNames"]).cloned()]
+fn spec_and_names(crd: &Object) -> [u8; 32] {
+    let mut digest = Sha256::new();
+    for part in [crd.get("spec"), crd.at(&["status", "acceptedNames"])].into_iter().flatten() {
+        digest.update(json::encode_any(part));
+    }
+    digest.finalize().into()
 }
 
 impl AcceptedNames {

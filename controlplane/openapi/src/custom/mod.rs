@@ -8,13 +8,15 @@
 mod routes;
 mod schema;
 
+use std::sync::Arc;
+
 use keelson_schema::Schema;
 use serde_json::{Value, json};
 
 use crate::definitions::OpenApiVersion;
 use crate::document::{Paths, Sink, define};
 use crate::gnostic::{self, Encoder};
-use crate::gzip::{self, JsonWriter};
+use crate::gzip::{self, Chunk, JsonWriter};
 use crate::publisher::{Document, DocumentFormat, Resource};
 
 /// One served version of a CRD.
@@ -46,8 +48,30 @@ impl PublishedCrd {
     }
 }
 
+/// One CRD's additions to the v2 document, compressed. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct V2Fragment(pub(crate) Arc<[Chunk]>);
+
+impl V2Fragment {
+    /// Builds the paths and definitions of a CRD's served versions.
+    pub fn new(schema: Schema, defined: &[PublishedCrd], format: DocumentFormat) -> V2Fragment {
+        match format {
+            DocumentFormat::Json => {
+                let mut text = JsonWriter::added();
+                v2(schema, defined, &mut text);
+                V2Fragment(text.finish().0.into())
+            }
+            DocumentFormat::Protobuf => {
+                let mut encoder = Encoder::new(&gnostic::v2::DOCUMENT);
+                v2(schema, defined, &mut encoder);
+                V2Fragment([gzip::part(&encoder.bytes)].into())
+            }
+        }
+    }
+}
+
 /// Writes the CRDs' additions to the v2 document, which already has the shared parameters and types.
-pub(crate) fn v2(schema: Schema, defined: &[PublishedCrd], out: &mut dyn Sink) {
+fn v2(schema: Schema, defined: &[PublishedCrd], out: &mut dyn Sink) {
     let mut paths = Paths::new(schema, OpenApiVersion::V2);
     out.open("paths");
     defined.iter().for_each(|defined| paths.write_all(&routes::of(&paths.installer, defined), out));

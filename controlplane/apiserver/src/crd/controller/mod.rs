@@ -2,63 +2,68 @@
 //!
 //! # Invariants
 //! - Status updates are ordinary requests with a resource version, so several servers may run the controller at once.
+//! - The CRDs of a group are synced in the order of their revisions, each after the write of the one before has come back from
+//!   the watch. So all servers give a contested name to the same CRD.
 //! - Conditions have upstream's types, reasons and messages, and come in its order.
 //! - An up-to-date CRD is not written.
+//!
+//! Cost: a change is read and decoded once, and its names are compared with those of its group. Other groups cost nothing, and
+//! neither they nor the finalizer delay it by more than one step.
 //!
 //! Source: k8s.io/apiextensions-apiserver `pkg/controller` (`status`, `establish`, `apiapproval`, `nonstructuralschema`,
 //! `finalizer`).
 
 mod conditions;
+mod creation;
 mod finalizer;
+mod group;
 mod naming;
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::pin;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future;
 use http::Method;
 use keelson_schema::{Object, Value};
+use tokio::task::yield_now;
 
-use super::definition::is_condition_true;
-use super::{KEY_PREFIX, KIND};
+use super::{KEY_PREFIX, KIND, group_of};
 use crate::StatusError;
 use crate::loopback;
+use crate::reflector::{Delta, Reflector};
 use crate::rest::from_store_error;
 use crate::server::Server;
-use crate::storage_codec;
-use crate::store::{Found, Keys, Range, StoreEvent};
 pub(crate) use conditions::{Condition, set};
-use conditions::{NOT_STRUCTURAL, approval, remove, structural};
+use creation::Failures;
+pub(super) use creation::RunningController;
+pub(crate) use creation::wait_for_conditions;
+use finalizer::Finalizer;
 pub(crate) use finalizer::mark_terminating;
+use group::Group;
 
-/// The delay before a requeued or failed pass.
+/// The delay before a requeued or failed sync.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Maximum number of consecutive passes before a pause; each but the last has written something.
-const PASSES_MAX: usize = 1000;
 
 /// Runs the controller; never returns.
 pub async fn run(server: &Server) {
-    loop {
-        let seen = match reconcile(server).await {
-            Ok(seen) => seen,
-            Err(error) => {
-                tracing::warn!(error = %error.message, "could not reconcile CustomResourceDefinitions; retrying");
-                server.ambient.sleep(RETRY_DELAY).await;
-                continue;
+    let finalizer = Finalizer::default();
+    let mut controller = Controller::new(server, &finalizer, server.crds.controller.register());
+    let conditions = async {
+        loop {
+            match controller.sync().await {
+                Ok(()) => controller.idle().await,
+                Err(error) => {
+                    tracing::warn!(error = %error.message, "could not reconcile CustomResourceDefinitions; retrying");
+                    server.ambient.sleep(RETRY_DELAY).await;
+                }
             }
-        };
-        let changed = async {
-            // A watch that ends for another reason also triggers a pass.
-            match server.store.watch(Keys::Prefix(KEY_PREFIX.to_owned()), seen.revision).await {
-                Ok(mut watch) => while let Some(Ok(StoreEvent::Progress(_))) = watch.changes.next().await {},
-                Err(_) => server.ambient.sleep(RETRY_DELAY).await,
-            }
-        };
-        if seen.requeue {
-            future::select(Box::pin(changed), server.ambient.sleep(RETRY_DELAY)).await;
-        } else {
-            changed.await;
         }
+    };
+    tokio::select! {
+        biased;
+        () = conditions => {}
+        () = finalizer.run(server) => {}
     }
 }
 
@@ -67,102 +72,146 @@ pub async fn run(server: &Server) {
 pub struct Reconciled {
     /// Whether work remains for a later pass.
     pub requeue: bool,
-    /// The revision of the last list.
-    pub revision: u64,
 }
 
-/// Reconciles all CRDs. Fails if the store does.
+/// Reconciles all CRDs once, in place of [`run`]. Fails if the store does.
 pub async fn reconcile(server: &Server) -> Result<Reconciled, StatusError> {
-    let mut revision = 0;
-    for _ in 0..PASSES_MAX {
-        let (all, now) = list_crds(server).await?;
-        revision = now;
-        let mut has_written = false;
-        let mut waits = false;
-        for crd in &all {
-            match step(server, crd, &all).await? {
-                Step::Done => {}
-                Step::Written => {
-                    // Others of the group may depend on it.
-                    has_written = true;
-                    break;
-                }
-                Step::Requeue => waits = true,
+    let finalizer = Finalizer::default();
+    let mut controller = Controller::new(server, &finalizer, Failures::new());
+    controller.sync().await?;
+    let is_finalized = finalizer.sync(server).await;
+    // A deleted CRD releases its names.
+    controller.sync().await?;
+    Ok(Reconciled { requeue: !is_finalized || !controller.failed.is_empty() })
+}
+
+struct Controller<'a> {
+    server: &'a Server,
+    finalizer: &'a Finalizer,
+    failures: Failures,
+    reflector: Reflector,
+    groups: BTreeMap<String, Group>,
+    /// The groups with a recent change; they take turns.
+    queue: VecDeque<String>,
+    /// The groups of a list. They are mostly up to date, so they come last.
+    backlog: BTreeSet<String>,
+    /// The groups with a failed write.
+    failed: BTreeSet<String>,
+    /// The uptime at which `failed` is queued again.
+    retry_at: Duration,
+}
+
+impl<'a> Controller<'a> {
+    fn new(server: &'a Server, finalizer: &'a Finalizer, failures: Failures) -> Controller<'a> {
+        Controller {
+            server,
+            finalizer,
+            failures,
+            reflector: Reflector::new(KEY_PREFIX),
+            groups: BTreeMap::new(),
+            queue: VecDeque::new(),
+            backlog: BTreeSet::new(),
+            failed: BTreeSet::new(),
+            retry_at: Duration::ZERO,
+        }
+    }
+
+    /// Syncs groups until none is queued.
+    async fn sync(&mut self) -> Result<(), StatusError> {
+        if self.server.ambient.uptime() >= self.retry_at {
+            self.backlog.append(&mut self.failed);
+        }
+        loop {
+            self.receive().await?;
+            let Some(group) = self.queue.pop_front().or_else(|| self.backlog.pop_first()) else {
+                return Ok(());
+            };
+            if let Err(error) = self.sync_group(&group).await {
+                self.backlog.insert(group);
+                return Err(error);
             }
         }
-        if !has_written {
-            return Ok(Reconciled { requeue: waits, revision });
+    }
+
+    /// Waits for a change, or for the time to retry failed writes.
+    async fn idle(&mut self) {
+        let changed = self.reflector.changed(self.server);
+        if self.failed.is_empty() {
+            return changed.await;
         }
+        let ambient = &self.server.ambient;
+        future::select(pin!(changed), ambient.sleep(self.retry_at.saturating_sub(ambient.uptime()))).await;
     }
-    Ok(Reconciled { requeue: true, revision })
-}
 
-/// The result of reconciling one CRD.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    /// It is up to date.
-    Done,
-    /// It was written, here or concurrently.
-    Written,
-    /// Its custom resources are still terminating, or the write failed.
-    Requeue,
-}
-
-/// All CRDs, least recently changed first, and the revision of the list.
-async fn list_crds(server: &Server) -> Result<(Vec<Object>, u64), StatusError> {
-    let range = Range::of(Keys::Prefix(KEY_PREFIX.to_owned()));
-    let Found { found: mut page, revision } =
-        server.store.list(range).await.map_err(|error| from_store_error(&error))?;
-    page.items.sort_by_key(|stored| stored.revision);
-    // An undecodable CRD is skipped; a get of it reports the error.
-    let open = |stored| storage_codec::decode(server.catalog.schema(), stored, KIND).ok();
-    Ok((page.items.iter().filter_map(open).collect(), revision))
-}
-
-/// Brings one CRD a step further.
-async fn step(server: &Server, crd: &Object, all: &[Object]) -> Result<Step, StatusError> {
-    if finalizer::needs_cleanup(crd) {
-        return finalizer::step(server, crd).await;
-    }
-    let now = server.ambient.now();
-    let mut changed = crd.clone();
-    if let Some(condition) = approval(crd) {
-        set(&mut changed, &condition, &now);
-    }
-    if changed == *crd {
-        naming::accept_names(&mut changed, all, &now);
-    }
-    if changed == *crd && is_condition_true(crd, "NamesAccepted") && !is_condition_true(crd, "Established") {
-        set(&mut changed, &Condition::established(crd), &now);
-    }
-    let said = |field| crd.at(&["metadata", field]).and_then(Value::as_str).unwrap_or_default();
-    // A recreated CRD has the same name, and its generation starts again.
-    let id = format!("{} {}", said("name"), said("uid"));
-    let generation = crd.at(&["metadata", "generation"]).and_then(Value::as_i64).unwrap_or_default();
-    if changed == *crd && !server.crds.is_schema_checked(&id, generation) {
-        match structural(crd) {
-            Some(condition) => set(&mut changed, &condition, &now),
-            None => remove(&mut changed, NOT_STRUCTURAL),
+    /// Hands the changes that have arrived to their groups, and queues those.
+    async fn receive(&mut self) -> Result<(), StatusError> {
+        for Delta { name, stored, is_listed } in self.reflector.take(self.server).await? {
+            let group = group_of(&name).to_owned();
+            self.groups.entry(group.clone()).or_default().update(name, stored);
+            if is_listed {
+                self.backlog.insert(group);
+            } else if !self.queue.contains(&group) {
+                self.queue.push_back(group);
+            }
         }
-        if changed == *crd {
-            server.crds.set_schema_checked(id, generation);
+        Ok(())
+    }
+
+    /// Syncs the CRDs of a group up to the first write, whose event queues the group again.
+    async fn sync_group(&mut self, name: &str) -> Result<(), StatusError> {
+        let server = self.server;
+        let Some(group) = self.groups.get_mut(name) else { return Ok(()) };
+        if group.is_empty() {
+            self.groups.remove(name);
+            return Ok(());
         }
+        for terminating in group.decode(server.catalog.schema()).await {
+            self.finalizer.add(terminating);
+        }
+        for (revision, crd) in group.unsynced() {
+            // Other work shares this task, and a store in this process may never block.
+            yield_now().await;
+            let Some(changed) = group.desired(&crd, &server.ambient.now()) else { continue };
+            if update_status(server, &changed).await && is_replaced(server, &crd, revision).await? {
+                return self.observe_write(&crd, revision).await;
+            }
+            self.failures.report(&crd);
+            if self.failed.is_empty() {
+                self.retry_at = server.ambient.uptime() + RETRY_DELAY;
+            }
+            self.failed.insert(name.to_owned());
+        }
+        Ok(())
     }
-    if changed == *crd {
-        return Ok(Step::Done);
+
+    /// Waits until the watch has replaced a revision of a CRD.
+    async fn observe_write(&mut self, crd: &str, revision: u64) -> Result<(), StatusError> {
+        while self.groups.get(group_of(crd)).and_then(|group| group.revision(crd)) == Some(revision) {
+            self.reflector.changed(self.server).await;
+            self.receive().await?;
+        }
+        Ok(())
     }
-    update_status(server, &changed).await
 }
 
-/// Writes a CRD's status and finalizers. A conflict leads to another pass.
-async fn update_status(server: &Server, crd: &Object) -> Result<Step, StatusError> {
+/// Whether the store has another revision of a CRD, or none. A successful update stores nothing if admission reverts it.
+async fn is_replaced(server: &Server, name: &str, revision: u64) -> Result<bool, StatusError> {
+    let found = server.store.get(&format!("{KEY_PREFIX}{name}")).await;
+    Ok(found
+        .map_err(|error| from_store_error(&error))?
+        .found
+        .is_none_or(|stored| stored.revision != revision))
+}
+
+/// Writes a CRD's status and finalizers. Returns whether the CRD was written, here or concurrently.
+async fn update_status(server: &Server, crd: &Object) -> bool {
     let name = crd.at(&["metadata", "name"]).and_then(Value::as_str).unwrap_or_default();
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}/status");
     match loopback::write(server, Method::PUT, &path, KIND, crd).await {
         Err(error) if !error.lost_race() => {
             tracing::warn!(definition = name, error = %error, "could not update the status of a CustomResourceDefinition");
-            Ok(Step::Requeue)
+            false
         }
-        _ => Ok(Step::Written),
+        _ => true,
     }
 }

@@ -14,18 +14,24 @@ use keelson_schema::{Object, Text, Value};
 use super::conditions::{Condition, find, has, set};
 use crate::crd::definition::is_condition_true;
 
-/// Accepts the requested names that no CRD in `all` uses, and sets the conditions.
-pub(super) fn accept_names(crd: &mut Object, all: &[Object], now: &str) {
-    let text = |object: &Object, path: &[&str]| {
-        object.at(path).and_then(Value::as_str).unwrap_or_default().to_owned()
-    };
-    let wanted = crd.at(&["spec", "names"]).and_then(Value::as_object).cloned().unwrap_or_default();
-    let held = crd.at(&["status", "acceptedNames"]).and_then(Value::as_object).cloned().unwrap_or_default();
-    if wanted == held {
+/// A CRD's `status.acceptedNames`.
+pub(super) fn accepted_names(crd: &Object) -> Option<&Object> {
+    crd.at(&["status", "acceptedNames"])?.as_object()
+}
+
+/// Whether all names of a CRD's spec are accepted.
+pub(super) fn has_requested_names(crd: &Object) -> bool {
+    crd.at(&["spec", "names"]).and_then(Value::as_object) == accepted_names(crd)
+}
+
+/// Accepts the requested names that are free, and sets the conditions. `group` has the accepted names of the group's CRDs.
+pub(super) fn accept_names<'a>(crd: &mut Object, group: impl Iterator<Item = &'a Object>, now: &str) {
+    if has_requested_names(crd) {
         return;
     }
-    let group = text(crd, &["spec", "group"]);
-    let used = UsedNames::of(all.iter().filter(|other| text(other, &["spec", "group"]) == group));
+    let wanted = crd.at(&["spec", "names"]).and_then(Value::as_object).cloned().unwrap_or_default();
+    let held = accepted_names(crd).cloned().unwrap_or_default();
+    let used = UsedNames::of(group);
     let (names, conflict) = used.accept(&wanted, &held);
     let condition = match conflict {
         Some((reason, why)) => Condition::new("NamesAccepted", false, reason, why),
@@ -47,18 +53,18 @@ pub(super) fn accept_names(crd: &mut Object, all: &[Object], now: &str) {
 
 /// The names of a group that are taken.
 #[derive(Default)]
-struct UsedNames {
-    resources: BTreeSet<String>,
-    kinds: BTreeSet<String>,
+struct UsedNames<'a> {
+    resources: BTreeSet<&'a str>,
+    kinds: BTreeSet<&'a str>,
 }
 
-impl UsedNames {
-    fn of<'a>(all: impl Iterator<Item = &'a Object>) -> UsedNames {
+impl<'a> UsedNames<'a> {
+    fn of(group: impl Iterator<Item = &'a Object>) -> UsedNames<'a> {
         let mut used = UsedNames::default();
-        for names in all.filter_map(|other| other.at(&["status", "acceptedNames"])?.as_object()) {
-            let name = |field| names.str(field).unwrap_or_default().to_owned();
+        for names in group {
+            let name = |field| names.str(field).unwrap_or_default();
             used.resources.extend([name("plural"), name("singular")]);
-            used.resources.extend(short(names).map(str::to_owned));
+            used.resources.extend(short(names));
             used.kinds.extend([name("kind"), name("listKind")]);
         }
         used
@@ -68,7 +74,7 @@ impl UsedNames {
     fn accept(&self, wanted: &Object, held: &Object) -> (Object, Option<(&'static str, String)>) {
         let (mut names, mut conflict) = (held.clone(), None);
         let taken = |name: &str| format!("{} is already in use", quoted(name));
-        let mut one = |field: &'static str, used: &BTreeSet<String>, reason, names: &mut Object| {
+        let mut one = |field: &'static str, used: &BTreeSet<&str>, reason, names: &mut Object| {
             let name = wanted.str(field).unwrap_or_default();
             if name != held.str(field).unwrap_or_default() && used.contains(name) {
                 conflict = Some((reason, taken(name)));

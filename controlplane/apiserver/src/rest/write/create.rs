@@ -14,6 +14,7 @@ use super::commit::Outcome;
 use crate::StatusError;
 use crate::access::authorize::{Attributes, require};
 use crate::admission::{AdmissionAttributes, Operation, TxnExtras};
+use crate::crd;
 use crate::metadata;
 use crate::request::options::{WriteKind, WriteOptions};
 use crate::response::ApiResponse;
@@ -199,6 +200,9 @@ impl Call<'_> {
         let read = self.read_back(&key, &read)?;
         Ok(match self.put(&key, 0, stored, extras).await? {
             Outcome::Done(revision) => {
+                if self.strategy.defines_resources {
+                    crd::controller::wait_for_conditions(self.server, name, revision).await;
+                }
                 *object = metadata::with_resource_version(read, revision);
                 CreateOutcome::Done
             }
