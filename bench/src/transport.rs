@@ -7,9 +7,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use keelson_x509::{CertPool, Verifier};
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::sign::SingleCertAndKey;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -96,22 +98,23 @@ impl Endpoint {
 fn connector(files: &TlsFiles) -> Result<TlsConnector, CallError> {
     let Some(ca) = &files.ca else { return Err(CallError::NoCa) };
     let unusable = |path: &Path, reason: String| CallError::Tls { path: path.to_owned(), reason };
-    let mut roots = RootCertStore::empty();
+    let mut roots = CertPool::default();
     for certificate in certificates(ca)? {
         roots.add(certificate).map_err(|error| unusable(ca, error.to_string()))?;
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(ca, error.to_string()))?
-        .with_root_certificates(roots);
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(Verifier::new(roots, &provider)));
     let mut config = match (&files.cert, &files.key) {
         (Some(cert), Some(key_path)) => {
             let key = PrivateKeyDer::from_pem_file(key_path)
                 .map_err(|error| unusable(key_path, error.to_string()))?;
-            builder
-                .with_client_auth_cert(certificates(cert)?, key)
-                .map_err(|error| unusable(cert, error.to_string()))?
+            let own = keelson_x509::certified_key(certificates(cert)?, key, &provider)
+                .map_err(|error| unusable(cert, error.to_string()))?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
         _ => builder.with_no_client_auth(),
     };

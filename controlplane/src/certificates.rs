@@ -16,8 +16,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aws_lc_rs::encoding::{AsDer, EcPrivateKeyRfc5915Der};
-use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
+use keelson_x509::pem;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
@@ -271,11 +270,8 @@ fn new_key(name: &'static str) -> Result<KeyPair, CertificateError> {
         .map_err(|source| CertificateError::Generate { name, source })
 }
 
-/// Encodes a P-256 key as SEC 1, as client-go's `keyutil` does: fabric8 takes every PKCS #8 key for RSA. Other keys stay PKCS #8.
 fn key_pem(pair: &KeyPair) -> String {
-    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &pair.serialize_der()).ok();
-    let der: Option<EcPrivateKeyRfc5915Der<'_>> = key.and_then(|key| key.private_key().as_der().ok());
-    der.map_or_else(|| pair.serialize_pem(), |der| pem("EC PRIVATE KEY", der.as_ref()))
+    pem::private_key(&pair.serialize_der())
 }
 
 /// Re-encodes the key that goes into the kubeconfig, if an earlier version wrote it as PKCS #8.
@@ -287,12 +283,6 @@ fn convert_admin_key(folder: &Path) -> Result<(), CertificateError> {
         Some(text) if !is_pkcs8(&text) => write(folder, vec![(path, text)]),
         _ => Ok(()),
     }
-}
-
-/// Encodes one PEM block.
-pub(crate) fn pem(label: &str, der: &[u8]) -> String {
-    let lines: Vec<_> = der.chunks(48).map(|line| data_encoding::BASE64.encode(line)).collect();
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
 
 fn key_of(path: &Path) -> Option<KeyPair> {
@@ -387,6 +377,8 @@ pub(crate) fn write(folder: &Path, new: Vec<PendingFile>) -> Result<(), Certific
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
+
     use super::*;
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -435,7 +427,7 @@ mod tests {
         let der = rustls_pki_types::PrivateKeyDer::from_pem_slice(&sec1).unwrap();
         let key =
             EcdsaKeyPair::from_private_key_der(&ECDSA_P256_SHA256_ASN1_SIGNING, der.secret_der()).unwrap();
-        fs::write(&made.admin.key, pem("PRIVATE KEY", key.to_pkcs8v1().unwrap().as_ref())).unwrap();
+        fs::write(&made.admin.key, pem::block("PRIVATE KEY", key.to_pkcs8v1().unwrap().as_ref())).unwrap();
         assert!(!ensure(folder.path(), &[], NOW).unwrap().renewed);
         assert_eq!(fs::read(&made.admin.key).unwrap(), sec1, "an earlier version's key is converted");
     }

@@ -29,7 +29,6 @@ use yasna::models::ObjectIdentifier;
 use yasna::{DERWriter, Tag, construct_der};
 
 use crate::ambient::SystemClock;
-use crate::certificates::pem;
 
 /// Seconds by which certificates are backdated, for clock skew.
 const BACKDATED: i64 = 300;
@@ -113,7 +112,7 @@ impl ClusterSigner for Signer {
         SystemClock.random(&mut serial);
         let now = time::parse(&SystemClock.now(), Precision::Second)?.seconds;
         let signed = signed(wanted, &authority, &key, &serial, now)?;
-        Ok(pem("CERTIFICATE", &signed))
+        Ok(keelson_x509::pem::block("CERTIFICATE", &signed))
     }
 
     async fn sign_token(&self, claims: &Value) -> Result<String, String> {

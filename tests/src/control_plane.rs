@@ -95,7 +95,7 @@ pub struct ControlPlane {
     process: Child,
     folder: tempfile::TempDir,
     port: u16,
-    beside: Beside,
+    flags: Vec<String>,
 }
 
 impl ControlPlane {
@@ -117,16 +117,25 @@ impl ControlPlane {
         Some(Self::start_on(program, beside, |_| {}))
     }
 
+    /// As [`Self::start`], with more flags.
+    pub fn start_with_flags(flags: &[String]) -> Option<Self> {
+        Some(Self::launch(Program::Keelson.require()?, [&Beside::Nobody.flags(), flags].concat(), |_| {}))
+    }
+
     /// Starts `program` in this thread's network, on a data folder that `fill` may create.
     ///
     /// # Panics
     /// If it does not become ready.
     pub fn start_on(program: PathBuf, beside: Beside, fill: impl FnOnce(&Path)) -> Self {
+        Self::launch(program, beside.flags(), fill)
+    }
+
+    fn launch(program: PathBuf, flags: Vec<String>, fill: impl FnOnce(&Path)) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         fill(&folder.path().join("data"));
         let port = free_port();
-        let process = begin(&program, folder.path(), port, beside);
-        let mut started = Self { program, process, folder, port, beside };
+        let process = begin(&program, folder.path(), port, &flags);
+        let mut started = Self { program, process, folder, port, flags };
         started.await_ready();
         started
     }
@@ -141,7 +150,7 @@ impl ControlPlane {
     /// As [`Self::start`].
     pub fn restart(&mut self) {
         self.kill();
-        self.process = begin(&self.program, self.folder.path(), self.port, self.beside);
+        self.process = begin(&self.program, self.folder.path(), self.port, &self.flags);
         self.await_ready();
     }
 
@@ -302,10 +311,10 @@ fn access(folder: &Path, port: u16) -> Access {
     }
 }
 
-fn begin(program: &Path, folder: &Path, port: u16, beside: Beside) -> Child {
+fn begin(program: &Path, folder: &Path, port: u16, flags: &[String]) -> Child {
     let mut command = Command::new(program);
     command.args(["up", "--no-kubeconfig", "--data-dir=data", ELECTION]);
-    command.arg(format!("--secure-port={port}")).args(beside.flags());
+    command.arg(format!("--secure-port={port}")).args(flags);
     spawn(program, folder, &mut command)
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use keelson_tests::certificates::{Authority, Leaf, Pair, Subject, write};
 use keelson_tests::clock::{Deadline, pause_thread};
 use keelson_tests::cluster::{Cluster, Kind, Options, READY_WAIT, free_port};
+use keelson_tests::control_plane::ControlPlane;
 use keelson_tests::http::raw;
 use keelson_tests::peers::Program;
 use keelson_tests::tools::{COMMAND_WAIT, Shell, run};
@@ -143,6 +144,55 @@ fn handshake(address: &str, files: &Files, pair: &Pair, extra: &[&str]) -> Resul
     // The summary goes to standard error.
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+/// One file of `openssl req -x509` is the authority, and the certificate of servers, peers and clients. It also issues a client's
+/// with `x509 -req`, which is of version 1 before openssl 3.2.
+#[test]
+fn certificates_with_the_defaults_of_openssl_are_accepted() {
+    for kind in Kind::each(NEEDED) {
+        let folder = TempDir::new().expect("a folder");
+        let openssl = |line: &str| {
+            let mut command = std::process::Command::new(Program::Openssl.require().expect("checked"));
+            let output =
+                command.args(line.split(' ')).current_dir(folder.path()).output().expect("openssl starts");
+            assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        };
+        let pair = |name: &str| {
+            let file = |ending| folder.path().join(name).with_extension(ending);
+            Pair { cert: file("crt"), key: file("key") }
+        };
+        let request = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=one";
+        for name in ["one", "twin"] {
+            openssl(&format!(
+                "{request} -x509 -addext subjectAltName=IP:127.0.0.1 -keyout {name}.key -out {name}.crt"
+            ));
+        }
+        openssl(&format!("{request}-user -keyout user.key -out user.csr"));
+        openssl("x509 -req -in user.csr -CA one.crt -CAkey one.key -CAcreateserial -out user.crt");
+        let one = pair("one");
+        let mut flags = Vec::new();
+        for side in ["", "peer-"] {
+            flags.extend(one.flags(side, "-file"));
+            flags.push(format!("--{side}trusted-ca-file={}", one.cert.display()));
+            flags.push(format!("--{side}client-cert-auth"));
+        }
+        let cluster = Cluster::launch(options(kind, 2, &flags)).expect("the servers start");
+        let endpoint = cluster.member(0).client_url();
+        for own in [&one, &pair("user")] {
+            let etcdctl = Client::new(endpoint.clone(), &one.cert, Some(own));
+            etcdctl.until(&["put", "key", "value"]);
+            let Some(keelson) = Program::Keelson.require() else { return };
+            let ours = Client { shell: Shell::new(keelson, endpoint.clone()), ..etcdctl };
+            assert_eq!(ours.call(&["get", "key"]), Ok("key\nvalue\n".to_owned()), "{kind:?} {own:?}");
+        }
+        Client::new(endpoint.clone(), &one.cert, Some(&pair("twin"))).refused(&["get", "key"]);
+        let mut flags =
+            vec![format!("--etcd-servers={endpoint}"), format!("--etcd-cafile={}", one.cert.display())];
+        flags.extend(one.flags("etcd-", "file"));
+        // It is ready once it has written its bootstrap objects there.
+        ControlPlane::start_with_flags(&flags);
+    }
 }
 
 #[test]

@@ -23,8 +23,10 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{Connected, Connection as Connects};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use keelson_kubeconfig::{Connection, Token};
+use keelson_x509::{CertPool, Verifier};
 use parking_lot::Mutex;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
+use rustls::sign::SingleCertAndKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -63,9 +65,9 @@ impl Https {
         let invalid = |what: &str, error: &dyn Error| {
             ApiError::new(format!("invalid {what} in the kubeconfig: {error}"))
         };
-        let mut roots = RootCertStore::empty();
+        let mut roots = CertPool::default();
         if authority.is_empty() {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            roots = CertPool::of_parsable(rustls_native_certs::load_native_certs().certs);
         } else {
             for certificate in CertificateDer::pem_slice_iter(&authority) {
                 let certificate = certificate.map_err(|error| invalid("certificate-authority", &error))?;
@@ -73,10 +75,11 @@ impl Https {
             }
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let settings = ClientConfig::builder_with_provider(provider)
+        let settings = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .expect("the provider has the suites of both versions")
-            .with_root_certificates(roots);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier::new(roots, &provider)));
         let mut settings = match certificate {
             None => settings.with_no_client_auth(),
             Some((chain, key)) => {
@@ -84,9 +87,9 @@ impl Https {
                 let chain = chain.map_err(|error| invalid("client-certificate", &error))?;
                 let key =
                     PrivateKeyDer::from_pem_slice(&key).map_err(|error| invalid("client-key", &error))?;
-                settings
-                    .with_client_auth_cert(chain, key)
-                    .map_err(|error| invalid("client-certificate", &error))?
+                let own = keelson_x509::certified_key(chain, key, &provider)
+                    .map_err(|error| invalid("client-certificate", &error))?;
+                settings.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
             }
         };
         settings.alpn_protocols = vec![b"h2".to_vec()];

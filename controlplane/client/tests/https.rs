@@ -35,16 +35,19 @@ async fn echo(request: Request<Incoming>) -> Result<Response<Answer>, Infallible
     Ok(Response::builder().status(status).body(answer).expect("an answer"))
 }
 
-/// Serves on a port of this machine; returns the port and the server's certificate.
+/// Serves on a port of this machine; returns the port and the server's certificate, self-signed with `CA:TRUE` as by openssl.
 async fn serve() -> (u16, String) {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = params.self_signed(&key).unwrap();
+    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let mut settings =
         ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key)
+            .with_single_cert(vec![certificate.der().clone()], key)
             .unwrap();
     settings.alpn_protocols = vec![b"h2".to_vec()];
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
@@ -59,7 +62,7 @@ async fn serve() -> (u16, String) {
             tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(echo)));
         }
     });
-    (port, made.cert.pem())
+    (port, certificate.pem())
 }
 
 fn https(port: u16, authority: &str) -> Arc<Https> {

@@ -6,12 +6,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
+use keelson_x509::{AnyServer, CertPool, Verifier};
+use rustls::ClientConfig;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::SingleCertAndKey;
 
 use super::settings::Settings;
 use crate::failure::Failure;
@@ -35,25 +35,20 @@ pub(crate) fn config(settings: &Settings) -> Result<Arc<ClientConfig>, Failure> 
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| Failure::arguments(error.to_string()))?;
-    let verified = if settings.skip_verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer(provider)))
+    let verifier: Arc<dyn ServerCertVerifier> = if settings.skip_verify {
+        Arc::new(AnyServer::new(&provider))
     } else {
-        let roots = Arc::new(roots(settings.ca.as_deref())?);
-        let verifier =
-            WebPkiServerVerifier::builder_with_provider(roots, provider).build().map_err(|error| {
-                Failure::arguments(error.to_string())
-                    .help("give --cacert, the authority of the server's certificate")
-            })?;
-        builder.with_webpki_verifier(verifier)
+        Arc::new(Verifier::new(roots(settings.ca.as_deref())?, &provider))
     };
+    let verified = builder.dangerous().with_custom_certificate_verifier(verifier);
     let mut config = match (&settings.cert, &settings.key) {
         (Some(cert), Some(key)) => {
             let chain = certificates(cert)?;
             let secret =
                 PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, &error.to_string()))?;
-            verified
-                .with_client_auth_cert(chain, secret)
-                .map_err(|error| unusable(cert, &error.to_string()))?
+            let own = keelson_x509::certified_key(chain, secret, &provider)
+                .map_err(|error| unusable(cert, &error.to_string()))?;
+            verified.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
         (None, None) => verified.with_no_client_auth(),
         _ => {
@@ -65,8 +60,8 @@ pub(crate) fn config(settings: &Settings) -> Result<Arc<ClientConfig>, Failure> 
     Ok(Arc::new(config))
 }
 
-fn roots(ca: Option<&Path>) -> Result<RootCertStore, Failure> {
-    let mut roots = RootCertStore::empty();
+fn roots(ca: Option<&Path>) -> Result<CertPool, Failure> {
+    let mut roots = CertPool::default();
     match ca {
         Some(path) => {
             for certificate in certificates(path)? {
@@ -80,7 +75,11 @@ fn roots(ca: Option<&Path>) -> Result<RootCertStore, Failure> {
             let given = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
             let places = given.into_iter().chain(SYSTEM_BUNDLES.iter().map(PathBuf::from));
             if let Some(bundle) = places.filter_map(|path| certificates(&path).ok()).next() {
-                roots.add_parsable_certificates(bundle);
+                roots = CertPool::of_parsable(bundle);
+            }
+            if roots.is_empty() {
+                return Err(Failure::arguments("no root trust anchors were provided")
+                    .help("give --cacert, the authority of the server's certificate"));
             }
         }
     }
@@ -99,53 +98,4 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 fn unusable(path: &Path, reason: &str) -> Failure {
     Failure::arguments(format!("cannot use {}: {reason}", path.display()))
         .help("check the path, who may read it, and that it is PEM: --cacert and --cert certificates, --key a private key")
-}
-
-/// Takes any certificate, but still has the server prove that it holds its key.
-#[derive(Debug)]
-struct AnyServer(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls12_signature(
-            message,
-            cert,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls13_signature(
-            message,
-            cert,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

@@ -10,8 +10,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use keelson_x509::{AnyServer, Verifier};
 use rustls::ClientConfig;
-use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -145,28 +146,18 @@ fn build(settings: &TlsSettings, provider: &Arc<CryptoProvider>) -> Result<Arc<C
         Some(path) => Some(material::revoked(flags.crl, path)?),
         None => None,
     };
-    let server_chain: Option<Arc<dyn rustls::client::danger::ServerCertVerifier>> =
-        match &settings.trusted_ca_file {
-            Some(path) if !settings.insecure_skip_verify => {
-                let roots = material::roots(flags.ca, path)?;
-                let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
-                    .build()
-                    .map_err(|e| TlsError::Malformed {
-                        flag: flags.ca,
-                        path: path.clone(),
-                        problem: e.to_string(),
-                        remedy: "give a PEM file with at least one CA certificate",
-                    })?;
-                Some(verifier)
-            }
-            _ => None,
-        };
+    let chain: Arc<dyn ServerCertVerifier> = match &settings.trusted_ca_file {
+        Some(path) if !settings.insecure_skip_verify => {
+            Arc::new(Verifier::new(material::roots(flags.ca, path)?, provider))
+        }
+        _ => Arc::new(AnyServer::new(provider)),
+    };
     let policy = PeerPolicy {
         common_names: settings.allowed_common_names.clone(),
         hostnames: settings.allowed_server_names()?,
         revoked,
     };
-    let verifier = OutgoingVerifier { chain: server_chain, provider: Arc::clone(provider), policy };
+    let verifier = OutgoingVerifier { chain, policy };
     let versions = settings.usable_versions(provider)?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&versions)

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::RootCertStore;
+use keelson_x509::CertPool;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::{self, PemObject};
@@ -88,7 +88,7 @@ pub(crate) fn identity(
     let chain = certificates(cert_flag, cert_path)?;
     let key = private_key(key_flag, key_path)?;
     let not_after_unix_s = check_leaf(cert_flag, cert_path, &chain[0])?;
-    let certified = CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
+    let certified = keelson_x509::certified_key(chain, key, provider).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
             TlsError::KeyMismatch { certificate: cert_path.to_owned(), key: key_path.to_owned() }
         }
@@ -164,9 +164,9 @@ fn check_leaf(flag: &'static str, path: &Path, leaf: &CertificateDer<'_>) -> Res
     Ok(end)
 }
 
-/// The CA bundle as trust anchors.
-pub(crate) fn roots(flag: &'static str, path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
-    let mut store = RootCertStore::empty();
+/// The certificates of a CA bundle, at least one.
+pub(crate) fn roots(flag: &'static str, path: &Path) -> Result<CertPool, TlsError> {
+    let mut store = CertPool::default();
     for (position, certificate) in certificates(flag, path)?.into_iter().enumerate() {
         store.add(certificate).map_err(|e| TlsError::Malformed {
             flag,
@@ -175,7 +175,7 @@ pub(crate) fn roots(flag: &'static str, path: &Path) -> Result<Arc<RootCertStore
             remedy: "remove or replace that block",
         })?;
     }
-    Ok(Arc::new(store))
+    Ok(store)
 }
 
 /// The serial numbers of a revocation list, DER or PEM (several lists may follow each other in PEM).

@@ -3,7 +3,7 @@
 //! # Invariants
 //! - Key files are created with mode 0600 in a 0700 directory and replaced by rename, key before certificate.
 //! - An existing pair is kept until it nears its end, because clients may have pinned it.
-//! - It is no CA, so that both Go and webpki accept it as its own anchor.
+//! - It is no CA, so a client that pins it trusts nothing else.
 //!
 //! Source: etcd client/pkg/transport/listener.go (`SelfCert`), which keeps an expired pair for ever; here it is renewed.
 
@@ -96,9 +96,10 @@ fn make(auto: &AutoTls, pair: &SelfSigned) -> Result<(), TlsError> {
 
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|e| failed(e.to_string()))?;
     let certificate = params.self_signed(&key).map_err(|e| failed(e.to_string()))?;
+    let key = keelson_x509::pem::private_key(&key.serialize_der());
     // Key first, so that a certificate never lacks its key. A reader between the two sees a mismatch and keeps
     // its current pair until its next check.
-    replace(&pair.key, key.serialize_pem().as_bytes(), 0o600).map_err(|e| failed(e.to_string()))?;
+    replace(&pair.key, key.as_bytes(), 0o600).map_err(|e| failed(e.to_string()))?;
     replace(&pair.certificate, certificate.pem().as_bytes(), 0o644).map_err(|e| failed(e.to_string()))?;
     tracing::warn!(
         file = %pair.certificate.display(),
@@ -168,6 +169,17 @@ mod tests {
         assert_eq!(identity.ip_addresses.len(), 3);
         let left = remaining(&pair.certificate).unwrap();
         assert!(left > YEAR && left <= YEAR * 2, "{left:?}");
+    }
+
+    #[test]
+    fn the_key_is_written_as_etcd_writes_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let pair = ensure(&auto(dir.path(), 1)).unwrap();
+        let text = fs::read_to_string(&pair.key).unwrap();
+        assert_eq!(text.lines().next(), Some("-----BEGIN EC PRIVATE KEY-----"));
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        crate::tls::material::identity("auto-tls", &pair.certificate, "auto-tls", &pair.key, &provider)
+            .unwrap();
     }
 
     #[test]

@@ -7,15 +7,16 @@
 //!
 //! Source: etcd client/pkg/transport/listener.go (`ServerConfig`).
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use keelson_x509::Verifier;
+use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
-use rustls::{DistinguishedName, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::error::TlsError;
@@ -200,13 +201,14 @@ fn build(settings: &TlsSettings, provider: &Arc<CryptoProvider>) -> Result<Loade
     let (mut judge, mut proxies, mut hints) = (None, None, Vec::new());
     if let Some(path) = &settings.front_proxy_ca_file {
         let roots = material::roots(flags.ca, path)?;
-        hints = roots.subjects();
-        proxies = Some(verifier(flags.ca, path, roots, &[], provider)?);
+        hints = roots.subjects().to_vec();
+        proxies = Some(Arc::new(Verifier::new(roots, provider)) as Arc<dyn ClientCertVerifier>);
     }
     let builder = match &settings.trusted_ca_file {
         Some(path) => {
             let roots = material::roots(flags.ca, path)?;
-            let chain = verifier(flags.ca, path, roots, &hints, provider)?;
+            // Clients choose a certificate by the authorities they are told, so those of proxies are among them.
+            let chain = Arc::new(Verifier::new(roots, provider).with_hints(&hints));
             let policy = PeerPolicy {
                 common_names: settings.allowed_common_names.clone(),
                 hostnames: settings.allowed_server_names()?,
@@ -230,21 +232,4 @@ fn build(settings: &TlsSettings, provider: &Arc<CryptoProvider>) -> Result<Loade
     }
     let not_after_unix_s = identity.not_after_unix_s;
     Ok(Loaded { config: Arc::new(config), judge, proxies, not_after_unix_s, renew_at_unix_s })
-}
-
-/// Clients choose a certificate by the authorities they are told: those of proxies (`hints`) are among them.
-fn verifier(
-    flag: &'static str,
-    path: &Path,
-    roots: Arc<RootCertStore>,
-    hints: &[DistinguishedName],
-    provider: &Arc<CryptoProvider>,
-) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
-    builder.add_root_hint_subjects(hints.iter().cloned()).build().map_err(|error| TlsError::Malformed {
-        flag,
-        path: path.to_owned(),
-        problem: error.to_string(),
-        remedy: "give a PEM file with at least one CA certificate",
-    })
 }

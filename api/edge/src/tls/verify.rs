@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -185,20 +184,15 @@ impl ClientCertVerifier for Asking {
     }
 }
 
-/// Verifies certificates of servers we connect to. Without `chain` any certificate is accepted, which only the
-/// automatic certificates of peers ask for; the proof that the server owns its key is demanded all the same.
+/// Verifies certificates of servers we connect to.
 pub(crate) struct OutgoingVerifier {
-    pub(crate) chain: Option<Arc<dyn ServerCertVerifier>>,
-    pub(crate) provider: Arc<CryptoProvider>,
+    pub(crate) chain: Arc<dyn ServerCertVerifier>,
     pub(crate) policy: PeerPolicy,
 }
 
 impl fmt::Debug for OutgoingVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OutgoingVerifier")
-            .field("verifies_chain", &self.chain.is_some())
-            .field("policy", &self.policy)
-            .finish_non_exhaustive()
+        f.debug_struct("OutgoingVerifier").field("policy", &self.policy).finish_non_exhaustive()
     }
 }
 
@@ -211,9 +205,7 @@ impl ServerCertVerifier for OutgoingVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(chain) = &self.chain {
-            chain.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)?;
-        }
+        self.chain.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)?;
         self.policy.check(end_entity, intermediates)?;
         Ok(ServerCertVerified::assertion())
     }
@@ -224,7 +216,7 @@ impl ServerCertVerifier for OutgoingVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+        self.chain.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -233,10 +225,10 @@ impl ServerCertVerifier for OutgoingVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+        self.chain.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.chain.supported_verify_schemes()
     }
 }

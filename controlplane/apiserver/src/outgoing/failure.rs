@@ -102,6 +102,9 @@ fn tls(error: &rustls::Error) -> String {
                 presented.iter().map(|name| name.split('"').nth(1).unwrap_or(name.as_str())).collect();
             format!("certificate is valid for {}, not {}", names.join(", "), expected.to_str())
         }
+        CertificateError::InvalidPurposeContext { .. } => {
+            "certificate specifies an incompatible key usage".to_owned()
+        }
         error => error.to_string(),
     };
     format!("tls: failed to verify certificate: x509: {why}")

@@ -14,7 +14,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use keelson_apiserver::outgoing::{Network, Stream};
 use parking_lot::Mutex;
-use rcgen::{CertificateParams, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
@@ -26,7 +26,7 @@ use super::clock::Clock;
 type Answer = Box<dyn Fn(&Request<Bytes>) -> Option<Response<Bytes>> + Send + Sync>;
 
 pub(crate) struct Others {
-    acceptor: TlsAcceptor,
+    pub(crate) acceptor: TlsAcceptor,
     /// The self-signed certificate, PEM.
     pub(crate) authority: String,
     answer: Answer,
@@ -45,7 +45,10 @@ impl Others {
     ) -> Arc<Others> {
         let key = KeyPair::generate().unwrap();
         let names = ["127.0.0.1", "others.example", "hook.default.svc"].map(str::to_owned);
-        let certificate = CertificateParams::new(names).unwrap().self_signed(&key).unwrap();
+        let mut params = CertificateParams::new(names).unwrap();
+        // As `openssl req -x509` makes it.
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let certificate = params.self_signed(&key).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let settings = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();

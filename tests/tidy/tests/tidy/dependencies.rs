@@ -83,7 +83,11 @@ fn the_edge_knows_neither_raft_nor_kubernetes() {
     let packages = packages();
     let mut found = linked(&packages, "keelson-edge");
     found.retain(|name| ["keelson", "openraft", "rocksdb"].iter().any(|prefix| name.starts_with(prefix)));
-    assert_eq!(found, ["keelson-metrics"].into(), "pass what the edge needs in through its options");
+    assert_eq!(
+        found,
+        ["keelson-metrics", "keelson-x509"].into(),
+        "pass what the edge needs in through its options"
+    );
 }
 
 #[test]
