@@ -3,13 +3,14 @@
 //! # Invariants
 //! - A name is looked up anew for each connection.
 //! - The root CAs are the system's, read once.
+//! - The proxy settings are those of the process's environment.
 
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
-use keelson_apiserver::outgoing::{Network, Stream};
+use keelson_apiserver::outgoing::{Network, Proxies, Stream};
 use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpStream, lookup_host};
 
@@ -59,5 +60,9 @@ impl Network for SystemNetwork {
             tracing::warn!(%error, "cannot load a system root CA");
         }
         found.certs
+    }
+
+    fn proxies(&self) -> Proxies {
+        Proxies::from_environment(|name| std::env::var(name).ok())
     }
 }

@@ -7,8 +7,8 @@
 # everything, and everything is seen by a change of what all are made with (CHANGED_ALL).
 CHANGED_SEES='
 simulation    wal|mvcc|watch|raftstore|tests/sim|tests/checker
-fuzz          wal|mvcc|watch|raftstore|api|src|tests/fuzz
-fuzz-build    wal|mvcc|watch|raftstore|api|src|tests/fuzz
+fuzz          wal|mvcc|watch|raftstore|api|src|tests/fuzz|controlplane/apiserver/src/outgoing
+fuzz-build    wal|mvcc|watch|raftstore|api|src|tests/fuzz|controlplane/apiserver/src/outgoing
 schema        controlplane|api/go|tests/peers/codec
 kube-peers    tests/peers|tests/clients/kubernetes
 peers         tests/peers|tests/clients

@@ -51,6 +51,7 @@ pub static TARGETS: &[Target] = &[
     targets::handshakes::TARGET,
     targets::tokens::TARGET,
     targets::settings::TARGET,
+    targets::proxy_settings::TARGET,
     targets::ctl_lines::TARGET,
     targets::redaction::TARGET,
 ];

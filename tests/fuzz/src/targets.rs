@@ -11,6 +11,7 @@ pub mod header_blocks;
 pub mod log_commands;
 pub mod member_snapshot;
 pub mod peer_messages;
+pub mod proxy_settings;
 pub mod redaction;
 pub mod requests;
 pub mod settings;

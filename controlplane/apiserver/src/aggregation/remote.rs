@@ -21,7 +21,7 @@ use super::discovery::CachedDiscovery;
 use super::openapi_v2::OpenApiSpec;
 use crate::access::{Identity, MASTERS};
 use crate::crd::{intern, is_condition_true};
-use crate::outgoing::{Peer, ServiceReference};
+use crate::outgoing::{Peer, Route, ServiceAddress, ServiceReference};
 use crate::server::Server;
 
 /// Bytes to percent-encode in a header name: the illegal ones, and `%` itself.
@@ -152,6 +152,7 @@ impl ExtensionServer {
             ca_bundle: self.spec.ca_bundle.clone(),
             server_name: self.service().host(),
             address: None,
+            route: Route::Direct,
             skip_tls_verify: self.spec.skip_tls_verify,
             login: Arc::clone(&server.aggregation.login.read()),
         }
@@ -162,7 +163,7 @@ impl ExtensionServer {
     /// # Errors
     /// No endpoint is ready.
     pub(super) async fn url(&self, server: &Server, path: &str) -> Result<String, String> {
-        let (host, port) = self.service().address(&server.webhook_client()).await?;
+        let ServiceAddress { host, port, .. } = self.service().address(&server.webhook_client()).await?;
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         Ok(format!("https://{host}:{port}{path}"))
     }

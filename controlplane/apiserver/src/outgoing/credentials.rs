@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderValue, header};
 use keelson_schema::yaml;
 use serde_json::Value;
 
-use super::Peer;
+use super::{Peer, Proxy, Route};
 
 /// An incomplete or unsupported kubeconfig.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -93,6 +93,7 @@ impl Credentials {
                     ));
                 }
                 let peer = Peer {
+                    route: route(&cluster)?,
                     ca_bundle: content(&cluster, "certificate-authority", &read)?.unwrap_or_default(),
                     server_name: cluster["tls-server-name"].as_str().unwrap_or_default().to_owned(),
                     login: current.clone().unwrap_or_default(),
@@ -139,6 +140,15 @@ impl Credentials {
 
 fn refused(why: &dyn fmt::Display) -> CredentialsError {
     CredentialsError(why.to_string())
+}
+
+/// The error omits the URL, which may contain a password.
+fn route(cluster: &Value) -> Result<Route, CredentialsError> {
+    let Some(url) = cluster["proxy-url"].as_str().filter(|url| !url.is_empty()) else {
+        return Ok(Route::Environment);
+    };
+    let proxy = Proxy::from_url(url).map(Route::Through);
+    proxy.ok_or_else(|| refused(&"invalid proxy-url: give a URL of the scheme http, https or socks5"))
 }
 
 /// The content of a field: base64 in `<name>-data`, or the file that `<name>` names.

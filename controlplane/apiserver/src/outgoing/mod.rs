@@ -10,17 +10,20 @@
 mod connect;
 mod credentials;
 mod failure;
+mod proxies;
 mod review;
 mod service;
 mod simulated;
 mod target;
 mod tls;
+mod tunnel;
 
 pub use connect::Stream;
 pub use credentials::{Credentials, CredentialsError, Login};
 pub use failure::CallError;
+pub use proxies::{Proxies, Proxy, ProxyScheme, Route};
 pub(crate) use review::{INITIAL_BACKOFF, ReviewKind};
-pub(crate) use service::{SERVICE, ServiceReference, random_index, slices};
+pub(crate) use service::{SERVICE, ServiceAddress, ServiceReference, random_index, slices};
 pub use simulated::IsSimulated;
 pub(crate) use simulated::{never, reason};
 pub(crate) use target::{Target, WebhookClient};
@@ -45,7 +48,7 @@ use rustls_pki_types::CertificateDer;
 
 use crate::response::ResponseAborted;
 use crate::server::Ambient;
-use connect::Connector;
+use connect::{Connector, Destination};
 
 /// The largest response that is read: a base64 patch of the maximum request size, plus a margin.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
@@ -63,6 +66,11 @@ pub trait Network: Send + Sync {
 
     /// The system's root CAs, for peers without a CA bundle.
     fn system_roots(&self) -> Vec<CertificateDer<'static>>;
+
+    /// The proxy settings of the environment.
+    fn proxies(&self) -> Proxies {
+        Proxies::default()
+    }
 }
 
 /// A network in which every host is unreachable.
@@ -88,6 +96,8 @@ pub struct Peer {
     pub server_name: String,
     /// Host and port to connect to, where they are not those of the URL.
     pub address: Option<(String, u16)>,
+    /// Whether a proxy is used.
+    pub route: Route,
     /// Whether any server certificate is accepted.
     pub skip_tls_verify: bool,
     /// This server's client credentials.
@@ -99,6 +109,7 @@ pub(crate) type OutgoingBody = UnsyncBoxBody<Bytes, ResponseAborted>;
 
 pub struct Outgoing {
     network: Arc<dyn Network>,
+    proxies: Arc<Proxies>,
     clients: Mutex<HashMap<Peer, Client<Connector, OutgoingBody>>>,
 }
 
@@ -111,7 +122,7 @@ impl Default for Outgoing {
 impl Outgoing {
     /// Creates a client on a network.
     pub fn new(network: Arc<dyn Network>) -> Outgoing {
-        Outgoing { network, clients: Mutex::default() }
+        Outgoing { proxies: Arc::new(network.proxies()), network, clients: Mutex::default() }
     }
 
     /// Sends a request and returns the whole response, whatever its status.
@@ -125,9 +136,14 @@ impl Outgoing {
         mut request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<Response<Bytes>, CallError> {
+        let uri = request.uri().clone();
+        let Destination { is_secure, proxy, .. } = Destination::of(&uri, peer, &self.proxies);
         // Credentials are not sent over plain HTTP; client-go omits them too.
-        if request.uri().scheme_str() != Some("http") {
+        if is_secure {
             peer.login.add_to(request.headers_mut());
+        }
+        if let Some(proxy) = proxy.filter(|proxy| proxy.forwards(is_secure)) {
+            proxy.authorize(request.headers_mut());
         }
         let asked = failure::RequestLabel::of(&request);
         let client = self.client(peer).map_err(|error| asked.failed(&error))?;
@@ -171,8 +187,8 @@ impl Outgoing {
         let connector = Connector {
             network: Arc::clone(&self.network),
             settings: Arc::new(settings),
-            name: peer.server_name.clone(),
-            address: peer.address.clone(),
+            proxies: Arc::clone(&self.proxies),
+            peer: Arc::new(peer.clone()),
         };
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())

@@ -25,6 +25,15 @@ pub(crate) struct ServiceReference<'a> {
     pub(crate) port: u16,
 }
 
+/// The address at which a service is called.
+#[derive(Clone, Debug)]
+pub(crate) struct ServiceAddress {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    /// The service's DNS name and cluster IP, if `host` is one of its endpoints.
+    pub(super) aliases: Vec<String>,
+}
+
 impl ServiceReference<'_> {
     /// The DNS name that its certificate must have.
     pub(crate) fn host(&self) -> String {
@@ -35,7 +44,7 @@ impl ServiceReference<'_> {
     ///
     /// # Errors
     /// Upstream's message for a missing service, port or endpoint.
-    pub(crate) async fn address(&self, caller: &WebhookClient) -> Result<(String, u16), String> {
+    pub(crate) async fn address(&self, caller: &WebhookClient) -> Result<ServiceAddress, String> {
         let ServiceReference { namespace, name, port } = *self;
         let key = format!("/registry/services/specs/{namespace}/{name}");
         let found = caller.store.get(&key).await.map_err(|error| error.to_string())?.found;
@@ -44,7 +53,8 @@ impl ServiceReference<'_> {
             storage_codec::decode(caller.schema, &found, SERVICE).map_err(|refusal| refusal.message)?;
         let spec = service.object("spec").cloned().unwrap_or_default();
         if spec.str("type") == Some("ExternalName") {
-            return Ok((spec.str("externalName").unwrap_or_default().to_owned(), port));
+            let host = spec.str("externalName").unwrap_or_default().to_owned();
+            return Ok(ServiceAddress { host, port, aliases: Vec::new() });
         }
         let ports = spec.list("ports").iter().filter_map(Value::as_object);
         let wanted = ports.clone().find(|known| number(known, "port") == Some(port));
@@ -64,7 +74,8 @@ impl ServiceReference<'_> {
         if let Some(node) = node {
             caller.check_node(node).await?;
         }
-        Ok((address.to_owned(), port))
+        let aliases = vec![self.host(), spec.str("clusterIP").unwrap_or_default().to_owned()];
+        Ok(ServiceAddress { host: address.to_owned(), port, aliases })
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Schema, Value};
 
-use super::{Credentials, IsSimulated, Outgoing, Peer, ServiceReference};
+use super::{Credentials, IsSimulated, Outgoing, Peer, Route, ServiceReference};
 use crate::server::{Ambient, Server};
 use crate::store::Store;
 
@@ -96,7 +96,11 @@ impl Target {
                 let url = format!("https://{host}:{port}{}{query}", tidy(path));
                 let address = service.address(caller).await;
                 let address = address.map_err(|why| format!("Post {}: {why}", quoted(&url)))?;
-                Ok((url, peer(&host, *port, Some(address))))
+                // Upstream compares `NO_PROXY` with the name, the cluster IP or the endpoint, by version and flags.
+                let is_exempt = |alias: &String| caller.outgoing.proxies.is_exempt(alias, *port);
+                let route =
+                    if address.aliases.iter().any(is_exempt) { Route::Direct } else { Route::Environment };
+                Ok((url, Peer { route, ..peer(&host, *port, Some((address.host, address.port))) }))
             }
         }
     }

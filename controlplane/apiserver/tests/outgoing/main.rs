@@ -15,6 +15,7 @@ mod groups;
 mod images;
 mod nodes;
 mod openapi_v2;
+mod proxies;
 #[path = "../common/replay.rs"]
 mod replay;
 mod tokens;

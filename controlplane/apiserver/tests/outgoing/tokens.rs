@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::clock::Clock;
+use super::proxies::Proxied;
 use super::world::{self, Others, Way};
 
 fn server(clock: Arc<Clock>, others: Arc<Others>, settings: Settings) -> Server {
@@ -139,6 +140,24 @@ async fn keys_are_fetched_when_they_change_and_not_for_every_forgery() {
     assert_eq!(review(&server, &token("signed by RS256 rsa")).await["authenticated"], true);
     assert_eq!(review(&server, &token("signed by ES256 p256")).await["authenticated"], true);
     assert_eq!(asked.load(Ordering::Relaxed), 3);
+}
+
+#[tokio::test]
+async fn an_issuer_is_reached_through_the_proxy() {
+    let record: Value = serde_json::from_str(include_str!("../recorded/tokens.json")).unwrap();
+    let configuration = &record["configurations"][0];
+    let known = configuration["answers"].as_array().unwrap().iter().find(|answer| answer["known"] == true);
+    let others = publisher(Arc::new(Mutex::new(record["keys"].clone())), Arc::default());
+    let issuer = issuer(&configuration["settings"], &others.authority);
+    let settings = Settings { issuers: vec![Arc::new(issuer)], ..Settings::default() };
+    let network = Proxied::new(&others, &["HTTPS_PROXY=proxy.example:3128"]);
+    let server = server(Arc::default(), others, settings).with_network(network.clone());
+    assert_eq!(review(&server, known.unwrap()["token"].as_str().unwrap()).await["authenticated"], true);
+    assert!(
+        network.seen().split("; ").all(|seen| seen == "CONNECT others.example:443"),
+        "{}",
+        network.seen()
+    );
 }
 
 #[tokio::test]
