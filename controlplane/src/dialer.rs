@@ -1,7 +1,7 @@
 //! Connections to nodes, pods and services.
 //!
 //! # Invariants
-//! - A name is resolved for each connection, unless it was already resolved to check that the target is allowed.
+//! - A name is resolved for each connection, unless the caller has chosen the address. The certificate must have the name in both cases.
 //! - Errors use Go's texts, since people and programs know them.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`MakeTransport`); Go, `net` (`OpError`), `crypto/x509`.
@@ -131,5 +131,44 @@ fn handshake_error(error: &io::Error) -> String {
             "tls: first record does not look like a TLS handshake".to_owned()
         }
         text => format!("tls: {text}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keelson_edge::tls::ServerTls;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_kubelet_at_another_address_must_have_the_certificate_of_its_name() {
+        let folder = tempfile::tempdir().unwrap();
+        let made =
+            rcgen::generate_simple_self_signed(["node.invalid", "127.0.0.1"].map(str::to_owned)).unwrap();
+        let (certificate, key) = (folder.path().join("kubelet.crt"), folder.path().join("kubelet.key"));
+        std::fs::write(&certificate, made.cert.pem()).unwrap();
+        std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
+        let files = TlsSettings {
+            cert_file: Some(certificate.clone()),
+            key_file: Some(key),
+            ..TlsSettings::default()
+        };
+        let acceptor = tokio_rustls::TlsAcceptor::from(ServerTls::load(files).unwrap().config());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                drop(acceptor.accept(stream).await);
+            }
+        });
+        let dialer = ClusterDialer::new(Some(certificate), None).unwrap();
+        let dial = |host: &str| {
+            let (port, resolved) = (address.port(), Some(address.ip()));
+            dialer.connect(&Peer { host: host.to_owned(), port, resolved, trust: Trust::Kubelet })
+        };
+        assert_eq!(dial("node.invalid").await.err(), None);
+        let refused = dial("other.invalid").await.err().expect("a refusal");
+        assert!(refused.contains("not valid for name"), "{refused}");
     }
 }

@@ -1,12 +1,18 @@
 //! The connection info of a node's kubelet, from the addresses and port in the Node's status.
 //!
+//! # Invariants
+//! - If the preferred address is a name that does not resolve, the node's next address is dialed; upstream fails there.
+//! - The kubelet's certificate is verified for the preferred address, whichever is dialed.
+//!
 //! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`GetConnectionInfo`), `pkg/util/node/node.go`
 //! (`GetPreferredNodeAddress`).
+
+use std::net::IpAddr;
 
 use keelson_schema::{Object, Value};
 
 use super::StreamRequest;
-use super::network::{Kubelets, Peer, Trust};
+use super::network::{Kubelets, Network, Peer, Trust};
 use crate::{StatusError, outgoing};
 
 /// The declared feature of nodes whose kubelet supports the WebSocket protocols of current clients.
@@ -20,7 +26,7 @@ pub(super) struct Kubelet {
 }
 
 impl Kubelet {
-    fn of(node: &Object, known: &Kubelets) -> Result<Kubelet, StatusError> {
+    async fn of(node: &Object, known: &Kubelets, network: &dyn Network) -> Result<Kubelet, StatusError> {
         let texts = |address: &Object| {
             let text = |name| address.str(name).unwrap_or_default().to_owned();
             (text("type"), text("address"))
@@ -29,7 +35,9 @@ impl Kubelet {
         let addresses = status.map(|status| status.list("addresses")).unwrap_or_default();
         let addresses: Vec<_> = addresses.iter().filter_map(Value::as_object).map(texts).collect();
         let of_type = |wanted: &String| addresses.iter().find(|(kind, _)| kind == wanted);
-        let Some((_, host)) = known.address_types.iter().find_map(of_type) else {
+        let hosts: Vec<&str> =
+            known.address_types.iter().filter_map(of_type).map(|(_, host)| &**host).collect();
+        let Some((host, others)) = hosts.split_first() else {
             let addresses: Vec<_> =
                 addresses.iter().map(|(kind, host)| format!("{{{kind} {host}}}")).collect();
             let why = format!("no preferred addresses found; known addresses: [{}]", addresses.join(" "));
@@ -39,11 +47,25 @@ impl Kubelet {
         let port = port.and_then(Value::as_i64).and_then(|port| u16::try_from(port).ok());
         let port = port.filter(|port| *port > 0).unwrap_or(known.port);
         let features = status.map(|status| status.list("declaredFeatures")).unwrap_or_default();
+        let resolved = fallback(network, host, others).await;
         Ok(Kubelet {
-            peer: Peer { host: host.clone(), port, resolved: None, trust: Trust::Kubelet },
+            peer: Peer { host: (*host).to_owned(), port, resolved, trust: Trust::Kubelet },
             speaks_websocket: features.iter().any(|feature| feature.as_str() == Some(WEBSOCKETS)),
         })
     }
+}
+
+/// The address to dial in place of `preferred`, if that is a name that does not resolve.
+async fn fallback(network: &dyn Network, preferred: &str, others: &[&str]) -> Option<IpAddr> {
+    if others.is_empty() || preferred.parse::<IpAddr>().is_ok() || network.resolve(preferred).await.is_ok() {
+        return None;
+    }
+    for other in others.iter().filter(|other| **other != preferred) {
+        if let Ok(found) = network.resolve(other).await {
+            return found.first().copied();
+        }
+    }
+    None
 }
 
 impl StreamRequest<'_> {
@@ -53,6 +75,6 @@ impl StreamRequest<'_> {
         if (self.server.is_simulated)(node, Some(&found)) {
             return Err(StatusError::unavailable(outgoing::reason(node)));
         }
-        Kubelet::of(&found, &self.server.streams.kubelets)
+        Kubelet::of(&found, &self.server.streams.kubelets, self.network()).await
     }
 }

@@ -31,8 +31,8 @@ pub struct Peer {
     pub host: String,
     /// Port.
     pub port: u16,
-    /// The address that passed the proxy's check. If it is set the host is not resolved again, since DNS could return another
-    /// address by then (CVE-2020-8562).
+    /// The address to dial instead of resolving `host`: a node's next address, or the one that passed the proxy's check, since
+    /// DNS could return another by then (CVE-2020-8562). The certificate is verified for `host` all the same.
     pub resolved: Option<IpAddr>,
     /// The TLS mode.
     pub trust: Trust,

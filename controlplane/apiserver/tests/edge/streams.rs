@@ -37,7 +37,12 @@ impl Network for Here {
         // A name that was judged is not looked up again.
         let is_there =
             is_there && (peer.host != "moves.example" || peer.resolved == Some([192, 0, 2, 9].into()));
+        let is_unknown = peer.host.ends_with(".invalid") && peer.resolved != Some([192, 0, 2, 7].into());
+        let unknown = format!("dial tcp: lookup {}: no such host", peer.host);
         Box::pin(async move {
+            if is_unknown {
+                return Err(unknown);
+            }
             if !is_there {
                 return Err(refused);
             }
@@ -47,6 +52,9 @@ impl Network for Here {
     }
 
     fn resolve(&self, host: &str) -> BoxFuture<'static, Result<Vec<IpAddr>, String>> {
+        if host.ends_with(".invalid") {
+            return Box::pin(std::future::ready(Err(format!("lookup {host}: no such host"))));
+        }
         let found = vec![match host {
             "moves.example" => [192, 0, 2, 9].into(),
             "localhost" => [127, 0, 0, 1].into(),
@@ -301,13 +309,49 @@ async fn the_proxy_rejects_loopback_and_link_local_addresses() {
     }
 }
 
+/// Gives the node of pod `a` these addresses.
+async fn set_addresses(server: &Loopback, addresses: &[(&str, &str)]) {
+    let addresses =
+        addresses.iter().map(|(kind, address)| serde_json::json!({ "type": kind, "address": address }));
+    let status = serde_json::json!({ "status": { "addresses": addresses.collect::<Vec<_>>() } });
+    let patch =
+        Request::patch("/api/v1/nodes/a/status").header("content-type", "application/merge-patch+json");
+    assert_eq!(server.ask(patch.body(status.to_string()).unwrap()).await.0, 200);
+}
+
+#[tokio::test]
+async fn a_kubelet_whose_name_does_not_resolve_is_reached_at_its_next_address() {
+    let server = server().await;
+    let names = [("InternalDNS", "b.invalid"), ("Hostname", "a.invalid")];
+    set_addresses(&server, &[("ExternalIP", "192.0.2.99"), ("InternalIP", "192.0.2.7"), names[0], names[1]])
+        .await;
+    for path in ["namespaces/n/pods/a/log", "nodes/a/proxy/", "nodes/a:80/proxy/"] {
+        let (status, text) = server.get(&format!("/api/v1/{path}")).await;
+        assert_eq!(status, 200, "{path}: {text}");
+    }
+    for path in ["a/exec?command=x&stdout=1", "a/attach?stdout=1", "a/portforward"] {
+        assert_eq!(server.send(upgrade(path, "SPDY/3.1").body("").unwrap()).await.status(), 101, "{path}");
+    }
+    let log = async || server.get(&format!("{PODS}/a/log")).await.1;
+    // The first name stays the one that the certificate must have.
+    set_addresses(&server, &[("InternalIP", "192.0.2.99"), names[1]]).await;
+    assert!(log().await.contains("https://a.invalid:10250/"));
+    set_addresses(&server, &names).await;
+    assert!(log().await.contains("lookup a.invalid: no such host"));
+    set_addresses(&server, &[("InternalIP", "192.0.2.7"), ("Hostname", "moves.example")]).await;
+    assert!(log().await.contains("connection refused"), "a name that resolves is not replaced");
+    set_addresses(&server, &[("InternalIP", "127.0.0.1"), names[1]]).await;
+    let (status, text) = server.get("/api/v1/nodes/a/proxy/").await;
+    assert!(status == 400 && text.contains("address not allowed"), "{text}");
+}
+
 /// A node named `played`, also once it is gone.
 fn is_played(name: &str, node: Option<&Object>) -> bool {
     assert!(node.is_none_or(|node| node.at(&["metadata", "name"]).and_then(Value::as_str) == Some(name)));
     name == "played"
 }
 
-/// Counts those who want to connect, and leads nowhere.
+/// Counts connections and lookups, and leads nowhere.
 #[derive(Default)]
 struct Counted(AtomicUsize);
 
@@ -318,8 +362,9 @@ impl Network for Counted {
     }
 
     fn resolve(&self, host: &str) -> BoxFuture<'static, Result<Vec<IpAddr>, String>> {
-        let found = host.parse().unwrap();
-        Box::pin(async move { Ok(vec![found]) })
+        self.0.fetch_add(1, Ordering::Relaxed);
+        let found = host.parse().map(|address| vec![address]).map_err(|_| "no such host".to_owned());
+        Box::pin(async move { found })
     }
 }
 
@@ -333,7 +378,7 @@ async fn nobody_connects_to_a_simulated_node_or_its_pods() {
         Loopback::built(Arc::new(Memory::default()), Limits::default(), Some(crate::common::admin()), build)
             .await;
     server.create("/api/v1/namespaces", r#"{"metadata":{"name":"n"}}"#).await;
-    let addresses = r#"{"addresses":[{"type":"InternalIP","address":"192.0.2.7"}]}"#;
+    let addresses = r#"{"addresses":[{"type":"InternalIP","address":"192.0.2.7"},{"type":"Hostname","address":"played"}]}"#;
     server
         .create("/api/v1/nodes", &format!(r#"{{"metadata":{{"name":"played"}},"status":{addresses}}}"#))
         .await;

@@ -68,7 +68,10 @@ impl StreamRequest<'_> {
 
     async fn node(&self, name: &Name<'_>) -> Result<Peer, StatusError> {
         let kubelet = self.kubelet(name.name).await?.peer;
-        let found = self.network().resolve(&kubelet.host).await.map_err(StatusError::bad_request)?;
+        let found = match kubelet.resolved {
+            Some(address) => vec![address],
+            None => self.network().resolve(&kubelet.host).await.map_err(StatusError::bad_request)?,
+        };
         if !found.iter().all(|address| is_proxyable(*address)) {
             return Err(StatusError::bad_request("address not allowed"));
         }
