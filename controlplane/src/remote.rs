@@ -1,52 +1,63 @@
-//! The connection to an external etcd v3 store (`--etcd-servers`).
+//! The connections to an external etcd v3 store (`--etcd-servers`), and its background tasks.
 //!
 //! # Invariants
-//! - One connection at a time, to the first server that answers.
-//! - When it breaks, the next server is tried first.
+//! - Each server has a connection of its own, which pings find dead if its host vanishes.
 //! - Certificates are reloaded when their files change.
+//!
+//! Source: k8s.io/apiserver `storage/storagebackend/factory/etcd3.go`.
 
-use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use http::Uri;
-use hyper_util::rt::TokioIo;
-use keelson_apiserver::store::remote::Remote;
-use keelson_edge::tls::{ConnectError, PeerConnector};
+use keelson_apiserver::store::remote::{Compactor, Keepalive, Remote};
+use keelson_edge::tls::PeerConnector;
 use tonic::transport::Endpoint;
+use tower::ServiceExt;
+
+use crate::ambient::SystemClock;
 
 /// A store at these addresses. Nothing is connected yet.
 pub fn connect(servers: Vec<Uri>, connector: PeerConnector) -> Remote {
-    let servers: Arc<[Uri]> = servers.into();
-    let turn = Arc::new(AtomicUsize::new(0));
-    let connect = tower::service_fn(move |_: Uri| {
-        let (servers, connector) = (Arc::clone(&servers), connector.clone());
-        let first = turn.fetch_add(1, Ordering::Relaxed);
-        async move {
-            let stream = first_that_answers(&servers, first, &connector).await.map_err(io::Error::other)?;
-            Ok::<_, io::Error>(TokioIo::new(stream))
-        }
-    });
-    // The name is for the HTTP header alone; where to go, and whether by TLS, the connector knows.
-    let endpoint = Endpoint::from_static("http://etcd").tcp_nodelay(true);
-    Remote::over(endpoint.connect_with_connector_lazy(connect))
+    connect_with(servers, &connector, Keepalive::default())
 }
 
-async fn first_that_answers(
-    servers: &[Uri],
-    first: usize,
-    connector: &PeerConnector,
-) -> Result<keelson_edge::tls::PeerStream, ConnectError> {
-    let mut last = None;
-    for step in 0..servers.len() {
-        let server = &servers[first.wrapping_add(step) % servers.len()];
-        match connector.connect(server).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => {
-                tracing::warn!(%server, %error, "a server of --etcd-servers cannot be reached");
-                last = Some(error);
-            }
-        }
+/// Finds a member that is ready, and starts the probes of all members and the compaction. An interval of zero turns that off.
+pub async fn start(store: &Remote, compaction_interval: Duration) {
+    store.connect(&SystemClock).await;
+    let monitored = store.clone();
+    tokio::spawn(async move { monitored.monitor(&SystemClock).await });
+    if !compaction_interval.is_zero() {
+        tokio::spawn(Compactor::new(store.clone()).run(compaction_interval, &SystemClock));
     }
-    Err(last.unwrap_or_else(|| ConnectError::BadUri { uri: "--etcd-servers names none".to_owned() }))
+}
+
+fn connect_with(servers: Vec<Uri>, connector: &PeerConnector, keepalive: Keepalive) -> Remote {
+    Remote::of_members(servers.into_iter().map(|server| {
+        let (url, connector) = (server.to_string(), connector.clone());
+        let connect = tower::service_fn(move |_: Uri| connector.clone().oneshot(server.clone()));
+        // The name is for the HTTP header alone; where to go, and whether by TLS, the connector knows.
+        let endpoint = keepalive.apply(Endpoint::from_static("http://etcd"));
+        (url, endpoint.connect_with_connector_lazy(connect))
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use keelson_apiserver::store::{Store, StoreError};
+    use keelson_edge::clock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn pings_end_a_request_to_a_silent_host() {
+        let upstream = Keepalive { time: Duration::from_secs(30), timeout: Duration::from_secs(10) };
+        assert_eq!(Keepalive::default(), upstream);
+        // The kernel accepts the connection, and nothing ever answers.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = format!("http://{}", silent.local_addr().unwrap()).parse().unwrap();
+        let quick = Keepalive { time: Duration::from_millis(50), timeout: Duration::from_millis(50) };
+        let store = connect_with(vec![server], &PeerConnector::new(None), quick);
+        let ended = clock::within(Duration::from_secs(60), store.get("/a")).await.expect("the request ends");
+        assert!(matches!(ended, Err(StoreError::Timeout(_))), "{ended:?}");
+    }
 }

@@ -16,6 +16,7 @@ use keelson_apiserver::admission;
 use keelson_apiserver::aggregation;
 use keelson_apiserver::audit::Audit;
 use keelson_apiserver::edge::{Edge, Limits};
+use keelson_apiserver::health::StoreChecks;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::Store;
@@ -47,6 +48,8 @@ pub struct Settings {
     pub admission: admission::Settings,
     /// The range from which node ports are allocated.
     pub node_ports: PortRange,
+    /// The health checks of the store.
+    pub store_checks: StoreChecks,
     pub bootstrap: Bootstrap,
     pub registration: Registration,
     pub audit: Option<Arc<Audit>>,
@@ -80,6 +83,7 @@ impl ControlPlane {
             .with_network(Arc::new(SystemNetwork))
             .with_simulated_nodes(keelson_node::is_simulated)
             .with_streams(streams)
+            .with_store_checks(settings.store_checks)
             .with_admission(&settings.admission)
             .with_node_ports(settings.node_ports);
         let server = match &settings.audit {

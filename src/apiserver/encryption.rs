@@ -20,7 +20,6 @@ use keelson_controlplane::remote;
 use keelson_ctl::Settings;
 use keelson_edge::clock;
 use keelson_edge::tls::{ClientTls, PeerConnector, TlsSettings};
-use tonic::transport::Endpoint;
 
 use crate::config::apiserver::ApiServer;
 use crate::config::protection::Encryption;
@@ -159,12 +158,7 @@ fn connect(settings: &Settings) -> Result<Arc<dyn Store>, StartError> {
     let remedy = "give --endpoints, as in https://10.0.0.9:2379, --cacert, --cert and --key";
     let failed = || StartError::new("reach the store", remedy);
     let Some(ca) = &settings.ca else {
-        let store = match settings.endpoints.as_slice() {
-            // It may be a socket of this machine.
-            [one] => Endpoint::from_shared(one.clone()).map(|one| Remote::over(one.connect_lazy())),
-            several => Remote::new(several),
-        };
-        return Ok(Arc::new(store.map_err(|error| failed().caused_by(error))?));
+        return Ok(Arc::new(Remote::new(&settings.endpoints).map_err(|error| failed().caused_by(error))?));
     };
     let tls = ClientTls::load(TlsSettings {
         cert_file: settings.cert.clone(),

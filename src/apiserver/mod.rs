@@ -22,6 +22,7 @@ use keelson_api::edge::default_server_options;
 use keelson_apiserver::audit::Audit;
 use keelson_apiserver::edge::Limits;
 use keelson_apiserver::store::Store;
+use keelson_apiserver::store::remote::EventsApart;
 use keelson_controlplane::bootstrap::Bootstrap;
 use keelson_controlplane::certificates::{self, Certificates};
 use keelson_controlplane::dialer::ClusterDialer;
@@ -36,6 +37,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::apiserver::{ApiServer, ExternalStore};
 use crate::config::protection::InflightLimits;
+use crate::config::url::Url;
 use crate::server::StartError;
 use crate::{lifecycle, phases, version};
 use auth::Auth;
@@ -141,6 +143,7 @@ impl Port {
             served_versions: self.config.served_versions.clone(),
             admission: self.config.admission.clone(),
             node_ports: self.config.node_ports,
+            store_checks: self.config.store_checks,
             bootstrap: boot,
             registration: presence,
             audit: audit.clone(),
@@ -262,11 +265,11 @@ pub(crate) fn run(config: &ApiServer, external: &ExternalStore) -> Result<(), St
     })?;
     runtime.block_on(async {
         let port = Port::open(config)?;
-        let store = connect(external)?;
+        let serving = async { port.serve(connect(external).await?).await };
         let mut api = tokio::select! {
             biased;
             () = lifecycle::stop_requested() => return Ok(()),
-            api = port.serve(store) => api?,
+            api = serving => api?,
         };
         phases::log();
         lifecycle::ready();
@@ -278,8 +281,8 @@ pub(crate) fn run(config: &ApiServer, external: &ExternalStore) -> Result<(), St
     })
 }
 
-/// The store that `--etcd-servers` names.
-fn connect(external: &ExternalStore) -> Result<Arc<dyn Store>, StartError> {
+/// The store that `--etcd-servers` names, with its background tasks running.
+async fn connect(external: &ExternalStore) -> Result<Arc<dyn Store>, StartError> {
     let (cert_file, key_file) = external.certificate.clone().unzip();
     let tls = match &external.ca {
         None => None,
@@ -300,11 +303,22 @@ fn connect(external: &ExternalStore) -> Result<Arc<dyn Store>, StartError> {
             Some(tls)
         }
     };
-    let servers = external.servers.iter().map(|url| url.to_string().parse()).collect::<Result<Vec<_>, _>>();
-    let servers = servers.map_err(|error| {
-        StartError::new("read --etcd-servers", "give addresses such as http://10.0.0.9:2379").caused_by(error)
-    })?;
-    Ok(Arc::new(remote::connect(servers, PeerConnector::new(tls))))
+    let connector = PeerConnector::new(tls);
+    let start = async |urls: &[Url]| {
+        let servers = urls.iter().map(|url| url.to_string().parse()).collect::<Result<Vec<_>, _>>();
+        let servers = servers.map_err(|error| {
+            StartError::new("read --etcd-servers", "give addresses such as http://10.0.0.9:2379")
+                .caused_by(error)
+        })?;
+        let store = remote::connect(servers, connector.clone());
+        remote::start(&store, external.compaction_interval).await;
+        Ok::<_, StartError>(store)
+    };
+    let main = start(&external.servers).await?;
+    if external.event_servers.is_empty() {
+        return Ok(Arc::new(main));
+    }
+    Ok(Arc::new(EventsApart::new(main, start(&external.event_servers).await?, &external.prefix)))
 }
 
 /// The limits on requests in flight.

@@ -7,9 +7,11 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use keelson_apiserver::addresses::PortRange;
 use keelson_apiserver::admission::Settings as Admission;
+use keelson_apiserver::health::StoreChecks;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::streams::Kubelets;
 use keelson_controllers::registry;
@@ -72,6 +74,8 @@ pub struct ApiServer {
     pub protection: Protection,
     /// The external store, if the embedded one is not used.
     pub external_store: Option<ExternalStore>,
+    /// The health checks of either store.
+    pub store_checks: StoreChecks,
     /// Set for `keelson up`, which writes the user's kubeconfig and prints how to begin.
     pub up: Option<UpOptions>,
 }
@@ -97,6 +101,10 @@ pub struct ExternalStore {
     pub certificate: Option<(PathBuf, PathBuf)>,
     /// The prefix of all keys.
     pub prefix: String,
+    /// The time between two rounds of compaction; zero for none.
+    pub compaction_interval: Duration,
+    /// The servers of a second store, for Events; empty if there is none.
+    pub event_servers: Vec<Url>,
 }
 
 /// The settings that only `keelson up` has.
@@ -239,7 +247,14 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
                 ));
             }
             servers if servers.is_empty() => {
-                let idle = ["etcd-cafile", "etcd-certfile", "etcd-keyfile", "etcd-prefix"];
+                let idle = [
+                    "etcd-cafile",
+                    "etcd-certfile",
+                    "etcd-keyfile",
+                    "etcd-prefix",
+                    "etcd-compaction-interval",
+                    "etcd-servers-overrides",
+                ];
                 if let Some(name) = idle.iter().find(|name| given.is_changed(name)) {
                     return Err(ConfigError::contradiction(
                         format!("--{name} is set and --etcd-servers is not"),
@@ -253,10 +268,39 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
                 ca: read.path("etcd-cafile"),
                 certificate: pair("etcd-certfile", "etcd-keyfile")?,
                 prefix: read.text("etcd-prefix"),
+                compaction_interval: read.duration("etcd-compaction-interval"),
+                event_servers: event_servers(&read.list("etcd-servers-overrides"))?,
             }),
+        },
+        store_checks: StoreChecks {
+            health_timeout: read.duration("etcd-healthcheck-timeout"),
+            ready_timeout: read.duration("etcd-readycheck-timeout"),
+            has_override: !read.list("etcd-servers-overrides").is_empty(),
         },
         up: first_steps.then(|| UpOptions { kubeconfig: !read.switch("no-kubeconfig") }),
     })
+}
+
+/// Reads `--etcd-servers-overrides`. Of several entries the last one counts, as upstream.
+fn event_servers(overrides: &[String]) -> Result<Vec<Url>, ConfigError> {
+    let mut servers = Vec::new();
+    for entry in overrides {
+        let wrong = |why: &str| {
+            ConfigError::contradiction(
+                format!("--etcd-servers-overrides: {entry:?}: {why}"),
+                "give /events#URL;URL, and keep all other resources in --etcd-servers",
+            )
+        };
+        let parts = entry.split_once('#').filter(|(resource, _)| resource.matches('/').count() == 1);
+        let (resource, urls) = parts.ok_or_else(|| wrong("must be of format group/resource#servers"))?;
+        if resource != "/events" {
+            return Err(wrong(
+                "only /events can have a store of its own, since the others share transactions",
+            ));
+        }
+        servers = urls.split(';').map(Url::parse).collect::<Result<_, _>>().map_err(|why| wrong(&why))?;
+    }
+    Ok(servers)
 }
 
 /// Validates `--controllers`.
@@ -284,7 +328,7 @@ fn found_in(folder: &Path) -> Option<(PathBuf, PathBuf)> {
 pub(super) fn check(config: &EffectiveConfig, remarks: &mut Vec<String>) -> Result<(), ConfigError> {
     let Some(api) = &config.api_server else { return Ok(()) };
     if let Some(external) = &api.external_store {
-        let wants_tls = external.servers.iter().find(|url| url.is_secure());
+        let wants_tls = external.servers.iter().chain(&external.event_servers).find(|url| url.is_secure());
         if let Some(url) = wants_tls.filter(|_| external.ca.is_none()) {
             return Err(ConfigError::contradiction(
                 format!("--etcd-servers: there is no CA to verify the certificate of {url}"),

@@ -92,6 +92,38 @@ fn a_printed_configuration_starts_the_same_server() {
 }
 
 #[test]
+fn the_etcd_flags_of_kube_apiserver_are_read() {
+    let read = |flags: &[&str]| {
+        let flags = [&["--etcd-servers=http://a:1"], flags].concat();
+        let api = config(Flavor::KubeApiserver, &flags).unwrap().api_server.unwrap();
+        (api.external_store.unwrap(), api.store_checks)
+    };
+    let seconds = Duration::from_secs;
+    let (store, checks) = read(&[]);
+    assert_eq!((store.compaction_interval, store.event_servers), (seconds(300), Vec::new()));
+    assert_eq!(
+        checks,
+        StoreChecks { health_timeout: seconds(2), ready_timeout: seconds(2), has_override: false }
+    );
+    let (store, checks) = read(&[
+        "--etcd-compaction-interval=0",
+        "--etcd-servers-overrides=/events#http://b:1;http://c:1",
+        "--etcd-healthcheck-timeout=9s",
+        "--etcd-readycheck-timeout=4s",
+        "--etcd-count-metric-poll-period=0",
+        "--etcd-db-metric-poll-interval=0",
+    ]);
+    assert_eq!(
+        (store.compaction_interval, &*urls(&store.event_servers)),
+        (seconds(0), "http://b:1,http://c:1")
+    );
+    assert_eq!(
+        checks,
+        StoreChecks { health_timeout: seconds(9), ready_timeout: seconds(4), has_override: true }
+    );
+}
+
+#[test]
 fn contradictions_are_named() {
     let check = |flags: &[&str], part: &str| {
         let error = config(SERVER, flags).unwrap_err().to_string();
@@ -100,6 +132,16 @@ fn contradictions_are_named() {
     check(&["--tls-cert-file=a"], "--tls-private-key-file is not");
     check(&["--etcd-cafile=a"], "--etcd-servers is not");
     check(&["--etcd-servers=https://a:1"], "no CA to verify");
+    check(&["--etcd-compaction-interval=1m"], "--etcd-servers is not");
+    for (entry, why) in [
+        ("/events", "must be of format"),
+        ("events#http://b:1", "must be of format"),
+        ("/events#http://b:1;", "--etcd-servers-overrides"),
+        ("/pods#http://b:1", "only /events"),
+        ("/events#https://b:1", "no CA to verify"),
+    ] {
+        check(&["--etcd-servers=http://a:1", &format!("--etcd-servers-overrides={entry}")], why);
+    }
     check(&["--bind-address=here"], "not an address");
     check(&["--secure-port=70000"], "not a port");
     check(&["--controllers=*,-job-controller"], "there is no \"-job-controller\"");

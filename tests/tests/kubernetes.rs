@@ -2,6 +2,9 @@
 //!
 //! Objects are the recorded ones of `tests/fixtures/kubernetes/objects.json`: what one server writes the other reads.
 
+#[path = "kubernetes/external_store.rs"]
+mod external_store;
+
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::sync::Arc;

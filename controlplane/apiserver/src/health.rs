@@ -20,8 +20,19 @@ use crate::response::{self, ApiResponse};
 use crate::server::Ambient;
 use crate::store::Store;
 
-/// How long the store may take to answer a check.
-const STORE_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long the store may take to answer a check, unless a flag says otherwise.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The settings of the store's checks. A timeout of zero is the default, as upstream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoreChecks {
+    /// `--etcd-healthcheck-timeout`.
+    pub health_timeout: Duration,
+    /// `--etcd-readycheck-timeout`.
+    pub ready_timeout: Duration,
+    /// Whether Events have a store of their own, which is checked too.
+    pub has_override: bool,
+}
 
 /// The result of a check: success, or the reason of its failure.
 pub type CheckResult = BoxFuture<'static, Result<(), String>>;
@@ -80,20 +91,38 @@ impl Health {
         ambient: &Arc<dyn Ambient>,
         shutting_down: watch::Receiver<bool>,
     ) -> Health {
-        let ask = |group| {
-            let (store, ambient) = (Arc::clone(store), Arc::clone(ambient));
-            Check::new(group, move || check_store(Arc::clone(&store), &ambient)).in_group(group)
-        };
         let ping = Check::new("ping", || Box::pin(future::ready(Ok(()))));
         let shutdown = Check::new("shutdown", move || {
             let leaves = *shutting_down.borrow();
             let found = if leaves { Err("process is shutting down".to_owned()) } else { Ok(()) };
             Box::pin(future::ready(found))
         });
-        Health {
-            checks: vec![ping, ask("etcd"), ask("etcd-readiness").readiness_only()],
-            shutdown: shutdown.readiness_only(),
+        let mut health = Health { checks: vec![ping], shutdown: shutdown.readiness_only() };
+        health.set_store_checks(store, ambient, StoreChecks::default());
+        health
+    }
+
+    /// Replaces the checks of the store, which follow `ping` and are the only ones in groups.
+    pub(crate) fn set_store_checks(
+        &mut self,
+        store: &Arc<dyn Store>,
+        ambient: &Arc<dyn Ambient>,
+        settings: StoreChecks,
+    ) {
+        let ask = |name, key, timeout| {
+            let (store, ambient) = (Arc::clone(store), Arc::clone(ambient));
+            Check::new(name, move || check_store(Arc::clone(&store), key, timeout, &ambient))
+        };
+        let both = |health, readiness, key| {
+            let readiness = ask(readiness, key, settings.ready_timeout).in_group("etcd-readiness");
+            [ask(health, key, settings.health_timeout).in_group("etcd"), readiness.readiness_only()]
+        };
+        let mut checks = Vec::from(both("etcd", "etcd-readiness", "/registry/health"));
+        if settings.has_override {
+            checks.extend(both("etcd-override-0", "etcd-override-readiness-0", "/registry/events/health"));
         }
+        self.checks.retain(|check| check.group.is_empty());
+        self.checks.splice(1..1, checks);
     }
 
     pub(crate) fn add(&mut self, check: Check) {
@@ -165,10 +194,15 @@ impl Health {
 }
 
 /// Whether the store answers in time.
-fn check_store(store: Arc<dyn Store>, ambient: &Arc<dyn Ambient>) -> CheckResult {
-    let late = ambient.sleep(STORE_TIME_MAX);
+fn check_store(
+    store: Arc<dyn Store>,
+    key: &'static str,
+    timeout: Duration,
+    ambient: &Arc<dyn Ambient>,
+) -> CheckResult {
+    let late = ambient.sleep(if timeout.is_zero() { STORE_TIMEOUT } else { timeout });
     Box::pin(async move {
-        match future::select(store.get("/registry/health"), late).await {
+        match future::select(store.get(key), late).await {
             Either::Left((Ok(_), _)) => Ok(()),
             Either::Left((Err(error), _)) => Err(format!("error getting data from etcd: {error}")),
             Either::Right(_) => Err("error getting data from etcd: context deadline exceeded".to_owned()),

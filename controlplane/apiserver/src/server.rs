@@ -35,7 +35,7 @@ use crate::catalog::{Catalog, ServedResource, Version};
 use crate::crd::CrdRegistry;
 use crate::deprecation;
 use crate::event_cache::EventCache;
-use crate::health::{Check, Health};
+use crate::health::{Check, Health, StoreChecks};
 use crate::metadata;
 use crate::metrics::Metrics;
 use crate::offload::Offload;
@@ -244,6 +244,13 @@ impl Server {
     #[must_use]
     pub fn with_node_ports(mut self, range: PortRange) -> Server {
         self.node_ports = range;
+        self
+    }
+
+    /// Configures the health checks of the store.
+    #[must_use]
+    pub fn with_store_checks(mut self, settings: StoreChecks) -> Server {
+        self.health.set_store_checks(&self.store, &self.ambient, settings);
         self
     }
 

@@ -1,6 +1,8 @@
 //! The conformance suite of `Store`, run against each implementation.
 
 mod common;
+#[path = "stores/remote.rs"]
+mod remote;
 
 use std::time::Duration;
 

@@ -114,7 +114,7 @@ pub(super) const KUBELETS: Group = Group {
             "kubelet-preferred-address-types",
             Kind::List,
             "Hostname,InternalDNS,InternalIP,ExternalDNS,ExternalIP",
-            "Node address types for connections to kubelets, in order of preference.",
+            "Node address types for connections to kubelets, in order of preference. A name that does not resolve is skipped.",
         ),
         Setting::new("kubelet-port", Kind::Unsigned, "10250", "Kubelet port for nodes that report none."),
         Setting::new("kubelet-timeout", Kind::Duration, "5s", "Timeout of kubelet requests.")
@@ -169,6 +169,45 @@ pub(super) const EXTERNAL_STORE: Group = Group {
         Setting::new("etcd-certfile", Kind::Path, "", "Client certificate for --etcd-servers."),
         Setting::new("etcd-keyfile", Kind::Path, "", "Key of --etcd-certfile."),
         Setting::new("etcd-prefix", Kind::Text, "/registry", "Prefix of all object keys in the store."),
+        Setting::new(
+            "etcd-compaction-interval",
+            Kind::Duration,
+            "5m",
+            "Time between compactions of --etcd-servers, and the least history that they keep. The API servers of a store take \
+             turns, kube-apiserver included. 0 turns compaction off.",
+        ),
+        Setting::new(
+            "etcd-servers-overrides",
+            Kind::List,
+            "",
+            "A second store for Events, as /events#URL;URL. Other resources cannot be moved.",
+        ),
+        Setting::new(
+            "etcd-healthcheck-timeout",
+            Kind::Duration,
+            "2s",
+            "Timeout of the store's health check.",
+        ),
+        Setting::new(
+            "etcd-readycheck-timeout",
+            Kind::Duration,
+            "2s",
+            "Timeout of the store's readiness check.",
+        ),
+        Setting::new(
+            "etcd-count-metric-poll-period",
+            Kind::Duration,
+            "1m",
+            "Time between counts of the stored objects, for metrics.",
+        )
+        .inert("objects are counted when /metrics is read, at most once a minute"),
+        Setting::new(
+            "etcd-db-metric-poll-interval",
+            Kind::Duration,
+            "30s",
+            "Time between polls of the store's size, for metrics.",
+        )
+        .inert("the store's size is in the store's own metrics"),
     ],
 };
 

@@ -2,11 +2,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use crate::clock::Clock;
 use crate::loopback::Loopback;
 use keelson_apiserver::edge::Limits;
-use keelson_apiserver::health::Check;
+use keelson_apiserver::health::{Check, StoreChecks};
+use keelson_apiserver::served_versions::ServedVersions;
+use keelson_apiserver::server::{Ambient, Options, Server};
 use keelson_apiserver::store::memory::Memory;
+use keelson_apiserver::store::remote::Remote;
+use keelson_schema::Schema;
 
 /// A server that waits for something at its start, and the switch that ends the wait.
 async fn loopback() -> (Loopback, Arc<AtomicBool>) {
@@ -66,4 +72,27 @@ async fn a_server_that_leaves_is_alive_and_not_ready() {
     assert_eq!(loopback.get("/livez").await.0, 200);
     let (status, told) = loopback.get("/readyz").await;
     assert!(status == 500 && told.contains("[-]shutdown failed: reason withheld\n"), "{told}");
+}
+
+#[tokio::test]
+async fn the_checks_of_the_store_wait_as_long_as_their_flags_say() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let store = Arc::new(Remote::new(&[format!("http://{}", silent.local_addr().unwrap())]).unwrap());
+    let clock = Arc::new(Clock::default());
+    let options =
+        Options { served_versions: ServedVersions::default(), address: String::new(), version: "{}".into() };
+    let checks = StoreChecks {
+        health_timeout: Duration::from_secs(9),
+        ready_timeout: Duration::ZERO,
+        has_override: true,
+    };
+    let server = Server::new(Schema::current(), store, clock.clone(), options).with_store_checks(checks);
+    for (check, seconds) in
+        [("etcd", 9), ("etcd-readiness", 2), ("etcd-override-0", 9), ("etcd-override-readiness-0", 2)]
+    {
+        let request = http::Request::get(format!("/readyz/{check}")).extension(crate::common::admin());
+        let (request, began) = (request.body(bytes::Bytes::new()).unwrap(), clock.uptime());
+        let status = clock.pass_until(server.handle(&request)).await.status();
+        assert_eq!((status.as_u16(), (clock.uptime() - began).as_secs()), (500, seconds), "{check}");
+    }
 }

@@ -2,76 +2,168 @@
 //!
 //! # Invariants
 //! - A write is one transaction that compares the revisions of its keys.
+//! - A serializable read is never older than an earlier response, whichever member gave that.
 //!
-//! Source: etcd `api/etcdserverpb/rpc.proto`.
+//! Source: etcd `api/etcdserverpb/rpc.proto`; k8s.io/apiserver `storage/storagebackend/factory/etcd3.go`.
+
+mod compactor;
+mod events_apart;
+mod members;
+mod watch;
+
+pub use compactor::Compactor;
+pub use events_apart::EventsApart;
+
+use std::error::Error;
+use std::iter::successors;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::channel::mpsc;
-use futures::{FutureExt, StreamExt, stream};
+use futures::FutureExt;
 use keelson_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use keelson_proto::etcdserverpb::kv_client::KvClient;
 use keelson_proto::etcdserverpb::lease_client::LeaseClient;
 use keelson_proto::etcdserverpb::request_op::Request;
 use keelson_proto::etcdserverpb::response_op::Response;
-use keelson_proto::etcdserverpb::watch_client::WatchClient;
-use keelson_proto::etcdserverpb::watch_request::RequestUnion;
 use keelson_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse, RequestOp,
-    ResponseHeader, ResponseOp, TxnRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
-    WatchResponse,
+    ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
-use keelson_proto::mvccpb::event::EventType;
-use keelson_proto::mvccpb::{Event, KeyValue};
+use keelson_proto::mvccpb::KeyValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
 use super::steps::{self, Read};
 use super::{
-    At, Change, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoreEvent, StoredObject,
-    Watch, Write, WriteOp, check_writes, until_error,
+    At, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoredObject, Watch, Write, WriteOp,
+    check_writes,
 };
+use crate::server::Ambient;
+use members::{Call, Members};
 
 /// The maximum size of a response; values may be large.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
+/// A client of the members of one store.
 #[derive(Clone, Debug)]
 pub struct Remote {
-    client: KvClient<Channel>,
-    watches: WatchClient<Channel>,
-    leases: LeaseClient<Channel>,
+    members: Arc<Members>,
+    /// The highest revision of a read or a write so far.
+    seen: Arc<AtomicU64>,
+}
+
+/// The HTTP/2 pings that find a dead connection. They are sent only while calls are open, as etcd demands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Keepalive {
+    /// The silence before a ping.
+    pub time: Duration,
+    /// The wait for its answer.
+    pub timeout: Duration,
+}
+
+/// kube-apiserver's.
+impl Default for Keepalive {
+    fn default() -> Keepalive {
+        Keepalive { time: Duration::from_secs(30), timeout: Duration::from_secs(10) }
+    }
+}
+
+impl Keepalive {
+    /// The endpoint with these pings.
+    pub fn apply(self, endpoint: Endpoint) -> Endpoint {
+        endpoint.http2_keep_alive_interval(self.time).keep_alive_timeout(self.timeout)
+    }
 }
 
 impl Remote {
-    /// A store at one of several addresses, e.g. `http://127.0.0.1:2379`. Nothing is connected yet.
+    /// A store whose members have these addresses, e.g. `http://127.0.0.1:2379`. Nothing is connected yet.
     ///
     /// # Errors
     /// A malformed address.
     pub fn new(addresses: &[String]) -> Result<Remote, tonic::transport::Error> {
-        let endpoints: Result<Vec<_>, _> = addresses.iter().cloned().map(Endpoint::from_shared).collect();
-        Ok(Remote::over(Channel::balance_list(endpoints?.into_iter())))
+        let mut members = Vec::new();
+        for address in addresses {
+            let endpoint = Keepalive::default().apply(Endpoint::from_shared(address.clone())?);
+            members.push((address.clone(), endpoint.connect_lazy()));
+        }
+        Ok(Remote::of_members(members))
     }
 
-    /// A store behind a channel that is configured with its endpoints and TLS.
+    /// A store behind one channel.
     pub fn over(channel: Channel) -> Remote {
-        let watches = WatchClient::new(channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        let leases = LeaseClient::new(channel.clone());
-        let client = KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        Remote { client, watches, leases }
+        Remote::of_members([(String::new(), channel)])
+    }
+
+    /// A store with a channel to each member; the URLs are for the log.
+    pub fn of_members(members: impl IntoIterator<Item = (String, Channel)>) -> Remote {
+        Remote { members: Arc::new(Members::new(members)), seen: Arc::default() }
+    }
+
+    /// Waits some seconds at most for a member that has a leader, so that the first call does not go to one that is cut off.
+    pub async fn connect(&self, ambient: &dyn Ambient) {
+        self.members.connect(ambient).await;
+    }
+
+    /// Probes the members until it is dropped, so that silent ones get no calls and recovered ones get their share again.
+    pub async fn monitor(&self, ambient: &dyn Ambient) {
+        self.members.monitor(ambient).await;
+    }
+
+    /// A unary call.
+    async fn call<Q: Clone, A, F>(
+        &self,
+        call: Call,
+        message: Q,
+        send: impl Fn(Channel, tonic::Request<Q>) -> F,
+    ) -> Result<A, Status>
+    where
+        F: Future<Output = Result<tonic::Response<A>, Status>>,
+    {
+        let sent = self
+            .members
+            .call(call, |member, leader| send(member.channel.clone(), leader.request(message.clone())));
+        sent.await.map(tonic::Response::into_inner)
+    }
+
+    async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, StoreError> {
+        let send = |channel, request| async move { kv(channel).txn(request).await };
+        let reply = self.call(Call::Write, request, send).await.map_err(|status| failed(&status, 0))?;
+        self.seen.fetch_max(revision(reply.header.as_ref()), Ordering::Relaxed);
+        Ok(reply)
+    }
+
+    async fn grant(&self, request: LeaseGrantRequest) -> Result<Lease, StoreError> {
+        let send = |channel, request| async move { LeaseClient::new(channel).lease_grant(request).await };
+        Ok(self.call(Call::Write, request, send).await.map_err(|status| failed(&status, 0))?.id)
+    }
+
+    /// A serializable read that reaches a lagging member is repeated as a linearizable one.
+    async fn send_range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
+        let send = |channel, request| async move { kv(channel).range(request).await };
+        let seen = self.seen.load(Ordering::Relaxed);
+        let mut response = self.call(Call::Read, request.clone(), send).await?;
+        if request.serializable && revision(response.header.as_ref()) < seen {
+            response = self.call(Call::Read, RangeRequest { serializable: false, ..request }, send).await?;
+        }
+        self.seen.fetch_max(revision(response.header.as_ref()), Ordering::Relaxed);
+        Ok(response)
     }
 
     /// Reads a range at `at`.
     async fn range(&self, request: RangeRequest, at: At) -> Result<(RangeResponse, u64), StoreError> {
         let exactly = if let At::Exactly(revision) = at { revision } else { 0 };
         let request = RangeRequest { serializable: at == At::Any, revision: number(exactly), ..request };
-        let response = self.client.clone().range(request).await;
+        let response = self.send_range(request).await;
         let response = match response.map_err(|status| failed(&status, exactly)) {
             // etcd's error does not include the current revision.
             Err(StoreError::FutureRevision { requested, .. }) => {
                 let newest = self.newest().await?;
                 return Err(StoreError::FutureRevision { requested, newest });
             }
-            response => response?.into_inner(),
+            response => response?,
         };
         let newest = revision(response.header.as_ref());
         match at {
@@ -85,8 +177,8 @@ impl Remote {
 
     async fn newest(&self) -> Result<u64, StoreError> {
         let any = RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, ..Default::default() };
-        let response = self.client.clone().range(any).await.map_err(|status| failed(&status, 0))?;
-        Ok(revision(response.into_inner().header.as_ref()))
+        let response = self.send_range(any).await.map_err(|status| failed(&status, 0))?;
+        Ok(revision(response.header.as_ref()))
     }
 }
 
@@ -125,50 +217,32 @@ impl Store for Remote {
             failure: writes.iter().map(|write| operation(read_again(write))).collect(),
             success: writes.into_iter().filter_map(to_request).map(operation).collect(),
         };
-        let reply = self.client.clone().txn(request).await.map_err(|status| failed(&status, 0))?.into_inner();
+        let reply = self.txn(request).await?;
         if reply.succeeded {
             return Ok(Committed::Done(revision(reply.header.as_ref())));
         }
-        let current = |response: ResponseOp| match response.response {
-            Some(Response::ResponseRange(read)) => Ok(read.kvs.into_iter().next().map(to_stored)),
-            _ => Err(StoreError::Failed("unexpected response to a range request in a txn".to_owned())),
-        };
+        let current = |response| read_by(response).map(|found| found.map(to_stored));
         reply.responses.into_iter().map(current).collect::<Result<_, _>>().map(Committed::Conflict)
     }
 
     async fn watch(&self, keys: Keys, after: u64) -> Result<Watch, StoreError> {
-        let create = WatchCreateRequest {
-            key: Bytes::copy_from_slice(keys.start().as_bytes()),
-            range_end: keys.end(),
-            start_revision: number(after.saturating_add(1)),
-            prev_kv: true,
-            ..Default::default()
-        };
-        let request = |union| WatchRequest { request_union: Some(union) };
-        // The event stream holds a sender too, which keeps the request stream open for as long as it lives.
-        let (requests, sent) = mpsc::unbounded();
-        let _ = requests.unbounded_send(request(RequestUnion::CreateRequest(create)));
-        let events =
-            self.watches.clone().watch(sent).await.map_err(|status| failed(&status, after))?.into_inner();
-        let open = requests.clone();
-        let events = events.flat_map(move |response| {
-            let _ = &open;
-            stream::iter(match response {
-                Ok(response) => to_events(response, after),
-                Err(status) => vec![Err(failed(&status, after))],
-            })
-        });
-        let ask = move || {
-            let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
-            let _ = requests.unbounded_send(request(progress));
-        };
-        Ok(Watch { changes: until_error(events), request_progress: Box::new(ask) })
+        watch::open(Arc::clone(&self.members), keys, after).await
     }
 
     async fn lease(&self, seconds: u64) -> Result<Lease, StoreError> {
-        let request = LeaseGrantRequest { id: 0, ttl: number(seconds) };
-        let granted = self.leases.clone().lease_grant(request).await.map_err(|status| failed(&status, 0))?;
-        Ok(granted.into_inner().id)
+        self.grant(LeaseGrantRequest { id: 0, ttl: number(seconds) }).await
+    }
+}
+
+fn kv(channel: Channel) -> KvClient<Channel> {
+    KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+}
+
+/// The value that a transaction's read of one key found.
+fn read_by(response: ResponseOp) -> Result<Option<KeyValue>, StoreError> {
+    match response.response {
+        Some(Response::ResponseRange(read)) => Ok(read.kvs.into_iter().next()),
+        _ => Err(StoreError::Failed("unexpected response to a range request in a txn".to_owned())),
     }
 }
 
@@ -203,32 +277,6 @@ fn operation(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// The events of a watch response.
-fn to_events(response: WatchResponse, after: u64) -> Vec<Result<StoreEvent, StoreError>> {
-    if response.canceled {
-        return vec![Err(match response.compact_revision {
-            0 => StoreError::Failed(format!("the watch was cancelled: {}", response.cancel_reason)),
-            oldest => StoreError::Compacted { requested: after, oldest: oldest.unsigned_abs() },
-        })];
-    }
-    if response.events.is_empty() && !response.created {
-        return vec![Ok(StoreEvent::Progress(revision(response.header.as_ref())))];
-    }
-    response.events.into_iter().map(|event| change(event, after).map(StoreEvent::Change)).collect()
-}
-
-fn change(event: Event, after: u64) -> Result<Change, StoreError> {
-    let now = event.kv.unwrap_or_default();
-    let is_put = event.r#type == EventType::Put as i32;
-    let is_new = is_put && now.create_revision == now.mod_revision;
-    if event.prev_kv.is_none() && !is_new {
-        // The previous value is already compacted, so it is unknown which watchers the change concerns.
-        return Err(StoreError::Compacted { requested: after, oldest: 0 });
-    }
-    let now = to_stored(now);
-    Ok(Change { revision: now.revision, now: is_put.then_some(now), before: event.prev_kv.map(to_stored) })
-}
-
 fn to_stored(kv: KeyValue) -> StoredObject {
     StoredObject {
         key: kv.key,
@@ -247,7 +295,7 @@ fn number(revision: u64) -> i64 {
 
 /// Converts a gRPC status. Compacted and future revisions are told apart by the message, as in every etcd client.
 pub fn failed(status: &Status, requested: u64) -> StoreError {
-    match (status.code(), status.message()) {
+    match (status.code(), describe(status).as_str()) {
         (Code::OutOfRange, text) if text.contains("compacted") => {
             StoreError::Compacted { requested, oldest: 0 }
         }
@@ -257,5 +305,14 @@ pub fn failed(status: &Status, requested: u64) -> StoreError {
         (Code::Unavailable, text) if text.ends_with("no leader") => StoreError::NoLeader(text.to_owned()),
         (Code::Unavailable, text) if text.contains("timed out") => StoreError::Timeout(text.to_owned()),
         (_, text) => StoreError::Failed(text.to_owned()),
+    }
+}
+
+/// The message of a status, with the innermost cause: the transport's own message is as short as `http2 error`.
+fn describe(status: &Status) -> String {
+    let cause = successors(status.source(), |&cause| cause.source()).last().map(ToString::to_string);
+    match cause.filter(|cause| !status.message().contains(cause)) {
+        Some(cause) => format!("{}: {cause}", status.message()),
+        None => status.message().to_owned(),
     }
 }
