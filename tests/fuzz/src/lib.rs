@@ -52,6 +52,7 @@ pub static TARGETS: &[Target] = &[
     targets::tokens::TARGET,
     targets::settings::TARGET,
     targets::yaml::TARGET,
+    targets::proxy_settings::TARGET,
     targets::ctl_lines::TARGET,
     targets::redaction::TARGET,
     targets::patterns::TARGET,

@@ -12,6 +12,7 @@ pub mod log_commands;
 pub mod member_snapshot;
 pub mod patterns;
 pub mod peer_messages;
+pub mod proxy_settings;
 pub mod redaction;
 pub mod requests;
 pub mod settings;
