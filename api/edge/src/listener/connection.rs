@@ -24,12 +24,13 @@ use tokio_rustls::TlsAcceptor;
 use super::advice;
 use super::gather::{Gathered, Sending};
 use super::guard::Guard;
-use super::options::ServerOptions;
+use super::options::{HEADERS_MAX, ServerOptions};
 use super::pending::Pending;
 use super::server::{Endpoint, Phase};
 use super::sniff::{self, Verdict};
 use super::stats::{EdgeStats, Refusal};
 use super::stream::{EdgeIo, Replayed, Stream, Transport};
+use super::supervisor::{Signal, Supervisor};
 use super::turns::{Payer, Spawner};
 use crate::clock;
 use crate::log_limiter::LogLimiter;
@@ -91,7 +92,12 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(options: ServerOptions, stats: Arc<EdgeStats>, pending: Arc<Pending>) -> Self {
         let mut h1 = http1::Builder::new();
-        h1.timer(TokioTimer::new()).header_read_timeout(options.header_read_timeout);
+        let head_bytes_max = options.head_bytes_max + HTTP1_HEAD_SLACK_BYTES;
+        h1.timer(TokioTimer::new())
+            .header_read_timeout(options.header_read_timeout)
+            .max_headers(HEADERS_MAX)
+            .max_header_size(head_bytes_max)
+            .max_buf_size(head_bytes_max.max(HTTP1_BUFFER_BYTES_MIN));
         Shared { options, stats, pending, complaints: LogLimiter::default(), http1: h1 }
     }
 
@@ -104,7 +110,11 @@ impl Shared {
             .initial_connection_window_size(options.connection_window_bytes)
             .max_send_buf_size(UNSENT_BYTES_MAX)
             .max_concurrent_streams(options.streams_max)
-            .max_header_list_size(options.header_list_bytes_max)
+            // Frames stay at 16 KiB. With kube-apiserver's 256 KiB the library would take only five CONTINUATION frames, and so
+            // refuse 100 KiB of headers from clients that send them in frames of the default size.
+            .max_header_list_size(
+                u32::try_from(options.head_bytes_max + HTTP2_HEAD_SLACK_BYTES).unwrap_or(u32::MAX),
+            )
             // Streams reset before they were accepted; the library's 20 ends connections of clients whose deadlines
             // expire in a burst. Each costs some hundred bytes.
             .max_pending_accept_reset_streams(256)
@@ -120,6 +130,11 @@ impl Shared {
 
 /// A stream's send buffer. The library's 400 kB times a hundred unread streams are an attack.
 const UNSENT_BYTES_MAX: usize = 32 << 10;
+/// What Go's server allows beyond its limit on a head: one read buffer, and in HTTP/2 the overhead of ten fields.
+const HTTP1_HEAD_SLACK_BYTES: usize = 4096;
+const HTTP2_HEAD_SLACK_BYTES: usize = 320;
+/// The smallest buffer that the library accepts.
+const HTTP1_BUFFER_BYTES_MIN: usize = 8192;
 
 /// Why a connection did not get to its first request.
 enum Early {
@@ -182,18 +197,23 @@ pub(crate) async fn serve<S, B>(
         runtime: payer.runtime(),
         payer,
     });
+    let http2 = verdict == Verdict::Http2;
+    let supervisor = shared.options.supervision.as_ref().map(|supervision| (supervision.0)(http2));
     let inner = TowerToHyperService::new(service);
     let service = hyper::service::service_fn({
-        let info = Arc::clone(&info);
+        let (info, supervisor) = (Arc::clone(&info), supervisor.clone());
         move |mut request: Request<Incoming>| {
             if let Some(identity) = &info.identity {
                 request.extensions_mut().insert(Arc::clone(identity));
             }
             request.extensions_mut().insert(Arc::clone(&info));
+            if let Some(supervisor) = &supervisor {
+                supervisor.annotate(request.extensions_mut());
+            }
             hyper::service::Service::call(&inner, request)
         }
     });
-    let http2 = verdict == Verdict::Http2;
+    let supervisor = supervisor.as_deref();
     let guard = http2.then(|| Guard::new(&shared.options.keepalive));
     let io = EdgeIo::new(stream, guard, Arc::clone(&shared.stats), info.runtime);
     let abuse = io.abuse();
@@ -203,10 +223,16 @@ pub(crate) async fn serve<S, B>(
         let http2 = shared.http2(Spawner(Arc::clone(&info.payer)));
         let connection = Box::pin(http2.serve_connection(TokioIo::new(io.clone()), service));
         let sending = Sending { connection, io, payer: Arc::clone(&info.payer) };
-        drive(sending, &mut phase, |sending| sending.connection.as_mut().graceful_shutdown()).await
+        Box::pin(drive(sending, &mut phase, supervisor, |sending| {
+            sending.connection.as_mut().graceful_shutdown()
+        }))
+        .await
     } else {
         let connection = Box::pin(shared.http1.serve_connection(TokioIo::new(io), service).with_upgrades());
-        drive(connection, &mut phase, |connection| connection.as_mut().graceful_shutdown()).await
+        Box::pin(drive(connection, &mut phase, supervisor, |connection| {
+            connection.as_mut().graceful_shutdown()
+        }))
+        .await
     };
     let abuse = *abuse.lock();
     if let Some(abuse) = abuse {
@@ -219,19 +245,31 @@ pub(crate) async fn serve<S, B>(
     }
 }
 
-/// Runs a connection to its end, asking it to finish when the server drains; `None` when the server closes first.
+/// Runs a connection to its end, asking it to finish when the server or the supervisor drains; `None` when one of them closes
+/// first.
 async fn drive<C>(
     mut connection: C,
     phase: &mut watch::Receiver<Phase>,
+    supervisor: Option<&dyn Supervisor>,
     finish: impl Fn(&mut C),
 ) -> Option<hyper::Result<()>>
 where
     C: Future<Output = hyper::Result<()>> + Unpin,
 {
+    let never = || -> Signal<'_> { Box::pin(std::future::pending()) };
+    let (mut signal, mut is_draining) =
+        (supervisor.map_or_else(never, |supervisor| supervisor.draining()), false);
     loop {
         tokio::select! {
             biased;
             outcome = &mut connection => return Some(outcome),
+            () = &mut signal => {
+                if is_draining {
+                    return None;
+                }
+                finish(&mut connection);
+                (signal, is_draining) = (supervisor.map_or_else(never, |supervisor| supervisor.closing()), true);
+            }
             next = next_phase(phase) => match next {
                 Phase::Serving => {}
                 Phase::Draining => finish(&mut connection),
@@ -297,7 +335,8 @@ async fn establish(
 
     let tls = endpoint.tls.as_ref().expect("classified as TLS only where TLS is configured");
     let left = limit.saturating_sub(clock::now().duration_since(started));
-    let accepted = clock::within(left, TlsAcceptor::from(tls.config()).accept(socket)).await;
+    let config = tls.config_at(socket.inner.local_ip());
+    let accepted = clock::within(left, TlsAcceptor::from(config).accept(socket)).await;
     let tls_stream = match accepted {
         Some(Ok(stream)) => stream,
         Some(Err(error)) => {
@@ -330,6 +369,7 @@ async fn establish(
     }
     let mut stream = Replayed::new(Stream::Tls(Box::new(tls_stream)));
     match clock::within(options.first_byte_timeout, stream.first_bytes(sniff::http_version)).await {
+        Some(Ok(Some(_))) if tls.settings().http1_only => Ok((stream, Verdict::Http1, who, front_proxy)),
         Some(Ok(Some(verdict))) => Ok((stream, verdict, who, front_proxy)),
         Some(Ok(None)) => Err(Early::Gone),
         // With TLS 1.3 a client reports its objection to our certificate only after our side is done.

@@ -31,14 +31,16 @@ mod share;
 mod sniff;
 pub mod stats;
 mod stream;
+mod supervisor;
 mod turns;
 
 pub use address::{ListenUrl, Scheme};
 pub use bind::{BindOptions, ListenError, Listener};
 pub use connection::{BoxError, ConnectionInfo, RemoteAddress};
-pub use options::{Keepalive, ServerOptions};
+pub use options::{HEAD_BYTES_MAX, HEADERS_MAX, Keepalive, ServerOptions};
 pub use server::{Server, ShutdownReport};
 pub use stats::EdgeStats;
+pub use supervisor::{Signal, Supervision, Supervisor};
 pub use turns::Payer;
 
 #[cfg(test)]

@@ -1,9 +1,17 @@
 //! Limits and timings of connections.
 //!
-//! Source: etcd's flags; grpc-go's keepalive defaults.
+//! Source: etcd's flags; grpc-go's keepalive defaults; Go's net/http (`DefaultMaxHeaderBytes`).
 
 use std::pin::Pin;
 use std::time::Duration;
+
+use super::supervisor::Supervision;
+
+/// Bytes of the head of a message: the limit of Go's servers, and so of etcd and kube-apiserver.
+pub const HEAD_BYTES_MAX: usize = 1 << 20;
+/// Header lines of an HTTP/1.1 message. Go counts only bytes, but the library needs a number, and its header map ends at 24,576
+/// names. This one fills [`HEAD_BYTES_MAX`] with lines of 64 bytes.
+pub const HEADERS_MAX: usize = 16_384;
 
 /// HTTP/2 keepalive, with etcd's flag defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +23,12 @@ pub struct Keepalive {
     pub interval: Duration,
     /// `--grpc-keepalive-timeout`: how long we wait for the answer.
     pub timeout: Duration,
+}
+
+impl Keepalive {
+    /// No pings of our own and no rule for the client's, as in Go's HTTP server.
+    pub const OFF: Keepalive =
+        Keepalive { min_time: Duration::ZERO, interval: Duration::ZERO, timeout: Duration::ZERO };
 }
 
 impl Default for Keepalive {
@@ -53,11 +67,13 @@ pub struct ServerOptions {
     pub stream_window_bytes: u32,
     /// HTTP/2 window of a connection.
     pub connection_window_bytes: u32,
-    /// Largest header list of one request.
-    pub header_list_bytes_max: u32,
+    /// Bytes of the head of one request.
+    pub head_bytes_max: usize,
     /// Gives up sending to a silent peer after this. `None` leaves it to the kernel (about 15 minutes), as etcd does;
     /// a smaller value also cuts off readers that pause for as long.
     pub tcp_user_timeout: Option<Duration>,
+    /// Lets the service drain and close its connections.
+    pub supervision: Option<Supervision>,
 }
 
 /// File descriptors kept back for files and outgoing connections, as etcd does.
@@ -80,8 +96,9 @@ impl Default for ServerOptions {
             streams_max: None,
             stream_window_bytes: 1 << 20,
             connection_window_bytes: 8 << 20,
-            header_list_bytes_max: 64 << 10,
+            head_bytes_max: HEAD_BYTES_MAX,
             tcp_user_timeout: None,
+            supervision: None,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! - A tripped guard ends the connection with GOAWAY where the outgoing stream stands between two frames.
 
 use std::io::{self, IoSlice};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -86,6 +87,16 @@ macro_rules! forward {
 
 forward!(Transport: Tcp, Unix);
 forward!(Stream: Plain, Tls);
+
+impl Transport {
+    /// The address that the client has connected to.
+    pub(crate) fn local_ip(&self) -> Option<IpAddr> {
+        match self {
+            Transport::Tcp(socket) => socket.local_addr().ok().map(|address| address.ip().to_canonical()),
+            Transport::Unix(_) => None,
+        }
+    }
+}
 
 impl<T> Replayed<T> {
     /// Nothing to replay yet.

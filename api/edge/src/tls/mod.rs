@@ -17,6 +17,7 @@ pub mod san;
 pub mod self_signed;
 pub mod server;
 pub mod settings;
+mod sni;
 pub(crate) mod suites;
 pub mod verify;
 
@@ -26,3 +27,5 @@ pub use error::TlsError;
 pub use identity::PeerIdentity;
 pub use server::{ServerTls, TlsStatus};
 pub use settings::{AutoTls, TlsRole, TlsSettings, TlsVersion};
+pub use sni::NamedCertificate;
+pub use suites::{is_cipher_suite, is_supported_group, supported_names as supported_cipher_suites};

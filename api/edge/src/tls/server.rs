@@ -3,10 +3,12 @@
 //! # Invariants
 //! - Client certificates, when demanded, are verified in every handshake (sessions are not resumed then, because a resumed
 //!   session would carry an identity that may have been revoked since).
-//! - HTTP/2 is preferred and HTTP/1.1 offered.
+//! - HTTP/2 is preferred, unless it is disabled, and HTTP/1.1 offered.
 //!
 //! Source: etcd client/pkg/transport/listener.go (`ServerConfig`).
 
+use std::collections::HashMap;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +16,6 @@ use std::time::Duration;
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::sign::SingleCertAndKey;
 use rustls::{DistinguishedName, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
@@ -24,6 +25,7 @@ use super::material;
 use super::reload::{CHECK_INTERVAL, Watched};
 use super::self_signed;
 use super::settings::TlsSettings;
+use super::sni::Certificates;
 use super::verify::{Asking, IncomingVerifier, PeerPolicy};
 use crate::clock;
 
@@ -40,6 +42,8 @@ pub struct TlsStatus {
 
 struct Loaded {
     config: Arc<ServerConfig>,
+    /// The configurations of local addresses that have a certificate of their own.
+    by_address: HashMap<IpAddr, Arc<ServerConfig>>,
     /// The verifier run after handshakes that accept every certificate.
     judge: Option<Arc<dyn ClientCertVerifier>>,
     /// The verifier of front proxies.
@@ -111,6 +115,12 @@ impl ServerTls {
         Arc::clone(&self.loaded.get().config)
     }
 
+    /// The same for a client that has connected to this address.
+    pub(crate) fn config_at(&self, local: Option<IpAddr>) -> Arc<ServerConfig> {
+        let loaded = self.loaded.get();
+        Arc::clone(local.and_then(|local| loaded.by_address.get(&local)).unwrap_or(&loaded.config))
+    }
+
     /// The identity in a presented chain, leaf first; `None` if it is untrusted.
     pub(crate) fn identity(&self, shown: &[CertificateDer<'_>]) -> Option<PeerIdentity> {
         let (own, others) = shown.split_first()?;
@@ -166,6 +176,8 @@ fn files(settings: &TlsSettings) -> Vec<PathBuf> {
     .flatten()
     .cloned()
     .collect();
+    let named = settings.named_certificates.iter();
+    files.extend(named.flat_map(|named| [named.cert_file.clone(), named.key_file.clone()]));
     if settings.cert_file.is_none()
         && let Some(auto) = &settings.auto_tls
     {
@@ -222,14 +234,24 @@ fn build(settings: &TlsSettings, provider: &Arc<CryptoProvider>) -> Result<Loade
         }
         None => builder.with_no_client_auth(),
     };
-    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key)));
+    let certificates = Arc::new(Certificates::load(identity.key, &settings.named_certificates, provider)?);
+    let mut config = builder.with_cert_resolver(certificates.clone());
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    if settings.http1_only {
+        config.alpn_protocols.remove(0);
+    }
     if settings.demands_client_certificate() {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
     let not_after_unix_s = identity.not_after_unix_s;
-    Ok(Loaded { config: Arc::new(config), judge, proxies, not_after_unix_s, renew_at_unix_s })
+    let by_address = certificates.by_address().map(|(address, certificates)| {
+        let mut config = config.clone();
+        config.cert_resolver = Arc::new(certificates);
+        (address, Arc::new(config))
+    });
+    let by_address = by_address.collect();
+    Ok(Loaded { config: Arc::new(config), by_address, judge, proxies, not_after_unix_s, renew_at_unix_s })
 }
 
 /// Clients choose a certificate by the authorities they are told: those of proxies (`hints`) are among them.

@@ -13,6 +13,7 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls_pki_types::ServerName;
 
 use super::error::TlsError;
+use super::sni::NamedCertificate;
 use super::suites;
 
 /// Which port the settings are for; decides the flag names in messages.
@@ -155,6 +156,12 @@ pub struct TlsSettings {
     pub allowed_hostnames: Vec<String>,
     /// Go names of TLS 1.2 suites; empty means the library's choice.
     pub cipher_suites: Vec<String>,
+    /// IANA numbers of the allowed key exchange groups; empty means the library's choice.
+    pub key_exchange_groups: Vec<u16>,
+    /// Incoming only: further certificates, chosen by the name that a client asks for.
+    pub named_certificates: Vec<NamedCertificate>,
+    /// Incoming only: do not speak HTTP/2.
+    pub http1_only: bool,
     /// Lowest version; `None` is TLS 1.2.
     pub version_min: Option<TlsVersion>,
     /// Highest version; `None` is TLS 1.3.
@@ -241,6 +248,10 @@ impl TlsSettings {
     pub(crate) fn provider(&self) -> Result<Arc<CryptoProvider>, TlsError> {
         let versions = self.versions()?;
         let mut provider = aws_lc_rs::default_provider();
+        if !self.key_exchange_groups.is_empty() {
+            provider.kx_groups = aws_lc_rs::ALL_KX_GROUPS.to_vec();
+            provider.kx_groups.retain(|group| self.key_exchange_groups.contains(&group.name().into()));
+        }
         if self.cipher_suites.is_empty() {
             return Ok(Arc::new(provider));
         }

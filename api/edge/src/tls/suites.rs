@@ -66,8 +66,21 @@ pub(crate) fn lookup(name: &str) -> Option<SuiteName> {
     LEGACY.contains(&name).then_some(SuiteName::Legacy)
 }
 
+/// Whether Go has a suite of this name.
+#[must_use]
+pub fn is_cipher_suite(name: &str) -> bool {
+    lookup(name).is_some()
+}
+
+/// Whether the key exchange group with this IANA number can be negotiated.
+#[must_use]
+pub fn is_supported_group(number: u16) -> bool {
+    rustls::crypto::aws_lc_rs::ALL_KX_GROUPS.iter().any(|group| u16::from(group.name()) == number)
+}
+
 /// Names that can be configured, for messages.
-pub(crate) fn supported_names() -> String {
+#[must_use]
+pub fn supported_names() -> String {
     SUPPORTED.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(",")
 }
 
