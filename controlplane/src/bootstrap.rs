@@ -5,7 +5,8 @@
 //!
 //! # Invariants
 //! - Objects go through the normal request pipeline, as the API server's own user.
-//! - Existing objects are left alone, so a restart writes nothing.
+//! - Existing objects are left alone, so a restart writes nothing. The exception: the node port of the `kubernetes` Service
+//!   follows its flag.
 //! - Writes are concurrent, so they share commits.
 //!
 //! Source: k8s.io/kubernetes `pkg/controlplane`, `plugin/pkg/auth/authorizer/rbac/bootstrappolicy`.
@@ -27,6 +28,7 @@ const OBJECTS: &str = include_str!("../boot/objects.txt");
 const PREREQUISITES: [&str; 2] = ["/api/v1/namespaces", SERVICE_CIDRS];
 const SERVICE_CIDRS: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 const SERVICES: &str = "/api/v1/services";
+const KUBERNETES_SERVICE: &str = "/api/v1/namespaces/default/services/kubernetes";
 /// More than there are objects, so that all share a few commits; it costs only the objects' memory.
 const CONCURRENCY: usize = 256;
 
@@ -37,6 +39,8 @@ pub struct Bootstrap {
     pub services: ServiceRange,
     /// The port of the API.
     pub port: u16,
+    /// The node port of the `kubernetes` Service; without one its type is ClusterIP.
+    pub node_port: Option<u16>,
 }
 
 /// A bootstrap object with its resource path and field manager.
@@ -62,7 +66,29 @@ impl Bootstrap {
         let prerequisites = create_missing(server, prerequisites).await?;
         let roles = async { access::boot::run(server).await.map_err(LoopbackError::from) };
         let (rest, roles) = futures::try_join!(create_missing(server, rest), roles)?;
+        self.set_node_port(server).await?;
         Ok(prerequisites + rest + roles)
+    }
+
+    /// Gives the `kubernetes` Service its node port, or takes it away.
+    async fn set_node_port(&self, server: &Server) -> Result<(), LoopbackError> {
+        let mut service = match loopback::send(server, Method::GET, KUBERNETES_SERVICE, None).await {
+            // The resource is disabled.
+            Err(error) if error.status == StatusCode::NOT_FOUND => return Ok(()),
+            found => found?,
+        };
+        let spec = &mut service["spec"];
+        let Some(port) = spec["ports"].get_mut(0).filter(|port| port["nodePort"] != json!(self.node_port))
+        else {
+            return Ok(());
+        };
+        port["nodePort"] = json!(self.node_port);
+        spec["type"] = if self.node_port.is_some() { "NodePort" } else { "ClusterIP" }.into();
+        match loopback::send(server, Method::PUT, KUBERNETES_SERVICE, Some(&service)).await {
+            // Another server of the cluster was faster.
+            Err(error) if error.status == StatusCode::CONFLICT => Ok(()),
+            changed => changed.map(drop),
+        }
     }
 
     /// Recreates deleted system namespaces, the default ServiceCIDR and the `kubernetes` Service. Each is read by name, since
@@ -77,7 +103,13 @@ impl Bootstrap {
         {
             let path = format!("{}/{}", entry.collection(), entry.name());
             match loopback::send(server, Method::GET, &path, None).await {
-                Err(error) if error.status == StatusCode::NOT_FOUND => entry.create(server).await?,
+                Err(error) if error.status == StatusCode::NOT_FOUND => {
+                    let is_service = entry.resource == SERVICES;
+                    entry.create(server).await?;
+                    if is_service {
+                        self.set_node_port(server).await?;
+                    }
+                }
                 found if entry.resource == SERVICE_CIDRS => {
                     self.add_secondary_cidr(server, &path, found?).await?
                 }

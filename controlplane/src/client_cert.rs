@@ -1,4 +1,4 @@
-//! A layer between listener and API server that puts a connection's client certificate into each request's extensions.
+//! Puts a connection's client certificate into each request's extensions.
 //!
 //! # Invariants
 //! - The common name is the user, the organizations are the groups, the fingerprint is the credential ID.
@@ -7,38 +7,18 @@
 //! Source: k8s.io/apiserver `authentication/request/x509`.
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use http::{Extensions, Request};
+use http::Extensions;
 use keelson_apiserver::access::authenticate::CREDENTIAL;
 use keelson_apiserver::access::{FrontProxy, Identity, UntrustedCertificate};
 use keelson_apiserver::edge::UserReporter;
 use keelson_apiserver::streams::ClientAddress;
 use keelson_edge::listener::{ConnectionInfo, RemoteAddress};
-use tower::Service;
 
-#[derive(Clone, Debug)]
-pub struct ClientCertService<S> {
-    pub inner: S,
-}
-
-impl<S, B> Service<Request<B>> for ClientCertService<S>
-where
-    S: Service<Request<B>>,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = S::Future;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: Request<B>) -> S::Future {
-        if let Some(connection) = request.extensions().get::<Arc<ConnectionInfo>>().cloned() {
-            insert_identity(&connection, request.extensions_mut());
-        }
-        self.inner.call(request)
+/// Adds the identity of the request's connection to its extensions.
+pub(crate) fn identify(extensions: &mut Extensions) {
+    if let Some(connection) = extensions.get::<Arc<ConnectionInfo>>().cloned() {
+        insert_identity(&connection, extensions);
     }
 }
 

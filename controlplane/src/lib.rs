@@ -13,7 +13,7 @@ pub mod ambient;
 pub mod authentication_trust;
 pub mod bootstrap;
 pub mod certificates;
-pub mod client_cert;
+mod client_cert;
 pub mod components;
 pub mod dialer;
 pub mod keys;

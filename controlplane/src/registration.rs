@@ -43,6 +43,8 @@ pub struct Registration {
     pub host: String,
     /// The authentication settings published to extension API servers.
     pub trust: ClusterAuthenticationInfo,
+    /// Whether this server maintains the endpoints of the `kubernetes` Service; not with `--endpoint-reconciler-type=none`.
+    pub reconciles_endpoints: bool,
 }
 
 /// A failure to register or deregister this server.
@@ -81,7 +83,7 @@ impl Registration {
         holder: &str,
     ) -> Result<(), RegistrationError> {
         // A machine without a network: Endpoints reject loopback addresses, and no other machine could reach one.
-        if !self.address.ip().is_loopback() {
+        if self.reconciles_endpoints && !self.address.ip().is_loopback() {
             self.renew_master_lease(store).await?;
             self.reconcile_endpoints(server, store).await?;
         }
@@ -120,7 +122,9 @@ impl Registration {
     /// As [`Registration::reconcile`].
     pub async fn deregister(&self, server: &Server, store: &dyn Store) -> Result<(), RegistrationError> {
         let key = self.key();
-        if let Some(stored) = store.get(&key).await?.found {
+        if self.reconciles_endpoints
+            && let Some(stored) = store.get(&key).await?.found
+        {
             store.delete(&key, stored.revision).await?;
             self.reconcile_endpoints(server, store).await?;
         }
@@ -239,6 +243,7 @@ mod tests {
             address: "192.0.2.1:6443".parse().unwrap(),
             host: "vm".to_owned(),
             trust: ClusterAuthenticationInfo::default(),
+            reconciles_endpoints: true,
         };
         assert_eq!(presence.identity(), "apiserver-wlv32tlttr4jl3gtroqexyxapa");
         assert_eq!(presence.key(), "/registry/masterleases/192.0.2.1");

@@ -5,6 +5,7 @@
 //! - Earlier connections wait in the listen backlog; none is refused.
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use keelson_apiserver::addresses::PortRange;
 use keelson_apiserver::admission;
 use keelson_apiserver::aggregation;
 use keelson_apiserver::audit::Audit;
-use keelson_apiserver::edge::{Edge, Limits};
+use keelson_apiserver::behavior::Behavior;
+use keelson_apiserver::edge::{Edge, Limits, Policy};
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::Store;
@@ -25,7 +27,7 @@ use keelson_schema::Schema;
 
 use crate::ambient::SystemClock;
 use crate::bootstrap::Bootstrap;
-use crate::client_cert::ClientCertService;
+use crate::client_cert;
 use crate::dialer::ClusterDialer;
 use crate::loopback::LoopbackError;
 use crate::network::SystemNetwork;
@@ -50,8 +52,14 @@ pub struct Settings {
     pub bootstrap: Bootstrap,
     pub registration: Registration,
     pub audit: Option<Arc<Audit>>,
-    /// Limits on requests.
+    /// Limits on connections and requests.
     pub limits: Limits,
+    /// The optional HTTP filters.
+    pub policy: Policy,
+    /// The settings of the handlers.
+    pub behavior: Behavior,
+    /// The bytes per second of an upgraded connection; `None` for no limit.
+    pub connection_rate: Option<NonZeroU64>,
     /// The kubelets' preferred address types and default port.
     pub kubelets: Kubelets,
     /// The dialer for kubelets and pods.
@@ -74,12 +82,17 @@ impl ControlPlane {
             version: settings.version.clone(),
         };
         let streams = Streams::new(Arc::new(settings.dialer.clone()), settings.kubelets.clone());
+        let streams = match settings.connection_rate {
+            Some(rate) => streams.throttled(rate, Arc::new(SystemClock)),
+            None => streams,
+        };
         let server = Server::new(Schema::current(), Arc::clone(&store), Arc::new(SystemClock), options)
             .with_authentication(settings.authentication.clone())
             .with_authorization(settings.authorizers.clone())
             .with_network(Arc::new(SystemNetwork))
             .with_simulated_nodes(keelson_node::is_simulated)
             .with_streams(streams)
+            .with_behavior(settings.behavior.clone())
             .with_admission(&settings.admission)
             .with_node_ports(settings.node_ports);
         let server = match &settings.audit {
@@ -87,7 +100,7 @@ impl ControlPlane {
             None => server,
         };
         let server = Arc::new(server);
-        let edge = Edge::new(Arc::clone(&server), settings.limits.clone());
+        let edge = Edge::with_policy(Arc::clone(&server), settings.limits.clone(), settings.policy.clone());
         ControlPlane { server, store, edge, settings }
     }
 
@@ -132,6 +145,11 @@ impl ControlPlane {
         Signer::new(Arc::clone(&self.server), known_by, authority)
     }
 
+    /// Refuses new requests until those in flight have ended, if the policy asks for that.
+    pub async fn drain(&self) {
+        self.edge.drain().await;
+    }
+
     /// Begins the shutdown: watches end, and connections close after their last request.
     pub fn begin_shutdown(&self) {
         self.server.begin_shutdown();
@@ -146,8 +164,7 @@ impl ControlPlane {
         listeners: Vec<Listener>,
         options: ServerOptions,
     ) -> Result<listener::Server, ListenError> {
-        let edge = Arc::clone(&self.edge);
-        listener::Server::start(listeners, options, move |_| ClientCertService { inner: edge.requests() })
+        self.edge.listen(listeners, options, Arc::new(client_cert::identify))
     }
 }
 

@@ -37,7 +37,12 @@ fn server_at(store: &Arc<Memory>, ambient: Arc<dyn Ambient>) -> Server {
 fn presence(address: &str) -> Registration {
     let trust =
         ClusterAuthenticationInfo { client_ca: "<any>\n".to_owned(), ..ClusterAuthenticationInfo::default() };
-    Registration { address: address.parse().unwrap(), host: "vm".to_owned(), trust }
+    Registration {
+        address: address.parse().unwrap(),
+        host: "vm".to_owned(),
+        trust,
+        reconciles_endpoints: true,
+    }
 }
 
 async fn list(server: &Server, path: &str) -> Vec<Value> {
@@ -77,7 +82,7 @@ async fn newest(store: &Memory) -> u64 {
 #[tokio::test]
 async fn a_cluster_begins_with_what_a_real_one_has() {
     let store = Arc::new(Memory::default());
-    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
+    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443, node_port: None };
     let made = boot.run(&server(&store)).await.unwrap();
     let present = presence("192.0.2.1:6443");
     present.reconcile(&server(&store), &*store, "one").await.unwrap();
@@ -134,7 +139,7 @@ async fn a_cluster_begins_though_the_clock_moves() {
     }
 
     let store = Arc::new(Memory::default());
-    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
+    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443, node_port: None };
     assert!(boot.run(&server_at(&store, Arc::new(Later))).await.unwrap() > 100);
 }
 
@@ -142,7 +147,7 @@ async fn a_cluster_begins_though_the_clock_moves() {
 async fn servers_come_and_go() {
     let store = Arc::new(Memory::default());
     let server = server(&store);
-    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443 };
+    let boot = Bootstrap { services: "10.96.0.0/12".parse().unwrap(), port: 6443, node_port: None };
     boot.run(&server).await.unwrap();
     let addresses = async || {
         let endpoints = list(&server, "/api/v1/endpoints").await;
@@ -179,7 +184,8 @@ async fn servers_come_and_go() {
 async fn what_others_rest_on_comes_back_and_gets_a_second_family() {
     let store = Arc::new(Memory::default());
     let server = server(&store);
-    let boot = |services: &str| Bootstrap { services: services.parse().unwrap(), port: 6443 };
+    let boot =
+        |services: &str| Bootstrap { services: services.parse().unwrap(), port: 6443, node_port: None };
     boot("10.96.0.0/12").run(&server).await.unwrap();
     let service = "/registry/services/specs/default/kubernetes";
     let held = store.get(service).await.unwrap().found.unwrap();

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - The log and its rotated files are readable by their owner only.
-//! - A write failure is logged once until writes succeed again, and fails no request.
+//! - A write failure is logged once until writes succeed again, and fails a request only in the mode `blocking-strict`.
 //!
 //! Source: k8s.io/apiserver `server/options/audit.go`.
 
@@ -22,18 +22,33 @@ struct Log {
     path: String,
     destination: Destination,
     fails: AtomicBool,
+    is_strict: bool,
+    event_bytes_max: usize,
 }
 
 impl Sink for Log {
     fn take(&self, line: &[u8]) -> Option<Delivery> {
-        match self.destination.try_write(&String::from_utf8_lossy(line)) {
+        if line.len() > self.event_bytes_max {
+            tracing::error!(
+                bytes = line.len(),
+                "dropping audit event: it is too large even without its objects"
+            );
+            return None;
+        }
+        let written = self.destination.try_write(&String::from_utf8_lossy(line));
+        let fails_request = self.is_strict && written.is_err();
+        match written {
             Ok(()) => self.fails.store(false, Ordering::Relaxed),
             Err(error) if !self.fails.swap(true, Ordering::Relaxed) => {
                 tracing::error!(path = self.path, %error, "cannot write the audit log; dropping events");
             }
             Err(_) => {}
         }
-        None
+        fails_request.then(|| Box::pin(std::future::ready(false)) as Delivery)
+    }
+
+    fn line_bytes_max(&self) -> usize {
+        self.event_bytes_max
     }
 }
 
@@ -62,7 +77,13 @@ fn open_log(config: &AuditLog) -> Result<Log, StartError> {
     }
     let destination =
         Destination::open(output, config.rotation.as_ref()).map_err(|error| failed().caused_by(error))?;
-    Ok(Log { path: config.path.clone(), destination, fails: AtomicBool::new(false) })
+    Ok(Log {
+        path: config.path.clone(),
+        destination,
+        fails: AtomicBool::new(false),
+        is_strict: config.is_strict,
+        event_bytes_max: config.event_bytes_max.unwrap_or(usize::MAX),
+    })
 }
 
 fn open_webhook(config: &AuditWebhook) -> Result<Webhook, StartError> {
@@ -80,6 +101,18 @@ mod tests {
     use crate::config::log_rotation::LogRotation;
 
     #[test]
+    fn only_a_strict_log_fails_requests() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (is_strict, expected) in [(true, Some(false)), (false, None)] {
+            let destination = Destination::File(std::fs::File::open(file.path()).unwrap());
+            let fails = AtomicBool::new(false);
+            let read_only =
+                Log { path: String::new(), destination, fails, is_strict, event_bytes_max: usize::MAX };
+            assert_eq!(read_only.take(b"{}\n").and_then(futures::FutureExt::now_or_never), expected);
+        }
+    }
+
+    #[test]
     fn the_log_and_its_rotated_files_are_private() {
         let folder = tempfile::tempdir().unwrap();
         let policy = folder.path().join("policy.yaml");
@@ -87,7 +120,13 @@ mod tests {
             .unwrap();
         let path = folder.path().join("logs/audit.log");
         let rotation = Some(LogRotation { bytes_max: 4, backups_max: None, age_max: None });
-        let config = AuditLog { path: path.display().to_string(), rotation, legacy: false };
+        let config = AuditLog {
+            path: path.display().to_string(),
+            rotation,
+            legacy: false,
+            is_strict: false,
+            event_bytes_max: None,
+        };
         open(&Auditing { policy, log: Some(config.clone()), webhook: None }).unwrap();
         let destination = Destination::open(&config.path, config.rotation.as_ref()).unwrap();
         for line in ["one\n", "two\n"] {

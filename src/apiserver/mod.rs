@@ -35,6 +35,7 @@ use keelson_edge::tls::{ClientTls, PeerConnector, ServerTls, TlsRole, TlsSetting
 use tokio::task::JoinHandle;
 
 use crate::config::apiserver::{ApiServer, ExternalStore};
+use crate::config::behavior::KubernetesService;
 use crate::config::protection::InflightLimits;
 use crate::server::StartError;
 use crate::{lifecycle, phases, version};
@@ -84,6 +85,8 @@ pub(crate) struct Api {
     background: JoinHandle<()>,
     audit: Option<Arc<Audit>>,
     components: Option<components::Running>,
+    /// `--shutdown-delay-duration`.
+    shutdown_delay: Duration,
 }
 
 impl Port {
@@ -103,12 +106,17 @@ impl Port {
             trusted_ca_file: authority,
             client_cert_optional: true,
             front_proxy_ca_file: config.auth.front_proxy.ca.clone(),
+            version_min: Some(config.serving.tls_min),
+            cipher_suites: config.serving.cipher_suites.clone(),
+            key_exchange_groups: config.serving.key_exchange_groups.clone(),
+            named_certificates: config.serving.named_certificates.clone(),
+            http1_only: config.serving.http1_only,
             ..TlsSettings::default()
         };
         let tls = ServerTls::load(settings).map_err(|error| {
             StartError::new(
                 "load the certificates of the API server",
-                "check --tls-cert-file, --tls-private-key-file, the client CA files and --cert-dir",
+                "check --tls-cert-file, --tls-private-key-file, --tls-sni-cert-key, the client CA files and --cert-dir",
             )
             .caused_by(error)
         })?;
@@ -122,19 +130,22 @@ impl Port {
     /// Serves the objects of `store`.
     pub(crate) async fn serve(self, store: Arc<dyn Store>) -> Result<Api, StartError> {
         let advertised = SocketAddr::new(self.advertised(), self.port);
-        let boot = Bootstrap { services: self.config.services, port: self.port };
+        let KubernetesService { node_port, reconciles_endpoints } = self.config.kubernetes_service;
+        let shutdown_delay = self.config.serving.shutdown_delay;
+        let boot = Bootstrap { services: self.config.services, port: self.port, node_port };
         let store = encryption::wrap_store(&self.config, store).await?;
         phases::done("keys of Secrets");
         let made = self.certificates.as_ref().map(|made| &made.ca);
         let client_ca = self.config.client_ca.as_ref().or(made).expect("without it certificates are made");
         let mut trust = auth::trust(&self.config.auth, client_ca)?;
         aggregator::publish_front_proxy(&mut trust, &self.config, self.certificates.as_ref())?;
-        let presence = Registration { address: advertised, host: machine::host(), trust };
+        let presence =
+            Registration { address: advertised, host: machine::host(), trust, reconciles_endpoints };
         let access = Auth::new(&self.config.auth, client_ca)?;
         let policies = access.policies();
         let audit = self.config.protection.audit.as_ref().map(audit::open).transpose()?;
         let settings = Settings {
-            address: advertised.to_string(),
+            address: external_address(self.config.serving.external_host.as_deref(), advertised),
             version: Bytes::from(version::kubernetes_json()),
             authentication: access.authentication,
             authorizers: access.authorizers,
@@ -145,6 +156,9 @@ impl Port {
             registration: presence,
             audit: audit.clone(),
             limits: limits(&self.config),
+            policy: self.config.serving.policy.clone(),
+            behavior: self.config.behavior.clone(),
+            connection_rate: self.config.serving.connection_rate,
             kubelets: self.config.kubelets.addressing.clone(),
             dialer: self.dialer()?,
         };
@@ -178,7 +192,7 @@ impl Port {
             tokio::spawn(renew(self.config, kubeconfig));
         }
         let presence = tokio::spawn(control_plane.run_background());
-        Ok(Api { control_plane, server, background: presence, audit, components: clients })
+        Ok(Api { control_plane, server, background: presence, audit, components: clients, shutdown_delay })
     }
 
     /// Creates the bootstrap objects.
@@ -225,8 +239,17 @@ impl Port {
 }
 
 impl Api {
-    /// Stops the components and deregisters this server. Must run before the store shuts down.
+    /// Lets readiness fail and deregisters this server, serves on for the shutdown delay, then drains the requests. Must run
+    /// before the store shuts down.
     pub(crate) async fn leave(&mut self) {
+        self.control_plane.server().announce_shutdown();
+        let delay = clock::sleep(self.shutdown_delay);
+        futures::join!(self.deregister(), delay);
+        self.control_plane.drain().await;
+    }
+
+    /// Stops the components, and removes this server's endpoint and identity.
+    async fn deregister(&mut self) {
         if let Some(clients) = self.components.take() {
             clients.stop().await;
         }
@@ -307,10 +330,22 @@ fn connect(external: &ExternalStore) -> Result<Arc<dyn Store>, StartError> {
     Ok(Arc::new(remote::connect(servers, PeerConnector::new(tls))))
 }
 
-/// The limits on requests in flight.
+/// The host and port in the URLs that the server publishes.
+fn external_address(host: Option<&str>, advertised: SocketAddr) -> String {
+    match host.map(|host| (host, host.parse::<IpAddr>())) {
+        None => advertised.to_string(),
+        Some((_, Ok(address))) => SocketAddr::new(address, advertised.port()).to_string(),
+        Some((with_port, _)) if with_port.contains(':') => with_port.to_owned(),
+        Some((name, _)) => format!("{name}:{}", advertised.port()),
+    }
+}
+
+/// The limits on connections and requests.
 fn limits(config: &ApiServer) -> Limits {
     let InflightLimits { reads_max, writes_max, fair } = config.protection.requests;
-    Limits { reads_max, writes_max, fair, ..Limits::default() }
+    let (request_time, defaults) = (config.serving.request_time, Limits::default());
+    let streams_max = config.serving.streams_max.unwrap_or(defaults.streams_max);
+    Limits { reads_max, writes_max, fair, request_time, streams_max, ..defaults }
 }
 
 fn certificates(config: &ApiServer) -> Result<Certificates, StartError> {
@@ -341,11 +376,12 @@ fn names(config: &ApiServer) -> Vec<String> {
 
 fn bind(config: &ApiServer, tls: &Arc<ServerTls>) -> Result<Vec<Listener>, StartError> {
     let last = if config.port_may_differ { config.port.saturating_add(PORTS_TRIED) } else { config.port };
+    let options = BindOptions { reuse_port: config.serving.shares_port, ..BindOptions::default() };
     let mut port = config.port;
     loop {
         let url =
             format!("https://{}", SocketAddr::new(config.address, port)).parse().map_err(listen_error)?;
-        match Listener::bind_all(&[url], Some(tls), &BindOptions::default()) {
+        match Listener::bind_all(&[url], Some(tls), &options) {
             Err(ListenError::InUse { .. }) if port < last => port += 1,
             Err(error @ ListenError::InUse { .. }) => {
                 let remedy = "stop the other program, or choose another --secure-port";

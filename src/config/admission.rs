@@ -27,6 +27,18 @@ pub(super) fn read(given: &Given) -> Result<Settings, ConfigError> {
         unreachable_seconds: seconds("default-unreachable-toleration-seconds"),
         ..Settings::default()
     };
+    let only = read.list("admission-control");
+    if !only.is_empty() {
+        if !settings.enabled.is_empty() || !settings.disabled.is_empty() {
+            return Err(ConfigError::contradiction(
+                "admission-control and enable-admission-plugins/disable-admission-plugins flags are mutually exclusive",
+                "drop the deprecated --admission-control",
+            ));
+        }
+        settings.disabled =
+            Settings::names().map(str::to_owned).filter(|name| !only.contains(name)).collect();
+        settings.enabled = only;
+    }
     if let Some(file) = read.path(FILE) {
         let beside = file.parent().unwrap_or(Path::new("")).to_owned();
         let wrong = |why: String| {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use keelson_apiserver::addresses::PortRange;
 use keelson_apiserver::admission::Settings as Admission;
+use keelson_apiserver::behavior::Behavior;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::streams::Kubelets;
 use keelson_controllers::registry;
@@ -19,10 +20,13 @@ use keelson_controlplane::service_cidr::ServiceRange;
 use super::Flavor;
 use super::admission;
 use super::auth::{self, AuthConfig};
+use super::behavior::{self, KubernetesService};
 use super::effective::{EffectiveConfig, Reader};
 use super::error::ConfigError;
 use super::given::{Given, Source};
+use super::kubernetes_gates::KubernetesGates;
 use super::protection::{self, Protection};
+use super::serving::{self, Serving};
 use super::table;
 use super::url::{Scheme, Url};
 
@@ -70,6 +74,12 @@ pub struct ApiServer {
     pub nodes: u32,
     /// Encryption at rest, audit, and limits on requests in flight.
     pub protection: Protection,
+    /// TLS, connections, HTTP filters and shutdown.
+    pub serving: Serving,
+    /// The settings of the handlers.
+    pub behavior: Behavior,
+    /// The settings of the `kubernetes` Service.
+    pub kubernetes_service: KubernetesService,
     /// The external store, if the embedded one is not used.
     pub external_store: Option<ExternalStore>,
     /// Set for `keelson up`, which writes the user's kubeconfig and prints how to begin.
@@ -144,7 +154,12 @@ fn socket_path(path: &Path, setting: &str) -> Result<PathBuf, ConfigError> {
 }
 
 /// Reads the settings of the API server.
-pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<ApiServer, ConfigError> {
+pub(super) fn read(
+    given: &Given,
+    data_dir: &Path,
+    flavor: Flavor,
+    remarks: &mut Vec<String>,
+) -> Result<ApiServer, ConfigError> {
     let first_steps = matches!(flavor, Flavor::Up { .. });
     let as_upstream = flavor == Flavor::KubeApiserver;
     let read = Reader(given);
@@ -178,6 +193,11 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
         true => PathBuf::from("/var/run/kubernetes"),
         false => data_dir.join("certificates"),
     });
+    let node_ports = read
+        .text("service-node-port-range")
+        .parse()
+        .map_err(|expected: String| wrong("service-node-port-range", &expected))?;
+    let gates = KubernetesGates::read(&read.text("feature-gates"), flavor, remarks)?;
     Ok(ApiServer {
         address: if first_steps && !given.is_set("bind-address") {
             IpAddr::from([127, 0, 0, 1])
@@ -208,10 +228,7 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
         services: services
             .parse()
             .map_err(|expected: String| wrong("service-cluster-ip-range", &expected))?,
-        node_ports: read
-            .text("service-node-port-range")
-            .parse()
-            .map_err(|expected: String| wrong("service-node-port-range", &expected))?,
+        node_ports,
         kubelets: KubeletFlags {
             addressing: Kubelets {
                 address_types: read.list("kubelet-preferred-address-types"),
@@ -231,6 +248,9 @@ pub(super) fn read(given: &Given, data_dir: &Path, flavor: Flavor) -> Result<Api
             }
         },
         protection: protection::read(given)?,
+        serving: serving::read(given, &gates, remarks)?,
+        behavior: behavior::read(given)?,
+        kubernetes_service: behavior::service(given, node_ports, remarks)?,
         external_store: match read.urls("etcd-servers") {
             servers if servers.is_empty() && as_upstream => {
                 return Err(ConfigError::contradiction(

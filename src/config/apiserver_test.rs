@@ -106,6 +106,20 @@ fn contradictions_are_named() {
     check(&["--service-cluster-ip-range=10.0.0.0"], "not a range of addresses");
     check(&["--service-node-port-range=32767-30000"], "not a range of ports such as 30000-32767");
     check(&["--runtime-config=policy/v7=true"], "of policy there are v1");
+    check(&["--tls-cipher-suites=TLS_A"], "Cipher suite TLS_A not supported");
+    check(&["--tls-curve-preferences=25"], "none of [25] is implemented");
+    check(&["--tls-curve-preferences=29,29"], "duplicate curve preference 29");
+    check(&["--tls-sni-cert-key=a.crt"], "not a certificate and a key");
+    check(&["--goaway-chance=0.03"], "not a number from 0 to 0.02");
+    check(&["--cors-allowed-origins=example.com"], "does not pin");
+    check(&["--strict-transport-security-directives=always"], "is invalid");
+    check(&["--request-timeout=0"], "every request would time out");
+    check(&["--kubernetes-service-node-port=443"], "not in --service-node-port-range");
+    check(&["--allow-metric-labels=a=b"], "is not METRIC,LABEL");
+    check(
+        &["--admission-control=AlwaysAdmit", "--enable-admission-plugins=AlwaysDeny"],
+        "mutually exclusive",
+    );
     check(&["--audit-webhook-config-file=a"], "--audit-policy-file is not");
     let audit = ["--audit-policy-file=p", "--audit-webhook-config-file=a"];
     for (flag, part) in [
@@ -116,6 +130,33 @@ fn contradictions_are_named() {
         check(&[audit[0], audit[1], flag], part);
     }
     check(&[&format!("--data-dir=/{}", "long/".repeat(30))], "too long for the socket");
+}
+
+#[test]
+fn names_that_etcd_has_too_reach_both_halves() {
+    let flags = [
+        "--tls-min-version=VersionTLS13",
+        "--feature-gates=LeaseCheckpoint=false",
+        "--feature-gates=WatchListCompression=false",
+    ];
+    let both = config(SERVER, &flags).unwrap();
+    assert_eq!(both.security.tls_min, crate::config::effective::TlsVersion::V13);
+    assert!(!both.feature_gates.is_enabled("LeaseCheckpoint"));
+    let serving = both.api_server.unwrap().serving;
+    assert_eq!(
+        (serving.tls_min, serving.policy.compresses_watch_lists),
+        (keelson_edge::tls::TlsVersion::Tls13, false)
+    );
+    assert!(config(Flavor::Etcd, &flags[..1]).is_err() && config(Flavor::Etcd, &flags[2..]).is_err());
+    let of_etcd = [("ETCD_FEATURE_GATES".to_owned(), "LeaseCheckpoint=true".to_owned())];
+    assert!(resolve(&["--etcd-servers=http://a:1".to_owned()], &of_etcd, Flavor::KubeApiserver).is_ok());
+}
+
+#[test]
+fn the_flags_of_klog_set_level_and_format() {
+    let logging = config(SERVER, &["--v=4", "--logging-format=text"]).unwrap().logging;
+    assert_eq!((logging.level.as_str(), logging.json), ("debug", false));
+    assert_eq!(config(SERVER, &["--v=4", "--log-level=warn"]).unwrap().logging.level, "warn");
 }
 
 /// The defaults are those of `server/options/audit.go`.

@@ -32,6 +32,10 @@ pub struct AuditLog {
     pub rotation: Option<LogRotation>,
     /// Whether events are in the legacy text format instead of JSON.
     pub legacy: bool,
+    /// Whether a request fails if its event cannot be written.
+    pub is_strict: bool,
+    /// The size limit of an event, if truncation is enabled.
+    pub event_bytes_max: Option<usize>,
 }
 
 /// The `--audit-webhook-*` flags.
@@ -49,7 +53,7 @@ pub struct AuditWebhook {
 
 /// Reads the settings.
 pub(super) fn read(given: &Given) -> Result<Option<Auditing>, ConfigError> {
-    let (log, webhook) = (log(&Reader(given)), webhook(given)?);
+    let (log, webhook) = (log(&Reader(given))?, webhook(given)?);
     let policy = Reader(given).path("audit-policy-file");
     let place = if log.is_some() { "audit-log-path" } else { "audit-webhook-config-file" };
     match (policy, log.is_some() || webhook.is_some()) {
@@ -66,8 +70,11 @@ pub(super) fn read(given: &Given) -> Result<Option<Auditing>, ConfigError> {
     }
 }
 
-fn log(read: &Reader<'_>) -> Option<AuditLog> {
+fn log(read: &Reader<'_>) -> Result<Option<AuditLog>, ConfigError> {
     let path = read.text("audit-log-path");
+    if path.is_empty() {
+        return Ok(None);
+    }
     let number = |name: &str| read.unsigned(name);
     let rotation = (path != "-" && number("audit-log-maxsize") > 0).then(|| LogRotation {
         bytes_max: number("audit-log-maxsize").saturating_mul(1 << 20),
@@ -76,16 +83,37 @@ fn log(read: &Reader<'_>) -> Option<AuditLog> {
             .filter(|age| !age.is_zero()),
     });
     let legacy = read.text("audit-log-format") == "legacy";
-    (!path.is_empty()).then_some(AuditLog { path, rotation, legacy })
+    let is_strict = read.text("audit-log-mode") == "blocking-strict";
+    Ok(Some(AuditLog {
+        path,
+        rotation,
+        legacy,
+        is_strict,
+        event_bytes_max: event_bytes_max(read, "audit-log")?,
+    }))
+}
+
+/// The size limit of the events of the backend whose flags begin with `backend`, if truncation is enabled.
+fn event_bytes_max(read: &Reader<'_>, backend: &str) -> Result<Option<usize>, ConfigError> {
+    let (event, batch) =
+        (format!("{backend}-truncate-max-event-size"), format!("{backend}-truncate-max-batch-size"));
+    let event_bytes = positive(read, &event)?;
+    if positive(read, &batch)? < event_bytes {
+        let problem = format!("--{batch} is less than --{event}");
+        return Err(ConfigError::contradiction(problem, "let a batch have room for an event"));
+    }
+    Ok(read.switch(&format!("{backend}-truncate-enabled")).then_some(event_bytes))
+}
+
+fn positive(read: &Reader<'_>, name: &str) -> Result<usize, ConfigError> {
+    let found = usize::try_from(read.unsigned(name)).ok().filter(|found| *found > 0);
+    found.ok_or_else(|| ConfigError::contradiction(format!("--{name} is 0"), "give a positive number"))
 }
 
 fn webhook(given: &Given) -> Result<Option<AuditWebhook>, ConfigError> {
     let read = Reader(given);
     let Some(file) = read.path("audit-webhook-config-file") else { return Ok(None) };
-    let number = |name: &str| {
-        let found = usize::try_from(read.unsigned(name)).ok().filter(|found| *found > 0);
-        found.ok_or_else(|| ConfigError::contradiction(format!("--{name} is 0"), "give a positive number"))
-    };
+    let number = |name: &str| positive(&read, name);
     let mode = match read.text("audit-webhook-mode").as_str() {
         "blocking" => Mode::Blocking,
         "blocking-strict" => Mode::BlockingStrict,
@@ -104,17 +132,9 @@ fn webhook(given: &Given) -> Result<Option<AuditWebhook>, ConfigError> {
             },
         }),
     };
-    let (event, batch) =
-        (number("audit-webhook-truncate-max-event-size")?, number("audit-webhook-truncate-max-batch-size")?);
-    if batch < event {
-        return Err(ConfigError::contradiction(
-            "--audit-webhook-truncate-max-batch-size is less than --audit-webhook-truncate-max-event-size",
-            "let a batch have room for an event",
-        ));
-    }
     let old = "audit-webhook-batch-initial-backoff";
     let pause = if given.is_changed(old) { old } else { "audit-webhook-initial-backoff" };
-    let event_bytes_max = read.switch("audit-webhook-truncate-enabled").then_some(event);
+    let event_bytes_max = event_bytes_max(&read, "audit-webhook")?;
     Ok(Some(AuditWebhook { file, initial_backoff: read.duration(pause), mode, event_bytes_max }))
 }
 

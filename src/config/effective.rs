@@ -342,7 +342,7 @@ impl Reader<'_> {
     fn tls_version(&self, name: &str, default: TlsVersion) -> TlsVersion {
         match self.text(name).as_str() {
             "TLS1.2" => TlsVersion::V12,
-            "TLS1.3" => TlsVersion::V13,
+            "TLS1.3" | "VersionTLS13" => TlsVersion::V13,
             _ => default,
         }
     }

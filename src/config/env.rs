@@ -30,6 +30,7 @@ pub(super) fn merge(
             continue;
         }
         match table.all().find(|setting| setting.variable() == *variable) {
+            Some(setting) if table.only_shares(setting) => {}
             Some(setting) if given.is_set(setting.name) => {
                 remarks.push(format!("{variable} is set and so is --{}; the flag wins", setting.name));
             }

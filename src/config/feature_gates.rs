@@ -75,6 +75,11 @@ impl FeatureGates {
     }
 }
 
+/// The names that the store's `--feature-gates` takes.
+pub(super) fn names() -> impl Iterator<Item = &'static str> + Clone {
+    KNOWN.iter().map(|(name, ..)| *name).chain(["AllAlpha", "AllBeta"])
+}
+
 /// Reads the setting; also returns remarks about gates that have no effect.
 ///
 /// # Errors
@@ -95,8 +100,8 @@ pub fn parse(text: &str) -> Result<(FeatureGates, Vec<String>), ConfigError> {
             "false" | "f" | "0" => false,
             _ => return Err(problem()),
         };
-        if !KNOWN.iter().any(|(known, ..)| *known == name) && !matches!(name, "AllAlpha" | "AllBeta") {
-            let nearest = suggest_gate(name);
+        if !names().any(|known| known == name) {
+            let nearest = suggest_gate(name, names());
             return Err(ConfigError::contradiction(
                 format!("--feature-gates: unknown feature {name:?}"),
                 nearest.map_or_else(
@@ -127,11 +132,15 @@ pub fn parse(text: &str) -> Result<(FeatureGates, Vec<String>), ConfigError> {
     Ok((gates, remarks))
 }
 
-fn suggest_gate(name: &str) -> Option<&'static str> {
+/// The gate whose name is most like this one.
+pub(super) fn suggest_gate(
+    name: &str,
+    mut known: impl Iterator<Item = &'static str> + Clone,
+) -> Option<&'static str> {
     // `suggest` compares in lower case; gates are in camel case.
-    let lower: Vec<String> = KNOWN.iter().map(|(known, ..)| known.to_ascii_lowercase()).collect();
+    let lower: Vec<String> = known.clone().map(str::to_ascii_lowercase).collect();
     let near = suggest::nearest(name, lower.iter().map(String::as_str))?;
-    KNOWN.iter().map(|(known, ..)| *known).find(|known| known.to_ascii_lowercase() == near)
+    known.find(|known| known.eq_ignore_ascii_case(near))
 }
 
 #[cfg(test)]

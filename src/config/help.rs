@@ -29,7 +29,7 @@ pub fn text(flavor: Flavor) -> String {
     };
     for group in groups {
         write!(out, "\n{}:\n", group.title).expect("writing to a text never fails");
-        for setting in group.settings {
+        for setting in flavor.table().settings_of(group) {
             out.push_str(&entry(setting));
         }
     }

@@ -13,6 +13,7 @@ mod admission;
 pub mod apiserver;
 pub mod auditing;
 pub mod auth;
+pub mod behavior;
 mod checks;
 pub(crate) mod cluster;
 pub mod compaction;
@@ -27,9 +28,11 @@ mod file;
 mod flags;
 mod given;
 pub mod help;
+mod kubernetes_gates;
 pub mod log_rotation;
 pub mod print;
 pub mod protection;
+pub mod serving;
 pub mod setting;
 mod suggest;
 pub mod table;
@@ -46,6 +49,9 @@ use discovery::Discovery;
 use effective::{Derived, Reader};
 use given::Source;
 use table::Table;
+
+/// The `--v` from which Kubernetes' components log for debugging.
+const DEBUG_VERBOSITY: u64 = 4;
 
 /// What depends on how the program was started rather than on a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,10 +150,10 @@ pub fn resolve(
             (given, remarks)
         }
     };
-    remarks.extend(checks::statuses(&given)?);
     if table.has_api_server() {
         with_api_server(&mut given, flavor)?;
     }
+    remarks.extend(checks::statuses(&given)?);
     let config = effective::build(&given, derive(&given, file.is_some(), flavor, &mut remarks)?);
     remarks.extend(checks::check(&config)?);
     Ok(Request::Run(Box::new(Resolved { config, table, given, remarks, file })))
@@ -158,6 +164,26 @@ fn with_api_server(given: &mut Given, flavor: Flavor) -> Result<(), ConfigError>
     if Reader(given).urls("etcd-servers").is_empty() {
         let data_dir = data_dir(given, flavor);
         apiserver::protect(given, &data_dir)?;
+    }
+    // The same in kube-apiserver's words.
+    let (verbosity, format) = (Reader(given).unsigned("v"), Reader(given).text("logging-format"));
+    for (name, value, is_asked) in [
+        ("log-level", "debug", verbosity >= DEBUG_VERBOSITY),
+        ("log-format", if format == "text" { "console" } else { "json" }, given.is_set("logging-format")),
+    ] {
+        if is_asked && !given.is_set(name) {
+            given.set(
+                table::find(name).expect("the table has the settings of logs"),
+                value,
+                Source::Default,
+            )?;
+        }
+    }
+    // `kube` is the only component that a version can be given for.
+    for name in ["emulated-version", "min-compatibility-version"] {
+        if let Some(version) = Reader(given).text(name).strip_prefix("kube=") {
+            given.set(table::UP.find(name).expect("the table has it"), version, given.source(name))?;
+        }
     }
     // Who looks on reads what to do next; the rest is for whoever asks for it.
     if matches!(flavor, Flavor::Up { terminal: true }) && !given.is_set("log-level") {
@@ -206,7 +232,7 @@ fn derive(
     let api_server = match flavor {
         Flavor::Etcd | Flavor::Keelson { .. } => None,
         Flavor::KubeApiserver | Flavor::Server { .. } | Flavor::Up { .. } => {
-            Some(apiserver::read(given, &data_dir, flavor)?)
+            Some(apiserver::read(given, &data_dir, flavor, remarks)?)
         }
     };
 
@@ -255,7 +281,8 @@ fn derive(
         }
         (mode, _) => compaction::parse(mode, &read.text("auto-compaction-retention"))?,
     };
-    let (feature_gates, gate_remarks) = feature_gates::parse(&read.text("feature-gates"))?;
+    let (feature_gates, gate_remarks) =
+        feature_gates::parse(&kubernetes_gates::split(&read.text("feature-gates"), flavor).0)?;
     remarks.extend(gate_remarks);
     let log_rotation = if read.switch("enable-log-rotation") {
         let (rotation, rotation_remarks) =

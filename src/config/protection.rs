@@ -61,11 +61,13 @@ fn requests(given: &Given) -> Result<InflightLimits, ConfigError> {
     let read = Reader(given);
     let count = |name| usize::try_from(read.unsigned(name)).unwrap_or(usize::MAX);
     let (reads_max, writes_max) = (count("max-requests-inflight"), count("max-mutating-requests-inflight"));
-    if reads_max == 0 && writes_max == 0 {
+    let fair = read.switch("enable-priority-and-fairness");
+    if fair && reads_max == 0 && writes_max == 0 {
         return Err(ConfigError::contradiction(
-            "--max-requests-inflight and --max-mutating-requests-inflight are 0, so nothing would be answered",
-            "give one of them",
+            "--max-requests-inflight and --max-mutating-requests-inflight are 0; with priority and fairness they must add up to \
+             something positive",
+            "raise one of them, or give --enable-priority-and-fairness=false for no limit",
         ));
     }
-    Ok(InflightLimits { reads_max, writes_max, fair: read.switch("enable-priority-and-fairness") })
+    Ok(InflightLimits { reads_max, writes_max, fair })
 }

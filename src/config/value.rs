@@ -78,7 +78,8 @@ pub(super) fn parse(kind: Kind, text: &str) -> Result<Value, String> {
     }
 }
 
-fn switch(text: &str) -> Option<bool> {
+/// Go's spellings of a bool.
+pub(super) fn switch(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Some(true),
         "0" | "f" | "F" | "FALSE" | "false" | "False" => Some(false),

@@ -58,7 +58,7 @@ fn the_doctor_tells_free_ports_from_taken_ones() {
         text.stdout
     );
     assert!(
-        !folder.is_empty() && std::fs::read_dir(program.folder()).unwrap().count() == 2,
+        !folder.is_empty() && std::fs::read_dir(program.folder()).unwrap().count() == 3,
         "the checks leave nothing but the links"
     );
 }

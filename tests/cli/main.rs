@@ -2,6 +2,7 @@
 
 mod commands;
 mod day2;
+mod kube_apiserver;
 mod lifecycle;
 mod program;
 mod refusals;

@@ -30,7 +30,7 @@ pub(crate) fn free_port() -> u16 {
     free.expect("a free port")
 }
 
-/// A folder to work in, with a link named `etcd` to the program.
+/// A folder to work in, with links named `etcd`, `etcdctl` and `kube-apiserver` to the program.
 pub(crate) struct Program {
     folder: tempfile::TempDir,
 }
@@ -41,6 +41,8 @@ impl Program {
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_keelson"), folder.path().join("etcd"))
             .expect("make a link");
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_keelson"), folder.path().join("etcdctl"))
+            .expect("make a link");
+        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_keelson"), folder.path().join("kube-apiserver"))
             .expect("make a link");
         Program { folder }
     }
@@ -62,6 +64,11 @@ impl Program {
     /// Runs the link named `etcdctl` with these arguments to its end.
     pub(crate) fn etcdctl(&self, arguments: &[&str]) -> Outcome {
         self.run(self.folder.path().join("etcdctl"), arguments, &[])
+    }
+
+    /// Runs the link named `kube-apiserver` with these arguments to its end.
+    pub(crate) fn kube_apiserver(&self, arguments: &[&str]) -> Outcome {
+        self.run(self.folder.path().join("kube-apiserver"), arguments, &[])
     }
 
     /// Runs the link named `etcd` with these arguments to its end.

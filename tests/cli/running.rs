@@ -39,7 +39,12 @@ impl Running {
 
     /// The same without waiting.
     pub(crate) fn begin(folder: &Path, home: &Path, arguments: &[&str]) -> Running {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_keelson"));
+        Running::begin_as(Path::new(env!("CARGO_BIN_EXE_keelson")), folder, home, arguments)
+    }
+
+    /// The same through a link to the program.
+    pub(crate) fn begin_as(program: &Path, folder: &Path, home: &Path, arguments: &[&str]) -> Running {
+        let mut command = Command::new(program);
         for (name, _) in
             std::env::vars().filter(|(name, _)| name.starts_with("ETCD") || name == "NOTIFY_SOCKET")
         {
@@ -68,10 +73,20 @@ impl Running {
         }
     }
 
-    /// Asks it to stop; gives the signal it ended by and what it had printed.
-    pub(crate) fn stop(mut self) -> (Option<i32>, String) {
+    /// Sends SIGTERM.
+    pub(crate) fn ask_to_stop(&self) {
         let pid = self.child.id().to_string();
         assert!(Command::new("kill").arg(pid).status().expect("run kill").success());
+    }
+
+    /// Asks it to stop; gives the signal it ended by and what it had printed.
+    pub(crate) fn stop(self) -> (Option<i32>, String) {
+        self.ask_to_stop();
+        self.end()
+    }
+
+    /// Waits for its end; gives the same.
+    pub(crate) fn end(mut self) -> (Option<i32>, String) {
         let mut rest = Vec::new();
         self.log.read_to_end(&mut rest).expect("the rest of the log");
         let mut printed = String::new();

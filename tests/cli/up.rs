@@ -184,7 +184,8 @@ fn who_shows_nothing_sees_health_and_strangers_see_nothing() {
     let url = server(&own.join("admin.conf"));
     let mut nobody = Api::connect(&url, &own, None);
     assert_eq!(nobody.get("/healthz"), (200, json!("ok")));
-    let (status, refusal) = nobody.get(NAMESPACES_PATH);
+    // An anonymous client gets one request per connection.
+    let (status, refusal) = Api::connect(&url, &own, None).get(NAMESPACES_PATH);
     assert_eq!(status, 403);
     assert!(refusal["message"].as_str().unwrap().contains("system:anonymous"), "{refusal}");
 

@@ -62,6 +62,26 @@ fn operators_are_tested_on_links_to_keelson_as_on_the_real_programs() {
     suites(1, Program::Keelson, Program::Keelson);
 }
 
+/// `tests/cli/kube_apiserver` gives each flag of that list to the link, which also knows the gates of the other list.
+#[test]
+fn the_recorded_flags_and_gates_are_those_of_the_real_help() {
+    let Some(real) = Program::KubeApiserver.require() else { return };
+    let help = String::from_utf8(Command::new(real).arg("--help").output().unwrap().stdout).unwrap();
+    let flags = include_str!("../../src/config/table/kube-apiserver-1.37-flags.txt");
+    let gates = include_str!("../../src/config/table/kube-apiserver-1.37-gates.txt");
+    for (pattern, recorded) in
+        [(r"(?m)^(?: {6}|  -v, )--([a-z0-9-]+)", flags), (r"kube:(\w+)=true\|false", gates)]
+    {
+        let pattern = regex::Regex::new(pattern).unwrap();
+        let mut names: Vec<&str> =
+            pattern.captures_iter(&help).map(|found| found.extract::<1>().1[0]).collect();
+        assert!(names.len() > 100, "the help is read wrongly: {names:?}");
+        names.retain(|name| !recorded.lines().any(|line| line.split(' ').next() == Some(name)));
+        names.retain(|name| !["version", "AllAlpha", "AllBeta"].contains(name));
+        assert!(names.is_empty(), "{names:?}");
+    }
+}
+
 #[test]
 fn the_api_alone_stands_before_a_real_etcd() {
     suites(1, Program::Etcd, Program::Keelson);

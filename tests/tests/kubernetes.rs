@@ -15,6 +15,7 @@ use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
 use keelson_apiserver::store::Store;
 use keelson_apiserver::store::encryption::{EncryptedStore, Rules};
 use keelson_apiserver::store::remote::Remote;
+use keelson_edge::listener::{BindOptions, Listener, ServerOptions};
 use keelson_schema::Schema;
 use keelson_tests::clock::pause_thread;
 use keelson_tests::kubernetes::RealApiServer;
@@ -118,15 +119,19 @@ async fn ours(store: &str, encryption: Option<&str>) -> String {
     let admission = Settings { disabled: vec!["ServiceAccount".to_owned()], ..Settings::default() };
     let server = Server::new(Schema::current(), store, Arc::new(World), options);
     let server = server.with_admission(&admission);
-    let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = format!("http://{}", socket.local_addr().unwrap());
+    let url = "http://127.0.0.1:0".parse().unwrap();
+    let listeners = Listener::bind_all(&[url], None, &BindOptions::default()).unwrap();
+    let address = format!("http://{}", listeners[0].local_address().unwrap());
     // Nothing tells on this socket who asks.
-    let admin = Identity::new("admin", [MASTERS.to_owned()]);
-    let edge = Edge::new(Arc::new(server), Limits::default());
+    let as_admin = Arc::new(|extensions: &mut http::Extensions| {
+        extensions.insert(Identity::new("admin", [MASTERS.to_owned()]));
+    });
+    let port = Edge::new(Arc::new(server), Limits::default())
+        .listen(listeners, ServerOptions::default(), as_admin)
+        .unwrap();
     tokio::spawn(async move {
-        while let Ok((stream, _)) = socket.accept().await {
-            tokio::spawn(Arc::clone(&edge).serve(stream, Some(admin.clone())));
-        }
+        std::future::pending::<()>().await;
+        drop(port);
     });
     address
 }

@@ -324,7 +324,7 @@ impl Server {
         if self.is_count_old() {
             self.count_objects().await;
         }
-        self.metrics.registry.text()
+        self.behavior.metrics.apply(self.metrics.registry.text())
     }
 
     /// Whether the object counts are due; true for only one of several concurrent callers.

@@ -19,7 +19,6 @@ use keelson_openapi::Publisher;
 use keelson_schema::Schema;
 use keelson_schema::go::quoted;
 use parking_lot::RwLock;
-use tokio::sync::watch;
 
 use crate::StatusError;
 use crate::access::authenticate::{Authenticator, Issuer, Settings};
@@ -29,6 +28,7 @@ use crate::addresses::PortRange;
 use crate::admission::{self, Admission};
 use crate::aggregation::{self, Aggregation};
 use crate::audit::{Audit, AuditContext};
+use crate::behavior::Behavior;
 use crate::cached_lists::ListCache;
 use crate::canonical_cache::CanonicalCache;
 use crate::catalog::{Catalog, ServedResource, Version};
@@ -49,6 +49,7 @@ use crate::rest::{self, EventEncoding, ListKey, SharedWatches};
 use crate::routes;
 use crate::selector::terms::Terms;
 use crate::served_versions::ServedVersions;
+use crate::shutdown::Shutdown;
 use crate::store::{Leases, Store};
 use crate::streams::{self, Streams};
 
@@ -118,15 +119,16 @@ pub struct Server {
     pub(crate) node_ports: PortRange,
     /// Client credentials for admission webhooks.
     pub(crate) credentials: Arc<Credentials>,
-    shutting_down: watch::Sender<bool>,
+    pub(crate) behavior: Behavior,
+    pub(crate) shutdown: Shutdown,
 }
 
 impl Server {
     /// A server of the kinds of a schema.
     pub fn new(schema: Schema, store: Arc<dyn Store>, ambient: Arc<dyn Ambient>, options: Options) -> Server {
         let Options { served_versions, address, version } = options;
-        let shutting_down = watch::Sender::new(false);
-        let health = Health::new(&store, &ambient, shutting_down.subscribe());
+        let shutdown = Shutdown::default();
+        let health = Health::new(&store, &ambient, shutdown.announced.subscribe());
         let catalog = Catalog::new(schema, &served_versions);
         let openapi = Arc::new(openapi::publisher(&catalog, &version));
         let metrics = Metrics::default();
@@ -165,7 +167,8 @@ impl Server {
             admission: Admission::new(&admission::Settings::default()),
             node_ports: PortRange::default(),
             credentials: Arc::default(),
-            shutting_down,
+            behavior: Behavior::default(),
+            shutdown,
         }
     }
 
@@ -247,6 +250,13 @@ impl Server {
         self
     }
 
+    /// Configures the handlers.
+    #[must_use]
+    pub fn with_behavior(mut self, behavior: Behavior) -> Server {
+        self.behavior = behavior;
+        self
+    }
+
     /// Adds a health check.
     #[must_use]
     pub fn with_check(mut self, check: Check) -> Server {
@@ -264,22 +274,14 @@ impl Server {
         &self.metrics
     }
 
-    /// Begins a graceful shutdown: readiness fails, watches end, connections close after their last request.
+    /// Lets readiness fail, so that load balancers turn to other servers; requests are served as before.
+    pub fn announce_shutdown(&self) {
+        self.shutdown.announced.send_replace(true);
+    }
+
+    /// Begins a graceful shutdown: readiness fails, watches end, connections close after their next request.
     pub fn begin_shutdown(&self) {
-        self.shutting_down.send_replace(true);
-    }
-
-    pub(crate) fn is_shutting_down(&self) -> bool {
-        *self.shutting_down.borrow()
-    }
-
-    /// Completes when shutdown begins.
-    pub(crate) fn shutdown_signal(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut shutting_down = self.shutting_down.subscribe();
-        async move {
-            // An error means that the server was dropped.
-            shutting_down.wait_for(|shutting_down| *shutting_down).await.ok();
-        }
+        self.shutdown.begin(Duration::ZERO);
     }
 
     /// Handles a request. The caller's [`Identity`] is in its extensions; without one the caller is unauthenticated.

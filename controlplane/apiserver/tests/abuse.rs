@@ -9,12 +9,13 @@
 //! Source: the list of attacks in CVE-2023-44487 (resets), CVE-2019-11253 (deep documents, aliases), CVE-2007-6750 (slow heads).
 
 mod common;
+#[path = "common/port.rs"]
+mod port;
 
 use std::env;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,7 +32,7 @@ use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 /// What all attacks together may add to the memory of the process.
 const GROWTH_BYTES_MAX: u64 = 256 << 20;
@@ -44,21 +45,6 @@ const OBJECTS: usize = 300;
 const PATH: &str = "/api/v1/namespaces/n/configmaps";
 /// Longer than anything takes that is waited for, on a machine with other work.
 const PATIENCE: Duration = Duration::from_secs(120);
-
-/// A port at which everybody is the same user, and how many connections it has taken.
-async fn port(edge: &Arc<Edge>, who: Identity) -> (SocketAddr, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let (edge, taken) = (Arc::clone(edge), Arc::new(AtomicUsize::new(0)));
-    let counted = Arc::clone(&taken);
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            counted.fetch_add(1, Ordering::Relaxed);
-            tokio::spawn(Arc::clone(&edge).serve(stream, Some(who.clone())));
-        }
-    });
-    (address, taken)
-}
 
 /// Sends a request on a connection of its own; gives the status, or nothing if the server closed.
 async fn ask(address: SocketAddr, method: &str, path: &str, media_type: &str, body: Bytes) -> Option<u16> {
@@ -249,7 +235,7 @@ async fn a_polite_client_is_answered_whatever_others_do() {
     ));
     let edge = Edge::new(server, Limits::default());
     tokio::spawn(Arc::clone(&edge).sync_flow_control());
-    let (master, _) = port(&edge, common::admin()).await;
+    let (master, _) = port::listen(&edge, Some(common::admin()));
     let create = |path: &'static str, object: serde_json::Value| async move {
         ask(master, "POST", path, "application/json", object.to_string().into()).await
     };
@@ -268,8 +254,8 @@ async fn a_polite_client_is_answered_whatever_others_do() {
     });
     assert_eq!(create("/apis/rbac.authorization.k8s.io/v1/clusterroles", role).await, Some(201));
     assert_eq!(create("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding).await, Some(201));
-    let (good, _) = port(&edge, Identity::new("polite", [])).await;
-    let (bad, attacks) = port(&edge, Identity::new("greedy", [])).await;
+    let (good, _) = port::listen(&edge, Some(Identity::new("polite", [])));
+    let (bad, attacks) = port::listen(&edge, Some(Identity::new("greedy", [])));
 
     // The priorities that every cluster begins with.
     for line in include_str!("../../boot/objects.txt").lines().filter(|line| line.contains(" {")) {
@@ -288,9 +274,9 @@ async fn a_polite_client_is_answered_whatever_others_do() {
     let wanted = env::var("KEELSON_TEST_ATTACK").unwrap_or_default();
     for (at, (name, _)) in ATTACKS.iter().enumerate().filter(|(_, (name, _))| name.contains(&wanted)) {
         // The first attack is none.
-        let begun = attacks.load(Ordering::Relaxed) + if at == 0 { 0 } else { ATTACKERS };
+        let begun = attacks.stats().accepted() + if at == 0 { 0 } else { ATTACKERS as u64 };
         let attackers = Attackers::new(at, bad);
-        until("all attack", async || attacks.load(Ordering::Relaxed) >= begun).await;
+        until("all attack", async || attacks.stats().accepted() >= begun).await;
         polite(good).await;
         let growth = memory().saturating_sub(before);
         drop(attackers);

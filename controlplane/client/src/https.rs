@@ -41,6 +41,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Streams per connection. A server allows a hundred, and further requests would wait for a watch to end.
 const STREAMS_MAX: usize = 64;
+/// The headers of a response, as in Go's client. The library's 16 KiB are some hundred short warnings.
+const HEADER_BYTES_MAX: u32 = 10 << 20;
 
 type Http2 = Client<Connector, Full<Bytes>>;
 
@@ -103,6 +105,7 @@ impl Https {
         }
         let client = Client::builder(TokioExecutor::new())
             .http2_only(true)
+            .http2_max_header_list_size(HEADER_BYTES_MAX)
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .http2_keep_alive_interval(READ_IDLE_TIMEOUT)

@@ -21,6 +21,12 @@ pub(super) const GROUP: Group = Group {
             "Default admission plugins to disable, e.g. ServiceAccount.",
         ),
         Setting::new(
+            "admission-control",
+            Kind::List,
+            "",
+            "Deprecated: the only admission plugins to enable; excludes the two flags above.",
+        ),
+        Setting::new(
             "admission-control-config-file",
             Kind::Path,
             "",

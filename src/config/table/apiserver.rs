@@ -1,6 +1,6 @@
 //! Settings of the API server, under kube-apiserver's names where it has them, and those of `keelson up`.
 //!
-//! Source: kube-apiserver 1.37 and its help. What is not here does nothing yet, and is refused by name.
+//! Source: kube-apiserver 1.37 and its help.
 
 use crate::config::setting::{Group, Kind, Setting};
 
@@ -67,29 +67,6 @@ pub(super) const GROUP: Group = Group {
             "30000-32767",
             "Range from which node ports are allocated, both ends included. Existing Services keep their ports.",
         ),
-    ],
-};
-
-/// Flags that are accepted only for compatibility with kube-apiserver.
-pub(super) const COMPATIBLE: Group = Group {
-    title: "Compatibility with kube-apiserver",
-    settings: &[
-        Setting::new("allow-privileged", Kind::Switch, "true", "Allow privileged containers.")
-            .refused("label namespaces with pod-security.kubernetes.io/enforce instead"),
-        Setting::new(
-            "enable-aggregator-routing",
-            Kind::Switch,
-            "true",
-            "Route requests for extension API servers to endpoint IPs instead of the cluster IP.",
-        )
-        .inert("endpoint IPs are always used, since a cluster IP is reachable only where it is forwarded"),
-        Setting::new(
-            "aggregator-reject-forwarding-redirect",
-            Kind::Switch,
-            "true",
-            "Do not forward redirects of extension API servers to clients.",
-        )
-        .refused("have the extension server answer by itself: a client would follow with its credentials"),
     ],
 };
 

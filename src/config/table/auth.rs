@@ -169,9 +169,8 @@ pub(super) const ACCOUNTS: Group = Group {
             "service-account-lookup",
             Kind::Switch,
             "true",
-            "Check that a token's service account still exists.",
-        )
-        .refused("drop it: tokens of deleted service accounts are always rejected"),
+            "Check that the Secret and the service account of a legacy token still exist.",
+        ),
         Setting::new(
             "api-audiences",
             Kind::List,

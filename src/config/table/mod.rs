@@ -12,11 +12,13 @@ mod admission;
 mod apiserver;
 mod auth;
 mod cluster;
+mod compatible;
 mod member;
 mod monitoring;
 mod protection;
 pub mod retired;
 mod security;
+mod serving;
 mod tuning;
 
 use super::setting::{Group, Kind, Setting};
@@ -49,7 +51,9 @@ pub const SERVER: Table = Table(&[
     ACCESS,
     &[
         protection::GROUP,
-        apiserver::COMPATIBLE,
+        serving::CONNECTIONS,
+        serving::REQUESTS,
+        compatible::GROUP,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
         apiserver::EXTERNAL_STORE,
@@ -62,7 +66,9 @@ pub const UP: Table = Table(&[
     ACCESS,
     &[
         protection::GROUP,
-        apiserver::COMPATIBLE,
+        serving::CONNECTIONS,
+        serving::REQUESTS,
+        compatible::GROUP,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
         apiserver::EXTERNAL_STORE,
@@ -73,7 +79,15 @@ pub const UP: Table = Table(&[
 pub const KUBE_APISERVER: Table = Table(&[
     &[apiserver::GROUP, admission::GROUP],
     ACCESS,
-    &[protection::GROUP, apiserver::COMPATIBLE, apiserver::KUBELETS, apiserver::EXTERNAL_STORE],
+    &[
+        protection::GROUP,
+        serving::SHARED,
+        serving::CONNECTIONS,
+        serving::REQUESTS,
+        compatible::GROUP,
+        apiserver::KUBELETS,
+        apiserver::EXTERNAL_STORE,
+    ],
     &[monitoring::LOGGING],
 ]);
 
@@ -85,7 +99,21 @@ impl Table {
 
     /// Every setting, in the order of the help text.
     pub fn all(self) -> impl Iterator<Item = &'static Setting> {
-        self.groups().flat_map(|group| group.settings.iter())
+        self.groups().flat_map(move |group| self.settings_of(group))
+    }
+
+    /// The settings of one of its groups.
+    pub fn settings_of(self, group: &'static Group) -> impl Iterator<Item = &'static Setting> {
+        let shared = if self.has_api_server() { serving::SHARED.settings } else { &[] };
+        group
+            .settings
+            .iter()
+            .map(move |setting| shared.iter().find(|own| own.name == setting.name).unwrap_or(setting))
+    }
+
+    /// Whether a setting has a name of etcd's, although the command has no store. Its variable is then meant for an etcd.
+    pub fn only_shares(self, setting: &Setting) -> bool {
+        serving::SHARED.settings.iter().any(|own| own.name == setting.name) && self.find("data-dir").is_none()
     }
 
     /// The setting with this name.
@@ -109,9 +137,14 @@ pub fn find(name: &str) -> Option<&'static Setting> {
     STORE.find(name)
 }
 
-/// Whether a setting that is given several times has all of these values.
-pub fn adds_up(setting: &Setting) -> bool {
-    setting.kind == Kind::List && find(setting.name).is_none()
+/// The separator of the values of a setting that has all those it is given; `None` if the last one wins.
+pub fn separator(setting: &Setting, table: Table) -> Option<char> {
+    match setting.name {
+        // Their values have commas.
+        "tls-sni-cert-key" | "allow-metric-labels" => Some(';'),
+        "feature-gates" if table.has_api_server() => Some(','),
+        name => (setting.kind == Kind::List && find(name).is_none()).then_some(','),
+    }
 }
 
 /// Whether kube-apiserver has a flag of this name.

@@ -59,6 +59,37 @@ pub(super) const GROUP: Group = Group {
             "Days to keep rotated audit logs; 0 for no limit.",
         ),
         Setting::new(
+            "audit-log-mode",
+            Kind::Choice(&["batch", "blocking", "blocking-strict"]),
+            "blocking",
+            "With blocking-strict a request fails if its RequestReceived event cannot be written. In every mode events are \
+             written at once.",
+        ),
+        Setting::new(
+            "audit-log-version",
+            Kind::Choice(&["audit.k8s.io/v1"]),
+            "audit.k8s.io/v1",
+            "API version of the events in the audit log.",
+        ),
+        Setting::new(
+            "audit-log-truncate-enabled",
+            Kind::Switch,
+            "false",
+            "Leave objects out of events that are too large for the audit log.",
+        ),
+        Setting::new(
+            "audit-log-truncate-max-event-size",
+            Kind::Unsigned,
+            "102400",
+            "Size in bytes above which an event is truncated, with --audit-log-truncate-enabled; if still larger, it is dropped.",
+        ),
+        Setting::new(
+            "audit-log-truncate-max-batch-size",
+            Kind::Unsigned,
+            "10485760",
+            "Must be at least --audit-log-truncate-max-event-size.",
+        ),
+        Setting::new(
             "audit-webhook-config-file",
             Kind::Path,
             "",
@@ -139,14 +170,14 @@ pub(super) const GROUP: Group = Group {
             "max-requests-inflight",
             Kind::Unsigned,
             "400",
-            "Maximum non-mutating requests in flight. With priority and fairness, the limit is the sum of this and \
-             --max-mutating-requests-inflight.",
+            "Maximum non-mutating requests in flight; 0 for no limit. With priority and fairness, the limit is the sum of this \
+             and --max-mutating-requests-inflight, and must be positive.",
         ),
         Setting::new(
             "max-mutating-requests-inflight",
             Kind::Unsigned,
             "200",
-            "Maximum mutating requests in flight.",
+            "Maximum mutating requests in flight; 0 for no limit.",
         ),
         Setting::new(
             "enable-priority-and-fairness",

@@ -12,6 +12,13 @@ pub struct PortRange {
     pub(super) last: u16,
 }
 
+impl PortRange {
+    /// Whether a port is in the range.
+    pub fn contains(self, port: u16) -> bool {
+        (self.first..=self.last).contains(&port)
+    }
+}
+
 impl Default for PortRange {
     fn default() -> PortRange {
         PortRange { first: 30_000, last: 32_767 }

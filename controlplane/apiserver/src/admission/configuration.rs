@@ -146,6 +146,12 @@ fn apply(
             settings.node_selectors = config.by_namespace;
         }
         "ImagePolicyWebhook" => settings.image_policy = Some(image_policy::read(config, files)?),
+        _ if config["staticManifestsDir"].as_str().is_some_and(|folder| !folder.is_empty()) => {
+            return Err(wrong(
+                "staticManifestsDir",
+                "is not supported; create these webhooks and policies through the API",
+            ));
+        }
         name => {
             settings.others.insert(name.to_owned(), config.to_string().into());
         }
@@ -364,5 +370,9 @@ mod tests {
         let why = "PodSecurity: defaults.warn: must be one of privileged, baseline, restricted";
         assert_eq!(settings(&text).unwrap_err().to_string(), why);
         assert!(settings("kind: Other").is_err());
+        let text = format!(
+            "{BEGIN}- name: ValidatingAdmissionPolicy\n  configuration: {{staticManifestsDir: /a}}\n"
+        );
+        assert!(settings(&text).unwrap_err().to_string().contains("staticManifestsDir: is not supported"));
     }
 }

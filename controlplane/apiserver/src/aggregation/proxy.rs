@@ -76,7 +76,8 @@ fn client_response(call: &StreamRequest<'_>, response: Response<Incoming>) -> Ap
     if forwarding::is_upgrade(call.request.headers()) && status.as_u16() < 400 {
         return unavailable(&format!("invalid upgrade response: status code {}", status.as_u16()));
     }
-    if status.is_redirection() && response.headers().contains_key(header::LOCATION) {
+    let is_redirect = status.is_redirection() && response.headers().contains_key(header::LOCATION);
+    if is_redirect && call.server.behavior.rejects_extension_redirects {
         return response::text(StatusCode::BAD_GATEWAY, REDIRECTED);
     }
     forwarding::client_response(response)

@@ -10,6 +10,7 @@
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,9 +25,9 @@ use keelson_schema::codec::Format;
 
 use super::response_body::{FlowState, LongRunningGuard, RequestGuard, ResponseBody, Source};
 use super::watch_stream::WatchStream;
-use super::{Edge, UserReporter, gzip, websocket};
+use super::{Edge, UserReporter, gzip, policy, websocket};
 use crate::StatusError;
-use crate::access::{Identity, MASTERS};
+use crate::access::{ANONYMOUS, Identity, MASTERS};
 use crate::audit::AuditContext;
 use crate::flowcontrol::{self, Classification, Throttled};
 use crate::metadata;
@@ -55,9 +56,14 @@ impl Edge {
     {
         let audit_id = self.audit_id(request.headers());
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        let accepts_gzip = gzip::is_accepted(request.headers());
-        let trail =
-            self.server.audit.as_ref().map(|audit| AuditContext::begin(audit, &request, &text(&audit_id)));
+        let accepts_gzip = self.policy.compresses && gzip::is_accepted(request.headers());
+        let origin = self.policy.allowed_origin(request.headers());
+        if request.version() == Version::HTTP_2 && self.policy.draws_goaway(&*self.server.ambient) {
+            guard.drain_connection();
+        }
+        let early = self.early_response(&request, origin.is_some());
+        let audit = self.server.audit.as_ref().filter(|_| early.is_none());
+        let trail = audit.map(|audit| AuditContext::begin(audit, &request, &text(&audit_id)));
         if let Some(trail) = &trail {
             request.extensions_mut().insert(trail.clone());
         }
@@ -65,7 +71,10 @@ impl Edge {
             // Extension servers audit the request under the same ID.
             request.headers_mut().insert(AUDIT_ID, audit_id.clone());
         }
-        let answered = AssertUnwindSafe(self.with_timeout(request, &mut guard)).catch_unwind().await;
+        let answered = match early {
+            Some(response) => Ok(response),
+            None => AssertUnwindSafe(self.with_timeout(request, &mut guard)).catch_unwind().await,
+        };
         let mut response = answered.unwrap_or_else(|_| {
             tracing::error!(%method, %uri, ?audit_id, "request handler panicked");
             if let Some(trail) = &trail {
@@ -85,10 +94,11 @@ impl Edge {
         };
         let (mut parts, payload) = response.into_parts();
         guard.code = parts.status.as_u16();
-        if self.server.is_shutting_down() {
+        if self.server.shutdown.has_begun() {
             guard.drain_connection();
         }
         parts.headers.insert(AUDIT_ID, audit_id);
+        self.policy.add_headers(&mut parts.headers, origin);
         let source = match payload {
             Payload::Events(events) => Source::Events(events),
             Payload::Chunks(parts_of_it) if accepts_gzip => {
@@ -110,6 +120,13 @@ impl Edge {
         };
         let source = if method == Method::HEAD { without_body(&mut parts.headers, &source) } else { source };
         Response::from_parts(parts, ResponseBody::new(source, guard))
+    }
+
+    /// The response to a request that reaches no other filter: one during a shutdown, or a browser's preflight.
+    fn early_response<B>(&self, request: &Request<B>, is_allowed_origin: bool) -> Option<ApiResponse> {
+        let refusal =
+            self.is_refusing.load(Ordering::Relaxed).then(|| self.policy.refusal(request)).flatten();
+        refusal.or_else(|| (is_allowed_origin && request.method() == Method::OPTIONS).then(policy::preflight))
     }
 
     /// The client's own id for the request, or a new one.
@@ -166,18 +183,21 @@ impl Edge {
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
     {
-        let is_http2 = request.version() == Version::HTTP_2;
+        // A connection costs more than a request, so an unauthenticated client loses it (CVE-2023-44487).
+        let needs_user = self.policy.drains_unauthenticated && request.version() == Version::HTTP_2;
         let (mut parts, body) = request.into_parts();
         let user = match self.server.require_authenticated(asked, &parts.headers, &parts.extensions).await {
             Ok(user) => user,
             Err(response) => {
-                // A connection costs more than a request, so an unauthenticated client loses it (CVE-2023-44487).
-                if response.status() == StatusCode::UNAUTHORIZED && is_http2 {
+                if needs_user && response.status() == StatusCode::UNAUTHORIZED {
                     guard.drain_connection();
                 }
                 return response;
             }
         };
+        if needs_user && user.user == ANONYMOUS {
+            guard.drain_connection();
+        }
         if let Some(UserReporter(is)) = parts.extensions.get() {
             is(&user.user);
         }
@@ -302,7 +322,11 @@ impl Edge {
         }
         guard.running = running;
         // Initial events are as large as a list; the changes after them are compressed too.
-        if asked.query().flag("sendInitialEvents") == Some(true) && gzip::is_accepted(request.headers()) {
+        let compresses = self.policy.compresses && self.policy.compresses_watch_lists;
+        if compresses
+            && asked.query().flag("sendInitialEvents") == Some(true)
+            && gzip::is_accepted(request.headers())
+        {
             gzip::set_headers(&mut parts.headers);
             return Response::from_parts(parts, Payload::Events(gzip::events(events)));
         }

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use keelson_edge::listener::HEAD_BYTES_MAX;
+
 /// Limits of connections and requests.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -11,17 +13,17 @@ pub struct Limits {
     pub body_bytes_max: usize,
     /// Bytes of all bodies that are held at once. Upstream has no such limit; 600 requests of 3 MiB would be 1.8 GB.
     pub bodies_bytes_max: usize,
-    /// Bytes of the head of a request. Upstream takes 1 MiB; the longest URI our parser takes is 64 KiB, and the longest
-    /// tokens have a quarter of that.
+    /// Bytes of the head of a request; upstream's number. The longest URI that our parser takes is 64 KiB.
     pub head_bytes_max: usize,
-    /// `--request-timeout`: from the request's headers to its response, except for long-running requests. The client gets the
-    /// same time again to read the response.
+    /// `--request-timeout`: from the request's headers to its response, except for long-running requests.
     pub request_time: Duration,
-    /// `--max-requests-inflight`: read-only requests.
+    /// The further time in which the client must read the response, or lose its connection.
+    pub response_time: Duration,
+    /// `--max-requests-inflight`: read-only requests; 0 for no limit.
     pub reads_max: usize,
-    /// `--max-mutating-requests-inflight`: mutating requests.
+    /// `--max-mutating-requests-inflight`: mutating requests; 0 for no limit.
     pub writes_max: usize,
-    /// `--enable-priority-and-fairness`. The total concurrency is then the sum of the two limits above.
+    /// `--enable-priority-and-fairness`. The total concurrency is then the sum of the two limits above, and must be positive.
     pub fair: bool,
     /// Watches of all clients. Upstream has no limit; this one is what a cluster of 5,000 nodes has, and some 2 GB.
     pub watches_max: usize,
@@ -29,19 +31,10 @@ pub struct Limits {
     pub first_request_time: Duration,
     /// How long a connection may lie idle: as long as clients written in Go keep theirs.
     pub idle_time: Duration,
-    /// HTTP/2 requests of a connection at once; upstream's number, which clients know. Watches count too.
+    /// `--http2-max-streams-per-connection`: HTTP/2 requests of a connection at once. Watches count too.
     pub streams_max: u32,
-    /// HTTP/2 requests that a client may abandon at once, and a hundredth as many per second from then on. Controllers end
-    /// all their watches at once when they stop, and no client has a reason for more.
-    pub abandoned_max: u32,
-    /// HTTP/2: the flow control window of a stream.
+    /// HTTP/2: the flow control window of a stream; upstream's number. That of a connection has room for all its streams.
     pub stream_window_bytes: u32,
-    /// HTTP/2: the flow control window of a connection.
-    pub connection_window_bytes: u32,
-    /// HTTP/2: the interval of keep-alive pings to a silent client.
-    pub ping_interval: Duration,
-    /// HTTP/2: the timeout of such a ping.
-    pub ping_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -49,8 +42,9 @@ impl Default for Limits {
         Limits {
             body_bytes_max: 3 << 20,
             bodies_bytes_max: 256 << 20,
-            head_bytes_max: 256 << 10,
+            head_bytes_max: HEAD_BYTES_MAX,
             request_time: Duration::from_secs(60),
+            response_time: Duration::from_secs(60),
             reads_max: 400,
             writes_max: 200,
             fair: true,
@@ -58,11 +52,7 @@ impl Default for Limits {
             first_request_time: Duration::from_secs(32),
             idle_time: Duration::from_secs(90),
             streams_max: 100,
-            abandoned_max: 1_000,
             stream_window_bytes: 256 << 10,
-            connection_window_bytes: 4 << 20,
-            ping_interval: Duration::from_secs(30),
-            ping_timeout: Duration::from_secs(20),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - `system:masters` is exempt, so that an overloaded cluster can be repaired.
-//! - Reads, writes and watches have separate limits.
+//! - Reads, writes and watches have separate limits; a limit of 0 is none.
 //!
 //! Source: k8s.io/apiserver `server/filters/maxinflight.go`.
 
@@ -19,6 +19,8 @@ pub(super) struct MaxInFlight {
     reads: Arc<Semaphore>,
     writes: Arc<Semaphore>,
     watches: Arc<Semaphore>,
+    /// The permits of `reads` and `writes` together.
+    total: usize,
 }
 
 /// A permit; none for an exempt request over the limit.
@@ -39,12 +41,25 @@ impl MaxInFlight {
             places
         };
         // With priority and fairness, these only feed the metrics.
-        let most = |own| if limits.fair { limits.reads_max + limits.writes_max } else { own };
+        let most = |own: usize| match own {
+            _ if limits.fair => {
+                limits.reads_max.saturating_add(limits.writes_max).min(Semaphore::MAX_PERMITS)
+            }
+            0 => Semaphore::MAX_PERMITS,
+            own => own.min(Semaphore::MAX_PERMITS),
+        };
+        let (reads, writes) = (most(limits.reads_max), most(limits.writes_max));
         MaxInFlight {
-            reads: shown("readOnly", most(limits.reads_max)),
-            writes: shown("mutating", most(limits.writes_max)),
+            reads: shown("readOnly", reads),
+            writes: shown("mutating", writes),
             watches: places(limits.watches_max),
+            total: reads + writes,
         }
+    }
+
+    /// Whether a request is in flight that is not long-running.
+    pub(super) fn has_requests(&self) -> bool {
+        self.reads.available_permits() + self.writes.available_permits() < self.total
     }
 
     /// Acquires a permit. An exempt request is never rejected.
@@ -83,5 +98,20 @@ mod tests {
         assert!(paths.iter().all(|(method, path)| matches!(take(method, path, true), Ok(None))));
         drop(held);
         assert!(paths.iter().all(|(method, path)| matches!(take(method, path, false), Ok(Some(_)))));
+    }
+
+    #[test]
+    fn a_limit_of_zero_is_none() {
+        for (reads_max, writes_max, expected) in [(0, 0, (999, 999)), (0, 2, (999, 2)), (2, 0, (2, 999))] {
+            let limits = Limits { reads_max, writes_max, fair: false, ..Limits::default() };
+            let places = MaxInFlight::new(&limits, &Metrics::default());
+            let admitted = |method: &str| {
+                let request = Request::builder().method(method).uri("/api/v1/pods").body(()).unwrap();
+                let asked = RequestHead::new(&request).unwrap();
+                let held: Vec<_> = (0..999).map_while(|_| places.acquire(&asked, false).ok()).collect();
+                held.len()
+            };
+            assert_eq!((admitted("GET"), admitted("POST")), expected);
+        }
     }
 }

@@ -1,13 +1,13 @@
 //! The HTTP layer of the API server, with the limits that protect it.
 //!
-//! [`Edge`] serves whole connections, or single requests ([`RequestService`]) for a listener that speaks HTTP itself.
+//! [`Edge`] serves listening sockets ([`Edge::listen`]), or single requests ([`RequestService`]).
 //!
 //! ```text
 //! connection ──> filters (timeout, authentication, flow control, authorization, body) ──> server ──> gzip ──> response_body
 //! ```
 //!
 //! # Invariants
-//! - Nothing is known here of sockets, TLS or certificates.
+//! - Sockets, TLS and the framing of HTTP are left to `keelson_edge`.
 //! - Everything a client can make the server hold or wait for has a limit in [`Limits`].
 //! - A failure in one request affects no other.
 //!
@@ -19,26 +19,31 @@ mod filters;
 mod gzip;
 mod limits;
 mod max_in_flight;
+mod policy;
 mod response_body;
 mod service;
 mod traffic;
 mod watch_stream;
 pub(crate) mod websocket;
 
+pub use connection::Identify;
 pub use limits::Limits;
+pub use policy::{OriginPattern, Policy};
 pub use response_body::ResponseBody;
 pub use service::RequestService;
 
 use std::fmt;
 use std::sync::Arc;
-
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use hyper_util::server::conn::auto;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use crate::flowcontrol::FlowControl;
 use crate::server::Server;
 use bodies::BodyReader;
 use max_in_flight::MaxInFlight;
+
+/// The pause between two looks at the requests that a shutdown waits for.
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A callback in a request's extensions that receives the authenticated user's name, so that a listener can share its threads
 /// fairly among users.
@@ -51,32 +56,55 @@ pub struct Edge {
     in_flight: MaxInFlight,
     flows: Option<FlowControl>,
     bodies: BodyReader,
-    http: auto::Builder<TokioExecutor>,
+    policy: Policy,
+    /// Whether new requests are refused, because the server shuts down.
+    is_refusing: AtomicBool,
 }
 
 impl Edge {
     /// An edge around a server.
     pub fn new(server: Arc<Server>, limits: Limits) -> Arc<Edge> {
-        let mut http = auto::Builder::new(TokioExecutor::new());
-        http.http1()
-            .timer(TokioTimer::new())
-            .header_read_timeout(limits.idle_time)
-            .max_buf_size(limits.head_bytes_max);
-        http.http2()
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(limits.streams_max)
-            .max_header_list_size(u32::try_from(limits.head_bytes_max).unwrap_or(u32::MAX))
-            .initial_stream_window_size(limits.stream_window_bytes)
-            .initial_connection_window_size(limits.connection_window_bytes)
-            .keep_alive_interval(limits.ping_interval)
-            .keep_alive_timeout(limits.ping_timeout);
+        Edge::with_policy(server, limits, Policy::default())
+    }
+
+    /// The same with other settings of the optional filters.
+    pub fn with_policy(server: Arc<Server>, limits: Limits, policy: Policy) -> Arc<Edge> {
         let places = MaxInFlight::new(&limits, server.metrics());
-        let seats = limits.reads_max + limits.writes_max;
+        let seats = limits.reads_max.saturating_add(limits.writes_max);
         let flows = limits.fair.then(|| {
             FlowControl::new(seats, Arc::clone(&server.ambient), server.metrics().flow_control.clone())
         });
         let bodies = BodyReader::new(limits.body_bytes_max, limits.bodies_bytes_max);
-        Arc::new(Edge { server, limits, in_flight: places, flows, bodies, http })
+        Arc::new(Edge {
+            server,
+            limits,
+            in_flight: places,
+            flows,
+            bodies,
+            policy,
+            is_refusing: AtomicBool::new(false),
+        })
+    }
+
+    /// The part of a shutdown during which the port stays open, if the policy asks for one: new requests are refused until those
+    /// in flight are answered and the watches have ended, or their time is over.
+    pub async fn drain(&self) {
+        let (Server { shutdown, ambient, .. }, policy) = (&*self.server, &self.policy);
+        if !policy.sends_retry_after && policy.watch_grace.is_zero() {
+            return;
+        }
+        self.is_refusing.store(true, Ordering::Relaxed);
+        shutdown.begin(policy.watch_grace);
+        let begun = ambient.uptime();
+        loop {
+            let passed = ambient.uptime() - begun;
+            let has_requests = passed < self.limits.request_time && self.in_flight.has_requests();
+            let has_watches = passed < policy.watch_grace && shutdown.watches.load(Ordering::Relaxed) > 0;
+            if !has_requests && !has_watches {
+                return;
+            }
+            ambient.sleep(DRAIN_CHECK_INTERVAL).await;
+        }
     }
 
     /// Keeps the priority and fairness configuration in sync with the cluster's objects, until it is dropped.

@@ -45,10 +45,7 @@ pub struct ResponseBody {
 }
 
 impl ResponseBody {
-    pub(super) fn new(source: Source, mut guard: RequestGuard) -> ResponseBody {
-        if matches!(&source, Source::Whole(bytes) if bytes.is_empty()) {
-            guard.mark_delivered();
-        }
+    pub(super) fn new(source: Source, guard: RequestGuard) -> ResponseBody {
         ResponseBody { source, guard }
     }
 }
@@ -79,9 +76,6 @@ impl Body for ResponseBody {
             },
         };
         guard.bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
-        if chunk.is_none() || matches!(source, Source::Whole(rest) if rest.is_empty()) {
-            guard.mark_delivered();
-        }
         Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))
     }
 
@@ -116,7 +110,7 @@ impl Drop for LongRunningGuard {
 pub(super) struct RequestGuard {
     server: Arc<Server>,
     begun: Duration,
-    /// None if an outside listener manages the connection.
+    /// None for a request that came without a connection.
     open_request: Option<OpenRequest>,
     /// The request's metric labels, if it is counted.
     pub(super) series: Option<Series>,
@@ -157,13 +151,6 @@ impl RequestGuard {
             running: None,
             flow: FlowState::default(),
             proxied: None,
-        }
-    }
-
-    /// Records that the client has the whole response.
-    fn mark_delivered(&mut self) {
-        if let Some(open_request) = &mut self.open_request {
-            open_request.delivered();
         }
     }
 

@@ -1,7 +1,6 @@
-//! The API server as a tower service, for a listener that speaks HTTP itself.
+//! The API server as a tower service.
 //!
 //! # Invariants
-//! - A request is answered as on a connection of [`Edge::serve`].
 //! - The caller's identity is in the request's extensions ([`crate::access::Identity`]).
 
 use std::convert::Infallible;
@@ -15,6 +14,7 @@ use http_body::Body;
 
 use super::Edge;
 use super::response_body::{RequestGuard, ResponseBody};
+use super::traffic::Traffic;
 
 /// A service for any listener.
 #[derive(Clone, Debug)]
@@ -39,9 +39,12 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let edge = Arc::clone(&self.0);
-        let guard = RequestGuard::new(Arc::clone(&edge.server), None);
+        let open_request = request.extensions_mut().remove::<Arc<Traffic>>().map(|traffic| {
+            traffic.begin(edge.server.ambient.uptime() + edge.limits.request_time + edge.limits.response_time)
+        });
+        let guard = RequestGuard::new(Arc::clone(&edge.server), open_request);
         Box::pin(async move { Ok(edge.handle(request, guard).await) })
     }
 }

@@ -9,12 +9,13 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use futures::future::{self, BoxFuture};
+use futures::future::{self, BoxFuture, MaybeDone};
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 
@@ -26,7 +27,7 @@ pub(super) struct WatchStream {
     events: BoxStream<'static, Bytes>,
     server: Arc<Server>,
     counts: Option<EventCounts>,
-    shutdown: BoxFuture<'static, ()>,
+    shutdown: MaybeDone<BoxFuture<'static, ()>>,
     /// The waker that is registered with `shutdown`.
     shutdown_waker: Option<Waker>,
     seat: SeatState,
@@ -53,7 +54,8 @@ impl WatchStream {
         counts: Option<EventCounts>,
         seat: Option<Seat>,
     ) -> WatchStream {
-        let left = server.shutdown_signal().boxed();
+        server.shutdown.watches.fetch_add(1, Ordering::Relaxed);
+        let left = future::maybe_done(server.shutdown.end_of_watch(&server.ambient).boxed());
         WatchStream {
             events,
             server,
@@ -78,12 +80,18 @@ impl WatchStream {
     }
 }
 
+impl Drop for WatchStream {
+    fn drop(&mut self) {
+        self.server.shutdown.watches.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Stream for WatchStream {
     type Item = Bytes;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let watched = &mut *self;
-        if watched.server.is_shutting_down() {
+        if watched.server.shutdown.has_begun() && watched.shutdown.poll_unpin(context).is_ready() {
             return Poll::Ready(None);
         }
         if let Poll::Ready(event) = watched.events.poll_next_unpin(context) {

@@ -40,6 +40,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use keelson_edge::listener::{HEAD_BYTES_MAX, HEADERS_MAX};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
@@ -178,6 +179,9 @@ impl Outgoing {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIME)
             .pool_max_idle_per_host(IDLE_MAX)
+            .http1_max_headers(HEADERS_MAX)
+            .http1_max_buf_size(HEAD_BYTES_MAX)
+            .http2_max_header_list_size(HEAD_BYTES_MAX as u32)
             .build(connector);
         let mut clients = self.clients.lock();
         if clients.len() >= PEERS_MAX {

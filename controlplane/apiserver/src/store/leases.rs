@@ -1,7 +1,7 @@
 //! The lease manager. Keys with a TTL share leases, since a lease per key would cost an extra write each.
 //!
 //! # Invariants
-//! - A key lives at least for its TTL, and at most a twentieth of that, or a minute, longer.
+//! - A key lives at least for its TTL, and at most a twentieth of that, or the time of reuse, longer.
 //!
 //! Source: k8s.io/apiserver `storage/etcd3/lease_manager.go`.
 
@@ -14,8 +14,6 @@ use parking_lot::Mutex;
 use super::{Lease, Store, StoreError};
 use crate::server::{Ambient, Sleep};
 
-/// How long a lease is reused for new keys, at most.
-const SHARED_SECONDS_MAX: u64 = 60;
 /// Keys of a lease: they are all deleted in one revision when it ends.
 const KEYS_MAX: usize = 1000;
 
@@ -34,20 +32,21 @@ struct Shared {
 }
 
 impl Leases {
-    /// A lease for a key with this TTL.
+    /// A lease for a key with this TTL. It is reused for new keys for at most `reuse_seconds`.
     ///
     /// # Errors
     /// The lease grant failed.
     pub async fn for_ttl(
         &self,
         seconds: u64,
+        reuse_seconds: u64,
         store: &Arc<dyn Store>,
         ambient: &Arc<dyn Ambient>,
     ) -> Result<Lease, StoreError> {
         if let Some(lease) = self.shared(seconds) {
             return Ok(lease);
         }
-        let shared_for = SHARED_SECONDS_MAX.min(seconds / 20);
+        let shared_for = reuse_seconds.min(seconds / 20);
         let lease = store.lease(seconds + shared_for).await?;
         let ends = ambient.sleep(Duration::from_secs(shared_for));
         // Concurrent requests each get a lease; the later one is reused.

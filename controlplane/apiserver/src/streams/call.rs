@@ -5,11 +5,12 @@
 //!
 //! Source: k8s.io/apimachinery `util/proxy/dial.go`.
 
-use http::header::{HOST, HeaderValue};
+use http::header::{HOST, HeaderValue, UPGRADE};
 use http::{HeaderMap, Method, Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use keelson_edge::listener::{HEAD_BYTES_MAX, HEADERS_MAX};
 
 use super::network::Network;
 use super::pods::Location;
@@ -44,7 +45,10 @@ pub(super) async fn send(
     body: OutgoingBody,
 ) -> Result<Response<Incoming>, CallError> {
     let stream = network.connect(&location.peer).await.map_err(CallError::Dial)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(CallError::Http)?;
+    let stream = if headers.contains_key(UPGRADE) { network.for_upgrade(stream) } else { stream };
+    let mut http = http1::Builder::new();
+    http.max_headers(HEADERS_MAX).max_buf_size(HEAD_BYTES_MAX);
+    let (mut sender, connection) = http.handshake(TokioIo::new(stream)).await.map_err(CallError::Http)?;
     // The task ends when the response body is dropped.
     tokio::spawn(connection.with_upgrades());
     if !headers.contains_key(HOST)

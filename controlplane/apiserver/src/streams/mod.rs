@@ -25,6 +25,7 @@ mod pods;
 pub(crate) mod proxied;
 mod proxy;
 mod spdy;
+mod throttled;
 mod translator;
 mod tunnel;
 pub(crate) mod upgrade;
@@ -35,6 +36,7 @@ pub(crate) use proxied::ProxiedRequest;
 pub(crate) use proxy::PATH_ESCAPES;
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -44,7 +46,7 @@ use keelson_schema::Object;
 use crate::catalog::ServedResource;
 use crate::request::{Query, RequestInfo};
 use crate::response::ApiResponse;
-use crate::server::Server;
+use crate::server::{Ambient, Server};
 use crate::status_error::Qualified;
 use crate::{StatusError, names, storage_codec};
 
@@ -58,6 +60,13 @@ impl Streams {
     /// Reaches backends through `network`.
     pub fn new(network: Arc<dyn Network>, kubelets: Kubelets) -> Streams {
         Streams { network, kubelets }
+    }
+
+    /// Limits each direction of each upgraded connection to `rate` bytes per second.
+    #[must_use]
+    pub fn throttled(mut self, rate: NonZeroU64, ambient: Arc<dyn Ambient>) -> Streams {
+        self.network = Arc::new(throttled::Throttled { network: self.network, ambient, rate });
+        self
     }
 }
 

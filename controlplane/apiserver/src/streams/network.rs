@@ -65,6 +65,11 @@ pub trait Network: Send + Sync {
     /// # Errors
     /// In Go's words, as above.
     fn resolve(&self, host: &str) -> BoxFuture<'static, Result<Vec<IpAddr>, String>>;
+
+    /// Prepares a connection that is to be upgraded.
+    fn for_upgrade(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+        stream
+    }
 }
 
 /// A network in which every dial fails.

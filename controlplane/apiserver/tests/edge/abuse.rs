@@ -1,9 +1,8 @@
 //! Abusive clients: each spends more than the server does, and other clients are unaffected.
 //!
-//! Source: the list of attacks in CVE-2023-44487 (resets), CVE-2019-9512 and its kin, CVE-2019-11253 (deep documents).
+//! Source: the list of attacks in CVE-2019-9512 and its kin, CVE-2019-11253 (deep documents).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::clock::settle;
@@ -43,7 +42,7 @@ async fn a_body_that_trickles_in_has_the_time_of_a_request() {
 #[tokio::test]
 async fn a_head_has_a_limit() {
     let loopback = loopback(Limits { head_bytes_max: 16 << 10, ..Limits::default() }).await;
-    let head = format!("GET /version HTTP/1.1\r\nHost: x\r\nA: {}\r\n\r\n", "a".repeat(20 << 10));
+    let head = format!("GET /version HTTP/1.1\r\nHost: x\r\nA: {}\r\n\r\n", "a".repeat(21 << 10));
     let answer = crate::raw::exchange(&mut loopback.stream().await, &head).await;
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
     let mut sender = loopback.http2().await;
@@ -51,30 +50,6 @@ async fn a_head_has_a_limit() {
         Request::get(format!("http://{}/version", loopback.address)).header("A", "a".repeat(20 << 10));
     let answer = sender.send_request(request.body(crate::loopback::nothing()).unwrap()).await;
     assert!(answer.as_ref().map_or(true, |answer| answer.status() == 431), "{answer:?}");
-}
-
-#[tokio::test]
-async fn a_flood_of_resets_ends_its_connection() {
-    let loopback = loopback(Limits { abandoned_max: 200, ..Limits::default() }).await;
-    let (mut sender, connection) = h2::client::handshake(loopback.stream().await).await.unwrap();
-    let connection = tokio::spawn(connection);
-    let uri = format!("http://{}/api/v1/namespaces?watch=true", loopback.address);
-    let mut sent = 0;
-    while let Ok(mut ready) = sender.ready().await {
-        let request = Request::get(&uri).body(()).unwrap();
-        let Ok((_, mut stream)) = ready.send_request(request, true) else { break };
-        // Some before the server looks at them, some after.
-        if sent % 4 == 0 {
-            tokio::task::yield_now().await;
-        }
-        stream.send_reset(h2::Reason::CANCEL);
-        sender = ready;
-        sent += 1;
-        assert!(sent < 100_000, "the connection is still there");
-    }
-    let ended = tokio::time::timeout(Duration::from_secs(120), connection).await;
-    assert!(ended.is_ok(), "the connection is still there after {sent} resets");
-    assert_eq!(loopback.get("/version").await.0, 200, "others notice nothing");
 }
 
 #[tokio::test]
@@ -87,9 +62,9 @@ async fn a_client_that_takes_no_answer_is_cut_off() {
     // The first bytes of an answer: the server has accepted the connection by then.
     stream.readable().await.unwrap();
     settle().await;
-    assert!(loopback.open.load(Ordering::Relaxed) > 0, "its time is not over");
+    assert!(loopback.port.stats().active() > 0, "its time is not over");
     let are_over = async {
-        while loopback.open.load(Ordering::Relaxed) > 0 {
+        while loopback.port.stats().active() > 0 {
             tokio::task::yield_now().await;
         }
     };

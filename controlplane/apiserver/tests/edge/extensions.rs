@@ -8,6 +8,7 @@ use http::{Request, StatusCode};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use keelson_apiserver::aggregation;
+use keelson_apiserver::behavior::Behavior;
 use keelson_apiserver::edge::Limits;
 use keelson_apiserver::outgoing::{Network, Stream};
 use keelson_apiserver::server::Server;
@@ -61,7 +62,12 @@ impl Network for Here {
 
 /// A server with an extension server that can be asked.
 async fn server() -> Loopback {
-    let build = |server: Server| server.with_network(Arc::new(Here::new()));
+    server_with(Behavior::default()).await
+}
+
+/// The same with other settings of its handlers.
+async fn server_with(behavior: Behavior) -> Loopback {
+    let build = |server: Server| server.with_network(Arc::new(Here::new())).with_behavior(behavior);
     let store = Arc::new(Memory::default());
     let server = Loopback::built(store, Limits::default(), Some(crate::common::admin()), build).await;
     server.create("/api/v1/namespaces", r#"{"metadata":{"name":"n"}}"#).await;
@@ -127,4 +133,18 @@ async fn an_extension_server_cannot_redirect() {
     let _ = stream.read_to_string(&mut text).await;
     assert!(text.starts_with("HTTP/1.1 403 "), "{text}");
     assert!(!text.contains("<a href"), "the extension server answered: {text}");
+}
+
+#[tokio::test]
+async fn redirects_are_forwarded_on_request() {
+    let server = server_with(Behavior { rejects_extension_redirects: false, ..Behavior::default() }).await;
+    assert_eq!(server.get(&format!("{THINGS}/moved/b")).await.0, StatusCode::FOUND);
+}
+
+#[tokio::test]
+async fn an_extension_server_may_answer_with_many_headers() {
+    let server = server().await;
+    let request = format!("GET {THINGS}/many-headers HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    let answer = crate::raw::exchange(&mut server.stream().await, &request).await;
+    assert_eq!(answer.matches("x-a: ").count(), 1000, "{answer}");
 }

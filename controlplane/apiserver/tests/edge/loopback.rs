@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode};
@@ -12,13 +11,13 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use keelson_apiserver::access::Identity;
 use keelson_apiserver::admission::Settings;
-use keelson_apiserver::edge::{Edge, Limits};
+use keelson_apiserver::edge::{Edge, Limits, Policy};
 use keelson_apiserver::health::Check;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::Store;
 use keelson_schema::Schema;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 use crate::clock::Clock;
 
@@ -28,8 +27,8 @@ pub(crate) struct Loopback {
     pub(crate) server: Arc<Server>,
     pub(crate) address: SocketAddr,
     pub(crate) clock: Arc<Clock>,
-    /// The open connections.
-    pub(crate) open: Arc<AtomicUsize>,
+    pub(crate) edge: Arc<Edge>,
+    pub(crate) port: Arc<keelson_edge::listener::Server>,
 }
 
 impl Loopback {
@@ -61,6 +60,17 @@ impl Loopback {
         who: Option<Identity>,
         build: impl FnOnce(Server) -> Server,
     ) -> Loopback {
+        Loopback::with_policy(store, limits, Policy::default(), who, build)
+    }
+
+    /// The same with other settings of the optional filters.
+    pub(crate) fn with_policy(
+        store: Arc<dyn Store>,
+        limits: Limits,
+        policy: Policy,
+        who: Option<Identity>,
+        build: impl FnOnce(Server) -> Server,
+    ) -> Loopback {
         let options = Options {
             served_versions: ServedVersions::default(),
             address: String::new(),
@@ -71,22 +81,9 @@ impl Loopback {
         let clock = Arc::new(Clock::default());
         let server = Server::new(Schema::current(), store, clock.clone(), options).with_admission(&admission);
         let server = Arc::new(build(server));
-        let edge = Edge::new(Arc::clone(&server), limits);
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let open = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&open);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                counted.fetch_add(1, Ordering::Relaxed);
-                let (served, counted) = (Arc::clone(&edge).serve(stream, who.clone()), Arc::clone(&counted));
-                tokio::spawn(async move {
-                    served.await;
-                    counted.fetch_sub(1, Ordering::Relaxed);
-                });
-            }
-        });
-        Loopback { server, address, clock, open }
+        let edge = Edge::with_policy(Arc::clone(&server), limits, policy);
+        let (address, port) = crate::port::listen(&edge, who);
+        Loopback { server, edge, address, clock, port }
     }
 
     pub(crate) async fn stream(&self) -> TcpStream {

@@ -9,6 +9,8 @@ mod extensions;
 mod health;
 mod loopback;
 mod metrics;
+#[path = "../common/port.rs"]
+mod port;
 mod raw;
 mod requests;
 mod streams;

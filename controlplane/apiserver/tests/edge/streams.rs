@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -14,7 +15,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use keelson_apiserver::edge::Limits;
-use keelson_apiserver::server::Server;
+use keelson_apiserver::server::{Ambient, Server};
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::streams::{Kubelets, Network, Peer, Stream, Streams, Trust};
 use keelson_schema::{Object, Value};
@@ -23,6 +24,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role};
 
+use crate::clock::Clock;
 use crate::loopback::Loopback;
 
 const PODS: &str = "/api/v1/namespaces/n/pods";
@@ -64,6 +66,10 @@ pub(crate) async fn agent(mut request: Request<Incoming>) -> Result<Response<Ful
         let refused = Response::builder().status(500).body("it was told a secret".into());
         return Ok(refused.unwrap());
     }
+    if asked.contains("many-headers") {
+        let many = (0..1000).fold(Response::builder(), |response, _| response.header("x-a", "a".repeat(500)));
+        return Ok(many.body(Full::default()).unwrap());
+    }
     if asked.contains("/moved/") {
         let elsewhere = Response::builder().status(302).header("location", "https://192.0.2.9/secrets");
         return Ok(elsewhere.body("elsewhere".into()).unwrap());
@@ -95,6 +101,11 @@ pub(crate) async fn agent(mut request: Request<Incoming>) -> Result<Response<Ful
 
 /// A server whose pod `a` is on a node with such an agent, and `b` on one without.
 async fn server() -> Loopback {
+    server_with(|streams| streams).await
+}
+
+/// The same with other settings of its streams.
+async fn server_with(change: impl FnOnce(Streams) -> Streams) -> Loopback {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let streams = Streams::new(Arc::new(Here(listener.local_addr().unwrap().port())), Kubelets::default());
     tokio::spawn(async move {
@@ -105,7 +116,7 @@ async fn server() -> Loopback {
             tokio::spawn(connection);
         }
     });
-    let build = |server: Server| server.with_streams(streams);
+    let build = |server: Server| server.with_streams(change(streams));
     let server =
         Loopback::built(Arc::new(Memory::default()), Limits::default(), Some(crate::common::admin()), build)
             .await;
@@ -165,6 +176,32 @@ async fn a_log_comes_from_the_kubelet_of_the_pods_node() {
     let (status, text) = server.get(&format!("{PODS}/b/log")).await;
     let why = r#"Get \"https://192.0.2.7:1/containerLogs/n/b/c\": dial tcp 192.0.2.7:1: connect: connection refused"#;
     assert!(status == 500 && text.contains(why), "{text}");
+}
+
+#[tokio::test]
+async fn a_backend_may_answer_with_many_headers() {
+    let server = server().await;
+    let request = format!("GET {PODS}/a/proxy/many-headers HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    let answer = crate::raw::exchange(&mut server.stream().await, &request).await;
+    assert_eq!(answer.matches("x-a: ").count(), 1000, "{answer}");
+}
+
+#[tokio::test]
+async fn an_upgraded_connection_keeps_to_its_rate() {
+    let clock = Arc::new(Clock::default());
+    let server = server_with(|streams| streams.throttled(100.try_into().unwrap(), clock.clone())).await;
+    let exchange = async {
+        let answer = server.send(upgrade("a/exec?command=x&stdout=1", "SPDY/3.1").body("").unwrap()).await;
+        let mut stream = TokioIo::new(hyper::upgrade::on(answer).await.unwrap());
+        stream.write_all(b"ping").await.unwrap();
+        let mut text = String::new();
+        stream.read_to_string(&mut text).await.unwrap();
+        text
+    };
+    assert!(clock.pass_until(exchange).await.ends_with("ping"));
+    // Each direction carries more than a hundred bytes of headers.
+    assert!(clock.uptime() >= Duration::from_secs(2), "{:?}", clock.uptime());
+    assert_eq!(server.get(&format!("{PODS}/a/log")).await.0, 200, "other requests need no time");
 }
 
 #[tokio::test]

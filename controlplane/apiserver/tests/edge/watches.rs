@@ -7,11 +7,12 @@ use std::time::Duration;
 use crate::loopback::{Loopback, piece};
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
-use futures::StreamExt;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, FuturesUnordered};
+use futures::{FutureExt, StreamExt};
 use http::Request;
-use keelson_apiserver::edge::Limits;
+use keelson_apiserver::edge::{Limits, Policy};
 use keelson_apiserver::response::Payload;
+use keelson_apiserver::server::Ambient;
 use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
@@ -251,4 +252,49 @@ async fn a_handshake_is_refused_as_upstream_refuses_it() {
     assert_eq!(open(&loopback, &[]).await.unwrap_err(), 403, "who does not say its origin");
     assert_eq!(open(&loopback, &[ORIGIN, ("Sec-WebSocket-Protocol", "a, b")]).await.unwrap_err(), 400);
     assert_eq!(open(&loopback, &[ORIGIN, ("Sec-WebSocket-Version", "8")]).await.unwrap_err(), 400);
+}
+
+#[tokio::test]
+async fn an_idle_connection_ends_and_one_with_a_watch_does_not() {
+    let loopback = loopback().await;
+    let get = |path: &str| {
+        Request::get(format!("http://localhost{path}")).body(crate::loopback::nothing()).unwrap()
+    };
+    let (mut idle, mut watching) = (loopback.http2().await, loopback.http2().await);
+    assert_eq!(idle.send_request(get("/version")).await.unwrap().status(), 200);
+    let _watch = watching.send_request(get(WATCH)).await.unwrap();
+    let is_closed = async {
+        while !idle.is_closed() {
+            tokio::task::yield_now().await;
+        }
+    };
+    loopback.clock.pass_until(is_closed).await;
+    assert!(loopback.clock.uptime() >= Duration::from_secs(90));
+    for _ in 0..10 {
+        loopback.clock.advance(Duration::from_secs(60));
+        crate::clock::settle().await;
+    }
+    assert_eq!(watching.send_request(get("/version")).await.unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn with_a_grace_period_watches_end_one_by_one() {
+    let policy = Policy { watch_grace: Duration::from_secs(10), ..Policy::default() };
+    let admin = Some(crate::common::admin());
+    let loopback =
+        Loopback::with_policy(Arc::new(Memory::default()), Limits::default(), policy, admin, |server| server);
+    let mut ends = FuturesUnordered::new();
+    for _ in 0..3 {
+        let mut body = loopback.send(Request::get(WATCH).body("").unwrap()).await.into_body();
+        ends.push(async move { piece(&mut body).await });
+    }
+    let edge = Arc::clone(&loopback.edge);
+    let drained = tokio::spawn(async move { edge.drain().await });
+    assert_eq!(ends.next().await, Some(None));
+    let (status, text) = loopback.get(WATCH).await;
+    assert!(status == 503 && text.contains("apiserver is shutting down"), "{text}");
+    crate::clock::settle().await;
+    assert!(ends.next().now_or_never().is_none(), "the turn of the others has not come");
+    loopback.clock.pass_until(drained).await.unwrap();
+    assert_eq!(ends.collect::<Vec<_>>().await, [None, None]);
 }

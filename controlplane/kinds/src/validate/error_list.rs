@@ -23,12 +23,19 @@ const NEGATIVE: &str = "must be greater than or equal to 0";
 #[derive(Debug, Default)]
 pub(crate) struct ErrorList {
     errors: Vec<FieldError>,
+    /// The cluster's policy on privileged containers, which every kind with a pod template needs.
+    pub(crate) forbids_privileged: bool,
 }
 
 /// Checks a string and returns the error messages.
 pub(crate) type FormatCheck = fn(&str) -> Vec<String>;
 
 impl ErrorList {
+    /// An empty list for a validation by `rules`.
+    pub(crate) fn new(rules: &super::Rules) -> ErrorList {
+        ErrorList { errors: Vec::new(), forbids_privileged: rules.forbids_privileged }
+    }
+
     /// The errors, deduplicated as upstream does.
     pub(crate) fn into_errors(self) -> Vec<FieldError> {
         let mut texts = HashSet::with_capacity(self.errors.len());

@@ -84,7 +84,7 @@ fn with<T>(object: Object, run: impl FnOnce(&FieldRef) -> T) -> T {
 /// Validates a create.
 pub fn created(rules: &Rules, namespaced: bool, form: NameValidator, object: Object) -> ValidationResult {
     with(object, |object| {
-        let mut out = ErrorList::default();
+        let mut out = ErrorList::new(rules);
         match rules.created {
             Some(created) => created(&mut out, object),
             None => metadata::created(&mut out, &object.get("metadata"), namespaced, form),
@@ -127,7 +127,7 @@ pub fn updated(rules: &Rules, part: Part, namespaced: bool, object: Object, old:
     with(object, |object| {
         with(old, |old| {
             let (metadata, old_metadata) = (object.get("metadata"), old.get("metadata"));
-            let mut out = ErrorList::default();
+            let mut out = ErrorList::new(rules);
             metadata::common(&mut out, &metadata, namespaced, segment_name);
             metadata::common_update(&mut out, &metadata, &old_metadata);
             let updated = match part {

@@ -32,6 +32,8 @@ pub struct Rules {
     pub(super) resized: Option<Updated>,
     pub(super) warnings: Option<Warnings>,
     pub(super) status_warnings: Option<fn(&FieldRef) -> Vec<String>>,
+    /// `--allow-privileged=false`: privileged and host process containers are invalid.
+    pub forbids_privileged: bool,
 }
 
 impl Rules {
@@ -46,6 +48,7 @@ impl Rules {
             resized: None,
             warnings: None,
             status_warnings: None,
+            forbids_privileged: false,
         }
     }
 

@@ -47,6 +47,9 @@ pub(super) async fn validate(server: &Server, claims: &Value, token: &str) -> Re
     if subject != format!("system:serviceaccount:{namespace}:{name}") {
         return Err("sub claim is invalid".to_owned());
     }
+    if !server.behavior.looks_up_legacy_tokens {
+        return Ok(account_identity(namespace, &account));
+    }
     let held =
         lookup::object(server, "secrets", namespace, secret).await.map_err(|refusal| refusal.message)?;
     let held = held.filter(is_live).ok_or("Token has been invalidated")?;
@@ -74,4 +77,63 @@ pub(super) async fn validate(server: &Server, claims: &Value, token: &str) -> Re
 
 fn is_live(object: &Object) -> bool {
     lookup::metadata(object, "deletionTimestamp").is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use keelson_schema::Schema;
+
+    use super::*;
+    use crate::behavior::Behavior;
+    use crate::served_versions::ServedVersions;
+    use crate::server::{Ambient, Options, Sleep};
+    use crate::store::memory::Memory;
+
+    struct Still;
+
+    impl Ambient for Still {
+        fn now(&self) -> String {
+            String::new()
+        }
+
+        fn uptime(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn sleep(&self, _: Duration) -> Sleep {
+            Box::pin(std::future::pending())
+        }
+
+        fn random(&self, _: &mut [u8]) {}
+    }
+
+    #[tokio::test]
+    async fn a_token_without_its_secret_is_valid_only_without_the_lookup() {
+        let claims = serde_json::json!({
+            "sub": "system:serviceaccount:n:a",
+            "kubernetes.io/serviceaccount/namespace": "n",
+            "kubernetes.io/serviceaccount/secret.name": "s",
+            "kubernetes.io/serviceaccount/service-account.name": "a",
+            "kubernetes.io/serviceaccount/service-account.uid": "1",
+        });
+        for (looks_up_legacy_tokens, expected) in
+            [(true, "Token has been invalidated"), (false, "system:serviceaccount:n:a")]
+        {
+            let options = Options {
+                served_versions: ServedVersions::default(),
+                address: String::new(),
+                version: "{}".into(),
+            };
+            let server =
+                Server::new(Schema::current(), Arc::new(Memory::default()), Arc::new(Still), options);
+            let server = server.with_behavior(Behavior { looks_up_legacy_tokens, ..Behavior::default() });
+            assert_eq!(
+                validate(&server, &claims, "token").await.map_or_else(|why| why, |who| who.user),
+                expected
+            );
+        }
+    }
 }

@@ -34,8 +34,6 @@ use crate::store::{At, Change, Range, StoreError, StoredObject};
 use events::Events;
 use timer::Timer;
 
-/// A watch without a timeout ends after 30 to 60 minutes, so that watches that began together do not end together.
-const SECONDS_MIN: u64 = 1800;
 /// The batch size for initial objects, which bounds the memory of a stalled client.
 const STEP_BYTES: usize = 32 << 10;
 /// The annotation of the bookmark after the initial events.
@@ -70,7 +68,8 @@ impl Call<'_> {
     fn default_seconds(&self) -> u64 {
         let mut random = [0; 2];
         self.server.ambient.random(&mut random);
-        SECONDS_MIN + u64::from(u16::from_be_bytes(random)) % SECONDS_MIN
+        let least = self.server.behavior.watch_seconds_min;
+        least.saturating_add(least.saturating_mul(u16::from_be_bytes(random).into()) >> u16::BITS)
     }
 
     /// The event stream. The inner error means that this server did not reach the resource version of the initial events;

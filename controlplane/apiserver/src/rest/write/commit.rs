@@ -40,10 +40,10 @@ impl Call<'_> {
         value: Bytes,
         extras: &TxnExtras,
     ) -> Result<Outcome, StatusError> {
-        let (Server { ambient, leases, .. }, store) = (self.server, self.store);
-        let lease = match self.strategy.ttl_seconds {
-            Some(seconds) => leases.for_ttl(seconds, store, ambient).await,
-            None => Ok(0),
+        let (Server { ambient, leases, behavior, .. }, store) = (self.server, self.store);
+        let lease = match self.strategy.ttl_seconds.map(|own| behavior.ttl_seconds.unwrap_or(own)) {
+            None | Some(0) => Ok(0),
+            Some(seconds) => leases.for_ttl(seconds, behavior.lease_reuse_seconds, store, ambient).await,
         };
         let then = WriteOp::Put(value, lease.map_err(|error| from_store_error(&error))?);
         self.commit(Write { key: key.to_owned(), mod_revision: after, op: then }, extras).await

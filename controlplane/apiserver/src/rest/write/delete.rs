@@ -99,12 +99,19 @@ impl Call<'_> {
                 self.check_preconditions(&object, options)?;
             }
             let (version, now) = (self.parent.kind.version, self.server.ambient.now());
-            let (marked, is_removed) =
-                match deletion::before_delete(self.strategy, version, &object, options, &now) {
-                    DeletionStep::Wait => return Ok(DeleteOutcome::Terminating(object)),
-                    DeletionStep::Mark(marked) => (Some(marked), false),
-                    DeletionStep::Remove(marked) => (marked.filter(|_| !is_own), true),
-                };
+            let collects_garbage = self.server.behavior.collects_garbage;
+            let (marked, is_removed) = match deletion::before_delete(
+                self.strategy,
+                version,
+                &object,
+                options,
+                collects_garbage,
+                &now,
+            ) {
+                DeletionStep::Wait => return Ok(DeleteOutcome::Terminating(object)),
+                DeletionStep::Mark(marked) => (Some(marked), false),
+                DeletionStep::Remove(marked) => (marked.filter(|_| !is_own), true),
+            };
             let attributes = AdmissionAttributes {
                 deletion: Some(options),
                 ..self.admission_attributes(Operation::Delete, options.is_dry_run())?

@@ -32,6 +32,7 @@ pub(super) fn before_delete(
     version: &str,
     object: &Object,
     options: &DeleteOptions,
+    collects_garbage: bool,
     now: &str,
 ) -> DeletionStep {
     if strategy.defines_resources
@@ -74,7 +75,7 @@ pub(super) fn before_delete(
     let policy = policy.or(options.propagation_policy.as_deref());
     let says = |name: &Value| matches!(name.as_str(), Some("orphan" | "foregroundDeletion"));
     let silent = strategy.orphans(version) && !found.list("finalizers").iter().any(says);
-    if strategy.has_dependents {
+    if strategy.has_dependents && collects_garbage {
         set_gc_finalizers(found, policy.or(silent.then_some("Orphan")));
     }
     match (found.list("finalizers").is_empty(), grace) {
@@ -188,7 +189,7 @@ mod tests {
 
     fn delete(object: &Object, seconds: Option<i64>) -> DeletionStep {
         let options = DeleteOptions { grace_period_seconds: seconds, ..DeleteOptions::default() };
-        before_delete(strategy(object), "v1", object, &options, NOW)
+        before_delete(strategy(object), "v1", object, &options, true, NOW)
     }
 
     fn pod(metadata: &str, node: &str) -> Object {

@@ -26,7 +26,8 @@ impl Call<'_> {
         warnings: &mut Vec<String>,
     ) -> Result<(), StatusError> {
         let stored = |object| storage_codec::to_version(self.schema, object, self.stored.kind);
-        let rules = Rules::of(self.parent.kind.group, self.parent.kind.kind);
+        let mut rules = Rules::of(self.parent.kind.group, self.parent.kind.kind);
+        rules.forbids_privileged = !self.server.behavior.allows_privileged;
         let namespaced = self.parent.resource.namespaced;
         let found = match old {
             _ if let Some(custom) = &self.parent.custom => {

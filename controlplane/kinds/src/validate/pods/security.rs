@@ -1,7 +1,7 @@
 //! Validation of pod and container security contexts, for Linux and Windows.
 //!
 //! # Invariants
-//! - Privileged containers are allowed, as every cluster's API server does it.
+//! - Privileged containers are allowed, unless the rules forbid them.
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/validation` (`validatePodSpecSecurityContext`, `ValidateSecurityContext`).
 
@@ -95,6 +95,9 @@ fn host_sysctl(out: &mut ErrorList, spec: &FieldRef, name: &FieldRef) {
 pub(super) fn of_container(out: &mut ErrorList, security: &FieldRef, pod: &Context) {
     if !security.is_set() {
         return;
+    }
+    if out.forbids_privileged && security.get("privileged").flag() {
+        out.forbidden(&security.get("privileged"), "disallowed by cluster policy");
     }
     out.id_if_set(&security.get("runAsUser"));
     out.id_if_set(&security.get("runAsGroup"));
@@ -264,5 +267,8 @@ pub(super) fn host_processes(out: &mut ErrorList, spec: &FieldRef) {
     if !spec.get("hostNetwork").flag() {
         let why = "hostNetwork must be true if pod contains any hostProcess containers";
         out.invalid_value(&spec.get("hostNetwork"), false, why);
+    }
+    if out.forbids_privileged {
+        out.forbidden(spec, "hostProcess containers are disallowed by cluster policy");
     }
 }

@@ -31,6 +31,7 @@ pub(crate) fn updated(out: &mut ErrorList, object: &FieldRef, old: &FieldRef) {
     let options = PodOptions::from_old_template(&old_spec.get("template"));
     metadata::updated(out, &object.get("metadata"), &old.get("metadata"));
     let mut before = ErrorList::default();
+    before.forbids_privileged = out.forbids_privileged;
     spec(&mut before, &old_spec, options, StatefulSetOptions { is_old: true, skip_template: false });
     spec(out, &new, options, StatefulSetOptions { is_old: true, skip_template: before.len() > 0 });
     for (name, shape) in [
