@@ -10,7 +10,7 @@ set -eu
 for word in "$@"; do
   case $word in
     build_script_* | proc-macro) exec "$@" ;;
-    # The control plane and the load generator, which come along with the program's settings. No target reaches them.
+    # The control plane and the load generator, which come along with the program's settings. Targets reach little of them.
     keelson_apiserver | keelson_cel | keelson_controllers | keelson_controlplane | keelson_custom | keelson_kinds | keelson_local | \
       keelson_merge | keelson_openapi | keelson_client | keelson_node | keelson_scheduler | keelson_inprocess | \
       keelson_kubeconfig | keelson_bench) exec "$@" -Copt-level=0 ;;

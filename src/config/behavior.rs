@@ -69,9 +69,10 @@ fn metrics(read: &Reader<'_>) -> Result<MetricsFilter, ConfigError> {
         Some(file) => {
             let flag = "allow-metric-labels-manifest";
             let unusable = |why: String| wrong(flag, format!("{}: {why}", file.display()));
-            let text = std::fs::read_to_string(&file).map_err(|error| unusable(error.to_string()))?;
+            let text = std::fs::read(&file).map_err(|error| unusable(error.to_string()))?;
+            let json = keelson_schema::yaml::file_to_json(&text).map_err(unusable)?.json;
             let entries: Option<BTreeMap<String, String>> =
-                serde_saphyr::from_str(&text).map_err(|error| unusable(error.to_string()))?;
+                serde_json::from_slice(&json).map_err(|error| unusable(error.to_string()))?;
             (flag, entries.unwrap_or_default())
         }
         None => {

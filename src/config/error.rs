@@ -19,12 +19,6 @@ pub enum ConfigError {
         /// The most similar known name.
         nearest: Option<&'static str>,
     },
-    /// A flag of kube-apiserver that nothing here listens to.
-    #[error("--{flag} of kube-apiserver has no effect here yet")]
-    NotYet {
-        /// As written, without dashes.
-        flag: String,
-    },
     /// A flag or key that etcd once had.
     #[error("{shown} no longer exists")]
     Removed {
@@ -134,7 +128,6 @@ impl ConfigError {
     pub fn exit_code(&self) -> u8 {
         match self {
             ConfigError::UnknownFlag { .. }
-            | ConfigError::NotYet { .. }
             | ConfigError::MissingValue { .. }
             | ConfigError::BadFlagSyntax { .. }
             | ConfigError::Removed { on_command_line: true, .. }
@@ -148,7 +141,6 @@ impl ConfigError {
         match self {
             ConfigError::UnknownFlag { nearest: Some(nearest), .. } => format!("did you mean --{nearest}?"),
             ConfigError::UnknownFlag { nearest: None, .. } => "--help lists all flags".to_owned(),
-            ConfigError::NotYet { .. } => "drop it; --help lists the supported flags".to_owned(),
             ConfigError::Removed { instead, .. } => instead.clone(),
             ConfigError::MissingValue { flag } => format!("write --{flag}=VALUE"),
             ConfigError::BadFlagSyntax { .. } => {

@@ -112,9 +112,6 @@ fn value_or_next(
 }
 
 fn unknown(name: &str, table: Table) -> ConfigError {
-    if table.has_api_server() && table::is_of_kube_apiserver(name) {
-        return ConfigError::NotYet { flag: name.to_owned() };
-    }
     if let Some(instead) = retired::replacement(name) {
         return ConfigError::Removed { shown: format!("--{name}"), instead, on_command_line: true };
     }

@@ -147,11 +147,6 @@ pub fn separator(setting: &Setting, table: Table) -> Option<char> {
     }
 }
 
-/// Whether kube-apiserver has a flag of this name.
-pub fn is_of_kube_apiserver(name: &str) -> bool {
-    include_str!("kube-apiserver-1.37-flags.txt").lines().any(|flag| flag == name)
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -180,8 +175,9 @@ mod tests {
         let controllers = apiserver::CONTROLLERS.settings;
         let of_controllers = |setting: &&Setting| controllers.iter().any(|own| own.name == setting.name);
         let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !of_controllers(setting));
+        let upstream: BTreeSet<&str> = include_str!("kube-apiserver-1.37-flags.txt").lines().collect();
         for setting in own {
-            assert!(is_of_kube_apiserver(setting.name), "{}", setting.name);
+            assert!(upstream.contains(setting.name), "{}", setting.name);
         }
     }
 

@@ -51,12 +51,9 @@ async fn the_server_starts_with_every_flag() {
     ] {
         std::fs::write(store.file(name), text).unwrap();
     }
-    let help = store.program.kube_apiserver(&["--help"]).stdout;
-    let is_there =
-        |flag: &&str| !flag.starts_with("--etcd-") || help.contains(&format!("  --{} ", name(flag)));
     for start in ["flags", "files"] {
         let port = free_port();
-        let flags = section("needed").chain(section(start)).filter(is_there).collect::<Vec<_>>().join(" ");
+        let flags = section("needed").chain(section(start)).collect::<Vec<_>>().join(" ");
         let flags = flags.replace("PORT", &port.to_string()).replace("STORE", &store.port.to_string());
         let server = store.serve_exactly(&flags.replace("BACKEND", &backend), port);
         until("readiness", async || server.admin.get("/readyz").await.text == "ok").await;

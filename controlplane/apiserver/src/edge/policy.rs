@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
+use keelson_regexp::Regexp;
 
 use crate::response::{self, ApiResponse, header_value};
 use crate::server::Ambient;
@@ -62,7 +63,7 @@ impl Default for Policy {
 impl Policy {
     /// The request's origin, if it is an allowed one.
     pub(super) fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
-        let is_allowed = |origin: &str| self.origins.iter().any(|pattern| (pattern.matches)(origin));
+        let is_allowed = |origin: &str| self.origins.iter().any(|pattern| pattern.pattern.is_match(origin));
         headers
             .get(header::ORIGIN)
             .filter(|origin| !origin.is_empty() && origin.to_str().is_ok_and(is_allowed))
@@ -128,7 +129,7 @@ pub(super) fn preflight() -> ApiResponse {
 #[derive(Clone)]
 pub struct OriginPattern {
     text: String,
-    matches: Arc<dyn Fn(&str) -> bool + Send + Sync>,
+    pattern: Arc<Regexp>,
 }
 
 impl OriginPattern {
@@ -137,14 +138,14 @@ impl OriginPattern {
     /// # Errors
     /// It is invalid, or would match inside a host name, and so allow `example.com.evil.test`.
     pub fn new(text: &str) -> Result<OriginPattern, String> {
-        let pattern = keelson_cel::pattern(text)?;
+        let pattern = Regexp::new(text).map_err(|error| error.to_string())?;
         let is_pinned = (text.contains('^') || text.contains("//")) && text.contains(['$', ':']);
         if !is_pinned {
             return Err(
                 "regular expression does not pin to start/end of host in the origin header".to_owned()
             );
         }
-        Ok(OriginPattern { text: text.to_owned(), matches: Arc::new(move |origin| pattern.is_match(origin)) })
+        Ok(OriginPattern { text: text.to_owned(), pattern: Arc::new(pattern) })
     }
 }
 
