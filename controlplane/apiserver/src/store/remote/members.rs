@@ -141,7 +141,7 @@ impl Members {
             return Ok(());
         }
         let mut probes = Vec::new();
-        for member in self.all.iter().cloned() {
+        for member in &self.all {
             let probe = async move {
                 match member.probe().await {
                     Err(status) if !will_do(Fault::of(&status)) => Err(status),
