@@ -26,7 +26,9 @@ fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn read(proxy: &str, exempt: &str) -> Proxies {
-    Proxies::from_environment(|name| Some(if name == "NO_PROXY" { exempt } else { proxy }.to_owned()))
+    // An empty `NO_PROXY` falls back to `no_proxy`.
+    let value = |name: &str| if name.eq_ignore_ascii_case("NO_PROXY") { exempt } else { proxy };
+    Proxies::from_environment(|name| Some(value(name).to_owned()))
 }
 
 fn run(bytes: &[u8]) {
