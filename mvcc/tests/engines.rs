@@ -297,6 +297,9 @@ fn a_slice_that_finds_no_room_is_tried_again() {
         (0..120).any(|_| engine.drop_hist_slice(b"", u64::MAX).unwrap().is_none()),
         "room is not noticed"
     );
-    assert_eq!(tables(), 1);
+    // RocksDB deletes the inputs of a compaction after it has reported the end.
+    #[allow(clippy::disallowed_methods, reason = "polls a state with a deadline")]
+    let pause = || std::thread::sleep(std::time::Duration::from_millis(20));
+    assert!((0..3000).map(|_| pause()).any(|()| tables() == 1), "{} files", tables());
     assert_eq!(engine.get(Family::Hist, b"k").unwrap().as_deref(), Some(&b"2"[..]));
 }
