@@ -189,6 +189,12 @@ fn changes_nothing(request: &Request) -> bool {
 }
 
 fn change(request: &Request) -> Result<Option<Command>, String> {
+    // etcd refuses one before its log, and apply counts on that. Its other checks have changed between releases.
+    if request.put.as_ref().is_some_and(|put| put.key.is_empty())
+        || request.txn.as_ref().is_some_and(puts_no_key)
+    {
+        return Err("a put without a key".to_owned());
+    }
     let request = request.clone();
     Ok(Some(if let Some(put) = request.put {
         Command::Put(convert::put(put))
@@ -217,6 +223,14 @@ fn change(request: &Request) -> Result<Option<Command>, String> {
     } else {
         return auth(request).map(|command| command.map(Command::Auth));
     }))
+}
+
+fn puts_no_key(txn: &pb::TxnRequest) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
+        Some(pb::request_op::Request::RequestPut(put)) => put.key.is_empty(),
+        Some(pb::request_op::Request::RequestTxn(nested)) => puts_no_key(nested),
+        _ => false,
+    })
 }
 
 fn alarm_of(alarm: &pb::AlarmRequest) -> Option<Alarm> {
@@ -297,6 +311,21 @@ mod tests {
             panic!("the user is kept")
         };
         assert_eq!((caller.user.as_str(), caller.auth_revision), ("alice", 7));
+    }
+
+    #[test]
+    fn a_put_without_a_key_is_refused_at_any_depth() {
+        use pb::request_op::Request as Op;
+        let txn =
+            |op| pb::TxnRequest { failure: vec![pb::RequestOp { request: Some(op) }], ..Default::default() };
+        let nested = txn(Op::RequestTxn(txn(Op::RequestPut(pb::PutRequest::default()))));
+        for request in [
+            Request { put: Some(pb::PutRequest::default()), ..Default::default() },
+            Request { txn: Some(nested), ..Default::default() },
+        ] {
+            let error = command(&entry(&request.encode_to_vec())).unwrap_err().to_string();
+            assert_eq!(error, "entry 9 of etcd's log: a put without a key");
+        }
     }
 
     #[test]
