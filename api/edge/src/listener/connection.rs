@@ -130,7 +130,7 @@ impl Shared {
 
 /// A stream's send buffer. The library's 400 kB times a hundred unread streams are an attack.
 const UNSENT_BYTES_MAX: usize = 32 << 10;
-/// What Go's server allows beyond its limit on a head: one read buffer, and in HTTP/2 the overhead of ten fields.
+/// The slack of Go's server beyond `MaxHeaderBytes`: one read buffer, and in HTTP/2 the overhead of ten fields.
 const HTTP1_HEAD_SLACK_BYTES: usize = 4096;
 const HTTP2_HEAD_SLACK_BYTES: usize = 320;
 /// The smallest buffer that the library accepts.

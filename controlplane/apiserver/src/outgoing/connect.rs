@@ -29,7 +29,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Where the connection for a request goes.
+/// The destination of a request's connection.
 pub(super) struct Destination<'a> {
     pub(super) is_secure: bool,
     host: &'a str,

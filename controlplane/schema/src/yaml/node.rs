@@ -39,7 +39,7 @@ pub(super) enum Kind<'a> {
     Alias { name: &'a str, target: NodeId },
 }
 
-/// What the tag and the style of a scalar say about its type.
+/// The type of a scalar according to its tag and style.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Tag {
     /// Plain and without a tag: the text decides.

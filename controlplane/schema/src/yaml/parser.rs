@@ -31,7 +31,7 @@ pub(super) fn first_document<'a>(source: &'a Source<'_>) -> Result<(Document<'a>
     }
 }
 
-/// Where a node stands.
+/// The context of a node.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     Flow,

@@ -72,7 +72,7 @@ fn read<'a>(scan: &mut Scanner<'a>, depth: usize, indentation: &mut usize) -> No
     }
 }
 
-/// Where a node stands.
+/// The context of a node.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     Root,

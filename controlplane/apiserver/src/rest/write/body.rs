@@ -20,7 +20,7 @@ use keelson_schema::go::quoted;
 
 /// The location of upstream's scheme. Its errors contain it, and clients have come to expect that.
 pub(super) const SCHEME: &str = "in scheme \"pkg/runtime/scheme.go:111\"";
-/// What precedes an error of the YAML parser in those of an apply.
+/// The prefix of a YAML parser's error in the errors of an apply.
 pub(super) const NOT_CONVERTED: &str = "error converting YAML to JSON: ";
 /// Maximum number of body bytes quoted in an error.
 const SUMMARY_BYTES: usize = 30;

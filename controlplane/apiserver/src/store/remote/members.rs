@@ -39,12 +39,12 @@ pub(super) enum Call {
     Watch,
 }
 
-/// What a member without a leader does with a call.
+/// A call's need for a leader: etcd's `WithRequireLeader`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leader {
-    /// It refuses the call, and ends a stream.
+    /// A member without a leader refuses the call, and ends a stream.
     Required,
-    /// It waits for an election.
+    /// A member without a leader waits for an election.
     Awaited,
 }
 
