@@ -161,7 +161,8 @@ impl Continue {
     fn parse(token: &str) -> Result<Continue, String> {
         let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|error| {
             let at = match error {
-                base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
+                base64::DecodeError::InvalidByte(at, _)
+                | base64::DecodeError::InvalidLastSymbol { offset: at, .. } => at,
                 _ => token.len() / 4 * 4,
             };
             format!("continue key is not valid: illegal base64 data at input byte {at}")
