@@ -1,0 +1,1 @@
+//! The node agent as a process: containerd, network and pods.

@@ -1,0 +1,1 @@
+//! Cgroups of a node and its pods.

@@ -1,0 +1,1 @@
+//! The runtime of the node agent on the Container Runtime Interface.

@@ -1,0 +1,1 @@
+//! Sandbox and container configurations of a pod.

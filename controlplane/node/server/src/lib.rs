@@ -1,0 +1,1 @@
+//! The HTTPS port of the node agent: logs, streams and metrics.

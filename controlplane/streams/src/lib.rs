@@ -1,0 +1,1 @@
+//! SPDY and WebSocket streams of exec, attach and port-forward.
