@@ -16,6 +16,7 @@ use crate::interned::name;
 pub struct Service {
     pub metadata: Metadata,
     pub spec: ServiceSpec,
+    pub status: ServiceStatus,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -50,6 +51,46 @@ pub struct ServiceSpec {
     pub traffic_distribution: Arc<str>,
     /// Where load balancers ask whether a node has pods of it.
     pub health_check_node_port: u16,
+    pub session_affinity_config: SessionAffinityConfig,
+    /// CIDRs of the clients that may use the load balancer's addresses; empty for all.
+    #[serde(deserialize_with = "list")]
+    pub load_balancer_source_ranges: Box<[Box<str>]>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct SessionAffinityConfig {
+    #[serde(rename = "clientIP")]
+    pub client_ip: ClientIpConfig,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ClientIpConfig {
+    /// The lifetime of an affinity, from the client's last new connection.
+    pub timeout_seconds: Option<u32>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ServiceStatus {
+    pub load_balancer: LoadBalancerStatus,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct LoadBalancerStatus {
+    #[serde(deserialize_with = "list")]
+    pub ingress: Box<[LoadBalancerIngress]>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LoadBalancerIngress {
+    /// Empty if the load balancer has only a host name.
+    pub ip: Box<str>,
+    /// `VIP` or `Proxy`; empty means `VIP`.
+    pub ip_mode: Box<str>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
