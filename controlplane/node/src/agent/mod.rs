@@ -1,4 +1,4 @@
-//! The node agents of this process: the IO around the state machines of [`crate::core`].
+//! The agents of the simulated nodes of this process: the IO around the state machines of [`crate::core`].
 //!
 //! # Invariants
 //! - Pods are watched once for all nodes.
@@ -18,7 +18,7 @@ use keelson_client::{Api, ApiError, Cache, Client, Clock, Subscription, User, Wo
 use parking_lot::{Mutex, RwLock};
 
 use crate::core::node::NodeConfig;
-use crate::runtime::Runtime;
+use crate::runtime::Simulated;
 use events::Events;
 use nodes::Registration;
 use pods::PodWorker;
@@ -39,7 +39,7 @@ pub(crate) struct Agents {
     admin: Client,
     pods: Cache<Pod>,
     nodes: Cache<Node>,
-    runtime: Arc<dyn Runtime>,
+    runtime: Arc<Simulated>,
     queue: WorkQueue<NamespacedName>,
     heartbeats: WorkQueue<HeartbeatKey>,
     agents: RwLock<HashMap<Arc<str>, Arc<Agent>>>,
@@ -68,7 +68,7 @@ impl Agents {
         admin: Client,
         pods: Cache<Pod>,
         nodes: Cache<Node>,
-        runtime: Arc<dyn Runtime>,
+        runtime: Arc<Simulated>,
     ) -> Arc<Agents> {
         Arc::new_cyclic(|own| Agents {
             own: Weak::clone(own),

@@ -15,7 +15,7 @@ use crate::core::admission::admit;
 use crate::core::manifest::Manifest;
 use crate::core::patch;
 use crate::core::pod::{Pod, PodEvent};
-use crate::runtime::{Report, Reports};
+use crate::runtime::{PodRef, Report, Reports, Runtime};
 
 /// A status changed by another client is rewritten after this time.
 const RECONCILE_PERIOD: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ struct PodSync<'a> {
     agents: &'a Agents,
     agent: &'a Agent,
     key: &'a NamespacedName,
-    object: Value,
+    object: Arc<Value>,
     pod: Manifest,
     events: Vec<PodEvent>,
 }
@@ -104,7 +104,8 @@ impl Agents {
         }
         let pod = Manifest::deserialize(&object)
             .map_err(|error| ApiError::new(format!("cannot decode pod {key}: {error}")))?;
-        let mut turn = PodSync { agents: self, agent: &agent, key, object, pod, events: Vec::new() };
+        let mut turn =
+            PodSync { agents: self, agent: &agent, key, object: object.into(), pod, events: Vec::new() };
         let mut machine = self.take_machine(&view, &mut turn)?;
         let done = turn.run(&mut machine).await;
         let has_ended = machine.is_terminated();
@@ -290,7 +291,16 @@ impl PodSync<'_> {
             for action in turn.actions {
                 match unmet(&agent.client, &self.pod, &action).await {
                     Some(report) => inbox.send(Duration::ZERO, report),
-                    None => agents.runtime.begin(&agent.config.name, &self.pod, action, &inbox),
+                    None => {
+                        let host_ips = std::slice::from_ref(&agent.config.address);
+                        let pod_ips = if self.pod.spec.host_network { host_ips } else { machine.addresses() };
+                        let (node, object, manifest) = (&*agent.config.name, &self.object, &self.pod);
+                        agents.runtime.begin(
+                            PodRef { node, object, manifest, pod_ips, host_ips },
+                            action,
+                            &inbox,
+                        );
+                    }
                 }
             }
             let uptime = agents.clock.uptime();
@@ -336,7 +346,7 @@ impl PodSync<'_> {
         let path = format!("{}/status", PodView::path(&self.key.namespace, &self.key.name));
         let patch = json!({ "metadata": { "uid": self.pod.metadata.uid }, "status": patch });
         ignore_replaced(agent.client.patch(&path, &patch).await)?;
-        self.object["status"] = status;
+        Arc::make_mut(&mut self.object)["status"] = status;
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use keelson_client::Client;
 use serde_json::Value;
 
 use crate::core::manifest::{Manifest, Reference};
-use crate::runtime::{Action, Report};
+use crate::runtime::{Action, Report, StartError};
 
 /// The time until a missing object is looked for again.
 const ABSENT: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ pub(super) async fn unmet(client: &Client, pod: &Manifest, action: &Action) -> O
                 if let Some((message, again)) = first_missing(client, pod, sources).await {
                     let name = &volume.name;
                     let message = format!("MountVolume.SetUp failed for volume \"{name}\" : {message}");
-                    return Some(Report::NotMounted { message, again });
+                    return Some(Report::SandboxFailed { reason: "FailedMount", message, again });
                 }
             }
             None
@@ -49,7 +49,8 @@ pub(super) async fn unmet(client: &Client, pod: &Manifest, action: &Action) -> O
             let keys = spec.env.iter().filter_map(|variable| variable.value_from.as_ref());
             let keys = keys.map(|source| (&source.secret_key_ref, &source.config_map_key_ref));
             let (message, again) = first_missing(client, pod, whole.chain(keys).collect()).await?;
-            Some(Report::NotConfigured { at: *at, message, again })
+            let reason = StartError::CreateContainerConfigError;
+            Some(Report::StartFailed { at: *at, reason, message, again, exited: None })
         }
         _ => None,
     }

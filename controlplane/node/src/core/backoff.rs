@@ -18,6 +18,13 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 pub(crate) struct Backoff(Option<(Duration, Timestamp)>);
 
 impl Backoff {
+    /// The backoff of an earlier process after a failure at `failed`, by the first length that `is_it` accepts.
+    pub(crate) fn resume(failed: Timestamp, is_it: impl Fn(Duration) -> bool) -> Backoff {
+        let next = |time: &Duration| (*time < LONGEST).then(|| (*time * 2).min(LONGEST));
+        let time = std::iter::successors(Some(FIRST), next).find(|time| is_it(*time));
+        Backoff(time.map(|time| (time, failed)))
+    }
+
     /// The end and the length of the backoff after a failure at `failed`; none if it is over.
     pub(crate) fn until(self, failed: Timestamp, now: Timestamp) -> Option<(Timestamp, Duration)> {
         let (time, updated) = self.0?;

@@ -1,7 +1,7 @@
 //! The fields of a pod that its state machine reads.
 //!
 //! # Invariants
-//! - It is decoded for each sync and never cached, so an idle pod costs no memory for it.
+//! - A simulated node decodes it for each sync, so an idle pod costs no memory for it.
 //!
 //! Source: k8s.io/api `core/v1`; k8s.io/kubernetes `pkg/api/v1/pod/util.go`.
 
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use keelson_client::Timestamp;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -87,9 +88,19 @@ pub struct ContainerSpec {
     pub startup_probe: Option<Probe>,
     /// Until this succeeds the container is not ready.
     pub readiness_probe: Option<Probe>,
+    /// When this fails the container is stopped.
+    pub liveness_probe: Option<Probe>,
+    pub lifecycle: Lifecycle,
     pub volume_mounts: Vec<VolumeMount>,
     /// `requests` and `limits`, as written.
     pub resources: Value,
+}
+
+/// The hooks of a container, as far as they affect the order of stops.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Lifecycle {
+    pub pre_stop: Option<IgnoredAny>,
 }
 
 /// A variable, as far as its value comes from elsewhere.
@@ -196,6 +207,8 @@ pub struct Probe {
     pub period_seconds: u32,
     /// Successes in a row that it takes; 0 means 1.
     pub success_threshold: u32,
+    /// Seconds that the container has to stop after a failure, in the place of the pod's.
+    pub termination_grace_period_seconds: Option<u64>,
 }
 
 /// A condition that must hold before a pod is ready.

@@ -12,4 +12,6 @@ pub mod manifest;
 pub mod node;
 pub mod patch;
 pub mod pod;
-mod status;
+mod recovery;
+mod reports;
+pub mod status;

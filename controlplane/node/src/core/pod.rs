@@ -2,12 +2,14 @@
 //!
 //! # Invariants
 //! - Each sync decides by the whole state, so a lost action or report only costs time.
-//! - A phase never goes back.
+//! - A terminal phase is final.
+//! - Deadlines and backoffs go by the `now` of the syncs alone, never by a time that the runtime reports.
 //! - A terminating pod stops and reports its final status before it is deleted.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/kuberuntime/kuberuntime_manager.go` (`computePodActions`), `pkg/kubelet/kubelet.go`
 //! (`SyncPod`, `SyncTerminatingPod`, `SyncTerminatedPod`).
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use keelson_client::{EventType, Timestamp};
@@ -16,8 +18,8 @@ use serde_json::Value;
 
 use super::admission::Rejection;
 use super::backoff::Backoff;
-use super::container::{Container, Exit, Image, Running, State, Waiting};
-use super::manifest::Manifest;
+use super::container::{Container, Fault, Running, State, Waiting, image_key};
+use super::manifest::{Manifest, RestartPolicy};
 use crate::runtime::{Action, Addresses, Report};
 
 /// The minimum grace period.
@@ -26,25 +28,33 @@ const GRACE_PERIOD_MIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pod {
     pub(super) sandbox: Sandbox,
+    /// Those of the last sandbox; they stay in the status after its end.
+    pub(super) addresses: Addresses,
     /// In the order of [`Manifest::containers`].
     pub(super) containers: Box<[Container]>,
     pub(super) stage: Stage,
     /// When the node accepted or rejected it.
     pub(super) started_at: Timestamp,
     /// Restored from an earlier process; the runtime does not watch its containers yet.
-    is_restored: bool,
+    pub(super) is_restored: bool,
+    /// The answer to [`Action::CancelStarts`] is outstanding.
+    pub(super) is_cancelling: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Sandbox {
     #[default]
     Absent,
-    /// Absent, with a retry at this time: a volume cannot be mounted.
+    /// Absent, with a retry at this time: it could not be set up.
     Waiting(Timestamp),
     Starting,
-    Running(Addresses),
-    Stopping(Addresses),
-    Stopped(Addresses),
+    Running,
+    /// It has ended by itself.
+    Dead,
+    /// Dead, and its containers are being stopped for a new one.
+    Replacing,
+    Stopping,
+    Stopped,
 }
 
 /// The lifecycle stage of a pod on its node.
@@ -101,10 +111,12 @@ impl Pod {
     pub fn accepted(pod: &Manifest, now: Timestamp) -> Pod {
         Pod {
             sandbox: Sandbox::Absent,
+            addresses: Addresses::new(),
             containers: pod.containers().map(|_| Container::default()).collect(),
             stage: Stage::Accepted,
             started_at: now,
             is_restored: false,
+            is_cancelling: false,
         }
     }
 
@@ -117,45 +129,49 @@ impl Pod {
             container: None,
         };
         let stage = Stage::Rejected(Box::new(rejection));
-        let (sandbox, containers) = (Sandbox::Absent, Box::default());
-        (Pod { sandbox, containers, stage, started_at: now, is_restored: false }, event)
+        (Pod { stage, ..Pod::accepted(&Manifest::default(), now) }, event)
     }
 
     /// A pod that an earlier process has run, as its status in the API shows it.
     pub fn restore(pod: &Manifest, status: &Value, now: Timestamp) -> Pod {
-        let shown = |list: &str, name: &str| {
-            let statuses = status[list].as_array().into_iter().flatten();
-            statuses.into_iter().find(|status| status["name"] == name).map(Container::restore)
-        };
-        let container = |(at, name): (usize, &str)| {
-            let list = match pod.list(at) {
-                "initContainers" => "initContainerStatuses",
-                "containers" => "containerStatuses",
-                _ => "ephemeralContainerStatuses",
-            };
-            shown(list, name).unwrap_or_default()
-        };
-        let names = pod.containers().map(|container| container.name.as_str());
+        let container = |at| container_status(pod, at, status).map(Container::restore).unwrap_or_default();
         let ips = status["podIPs"].as_array().into_iter().flatten();
         let addresses: Addresses = ips.filter_map(|ip| ip["ip"].as_str()?.parse().ok()).collect();
         let has_ended = matches!(status["phase"].as_str(), Some("Succeeded" | "Failed"));
         let sandbox = match (addresses.is_empty(), has_ended) {
             (true, _) => Sandbox::Absent,
-            (false, true) => Sandbox::Stopped(addresses),
-            (false, false) => Sandbox::Running(addresses),
+            (false, true) => Sandbox::Stopped,
+            (false, false) => Sandbox::Running,
         };
         Pod {
             sandbox,
-            containers: names.enumerate().map(container).collect(),
+            addresses,
+            containers: (0..pod.containers().count()).map(container).collect(),
             stage: if has_ended { Stage::Terminated { failure: None } } else { Stage::Active },
             started_at: status["startTime"].as_str().and_then(Timestamp::parse).unwrap_or(now),
             is_restored: !has_ended,
+            is_cancelling: false,
         }
     }
 
     /// Whether nothing runs any more, so that the pod can be deleted once its status is reported.
     pub fn is_terminated(&self) -> bool {
         matches!(self.stage, Stage::Terminated { .. } | Stage::Rejected(_))
+    }
+
+    /// Whether its containers are being stopped for good, or have been.
+    pub fn is_terminating(&self) -> bool {
+        !matches!(self.stage, Stage::Accepted | Stage::Active)
+    }
+
+    /// Whether the runtime is starting its sandbox or a container.
+    pub fn is_starting(&self) -> bool {
+        self.sandbox == Sandbox::Starting || self.containers.iter().any(|held| held.is_starting)
+    }
+
+    /// The addresses of its sandbox.
+    pub fn addresses(&self) -> &[IpAddr] {
+        &self.addresses
     }
 
     /// Applies the reports and computes the next actions.
@@ -198,93 +214,10 @@ impl Pod {
             id: running.id,
             started_at: running.started_at,
             attempt: held.restart_count,
+            is_started: running.is_started,
+            is_ready: running.is_ready,
         };
         running.map(watch).collect()
-    }
-
-    fn apply_report(&mut self, pod: &Manifest, report: Report, now: Timestamp, result: &mut SyncResult) {
-        let name = |at: usize| pod.container(at).map_or("", |container| &container.image);
-        match report {
-            Report::SandboxRunning(addresses) => self.sandbox = Sandbox::Running(addresses),
-            Report::SandboxStopped => {
-                if let Sandbox::Stopping(addresses) = std::mem::take(&mut self.sandbox) {
-                    self.sandbox = Sandbox::Stopped(addresses);
-                }
-            }
-            Report::NotMounted { message, again } => {
-                self.sandbox = Sandbox::Waiting(now + again);
-                let reason = "FailedMount".to_owned();
-                result.events.push(PodEvent { is_warning: true, reason, message, container: None });
-            }
-            Report::NotConfigured { at, message, again } => {
-                let held = &mut self.containers[at];
-                held.is_starting = false;
-                result.warn(at, "Failed", format!("Error: {message}"));
-                let (reason, until) = ("CreateContainerConfigError", Some(now + again));
-                held.waiting = Some(Box::new(Waiting { reason, message, until, ..Waiting::default() }));
-                result.must_report = true;
-            }
-            Report::Pulling { at } => {
-                result.normal(at, "Pulling", format!("Pulling image {}", quoted(name(at))));
-            }
-            Report::Pulled { at, pull: None } => {
-                let image = quoted(name(at));
-                let message = format!(
-                    "Container image {image} already present on machine and can be accessed by the pod"
-                );
-                result.normal(at, "Pulled", message);
-            }
-            Report::Pulled { at, pull: Some((time, size)) } => {
-                let (image, time) = (quoted(name(at)), duration::format_unsigned(time));
-                let took = format!("in {time} ({time} including waiting). Image size: {size} bytes.");
-                result.normal(at, "Pulled", format!("Successfully pulled image {image} {took}"));
-            }
-            Report::PullFailed { at, message } => self.pull_failed(name(at), at, message, now, result),
-            Report::Started { at, id, image } => {
-                let Some(spec) = pod.container(at) else { return };
-                let is_started = spec.startup_probe.is_none();
-                let is_ready = is_started && spec.readiness_probe.is_none();
-                let running =
-                    Running { id, image, started_at: now, is_started, is_ready, is_stopping: false };
-                self.containers[at].start(running);
-                result.normal(at, "Created", "Container created".to_owned());
-                result.normal(at, "Started", "Container started".to_owned());
-            }
-            Report::Probed { at, id, is_startup, is_ok } => {
-                let has_readiness = pod.container(at).is_some_and(|spec| spec.readiness_probe.is_some());
-                let running = self.containers.get_mut(at).and_then(Container::running_mut);
-                match running.filter(|running| running.id == id) {
-                    Some(running) if is_startup => {
-                        running.is_started = is_ok;
-                        running.is_ready = is_ok && !has_readiness;
-                    }
-                    Some(running) => running.is_ready = is_ok && running.is_started,
-                    None => {}
-                }
-            }
-            Report::Exited { at, id, code, reason } => {
-                let Some(held) = self.containers.get_mut(at) else { return };
-                let Some(running) = held.running().filter(|running| running.id == id) else { return };
-                let is_active = !pod.is_deleting() && self.stage == Stage::Active;
-                // An active pod stops only what is to be replaced.
-                let is_replaced = running.is_stopping && is_active;
-                held.end(code, reason, now);
-                held.is_replaced = is_replaced;
-                result.must_report |= is_active && (is_replaced || pod.restarts(at, code));
-            }
-        }
-    }
-
-    fn pull_failed(&mut self, image: &str, at: usize, why: String, now: Timestamp, result: &mut SyncResult) {
-        let held = &mut self.containers[at];
-        held.is_starting = false;
-        held.pulls.next(now, now);
-        let until = held.pulls.until(now, now).map(|(until, _)| until);
-        result.warn(at, "Failed", format!("Failed to pull image {}: {why}", quoted(image)));
-        result.warn(at, "Failed", "Error: ErrImagePull".to_owned());
-        let image = image.into();
-        held.waiting = Some(Box::new(Waiting { reason: "ErrImagePull", message: why, image, until }));
-        result.must_report = true;
     }
 
     fn decide(&mut self, pod: &Manifest, now: Timestamp, result: &mut SyncResult) {
@@ -298,43 +231,51 @@ impl Pod {
             }
             let failure = is_late.then_some(DEADLINE_EXCEEDED);
             if let Some((reason, message)) = failure {
-                let (reason, message) = (reason.to_owned(), message.to_owned());
-                result.events.push(PodEvent { is_warning: false, reason, message, container: None });
+                result.about_pod(false, reason, message.to_owned());
             }
             self.stage = Stage::Terminating { until: now + pod.grace_period(), failure };
             for (at, container) in pod.containers().enumerate() {
-                if self.containers[at].running().is_some() {
-                    result.normal(at, "Killing", format!("Stopping container {}", container.name));
+                let Some(running) = self.containers[at].running_mut() else { continue };
+                result.normal(at, "Killing", format!("Stopping container {}", container.name));
+                // The pod's grace period may be shorter than that of a probe.
+                running.is_stopping &= running.fault == Some(Fault::Definition);
+                if pod.is_sidecar(at) && container.lifecycle.pre_stop.is_some() {
+                    let (id, grace_period) = (running.id, pod.grace_period());
+                    result.actions.push(Action::RunPreStopHook { at, id, grace_period });
                 }
             }
         }
         self.stop(pod, now, result);
     }
 
-    /// Whether nothing is left to run: all is done, or a container failed that has to succeed first.
+    /// Whether nothing is left to run: all is done, a container failed that has to succeed first, or the only sandbox is dead.
     fn is_done(&self, pod: &Manifest) -> bool {
         let ended = |at: usize, is_enough: fn(i32) -> bool| {
-            let exit = self.containers[at].exit();
+            let code = self.containers[at].exit().map(|exit| exit.outcome(pod, at));
             let is_over = |code| !self.containers[at].is_replaced && !pod.restarts(at, code);
-            exit.is_some_and(|exit| is_enough(exit.code) && is_over(exit.code))
+            code.is_some_and(|code| is_enough(code) && is_over(code))
         };
         let init = pod.init_len();
         (0..init).any(|at| !pod.is_sidecar(at) && ended(at, |code| code != 0))
             || pod.main().all(|at| ended(at, |_| true))
+            || matches!(self.sandbox, Sandbox::Dead | Sandbox::Replacing)
+                && pod.spec.restart_policy == RestartPolicy::Never
+                && self.containers.iter().any(Container::has_run)
     }
 
     /// Starts what is to run next.
     fn start(&mut self, pod: &Manifest, now: Timestamp, result: &mut SyncResult) {
         match self.sandbox {
-            Sandbox::Running(_) => {}
+            Sandbox::Running => {}
+            Sandbox::Dead | Sandbox::Replacing => return self.replace_sandbox(pod, result),
             Sandbox::Waiting(until) if until > now => return result.resync_at(Some(until)),
-            Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Stopped(_) => {
+            Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Stopped => {
                 self.sandbox = Sandbox::Starting;
                 return result.actions.push(Action::RunPodSandbox);
             }
-            Sandbox::Starting | Sandbox::Stopping(_) => return,
+            Sandbox::Starting | Sandbox::Stopping => return,
         }
-        self.replace(pod, result);
+        self.stop_faulty(pod, result);
         for at in pod.main().end..self.containers.len() {
             if self.containers[at].state == State::Created {
                 self.launch(pod, at, now, result);
@@ -342,13 +283,14 @@ impl Pod {
         }
         let init = pod.init_len();
         // Init containers are over once a regular container has started; only sidecars restart.
-        let is_initialized =
-            self.containers[pod.main()].iter().any(|held| held.has_run() || held.is_starting);
+        let has_begun = |held: &Container| held.has_run() && !held.is_stale || held.is_starting;
+        let is_initialized = self.containers[pod.main()].iter().any(has_begun);
         for at in 0..init {
             let held = &self.containers[at];
             let is_sidecar = pod.is_sidecar(at);
             let is_up = held.running().is_some_and(|running| is_sidecar && running.is_started);
-            if is_up || !is_sidecar && (is_initialized || held.exit().is_some_and(|exit| exit.code == 0)) {
+            let has_succeeded = !held.is_stale && held.exit().is_some_and(|exit| exit.outcome(pod, at) == 0);
+            if is_up || !is_sidecar && (is_initialized || has_succeeded) {
                 continue;
             }
             if held.running().is_none() {
@@ -370,23 +312,70 @@ impl Pod {
         }
     }
 
-    /// Stops containers whose image has changed.
-    fn replace(&mut self, pod: &Manifest, result: &mut SyncResult) {
-        for (at, spec) in pod.containers().enumerate().take(pod.main().end) {
-            let is_main = at >= pod.init_len();
-            if !is_main && !pod.is_sidecar(at) {
+    /// Stops the containers of a dead sandbox, then asks for a new one.
+    fn replace_sandbox(&mut self, pod: &Manifest, result: &mut SyncResult) {
+        if self.sandbox == Sandbox::Dead {
+            self.sandbox = Sandbox::Replacing;
+            let message = "Pod sandbox changed, it will be killed and re-created.";
+            result.about_pod(false, "SandboxChanged", message.to_owned());
+        }
+        self.cancel_starts(result);
+        for running in self.containers.iter_mut().filter_map(Container::running_mut) {
+            running.fault.get_or_insert(Fault::Sandbox);
+        }
+        self.stop_faulty(pod, result);
+        if self.is_cancelling || self.containers.iter().any(|held| held.running().is_some()) {
+            return;
+        }
+        for (at, held) in self.containers.iter_mut().enumerate() {
+            held.is_stale = true;
+            // The dead sandbox was the cause.
+            held.waiting.take_if(|waiting| waiting.reason == "CreateContainerError");
+            if at < pod.init_len() {
+                held.crashes = Backoff::default();
+            }
+        }
+        self.sandbox = Sandbox::Starting;
+        result.actions.push(Action::RunPodSandbox);
+    }
+
+    /// Gives up the sandbox and the containers that are being started.
+    fn cancel_starts(&mut self, result: &mut SyncResult) {
+        if !self.is_cancelling && self.is_starting() {
+            self.is_cancelling = true;
+            result.actions.push(Action::CancelStarts);
+        }
+    }
+
+    /// Stops containers with a changed image, a failed probe or a dead sandbox.
+    fn stop_faulty(&mut self, pod: &Manifest, result: &mut SyncResult) {
+        for (at, spec) in pod.containers().enumerate() {
+            let is_main = pod.main().contains(&at);
+            let held = &mut self.containers[at];
+            let State::Running(running) = &mut held.state else { continue };
+            if running.is_stopping {
                 continue;
             }
-            let Some(running) = self.containers[at].running_mut() else { continue };
-            if running.is_stopping || *running.image.name == *Image::full_name(&spec.image) {
-                continue;
+            if (is_main || pod.is_sidecar(at)) && held.image_key != image_key(&spec.image) {
+                running.fault = Some(Fault::Definition);
             }
+            let Some(fault) = running.fault else { continue };
+            let (cause, probe) = match fault {
+                Fault::Definition => ("definition changed", None),
+                Fault::StartupProbe => ("failed startup probe", spec.startup_probe.as_ref()),
+                Fault::LivenessProbe => ("failed liveness probe", spec.liveness_probe.as_ref()),
+                Fault::Sandbox => ("", None),
+            };
+            let own = probe.and_then(|probe| probe.termination_grace_period_seconds);
+            let grace_period = own.map_or_else(|| pod.grace_period(), Duration::from_secs);
             running.is_stopping = true;
-            let (id, grace_period) = (running.id, pod.grace_period());
-            result.actions.push(Action::StopContainer { at, id, grace_period });
-            let message = match is_main {
-                true => format!("Container {} definition changed, will be restarted", spec.name),
-                false => format!("Init container {} definition changed", spec.name),
+            result.actions.push(Action::StopContainer { at, id: running.id, grace_period });
+            let name = &spec.name;
+            let message = match fault {
+                Fault::Sandbox => format!("Stopping container {name}"),
+                _ if !is_main => format!("Init container {name} {cause}"),
+                _ if restarts_after(fault, pod, at) => format!("Container {name} {cause}, will be restarted"),
+                _ => format!("Container {name} {cause}"),
             };
             result.normal(at, "Killing", message);
         }
@@ -399,8 +388,9 @@ impl Pod {
         if held.is_starting {
             return;
         }
+        let key = image_key(&spec.image);
         // Failures of another image do not count.
-        if held.exit().is_some_and(|exit| *exit.image.name != *Image::full_name(&spec.image)) {
+        if held.has_run() && held.image_key != key {
             held.crashes = Backoff::default();
         }
         if held.waiting.as_ref().is_some_and(|waiting| !["", &spec.image].contains(&&*waiting.image)) {
@@ -410,16 +400,25 @@ impl Pod {
             && waiting.reason != "CrashLoopBackOff"
             && let Some(until) = waiting.until.filter(|until| *until > now)
         {
-            if waiting.reason == "ErrImagePull" {
+            if matches!(waiting.reason, "ErrImagePull" | "RegistryUnavailable" | "SignatureValidationFailed")
+            {
                 let message = format!("Back-off pulling image {}", quoted(&spec.image));
-                waiting.message = format!("{message}: ErrImagePull: {}", waiting.message);
+                waiting.message = format!("{message}: {}: {}", waiting.reason, waiting.message);
                 waiting.reason = "ImagePullBackOff";
                 result.normal(at, "BackOff", message);
                 result.warn(at, "Failed", "Error: ImagePullBackOff".to_owned());
             }
             return result.resync_at(Some(until));
         }
-        if let Some(failed) = held.exit().map(|exit| exit.finished_at.unwrap_or(now)) {
+        let mut failed = held.exit().map(|exit| exit.noticed_at.unwrap_or(now));
+        // The kubelet stops and starts an unhealthy container in one sync, which sees only the exit before.
+        if std::mem::take(&mut held.is_unhealthy) {
+            let before = held.last.as_ref().and_then(|exit| exit.noticed_at);
+            if before.is_none_or(|before| held.crashes.until(before, now).is_none()) {
+                failed = before;
+            }
+        }
+        if let Some(failed) = failed {
             if let Some((until, time)) = held.crashes.until(failed, now) {
                 if held.waiting.as_ref().is_none_or(|waiting| waiting.until != Some(until)) {
                     let (name, pod) = (&spec.name, pod.full_name());
@@ -438,13 +437,13 @@ impl Pod {
             }
             held.crashes.next(failed, now);
         }
-        held.is_starting = true;
-        let attempt = held.restart_count + u32::from(held.has_run());
-        result.actions.push(Action::StartContainer { at, attempt });
+        (held.is_starting, held.next_image_key) = (true, key);
+        result.actions.push(Action::StartContainer { at, attempt: held.attempt() });
     }
 
     /// Stops what runs: sidecars after all others, in the opposite order of their start.
     fn stop(&mut self, pod: &Manifest, now: Timestamp, result: &mut SyncResult) {
+        self.cancel_starts(result);
         let Stage::Terminating { until, failure } = &mut self.stage else { return };
         // A grace period can be shortened, never extended.
         let is_shorter = pod.metadata.deletion_timestamp.is_some_and(|asked| asked < *until);
@@ -455,7 +454,7 @@ impl Pod {
         let running: Vec<usize> =
             (0..self.containers.len()).filter(|at| self.containers[*at].running().is_some()).collect();
         let mut stopped: Vec<usize> = running.iter().copied().filter(|at| !pod.is_sidecar(*at)).collect();
-        if stopped.is_empty() {
+        if stopped.is_empty() && !self.is_cancelling {
             stopped.extend(running.last());
         }
         for at in stopped {
@@ -465,54 +464,48 @@ impl Pod {
                 result.actions.push(Action::StopContainer { at, id: running.id, grace_period });
             }
         }
-        if !running.is_empty() {
+        if !running.is_empty() || self.is_cancelling {
             return;
         }
-        match &mut self.sandbox {
-            Sandbox::Running(addresses) => {
-                self.sandbox = Sandbox::Stopping(std::mem::take(addresses));
+        match self.sandbox {
+            Sandbox::Running | Sandbox::Dead | Sandbox::Replacing => {
+                self.sandbox = Sandbox::Stopping;
                 result.actions.push(Action::StopPodSandbox);
             }
-            Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Stopped(_) => {
+            Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Stopped => {
                 self.stage = Stage::Terminated { failure }
             }
-            Sandbox::Starting | Sandbox::Stopping(_) => {}
+            Sandbox::Starting | Sandbox::Stopping => {}
         }
     }
 }
 
-impl Container {
-    fn start(&mut self, running: Running) {
-        self.restart_count += u32::from(self.has_run());
-        if let State::Exited(exit) = std::mem::replace(&mut self.state, State::Running(running)) {
-            self.last = Some(exit);
-        }
-        (self.is_starting, self.is_replaced, self.waiting) = (false, false, None);
-    }
+/// Whether a container that is stopped for a fault starts again, whatever its exit code.
+pub(super) fn restarts_after(fault: Fault, pod: &Manifest, at: usize) -> bool {
+    fault == Fault::Definition || pod.restarts(at, 137)
+}
 
-    fn end(&mut self, code: i32, reason: &str, now: Timestamp) {
-        let State::Running(Running { id, image, started_at, .. }) = std::mem::take(&mut self.state) else {
-            return;
-        };
-        let exit = Exit {
-            id: Some(id),
-            image,
-            code,
-            reason: reason.into(),
-            message: Box::default(),
-            started_at: Some(started_at),
-            finished_at: Some(now),
-        };
-        self.state = State::Exited(Box::new(exit));
-    }
+/// The entry of a container in a pod's status.
+pub(super) fn container_status<'a>(pod: &Manifest, at: usize, status: &'a Value) -> Option<&'a Value> {
+    let list = match pod.list(at) {
+        "initContainers" => "initContainerStatuses",
+        "containers" => "containerStatuses",
+        _ => "ephemeralContainerStatuses",
+    };
+    let name = &pod.container(at)?.name;
+    status[list].as_array()?.iter().find(|status| status["name"] == *name)
 }
 
 impl SyncResult {
-    fn normal(&mut self, at: usize, reason: &str, message: String) {
+    pub(super) fn about_pod(&mut self, is_warning: bool, reason: &str, message: String) {
+        self.events.push(PodEvent { is_warning, reason: reason.to_owned(), message, container: None });
+    }
+
+    pub(super) fn normal(&mut self, at: usize, reason: &str, message: String) {
         self.record(at, reason, message, false);
     }
 
-    fn warn(&mut self, at: usize, reason: &str, message: String) {
+    pub(super) fn warn(&mut self, at: usize, reason: &str, message: String) {
         self.record(at, reason, message, true);
     }
 

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::super::container::{ContainerId, Image};
 use super::super::patch;
 use super::*;
+use crate::runtime::{End, Pull, PullError, Run};
 
 const ID: ContainerId = ContainerId([7; 32]);
 
@@ -92,11 +93,12 @@ fn image() -> Image {
 }
 
 fn started(at: usize) -> Report {
-    Report::Started { at, id: ID, image: image().into() }
+    Report::Started { at, run: Run { id: ID, image: image().into(), ..Run::default() }, has_hook: false }
 }
 
 fn exited(at: usize, code: i32) -> Report {
-    Report::Exited { at, id: ID, code, reason: if code == 0 { "Completed" } else { "Error" } }
+    let reason = if code == 0 { "Completed" } else { "Error" }.into();
+    Report::Exited { at, id: ID, end: End { code, reason, ..End::default() } }
 }
 
 fn one(policy: &str) -> Value {
@@ -154,9 +156,11 @@ fn a_pod_is_accepted_and_starts() {
         })
     );
     story.now = 3;
+    let time = Duration::from_millis(1500);
     story.turn(vec![
         Report::Pulling { at: 0 },
-        Report::Pulled { at: 0, pull: Some((Duration::from_millis(1500), 42)) },
+        Report::Pulled { at: 0, pull: Some(Pull { time, time_with_waiting: time, size: 42 }) },
+        Report::Created { at: 0 },
         started(0),
     ]);
     let is_true = |kind: &str| json!({ "type": kind, "status": "True", "reason": null, "message": null, "lastTransitionTime": at(3) });
@@ -408,7 +412,15 @@ fn an_image_that_cannot_be_fetched_is_tried_again() {
         let waiting = &story.container("containerStatuses", 0)["state"]["waiting"];
         format!("{}: {}", waiting["reason"].as_str().unwrap(), waiting["message"].as_str().unwrap())
     };
-    assert!(story.turn(vec![Report::PullFailed { at: 0, message: "no such image".to_owned() }]).must_report);
+    assert!(
+        story
+            .turn(vec![Report::PullFailed {
+                at: 0,
+                reason: PullError::ErrImagePull,
+                message: "no such image".to_owned()
+            }])
+            .must_report
+    );
     assert_eq!(waiting(&mut story), "ErrImagePull: no such image");
     assert_eq!(story.turn(Vec::new()).next, Some(at(10)));
     assert_eq!(
@@ -453,7 +465,14 @@ fn a_pod_is_restored_from_its_status() {
     let pod = Manifest::deserialize(&story.object).unwrap();
     story.machine = Pod::restore(&pod, &story.object["status"], at(100));
     assert_eq!(story.patch(), Value::Null, "nothing changes by a restart");
-    let watch = Action::WatchContainer { at: 0, id: ID, started_at: at(0), attempt: 1 };
+    let watch = Action::WatchContainer {
+        at: 0,
+        id: ID,
+        started_at: at(0),
+        attempt: 1,
+        is_started: true,
+        is_ready: true,
+    };
     assert_eq!(story.turn(Vec::new()).actions, [watch]);
     assert_eq!(story.turn(Vec::new()), SyncResult::default());
 }

@@ -18,7 +18,7 @@ use keelson_schema::go::quoted;
 use keelson_schema::json as tree;
 use serde_json::{Map, Value, json};
 
-use super::container::{Container, Exit, Image, State};
+use super::container::{Container, Exit, Image, STATUS_UNKNOWN, State};
 use super::manifest::{ContainerSpec, Manifest, VolumeMount};
 use super::pod::{Pod, Sandbox, Stage};
 
@@ -46,13 +46,17 @@ enum ApiState<'a> {
 }
 
 impl ApiState<'_> {
-    /// The exit code of a container that does not run, if it has run.
-    fn code(&self) -> Option<i32> {
+    /// The last exit of a container that does not run, if it has run.
+    fn exit(&self) -> Option<&Exit> {
         match self {
-            ApiState::Waiting(_, _, last) => last.map(|exit| exit.code),
+            ApiState::Waiting(_, _, last) => *last,
             ApiState::Running => None,
-            ApiState::Terminated(exit) => Some(exit.code),
+            ApiState::Terminated(exit) => Some(exit),
         }
+    }
+
+    fn code(&self) -> Option<i32> {
+        self.exit().map(|exit| exit.code)
     }
 }
 
@@ -67,7 +71,18 @@ struct StatusBuilder<'a> {
 impl Pod {
     /// The status of the pod: `object` is all of it as the API has it, `host_ips` are the addresses of its node.
     pub fn status(&self, object: &Value, pod: &Manifest, host_ips: &[IpAddr], now: Timestamp) -> Value {
-        let old = &object["status"];
+        self.status_after(&object["status"], object, pod, host_ips, now)
+    }
+
+    /// The same after the status `old`, which the API need not have yet.
+    pub fn status_after(
+        &self,
+        old: &Value,
+        object: &Value,
+        pod: &Manifest,
+        host_ips: &[IpAddr],
+        now: Timestamp,
+    ) -> Value {
         if let Stage::Rejected(rejection) = &self.stage {
             let mut status = json!({
                 "phase": "Failed",
@@ -101,12 +116,9 @@ impl Pod {
             (status["reason"], status["message"]) = (reason, message);
         }
         let host_ips: Vec<String> = host_ips.iter().map(IpAddr::to_string).collect();
-        let pod_ips = match &self.sandbox {
-            _ if pod.spec.host_network => host_ips.clone(),
-            Sandbox::Running(addresses) | Sandbox::Stopping(addresses) | Sandbox::Stopped(addresses) => {
-                addresses.iter().map(IpAddr::to_string).collect()
-            }
-            Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Starting => Vec::new(),
+        let pod_ips = match pod.spec.host_network {
+            true => host_ips.clone(),
+            false => self.addresses.iter().map(IpAddr::to_string).collect(),
         };
         for (one, all, ips) in [("hostIP", "hostIPs", host_ips), ("podIP", "podIPs", pod_ips)] {
             if let Some(first) = ips.first() {
@@ -144,11 +156,35 @@ fn complete(mut status: Value, pod: &Manifest, old: &Value) -> Value {
     status
 }
 
+fn is_own(condition: &Value) -> bool {
+    condition["type"].as_str().is_some_and(|kind| OWN_CONDITIONS.contains(&kind))
+}
+
 fn others_conditions(old: &Value) -> Vec<Value> {
     let conditions = old["conditions"].as_array().into_iter().flatten();
-    let is_own =
-        |condition: &&Value| condition["type"].as_str().is_some_and(|kind| OWN_CONDITIONS.contains(&kind));
     conditions.filter(|condition| !is_own(condition)).cloned().collect()
+}
+
+/// A status of the node with the parts of other writers as the API has them now. Source: `mergePodStatus`.
+pub fn merged(own: &Value, api: &Value) -> Value {
+    let mut status = own.clone();
+    let mut conditions = others_conditions(api);
+    conditions
+        .extend(own["conditions"].as_array().into_iter().flatten().filter(|held| is_own(held)).cloned());
+    status["conditions"] = if conditions.is_empty() { Value::Null } else { conditions.into() };
+    let outcome = ["phase", "reason", "message"].into_iter().filter(|_| is_final(api));
+    for field in OTHERS_FIELDS.into_iter().chain(outcome) {
+        status[field] = api[field].clone();
+    }
+    if let Some(fields) = status.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    status
+}
+
+/// Whether a status has a terminal phase.
+pub fn is_final(status: &Value) -> bool {
+    matches!(status["phase"].as_str(), Some("Succeeded" | "Failed"))
 }
 
 /// Sets the pod-level resources of the status.
@@ -210,8 +246,8 @@ impl<'a> StatusBuilder<'a> {
             }
             State::Running(_) => ApiState::Running,
             State::Exited(exit) => {
-                let restarts = self.pod.restarts(at, exit.code) && !self.pod.is_deleting();
-                if held.waiting.is_some() && restarts {
+                let restarts = self.pod.restarts(at, exit.outcome(self.pod, at)) && !self.pod.is_deleting();
+                if held.waiting.is_some() && restarts || exit.is_lost && at < self.pod.main().end {
                     let (reason, message) = waiting();
                     return ApiState::Waiting(reason, message, Some(exit));
                 }
@@ -226,14 +262,14 @@ impl<'a> StatusBuilder<'a> {
         let has_begun = |seen: &ApiState<'_>| !matches!(seen, ApiState::Waiting(_, _, None));
         let is_initialized = init == 0
             || self.api_state[main].iter().any(has_begun)
-            || matches!(&self.api_state[init - 1], ApiState::Terminated(exit) if exit.code == 0);
+            || matches!(&self.api_state[init - 1], ApiState::Terminated(exit) if exit.outcome(self.pod, init - 1) == 0);
         let begun = self.api_state[..init].iter().rposition(has_begun).unwrap_or(0);
         for (at, seen) in self.api_state.iter_mut().enumerate() {
             let is_lost = if at < init { at <= begun } else { is_initialized };
             if is_lost && let ApiState::Waiting(..) = seen {
                 *seen = ApiState::Terminated(Cow::Owned(Exit {
                     code: 137,
-                    reason: "ContainerStatusUnknown".into(),
+                    reason: STATUS_UNKNOWN.into(),
                     message: "The container could not be located when the pod was terminated".into(),
                     ..Exit::default()
                 }));
@@ -249,7 +285,8 @@ impl<'a> StatusBuilder<'a> {
         };
         let init = self.pod.init_len();
         let fails = |at: &usize| {
-            let code = self.api_state[*at].code().filter(|code| *code != 0);
+            let code =
+                self.api_state[*at].exit().map(|exit| exit.outcome(self.pod, *at)).filter(|code| *code != 0);
             code.is_some_and(|code| !self.pod.restarts(*at, code))
         };
         let has_failed = (0..init).any(|at| self.is_init(at) && fails(&at));
@@ -300,13 +337,13 @@ impl<'a> StatusBuilder<'a> {
             _ => None,
         };
         let no_sandbox = match &self.machine.sandbox {
-            Sandbox::Running(_) => None,
-            Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Starting => {
+            Sandbox::Running => None,
+            Sandbox::Absent | Sandbox::Waiting(_) | Sandbox::Starting
+                if self.machine.addresses.is_empty() =>
+            {
                 Some(("PodSandboxNotReady", "no pod sandbox exists".to_owned()))
             }
-            Sandbox::Stopping(_) | Sandbox::Stopped(_) => {
-                Some(("PodSandboxNotReady", "pod sandbox is not ready".to_owned()))
-            }
+            _ => Some(("PodSandboxNotReady", "pod sandbox is not ready".to_owned())),
         };
         let init = self.pod.init_len();
         let names = |is_meant: &dyn Fn(usize) -> bool| {
@@ -398,7 +435,7 @@ impl<'a> StatusBuilder<'a> {
 
     fn is_ready(&self, at: usize) -> bool {
         match &self.api_state[at] {
-            ApiState::Terminated(exit) => self.is_init(at) && exit.code == 0,
+            ApiState::Terminated(exit) => self.is_init(at) && exit.outcome(self.pod, at) == 0,
             ApiState::Waiting(..) => false,
             ApiState::Running => {
                 !self.is_init(at) && self.container(at).running().is_some_and(|running| running.is_ready)
@@ -409,10 +446,11 @@ impl<'a> StatusBuilder<'a> {
     fn container_status(&self, at: usize) -> Value {
         let (held, spec) = (self.container(at), self.spec(at));
         let no_image = Image { name: spec.image.as_str().into(), id: Box::default() };
-        let (id, image) = match &held.state {
-            State::Created => (None, &no_image),
-            State::Running(running) => (Some(running.id), &*running.image),
-            State::Exited(exit) => (exit.id, &*exit.image),
+        let (id, image, user) = match &held.state {
+            State::Created => (None, &no_image, None),
+            State::Exited(exit) if exit.is_lost => (None, &no_image, None),
+            State::Running(running) => (Some(running.id), &*running.image, running.user.as_deref()),
+            State::Exited(exit) => (exit.id, &*exit.image, exit.user.as_deref()),
         };
         let last = held.last.as_deref().map(terminated);
         let (state, last) = match &self.api_state[at] {
@@ -449,6 +487,9 @@ impl<'a> StatusBuilder<'a> {
             if spec.resources["requests"].is_object() {
                 status["allocatedResources"] = spec.resources["requests"].clone();
             }
+        }
+        if let Some(user) = user {
+            status["user"] = json!({ "linux": user });
         }
         if !spec.volume_mounts.is_empty() {
             status["volumeMounts"] = spec.volume_mounts.iter().map(mount_status).collect();

@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::behavior::Behavior;
-use super::{Action, Addresses, Report, Reports, Runtime};
+use super::{Action, Addresses, End, PodRef, Pull, PullError, Report, Reports, Run, Runtime};
 use crate::core::addresses::{Range, pod_range};
 use crate::core::container::{ContainerId, Image};
-use crate::core::manifest::{ContainerSpec, Manifest, Probe};
+use crate::core::manifest::{ContainerSpec, Probe};
 
 pub struct Simulated {
     clock: Arc<dyn Clock>,
@@ -54,6 +54,15 @@ impl Simulated {
     /// Takes it away.
     pub fn power_off(&self, node: &str) {
         self.machines.lock().remove(node);
+    }
+
+    /// The images on a node, with their sizes in bytes, the largest first.
+    pub fn images(&self, node: &str) -> Vec<(Arc<Image>, u64)> {
+        let machines = self.machines.lock();
+        let images = machines.get(node).into_iter().flat_map(|machine| &machine.images);
+        let mut images: Vec<_> = images.map(|image| (Arc::clone(image), size(image))).collect();
+        images.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
+        images
     }
 
     fn addresses(&self, node: &str) -> Addresses {
@@ -99,18 +108,21 @@ impl Simulated {
         let image = self.image(&spec.image);
         if let Some(message) = behavior.pull_error {
             reports.send(Duration::ZERO, Report::Pulling { at });
-            return reports.send(behavior.start, Report::PullFailed { at, message });
+            return reports
+                .send(behavior.start, Report::PullFailed { at, reason: PullError::ErrImagePull, message });
         }
         let pull = if self.fetch(node, &image) || spec.image_pull_policy == "Always" {
             reports.send(Duration::ZERO, Report::Pulling { at });
-            Some((behavior.start, size(&image)))
+            Some(Pull { time: behavior.start, time_with_waiting: behavior.start, size: size(&image) })
         } else {
             None
         };
         let mut id = ContainerId::default();
         self.clock.random(&mut id.0);
         reports.send(behavior.start, Report::Pulled { at, pull });
-        reports.send(behavior.start, Report::Started { at, id, image });
+        reports.send(behavior.start, Report::Created { at });
+        let run = Run { id, image, attempt: 0, started_at: None, user: None };
+        reports.send(behavior.start, Report::Started { at, run, has_hook: false });
         // By the first success of each probe.
         let time = |probe: &Probe| {
             let more = probe.success_threshold.saturating_sub(1) * probe.period_seconds;
@@ -126,13 +138,14 @@ impl Simulated {
             reports.send(since, Report::Probed { at, id, is_startup: false, is_ok: true });
         }
         if let Some((time, code)) = behavior.exit {
-            reports.send(behavior.start + time, Report::Exited { at, id, code, reason: reason(code) });
+            reports.send(behavior.start + time, Report::Exited { at, id, end: end(code) });
         }
     }
 }
 
 impl Runtime for Simulated {
-    fn begin(&self, node: &str, pod: &Manifest, action: Action, reports: &Arc<dyn Reports>) {
+    fn begin(&self, pod: PodRef<'_>, action: Action, reports: &Arc<dyn Reports>) {
+        let PodRef { node, manifest: pod, .. } = pod;
         let behavior =
             |at: usize, attempt| pod.container(at).map(|spec| (spec, Behavior::of(pod, spec, attempt)));
         match action {
@@ -145,7 +158,7 @@ impl Runtime for Simulated {
                     self.start(node, spec, behavior, at, &**reports);
                 }
             }
-            Action::WatchContainer { at, id, started_at, attempt } => {
+            Action::WatchContainer { at, id, started_at, attempt, .. } => {
                 let Some((spec, behavior)) = behavior(at, attempt) else { return };
                 self.fetch(node, &self.image(&spec.image));
                 let ran = self.clock.now().since(started_at);
@@ -158,30 +171,24 @@ impl Runtime for Simulated {
                 }
                 if let Some((time, code)) = behavior.exit {
                     let rest = time.saturating_sub(ran);
-                    reports.send(rest, Report::Exited { at, id, code, reason: reason(code) });
+                    reports.send(rest, Report::Exited { at, id, end: end(code) });
                 }
             }
             Action::StopContainer { at, id, grace_period } => {
                 let Some((_, Behavior { stop, .. })) = behavior(at, 0) else { return };
                 let code = if stop > grace_period { 137 } else { 0 };
                 let after = stop.min(grace_period);
-                reports.send(after, Report::Exited { at, id, code, reason: reason(code) });
+                reports.send(after, Report::Exited { at, id, end: end(code) });
             }
             Action::StopPodSandbox => reports.send(Duration::ZERO, Report::SandboxStopped),
+            Action::CancelStarts => reports.send(Duration::ZERO, Report::StartsCancelled),
+            Action::WatchPodSandbox | Action::UpdatePod | Action::RunPreStopHook { .. } => {}
         }
-    }
-
-    fn images(&self, node: &str) -> Vec<(Arc<Image>, u64)> {
-        let machines = self.machines.lock();
-        let images = machines.get(node).into_iter().flat_map(|machine| &machine.images);
-        let mut images: Vec<_> = images.map(|image| (Arc::clone(image), size(image))).collect();
-        images.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
-        images
     }
 }
 
-fn reason(code: i32) -> &'static str {
-    if code == 0 { "Completed" } else { "Error" }
+fn end(code: i32) -> End {
+    End { code, reason: if code == 0 { "Completed" } else { "Error" }.into(), ..End::default() }
 }
 
 /// An image with registry, tag and digest.
