@@ -3,6 +3,7 @@
 //! - [`core`] has the pure state machines of a pod and a node.
 //! - [`runtime`] is the container runtime interface, with a simulated implementation ([`runtime::Simulated`]).
 //! - [`SimulatedNodes`] runs nodes on that runtime in this process, thousands if need be.
+//! - [`Kubelet`] runs one node on a runtime with real containers.
 //!
 //! # Invariants
 //! - A simulated node reports what a kubelet reports, since every runtime is behind the same core.
@@ -14,7 +15,11 @@
 mod agent;
 pub mod core;
 mod desired_count;
+mod kubelet;
 pub mod runtime;
 mod simulated_nodes;
 
+pub use kubelet::Kubelet;
 pub use simulated_nodes::{NODES_MAX, Options, SimulatedNodes, is_simulated};
+
+pub use crate::core::description::NodeDescription;

@@ -4,9 +4,9 @@
 //! - Pods are watched once for all nodes.
 //! - Shared queues schedule every sync of a pod or node, so an idle pod costs only its state.
 
-mod events;
-mod nodes;
-mod pods;
+pub(crate) mod events;
+pub(crate) mod nodes;
+pub(crate) mod pods;
 mod references;
 
 use std::collections::HashMap;
@@ -24,7 +24,7 @@ use nodes::Registration;
 use pods::PodWorker;
 
 /// The user agent of each node.
-const AGENT: &str = "kubelet/v1.37.0";
+pub(crate) const AGENT: &str = "kubelet/v1.37.0";
 /// Concurrent pod syncs, over all nodes.
 const WORKERS: usize = 64;
 /// Heartbeats have their own workers, so that busy pods cannot delay them.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keelson_client::views::{Node, View};
-use keelson_client::{ApiError, DeleteOptions, EventType, IgnoreNotFound};
+use keelson_client::{ApiError, Client, Clock, DeleteOptions, EventType, IgnoreNotFound};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::events::NewEvent;
@@ -16,7 +17,7 @@ use crate::core::patch;
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Registration {
+pub(crate) struct Registration {
     /// The Node's UID; none before registration.
     uid: Option<Box<str>>,
     heartbeat: Heartbeat,
@@ -77,6 +78,7 @@ impl Agents {
             kind: EventType::Normal,
             reason: "Starting",
             message: "Starting kubelet.",
+            at: None,
         };
         self.events.record(&agent.client, name, &*self.clock, new_event).await;
         Ok(())
@@ -111,7 +113,7 @@ impl Agents {
     /// Renews the Lease of a node.
     pub(super) async fn sync_lease(&self, name: &Arc<str>) {
         let Some(agent) = self.agent(name) else { return };
-        let done = self.renew(&agent).await;
+        let done = renew(&agent.client, name, &agent.registration, &*self.clock).await;
         if let Err(error) = &done {
             tracing::debug!(node = &**name, %error, "cannot renew the Lease");
             agent.registration.lock().lease = None;
@@ -119,45 +121,47 @@ impl Agents {
         self.heartbeats
             .add_after(HeartbeatKey::Lease(Arc::clone(name)), if done.is_ok() { PERIOD } else { RETRY });
     }
+}
 
-    async fn renew(&self, agent: &Agent) -> Result<(), ApiError> {
-        let (name, client) = (&agent.config.name, &agent.client);
-        let (uid, last) = {
-            let registration = agent.registration.lock();
-            let last = registration.lease.as_ref().and_then(|lease| serde_json::from_str(lease).ok());
-            (registration.uid.clone().unwrap_or_default(), last)
-        };
-        let all = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-        let path = format!("{all}/{name}");
-        let last: Option<Value> = match last {
-            None => client.find(&path).await?,
-            last => last,
-        };
-        let is_there = last.is_some();
-        let uid = match is_there {
-            true => uid,
-            // A Lease is garbage collected with its Node, which may have been recreated with another UID.
-            false => match client.find::<Value>(&Node::path("", name)).await? {
-                Some(node) => node["metadata"]["uid"].as_str().unwrap_or_default().into(),
-                None => return Ok(()),
-            },
-        };
-        let renewed = lease(last, name, &uid, self.clock.now());
-        let mut written = if is_there {
-            client.update(&path, &renewed).await?
-        } else {
-            client.create(all, &renewed).await?
-        };
-        if let Some(metadata) = written["metadata"].as_object_mut() {
-            metadata.remove("managedFields");
-        }
-        agent.registration.lock().lease = Some(written.to_string().into());
-        Ok(())
+/// Renews the Lease of a node, or creates it if the Node exists.
+pub(crate) async fn renew(
+    client: &Client,
+    name: &str,
+    registration: &Mutex<Registration>,
+    clock: &dyn Clock,
+) -> Result<(), ApiError> {
+    let (uid, last) = {
+        let registration = registration.lock();
+        let last = registration.lease.as_ref().and_then(|lease| serde_json::from_str(lease).ok());
+        (registration.uid.clone().unwrap_or_default(), last)
+    };
+    let all = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+    let path = format!("{all}/{name}");
+    let last: Option<Value> = match last {
+        None => client.find(&path).await?,
+        last => last,
+    };
+    let is_there = last.is_some();
+    let uid = match is_there {
+        true => uid,
+        // A Lease is garbage collected with its Node, which may have been recreated with another UID.
+        false => match client.find::<Value>(&Node::path("", name)).await? {
+            Some(node) => node["metadata"]["uid"].as_str().unwrap_or_default().into(),
+            None => return Ok(()),
+        },
+    };
+    let renewed = lease(last, name, &uid, clock.now());
+    let mut written =
+        if is_there { client.update(&path, &renewed).await? } else { client.create(all, &renewed).await? };
+    if let Some(metadata) = written["metadata"].as_object_mut() {
+        metadata.remove("managedFields");
     }
+    registration.lock().lease = Some(written.to_string().into());
+    Ok(())
 }
 
 /// Labels that a Node lacks or has otherwise.
-fn changed_labels(node: &Value, wanted: &Value) -> Option<Value> {
+pub(crate) fn changed_labels(node: &Value, wanted: &Value) -> Option<Value> {
     patch::between(&node["metadata"]["labels"], &wanted["metadata"]["labels"]).and_then(|mut labels| {
         let fields = labels.as_object_mut()?;
         // Labels set by others stay.

@@ -8,7 +8,7 @@ use keelson_client::{ApiError, DeleteOptions, Event, IgnoreNotFound};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::events::NewEvent;
+use super::events::{NewEvent, involved_pod};
 use super::references::unmet;
 use super::{Agent, Agents};
 use crate::core::admission::admit;
@@ -18,7 +18,7 @@ use crate::core::pod::{Pod, PodEvent};
 use crate::runtime::{PodRef, Report, Reports, Runtime};
 
 /// A status changed by another client is rewritten after this time.
-const RECONCILE_PERIOD: Duration = Duration::from_secs(10);
+pub(crate) const RECONCILE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The state of a pod between syncs.
 pub(super) struct PodWorker {
@@ -120,14 +120,11 @@ impl Agents {
             }
             self.schedule_sync(key, known);
         }
-        let reference = reference(&turn.object);
         for event in &turn.events {
-            let mut about = reference.clone();
-            if let Some((at, spec)) = event.container.and_then(|at| Some((at, turn.pod.container(at)?))) {
-                about["fieldPath"] = format!("spec.{}{{{}}}", turn.pod.list(at), spec.name).into();
-            }
+            let about = involved_pod(&turn.object, &turn.pod, event.container);
             let (reason, message) = (&event.reason, &event.message);
-            let new_event = NewEvent { involved_object: about, kind: event.kind(), reason, message };
+            let new_event =
+                NewEvent { involved_object: about, kind: event.kind(), reason, message, at: None };
             self.events.record(&agent.client, &agent.config.name, &*self.clock, new_event).await;
         }
         done
@@ -242,19 +239,6 @@ fn is_changed(old: &PodView, new: &PodView) -> bool {
         || gates(old) != gates(new)
 }
 
-/// The `ObjectReference` of an object.
-fn reference(object: &Value) -> Value {
-    let metadata = &object["metadata"];
-    json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "namespace": metadata["namespace"],
-        "name": metadata["name"],
-        "uid": metadata["uid"],
-        "resourceVersion": metadata["resourceVersion"],
-    })
-}
-
 /// Receives the runtime's reports about a pod.
 struct Inbox {
     agents: Weak<Agents>,
@@ -360,7 +344,7 @@ impl PodSync<'_> {
 }
 
 /// A pod that is gone, or another one of the same name, is no failure.
-fn ignore_replaced(done: Result<(), ApiError>) -> Result<(), ApiError> {
+pub(crate) fn ignore_replaced(done: Result<(), ApiError>) -> Result<(), ApiError> {
     match done.ignore_not_found() {
         Err(error) if error.is_conflict() => Ok(()),
         done => done.map(drop),

@@ -175,6 +175,11 @@ fn matches_node_affinity(node: &Node, pod: &Pod) -> bool {
     selected && required.is_none_or(|required| required.node_selector_terms.iter().any(fits))
 }
 
+/// Whether a pod needs a port of its node.
+pub fn has_host_ports(pod: &Pod) -> bool {
+    host_ports(pod).next().is_some()
+}
+
 fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
     let sidecars = pod.spec.init_containers.iter().filter(|container| is_sidecar(container));
     let ports = sidecars.chain(&pod.spec.containers).flat_map(|container| &container.ports);

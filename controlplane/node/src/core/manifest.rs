@@ -19,6 +19,12 @@ use serde_json::Value;
 pub struct Manifest {
     pub metadata: Metadata,
     pub spec: PodSpec,
+    /// The spec in the API asks for other resources than these, and the node does not resize pods.
+    #[serde(skip)]
+    pub is_resize_refused: bool,
+    /// The node's runtime cannot make mounts recursively read-only.
+    #[serde(skip)]
+    pub lacks_recursive_read_only: bool,
 }
 
 /// Metadata, as far as an agent needs it.

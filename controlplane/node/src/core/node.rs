@@ -21,9 +21,11 @@ use super::container::Image;
 /// How often a node looks whether it has changed, and renews its Lease.
 pub const PERIOD: Duration = Duration::from_secs(10);
 /// How often an unchanged status is reported.
-const REPORT_PERIOD: Duration = Duration::from_secs(300);
+pub const REPORT_PERIOD: Duration = Duration::from_secs(300);
 /// The status lists at most this many images, the largest ones.
-const IMAGES_MAX: usize = 50;
+pub(super) const IMAGES_MAX: usize = 50;
+/// The version that each node reports.
+pub(super) const KUBELET_VERSION: &str = "v1.37.0";
 /// Memory that is set aside, below which a kubelet evicts.
 const MEMORY_RESERVED_KIB: u64 = 100 * 1024;
 
@@ -53,24 +55,9 @@ const CONDITIONS: [[&str; 4]; 4] = [
 impl NodeConfig {
     /// The object with which the node registers itself.
     pub fn object(&self, now: Timestamp) -> Value {
-        let mut labels = json!({ "kubernetes.io/hostname": *self.name });
-        for (name, value) in [("os", "linux"), ("arch", "amd64")] {
-            labels[format!("kubernetes.io/{name}")] = value.into();
-            labels[format!("beta.kubernetes.io/{name}")] = value.into();
-        }
-        for (name, value) in &self.labels {
-            labels[name] = value.as_str().into();
-        }
-        json!({
-            "apiVersion": "v1",
-            "kind": "Node",
-            "metadata": {
-                "name": *self.name,
-                "labels": labels,
-                "annotations": { "volumes.kubernetes.io/controller-managed-attach-detach": "true" },
-            },
-            "status": self.status(&Value::Null, &[], now),
-        })
+        let mut node = object(&self.name, &self.name, "amd64", &self.labels);
+        node["status"] = self.status(&Value::Null, &[], now);
+        node
     }
 
     /// The status of the node, by the one that the API has.
@@ -90,13 +77,7 @@ impl NodeConfig {
         // 100 GiB, of which a kubelet keeps a tenth free.
         status["capacity"] = amounts(memory, "104857600Ki".to_owned());
         status["allocatable"] = amounts(memory.saturating_sub(MEMORY_RESERVED_KIB), "96636764160".to_owned());
-        // Extended resources advertised by others, such as devices, are fully allocatable.
-        let others = old["capacity"].as_object().into_iter().flatten().filter(|(name, _)| name.contains('/'));
-        for (name, amount) in others {
-            for list in ["capacity", "allocatable"] {
-                status[list][name] = amount.clone();
-            }
-        }
+        keep_extended_resources(old, &mut status);
         status["addresses"] = json!([
             { "type": "InternalIP", "address": self.address.to_string() },
             { "type": "Hostname", "address": *self.name },
@@ -110,7 +91,7 @@ impl NodeConfig {
             "kernelVersion": "6.12.0",
             "osImage": "Simulated by Keelson",
             "containerRuntimeVersion": "containerd://2.2.0",
-            "kubeletVersion": "v1.37.0",
+            "kubeletVersion": KUBELET_VERSION,
             "kubeProxyVersion": "",
             "operatingSystem": "linux",
             "architecture": "amd64",
@@ -122,7 +103,7 @@ impl NodeConfig {
             let image = |(image, size): &(Arc<Image>, u64)| json!({ "names": [image.id, image.name], "sizeBytes": size });
             status["images"] = images.iter().take(IMAGES_MAX).map(image).collect();
         }
-        status["conditions"] = conditions(&old["conditions"], now).into();
+        status["conditions"] = conditions(&old["conditions"], None, now).into();
         status
     }
 
@@ -135,10 +116,59 @@ impl NodeConfig {
     }
 }
 
-/// The kubelet's conditions, merged into the existing ones in place.
-fn conditions(old: &Value, now: Timestamp) -> Vec<Value> {
+/// A Node without a status.
+pub(super) fn object(
+    name: &str,
+    hostname: &str,
+    architecture: &str,
+    more_labels: &[(String, String)],
+) -> Value {
+    let mut labels = json!({ "kubernetes.io/hostname": hostname });
+    for (name, value) in [("os", "linux"), ("arch", architecture)] {
+        labels[format!("kubernetes.io/{name}")] = value.into();
+        labels[format!("beta.kubernetes.io/{name}")] = value.into();
+    }
+    for (name, value) in more_labels {
+        labels[name] = value.as_str().into();
+    }
+    json!({
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {
+            "name": name,
+            "labels": labels,
+            "annotations": { "volumes.kubernetes.io/controller-managed-attach-detach": "true" },
+        },
+    })
+}
+
+/// Copies the extended resources that others advertise, such as devices; they are fully allocatable.
+pub(super) fn keep_extended_resources(old: &Value, status: &mut Value) {
+    let others = old["capacity"].as_object().into_iter().flatten().filter(|(name, _)| name.contains('/'));
+    for (name, amount) in others {
+        for list in ["capacity", "allocatable"] {
+            status[list][name] = amount.clone();
+        }
+    }
+}
+
+/// Whether a cached Node has the kubelet's conditions, and all its extended resources are allocatable.
+pub fn is_shown(node: &Node, is_ready: bool) -> bool {
+    let is_so = |[kind, status, ..]: &[&str; 4]| {
+        let status = if *kind == "Ready" && !is_ready { "False" } else { status };
+        node.condition(kind).map(Condition::status) == Some(status)
+    };
+    CONDITIONS.iter().all(is_so) && !node.status.has_unallocatable
+}
+
+/// The kubelet's conditions, merged into the existing ones in place. `unready` is the message of a node that is not Ready.
+pub(super) fn conditions(old: &Value, unready: Option<&str>, now: Timestamp) -> Vec<Value> {
     let mut all = old.as_array().cloned().unwrap_or_default();
-    for [kind, status, reason, message] in CONDITIONS {
+    for healthy in CONDITIONS {
+        let [kind, status, reason, message] = match (healthy[0], unready) {
+            ("Ready", Some(message)) => ["Ready", "False", "KubeletNotReady", message],
+            _ => healthy,
+        };
         let at = all.iter().position(|held| held["type"] == kind);
         let since = at.map(|at| &all[at]).filter(|held| held["status"] == status);
         let condition = json!({
@@ -167,11 +197,8 @@ pub struct Heartbeat {
 impl Heartbeat {
     /// Whether the status must be reported; `node` is the cached Node.
     pub fn is_due(self, node: &Node, images: usize, now: Timestamp) -> bool {
-        let is_so =
-            |[kind, status, ..]: &[&str; 4]| node.condition(kind).map(Condition::status) == Some(*status);
         self.reported.is_none_or(|(at, shown)| shown != images || now.since(at) >= REPORT_PERIOD)
-            || !CONDITIONS.iter().all(is_so)
-            || node.status.has_unallocatable
+            || !is_shown(node, true)
     }
 
     pub fn mark_reported(&mut self, images: usize, now: Timestamp) {

@@ -169,6 +169,11 @@ impl Pod {
         self.sandbox == Sandbox::Starting || self.containers.iter().any(|held| held.is_starting)
     }
 
+    /// Whether the runtime is starting a container in the place of one that the node has stopped.
+    pub fn is_replacing(&self) -> bool {
+        self.containers.iter().any(|held| held.is_starting && held.is_replaced)
+    }
+
     /// The addresses of its sandbox.
     pub fn addresses(&self) -> &[IpAddr] {
         &self.addresses

@@ -382,7 +382,12 @@ impl<'a> StatusBuilder<'a> {
             ("PodScheduled", is_so(None)),
         ];
         let own = own.map(|(kind, (status, reason, message))| self.condition(kind, status, reason, &message));
-        others.into_iter().chain(own).collect()
+        let resize = (self.pod.is_resize_refused && final_reason.is_none()).then(|| {
+            let message =
+                "This node does not resize pods in place; create the pod again with the new resources";
+            self.condition("PodResizePending", "True", "Infeasible", message)
+        });
+        others.into_iter().chain(resize).chain(own).collect()
     }
 
     fn condition(&self, kind: &str, status: &str, reason: &str, message: &str) -> Value {
@@ -492,7 +497,8 @@ impl<'a> StatusBuilder<'a> {
             status["user"] = json!({ "linux": user });
         }
         if !spec.volume_mounts.is_empty() {
-            status["volumeMounts"] = spec.volume_mounts.iter().map(mount_status).collect();
+            status["volumeMounts"] =
+                spec.volume_mounts.iter().map(|mount| mount_status(mount, self.pod)).collect();
         }
         status
     }
@@ -515,10 +521,11 @@ fn terminated(exit: &Exit) -> Value {
     json!({ "terminated": state })
 }
 
-fn mount_status(mount: &VolumeMount) -> Value {
+fn mount_status(mount: &VolumeMount, pod: &Manifest) -> Value {
     let mut status = json!({ "name": mount.name, "mountPath": mount.mount_path });
     if mount.read_only {
-        let is_recursive = matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"));
+        let is_recursive = matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"))
+            && !pod.lacks_recursive_read_only;
         status["readOnly"] = true.into();
         status["recursiveReadOnly"] = if is_recursive { "Enabled" } else { "Disabled" }.into();
     }
