@@ -11,7 +11,7 @@
 #   tests/peers/build.sh etcd ...   only the named ones: etcd etcdctl etcdutl go-client rust-client promql promtool python
 #                                   kube-codec kube-testdata kube-apiserver kube-controller-manager kube-scheduler kubectl
 #                                   kubectl-1.25 kubectl-1.29 kube-peer kube-go-client kube-rust-client kube-agent kube-envtest
-#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy
+#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy node-tools
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -172,6 +172,38 @@ build_kube_testdata() {
   echo "$folder"
 }
 
+# The programs of a node from the distribution's packages, unpacked and not installed: bin/ has containerd, runc, a static busybox
+# and nft, cni/ has upstream's plug-ins.
+build_node_tools() {
+  local folder=$cache/node-tools new name
+  if [[ ! -d $folder ]]; then
+    echo "unpacking containerd, runc, busybox, nft and the CNI plug-ins" >&2
+    new=$(mktemp -d "$folder.XXXXXX")
+    mkdir "$new"/{bin,cni,lib,packages}
+    if ! (cd "$new/packages" && apt-get download -qq containerd runc busybox-static containernetworking-plugins nftables libnftables1 \
+      libnftnl11 libmnl0 libjansson4 libxtables12 libedit2) >&2; then
+      rm -rf "$new"
+      echo "the packages could not be fetched: run apt-get update, or set KEELSON_TEST_NODE_TOOLS to a folder with these programs" >&2
+      exit 1
+    fi
+    for name in "$new"/packages/*.deb; do dpkg-deb --extract "$name" "$new/packages/files"; done
+    take() { cp "$(find "$new/packages/files" -type f -perm -100 -name "$1" -print -quit)" "$new/$2/"; }
+    for name in containerd containerd-shim-runc-v2 ctr runc busybox; do take "$name" bin; done
+    for name in bridge host-local loopback portmap; do take "$name" cni; done
+    take nft lib
+    find "$new/packages/files" -name 'lib*.so.*' -exec cp --no-dereference {} "$new/lib/" \;
+    cat >"$new/bin/nft" <<'END'
+#!/bin/sh
+lib=$(dirname "$0")/../lib
+LD_LIBRARY_PATH=$lib exec "$lib/nft" "$@"
+END
+    chmod 755 "$new" "$new/bin/nft"
+    rm -rf "$new/packages"
+    mv -T "$new" "$folder"
+  fi
+  echo "$folder"
+}
+
 # A virtual environment that holds the Python clients, keyed by the content of the requirements file.
 build_python() {
   local requirements=$tests/clients/python/requirements.txt key folder
@@ -209,6 +241,7 @@ build() {
     kube-codec) own kube-codec "$here/codec" in_go ;;
     kube-testdata) build_kube_testdata ;;
     python) build_python ;;
+    node-tools) build_node_tools ;;
     *) echo "unknown peer: $1" >&2; exit 2 ;;
   esac
 }

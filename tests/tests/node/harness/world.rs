@@ -1,0 +1,163 @@
+//! Moves the test program into a world, gives single tests worlds of their own, and checks skips.
+//!
+//! # Invariants
+//! - No test of this program runs outside a world.
+
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{self, Command};
+
+use keelson_tests::environment::{number, switch, tests_folder};
+use keelson_tests::peers::Program;
+
+use super::{output, tools};
+
+/// Set once the program is in a world: empty in the shared one, else the name of the world's test.
+const INSIDE: &str = "KEELSON_TEST_WORLD_OF";
+/// Tests mostly wait, so more of them run at a time than there are processors.
+const THREADS: &str = "8";
+const SKIPPED: &str = include_str!("../skipped.txt");
+
+/// The standard test harness has no hook before its threads start, so this one runs before `main`.
+#[used]
+#[unsafe(link_section = ".init_array")]
+static BEFORE_MAIN: extern "C" fn() = enter;
+
+extern "C" fn enter() {
+    let line = std::fs::read("/proc/self/cmdline").expect("the command line");
+    let words = line.strip_suffix(&[0]).unwrap_or(&line).split(|byte| *byte == 0);
+    let arguments: Vec<&OsStr> = words.skip(1).map(OsStr::from_bytes).collect();
+    if env::var_os(INSIDE).is_some() || arguments.contains(&OsStr::new("--list")) {
+        return;
+    }
+    if let Err(reason) = check_machine() {
+        println!("SKIPPED: {reason}");
+        process::exit(switch("KEELSON_REQUIRE_PEERS").into());
+    }
+    let mut path = OsString::from(tools().join("bin"));
+    path.extend([":".into(), env::var_os("PATH").unwrap_or_default()]);
+    let mut command = in_world("");
+    command.args(arguments).env("PATH", path);
+    if env::var_os("RUST_TEST_THREADS").is_none() {
+        command.env("RUST_TEST_THREADS", THREADS);
+    }
+    eprintln!("{} does not start: {}", script().display(), command.exec());
+    process::exit(1);
+}
+
+fn check_machine() -> Result<(), String> {
+    output(Command::new(script()).arg("true"))?;
+    if !tools().join("bin/containerd").is_file() {
+        return Err("containerd is missing (unpack it: tests/peers/build.sh node-tools)".to_owned());
+    }
+    Program::Kubectl.find().ok_or("kubectl is missing (build it: tests/peers/build.sh kubectl)")?;
+    Program::Keelson.find().ok_or("keelson is missing (build it, or set KEELSON_BIN)")?;
+    Ok(())
+}
+
+fn script() -> PathBuf {
+    tests_folder().join("node/world")
+}
+
+/// This program in a new world.
+fn in_world(test: &str) -> Command {
+    let seconds = number("KEELSON_TEST_WORLD_SECONDS", 900).to_string();
+    let mut command = Command::new(script());
+    command.args(["--seconds", &seconds]).arg(env::current_exe().expect("this program")).env(INSIDE, test);
+    command
+}
+
+/// The name of the test on whose thread this runs.
+pub(super) fn test_name() -> String {
+    std::thread::current().name().unwrap_or_default().to_owned()
+}
+
+pub(super) fn is_own() -> bool {
+    env::var_os(INSIDE).is_some_and(|test| !test.is_empty())
+}
+
+/// Runs the body of a test in a world of its own, by starting this program again with that test alone.
+pub(crate) fn own_world(body: impl FnOnce()) {
+    if is_own() {
+        return body();
+    }
+    let test = test_name();
+    match output(in_world(&test).args(["--exact", &test, "--include-ignored", "--nocapture"])) {
+        Ok(text) => {
+            println!("{text}");
+            assert!(text.contains(" 1 passed;"), "own_world must be called on the thread of a test");
+        }
+        Err(text) => {
+            // Indented, because scripts count the lines of results.
+            println!("  {}", text.replace('\n', "\n  "));
+            panic!("{test} has failed in its world");
+        }
+    }
+}
+
+fn may_skip(test: &str) -> bool {
+    let mut entries = SKIPPED.lines().filter_map(|line| line.split_once(": "));
+    entries.any(|(name, reason)| name == test && !reason.is_empty())
+}
+
+/// Announces that the calling test cannot run on this machine.
+pub(crate) fn skip(reason: &str) {
+    let test = test_name();
+    assert!(
+        may_skip(&test),
+        "{test} is skipped ({reason}), and tests/tests/node/skipped.txt does not list it"
+    );
+    println!("SKIPPED: {reason}");
+}
+
+fn listed(arguments: &[&str]) -> Vec<String> {
+    let mut command = Command::new(env::current_exe().expect("this program"));
+    let list = output(command.arg("--list").args(arguments)).expect("a list of tests");
+    list.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect()
+}
+
+#[test]
+fn every_ignored_test_is_listed_and_every_listed_test_exists() {
+    for test in listed(&["--ignored"]) {
+        assert!(may_skip(&test), "{test} is ignored, and tests/tests/node/skipped.txt does not list it");
+    }
+    let all = listed(&[]);
+    for line in SKIPPED.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        assert!(all.iter().any(|test| line.starts_with(&format!("{test}: "))), "no such test: {line}");
+    }
+}
+
+#[test]
+#[should_panic(expected = "skipped.txt does not list it")]
+fn a_skip_that_is_not_listed_fails() {
+    skip("no reason");
+}
+
+#[test]
+fn a_world_leaves_nothing_behind_when_it_is_killed() {
+    use super::{Process, sh, until};
+
+    let folder = tempfile::tempdir_in("/tmp").expect("a folder that worlds share");
+    let note = folder.path().join("name");
+    let inside = format!(
+        "touch /run/left /etc/left /var/lib/left; test ! -w /proc/sys/vm/swappiness; \
+         for cgroup in /sys/fs/cgroup/*/; do mkdir $cgroup/left; done; echo $KEELSON_WORLD >{}; exec sleep 86399",
+        note.display()
+    );
+    let mut command = Command::new(script());
+    let mut world = Process::start(command.args(["sh", "-ec", &inside]), &folder.path().join("log"));
+    let name = until("the world", || {
+        world.assert_alive();
+        std::fs::read_to_string(&note).ok().filter(|name| name.ends_with('\n')).ok_or_else(String::new)
+    });
+    let cgroups =
+        || sh(&format!("find /sys/fs/cgroup -maxdepth 2 -name {} 2>/dev/null || true", name.trim()));
+    assert_ne!(cgroups(), "");
+    world.signal_and_wait(libc::SIGKILL);
+    // A cgroup can be removed only when its processes have ended.
+    until("the end of its cgroups", || Some(cgroups()).filter(|left| !left.is_empty()).map_or(Ok(()), Err));
+    sh("test ! -e /run/left; test ! -e /etc/left; test ! -e /var/lib/left");
+}

@@ -1,0 +1,11 @@
+//! The node agent with real containers, on Debian's containerd and runc. Needs root.
+//!
+//! # Invariants
+//! - The program runs in a world (`tests/node/world`) and leaves nothing on the machine.
+//! - Tests share one cluster and have a namespace each. A test that disturbs the node has a world of its own.
+//! - A test is skipped only if `skipped.txt` lists it.
+
+#[allow(dead_code)]
+mod harness;
+
+mod kubelet;
