@@ -1,0 +1,221 @@
+//! The task that keeps a node's network: it waits for changes of the objects or of the machine, and syncs.
+//!
+//! # Invariants
+//! - Nothing is written before Services, EndpointSlices and the Node are all listed: half of the data would cut off traffic.
+//! - Changes that arrive during a sync go into the next one together.
+//! - When idle it wakes once a minute. The kernel notifies it of foreign changes to rules, addresses and the CNI configuration.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use keelson_client::views::{EndpointSlice, Node, Object, Service};
+use keelson_client::{Client, Clock, Event, EventRecorder, EventType, Informers, Selection};
+use serde_json::Value;
+use tokio::sync::{mpsc, watch};
+
+use crate::dataplane::{Dataplane, Depth, Warning};
+use crate::error::Error;
+use crate::host::Monitor;
+use crate::options::{Options, Switch};
+use crate::proxy::cluster_ips;
+use crate::proxy::health::HealthServer;
+
+/// For changes without a notification: kernel settings, routes, legacy iptables, the end of a kube-proxy.
+const MACHINE_PERIOD: Duration = Duration::from_secs(60);
+/// Every element is verified once an hour, as by kube-proxy.
+const PERIODS_PER_VERIFICATION: u64 = 60;
+/// A firewall reloads in many transactions, and a program that undoes our changes must not make us spin.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
+const RETRY_TIME: Duration = Duration::from_secs(2);
+/// An API server that hangs must not hold up the repair of rules.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
+/// Events beyond these are only logged.
+const WARNINGS_QUEUED_MAX: usize = 64;
+
+/// The pod network and the service proxy of a node.
+///
+/// Its user must be allowed to list and watch Services, EndpointSlices and its Node, to list ServiceCIDRs, and to create Events.
+pub struct Network {
+    client: Client,
+    informers: Arc<Informers>,
+    clock: Arc<dyn Clock>,
+    options: Options,
+    readiness: watch::Sender<Result<(), String>>,
+}
+
+impl Network {
+    /// Changes nothing before [`Network::run`].
+    pub fn new(
+        client: &Client,
+        informers: &Arc<Informers>,
+        clock: Arc<dyn Clock>,
+        options: Options,
+    ) -> Network {
+        let readiness = watch::Sender::new(Err("Services and EndpointSlices are not listed yet".to_owned()));
+        Network { client: client.clone(), informers: Arc::clone(informers), clock, options, readiness }
+    }
+
+    /// The reason why pods cannot start yet, until the first complete sync; `Ok` from then on.
+    pub fn readiness(&self) -> watch::Receiver<Result<(), String>> {
+        self.readiness.subscribe()
+    }
+
+    /// Keeps the network, and drives the informers; never returns.
+    ///
+    /// # Cancel safety
+    /// All rules stay in place. A sync that is under way ends on its own thread.
+    pub async fn run(self) {
+        let (warnings, queued) = mpsc::channel(WARNINGS_QUEUED_MAX);
+        tokio::join!(self.informers.run(), self.keep(warnings), self.record(queued));
+    }
+
+    async fn keep(&self, warnings: mpsc::Sender<Warning>) {
+        // Bounded by the objects' own rate of change: each sync takes all of them.
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let forward = move |event: &Event| drop(sender.send(event.clone()));
+        let own = Selection::one("", &self.options.node_name);
+        let mut subscriptions = vec![self.informers.cache_of::<Node>(own).subscribe(forward.clone())];
+        if self.options.service_proxy != Switch::Off || self.options.dns.is_some() {
+            subscriptions.push(self.informers.cache::<Service>().subscribe(forward.clone()));
+            subscriptions.push(self.informers.cache::<EndpointSlice>().subscribe(forward));
+        }
+        let (mut dataplane, monitor) = self.open().await;
+        for subscription in &subscriptions {
+            subscription.synced().await;
+        }
+
+        let mut health = HealthServer::new(Arc::clone(&self.clock));
+        let (mut period, mut periods) = (self.clock.sleep(MACHINE_PERIOD), 0_u64);
+        let (mut events, mut lists_ranges, mut last_error) = (Vec::new(), true, String::new());
+        loop {
+            events.extend(std::iter::from_fn(|| receiver.try_recv().ok()));
+            let ranges = dataplane.service_ranges();
+            if lists_ranges || !ranges.is_empty() && events.iter().any(|event| is_outside(event, ranges)) {
+                let listed = self.list_service_ranges().await;
+                listed.into_iter().for_each(|ranges| dataplane.set_service_ranges(ranges));
+            }
+            let result;
+            (dataplane, result) = sync(dataplane, std::mem::take(&mut events)).await;
+
+            let (checks, addresses) = dataplane.health_checks();
+            let failures = health.update(&checks, &addresses, result.is_ok()).await;
+            let failures = failures.into_iter().map(|(service, why)| Warning {
+                about: Object::Service(service),
+                reason: "FailedToStartServiceHealthcheck",
+                message: format!("node {}: {why}", self.options.node_name),
+            });
+            for warning in dataplane.take_warnings().into_iter().chain(failures) {
+                tracing::warn!(object = %warning.about.metadata().key(), "{}", warning.message);
+                drop(warnings.try_send(warning));
+            }
+
+            match result {
+                Ok(obstacle) => self.report(obstacle),
+                Err(error) => {
+                    self.fail(&error, &mut last_error).await;
+                    dataplane.require(Depth::Everything);
+                    lists_ranges = false;
+                    continue;
+                }
+            }
+            last_error.clear();
+            lists_ranges = false;
+            tokio::select! {
+                Some(event) = receiver.recv() => events.push(event),
+                depth = monitor.changed() => {
+                    self.clock.sleep(SETTLE_TIME).await;
+                    dataplane.require(monitor.take().map_or(depth, |later| later.max(depth)));
+                }
+                () = &mut period => {
+                    (period, periods) = (self.clock.sleep(MACHINE_PERIOD), periods + 1);
+                    let verifies = periods.is_multiple_of(PERIODS_PER_VERIFICATION);
+                    dataplane.require(if verifies { Depth::Everything } else { Depth::Machine });
+                    lists_ranges = verifies || dataplane.service_ranges().is_empty();
+                }
+            }
+        }
+    }
+
+    async fn open(&self) -> (Dataplane, Monitor) {
+        let mut last_error = String::new();
+        loop {
+            let opened = Dataplane::open(self.options.clone()).and_then(|dataplane| {
+                Monitor::open(&self.options, dataplane.port()).map(|monitor| (dataplane, monitor))
+            });
+            match opened {
+                Ok(opened) => return opened,
+                Err(error) => self.fail(&error, &mut last_error).await,
+            }
+        }
+    }
+
+    /// Reports an error unless it is the last one again, and waits before the next attempt.
+    async fn fail(&self, error: &Error, last: &mut String) {
+        let text = error.to_string();
+        if text != *last {
+            tracing::error!(%error, "cannot sync the node's network; retrying");
+            self.report(Some(text.clone()));
+            *last = text;
+        }
+        self.clock.sleep(RETRY_TIME).await;
+    }
+
+    fn report(&self, obstacle: Option<String>) {
+        let new = obstacle.map_or(Ok(()), Err);
+        self.readiness.send_if_modified(|known| {
+            let is_news = known.is_err() && *known != new;
+            if is_news {
+                *known = new;
+            }
+            is_news
+        });
+    }
+
+    /// None if they are unknown, as before Kubernetes 1.33. Services then work only on a machine with a default route.
+    async fn list_service_ranges(&self) -> Option<Vec<IpNet>> {
+        if self.options.service_proxy == Switch::Off {
+            return None;
+        }
+        let listed = tokio::select! {
+            listed = self.client.list::<Value>("/apis/networking.k8s.io/v1/servicecidrs") => listed,
+            () = self.clock.sleep(REQUEST_TIME_MAX) => return None,
+        };
+        let objects = listed.inspect_err(|error| tracing::debug!(%error, "cannot list ServiceCIDRs")).ok()?;
+        let texts = objects.iter().filter_map(|object| object["spec"]["cidrs"].as_array()).flatten();
+        Some(IpNet::aggregate(&texts.filter_map(|text| text.as_str()?.parse().ok()).collect()))
+    }
+
+    async fn record(&self, mut queued: mpsc::Receiver<Warning>) {
+        let recorder = EventRecorder::new(&self.client, &self.clock, "kube-proxy");
+        while let Some(Warning { about, reason, message }) = queued.recv().await {
+            match about {
+                Object::Service(service) => {
+                    recorder.event(&*service, EventType::Warning, reason, &message).await
+                }
+                Object::Node(node) => recorder.event(&*node, EventType::Warning, reason, &message).await,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Whether an event shows that a ServiceCIDR was added.
+fn is_outside(event: &Event, ranges: &[IpNet]) -> bool {
+    let Event::Applied { new: Object::Service(service), .. } = event else { return false };
+    cluster_ips(service).any(|address| !ranges.iter().any(|range| range.contains(&address)))
+}
+
+async fn sync(mut dataplane: Dataplane, events: Vec<Event>) -> (Dataplane, Result<Option<String>, Error>) {
+    let task = tokio::task::spawn_blocking(move || {
+        events.iter().for_each(|event| dataplane.observe(event));
+        let result = dataplane.sync();
+        (dataplane, result)
+    });
+    match task.await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(done) => done,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}

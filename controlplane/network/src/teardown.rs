@@ -1,0 +1,65 @@
+//! The removal of a node's network.
+//!
+//! # Invariants
+//! - Only objects with a mark of ours, or in the record of changes, are touched.
+//! - The record goes last, and only after success, so a failed teardown can be repeated.
+
+use std::fs;
+
+use crate::error::{Context, Error};
+use crate::host::{Changes, firewall};
+use crate::ip::Family;
+use crate::netlink::route::Routing;
+use crate::nftables::{Nftables, TableId};
+use crate::options::Paths;
+use crate::pods::{self, Allocations, conflist};
+use crate::proxy;
+
+/// Removes the links, routes, addresses, rules and files of the network that used `paths`, and restores the kernel's settings. It
+/// blocks, and the agent must have stopped. Without a record in the state folder it does nothing.
+///
+/// # Errors
+/// The first step that failed; the others were still tried.
+pub fn teardown(paths: &Paths) -> Result<(), Error> {
+    if !Changes::exist(&paths.state_dir) {
+        return Ok(());
+    }
+    let mut changes = Changes::open(&paths.state_dir)?;
+    let routing = Routing::open().context("open an rtnetlink socket")?;
+    let steps = [
+        conflist::withdraw(paths),
+        conflist::remove_links(paths),
+        remove_links_and_routes(&routing),
+        remove_rules(),
+        changes.set_addresses(&[], &routing),
+        changes.restore_forwarding(&routing),
+        Allocations::remove_files(&paths.state_dir),
+    ];
+    steps.into_iter().collect::<Result<(), Error>>()?;
+    changes.remove_file()?;
+    // It stays if somebody has put other files there.
+    drop(fs::remove_dir(&paths.state_dir));
+    Ok(())
+}
+
+fn remove_links_and_routes(routing: &Routing) -> Result<(), Error> {
+    for link in routing.links().context("list links")?.iter().filter(|link| link.group == pods::LINK_GROUP) {
+        routing.delete_link(link.index).context(format!("delete the link {}", link.name))?;
+    }
+    for route in routing.routes().context("list routes")? {
+        routing.delete_route(&route).context(format!("delete the route to {}", route.destination))?;
+    }
+    Ok(())
+}
+
+fn remove_rules() -> Result<(), Error> {
+    let nftables = Nftables::open().context("open a netfilter socket")?;
+    for family in Family::ALL {
+        for name in [proxy::TABLE, pods::TABLE] {
+            nftables
+                .delete_table(TableId { family, name })
+                .context(format!("delete the nftables table {name}"))?;
+        }
+    }
+    firewall::admit(&nftables, &nftables.chains().context("list nftables chains")?, &[])
+}
