@@ -1,4 +1,7 @@
-//! Simulated nodes in an in-memory cluster, whose API server authorizes them as nodes.
+//! Nodes in an in-memory cluster, whose API server authorizes them as nodes: simulated ones here, a real one in [`kubelet`].
+
+mod kubelet;
+mod machine;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,19 +25,7 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 /// do fails it.
 fn tell<F: Future<Output = ()>>(options: Options, story: impl FnOnce(Cluster, Arc<SimulatedNodes>) -> F) {
     Cluster::run(|cluster| async move {
-        let settings = Settings { enabled: vec!["NodeRestriction".to_owned()], ..Settings::default() };
-        let served = ServerOptions {
-            served_versions: Default::default(),
-            address: "192.0.2.1:6443".to_owned(),
-            version: Bytes::from_static(b"{}"),
-        };
-        let store = Arc::new(cluster.store.clone());
-        let server = Server::new(Schema::current(), store, cluster.world.clone(), served);
-        let cluster = Cluster { server: Arc::new(server.with_admission(&settings)), ..cluster };
-        cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
-        cluster
-            .create("/api/v1/namespaces/default/serviceaccounts", object("v1", "ServiceAccount", "default"))
-            .await;
+        let cluster = restricted(cluster).await;
         let nodes = nodes(&cluster, options);
         let running = pin!(nodes.run());
         let story = pin!(async {
@@ -44,6 +35,24 @@ fn tell<F: Future<Output = ()>>(options: Options, story: impl FnOnce(Cluster, Ar
         assert!(matches!(future::select(running, story).await, Either::Right(_)), "nodes run for ever");
         assert_eq!(*cluster.forbidden.lock(), [""; 0], "nodes have the rights that they need");
     });
+}
+
+/// The cluster with `NodeRestriction`, and with the objects that nodes and pods need.
+async fn restricted(cluster: Cluster) -> Cluster {
+    let settings = Settings { enabled: vec!["NodeRestriction".to_owned()], ..Settings::default() };
+    let served = ServerOptions {
+        served_versions: Default::default(),
+        address: "192.0.2.1:6443".to_owned(),
+        version: Bytes::from_static(b"{}"),
+    };
+    let store = Arc::new(cluster.store.clone());
+    let server = Server::new(Schema::current(), store, cluster.world.clone(), served);
+    let cluster = Cluster { server: Arc::new(server.with_admission(&settings)), ..cluster };
+    cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
+    cluster
+        .create("/api/v1/namespaces/default/serviceaccounts", object("v1", "ServiceAccount", "default"))
+        .await;
+    cluster
 }
 
 fn nodes(cluster: &Cluster, options: Options) -> Arc<SimulatedNodes> {
