@@ -15,6 +15,11 @@
 //! | `KEELSON_TEST_LIST` | `1`: the suite `kubectl` makes its list of known differences true |
 //! | `KEELSON_TEST_KILLS` | how often the suite `informers` kills the server; default 100 |
 //! | `KEELSON_TEST_ROUNDS` | how often each kubectl of the suite `kubectl` applies a CRD and waits for it; default 3 |
+//! | `KEELSON_TEST_NODE_TOOLS` | a folder with `bin/` and `cni/` in the place of the unpacked containerd, for the suite `node` |
+//! | `KEELSON_TEST_KUBELET`, `KEELSON_TEST_KUBE_PROXY` | other programs in the place of the pinned ones |
+//! | `KEELSON_TEST_STORIES` | the stories that the suite `node` compares or records, with commas; default all |
+//! | `KEELSON_TEST_RECORDINGS` | how often the kubelet runs each story for its recording; default 6 |
+//! | `KEELSON_TEST_WORLD_SECONDS` | the time limit of a world in the suite `node`; default 900 |
 //! | `KEELSON_UPGRADE_KILLS` | kills after each of the nine steps of the mixed quorum in the suite `upgrade`; default 2 |
 
 use std::path::PathBuf;

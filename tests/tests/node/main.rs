@@ -8,4 +8,6 @@
 #[allow(dead_code)]
 mod harness;
 
+mod bench;
 mod kubelet;
+mod stories;

@@ -13,6 +13,7 @@ use std::sync::Mutex;
 use keelson_cri::v1::{ImageSpec, PullImageRequest, StatusRequest};
 use keelson_tests::control_plane::Access;
 use keelson_tests::environment::switch;
+use serde_json::json;
 
 use super::process::{self, Process, last_lines};
 use super::proxy::{self, Call, Calls};
@@ -114,7 +115,9 @@ impl Cluster {
         };
         if layout != Layout::Up {
             cluster.issue("node", &format!("/O=system:nodes/CN=system:node:{NODE}"));
-            cluster.issue("proxy", "/CN=system:kube-proxy");
+        }
+        if layout == Layout::Apart {
+            cluster.grant_network();
         }
         if matches!(layout, Layout::Foreign(_)) {
             cluster.start(Part::Containerd);
@@ -251,7 +254,7 @@ impl Cluster {
     /// Starts the real kube-proxy.
     pub(crate) fn kube_proxy(&self) -> Process {
         let mut command = Command::new(foreign::upstream("kube-proxy", "KEELSON_TEST_KUBE_PROXY"));
-        command.arg(format!("--kubeconfig={FOLDER}/proxy.conf")).args([
+        command.arg("--kubeconfig").arg(self.issue("proxy", "/CN=system:kube-proxy")).args([
             "--proxy-mode=nftables",
             "--cluster-cidr=10.244.0.0/16",
             "--conntrack-max-per-core=0",
@@ -260,6 +263,24 @@ impl Cluster {
             "--oom-score-adj=0",
         ]);
         Process::start(&mut command, &Path::new(FOLDER).join("kube-proxy.log"))
+    }
+
+    /// Gives the node the rights that the built-in service proxy and DNS need beyond a kubelet's.
+    fn grant_network(&self) {
+        let rule = |group, resource| json!({"apiGroups": [group], "resources": [resource], "verbs": ["list", "watch"]});
+        let rules = [
+            rule("", "namespaces"),
+            rule("discovery.k8s.io", "endpointslices"),
+            rule("networking.k8s.io", "servicecidrs"),
+        ];
+        let (path, metadata) = ("/apis/rbac.authorization.k8s.io/v1", json!({"name": "node-network"}));
+        self.api.create(&format!("{path}/clusterroles"), &json!({"metadata": metadata, "rules": rules}));
+        let binding = json!({
+            "metadata": metadata,
+            "roleRef": {"kind": "ClusterRole", "name": metadata["name"]},
+            "subjects": [{"kind": "User", "name": format!("system:node:{NODE}")}],
+        });
+        self.api.create(&format!("{path}/clusterrolebindings"), &binding);
     }
 
     fn is_foreign(&self) -> bool {
@@ -309,7 +330,7 @@ impl Cluster {
                 command.arg(format!("--cluster-dns={}", foreign::CLUSTER_DNS));
             }
             Layout::Up | Layout::Apart => {
-                command.arg(format!("--proxy-kubeconfig={FOLDER}/proxy.conf")).arg(bin_dir_flag());
+                command.arg(bin_dir_flag()).arg("--image-gc-high-threshold=100");
             }
         }
         if self.is_foreign() {

@@ -36,17 +36,28 @@ pub(super) struct Difference {
     pub(super) key: String,
     theirs: Vec<String>,
     ours: Vec<String>,
+    /// The values in the kubelet's other runs.
+    alternatives: Vec<Vec<String>>,
+}
+
+impl Difference {
+    /// Whether our history of a status is one of the kubelet's without some of its states.
+    pub(super) fn is_omission(&self) -> bool {
+        let is_part_of = |history: &Vec<String>| {
+            let mut rest = history.iter();
+            self.ours.iter().all(|state| rest.any(|it| it == state))
+        };
+        self.key.starts_with("status/") && self.alternatives.iter().chain([&self.theirs]).any(is_part_of)
+    }
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "{}\n    kubelet: {}\n    ours:    {}",
-            self.key,
-            self.theirs.join(" → "),
-            self.ours.join(" → ")
-        )
+        writeln!(out, "{}", self.key)?;
+        for values in [&self.theirs].into_iter().chain(&self.alternatives) {
+            writeln!(out, "    kubelet: {}", values.join(" → "))?;
+        }
+        write!(out, "    ours:    {}", self.ours.join(" → "))
     }
 }
 
@@ -63,7 +74,9 @@ pub(super) fn compare(theirs: &Recording, ours: &Recording) -> Vec<Difference> {
     let mut differences = Vec::new();
     for key in expected.keys().chain(found.keys()).collect::<BTreeSet<_>>() {
         let values = |facts: &Facts| facts.get(key).cloned().unwrap_or_default();
-        let difference = Difference { key: key.clone(), theirs: values(&expected), ours: values(&found) };
+        let alternatives = theirs.alternatives.get(key).into_iter().flatten().cloned().collect();
+        let difference =
+            Difference { key: key.clone(), theirs: values(&expected), ours: values(&found), alternatives };
         // A call that one side lacks is one difference, not one for each of its fields and neighbours.
         let is_consequence = match key.splitn(4, '/').collect::<Vec<_>>()[..] {
             ["order", ..] => difference.theirs.is_empty() || difference.ours.is_empty(),
@@ -74,7 +87,7 @@ pub(super) fn compare(theirs: &Recording, ours: &Recording) -> Vec<Difference> {
             _ => false,
         };
         let is_accepted = difference.theirs == difference.ours
-            || theirs.alternatives.get(key).is_some_and(|others| others.contains(&difference.ours))
+            || difference.alternatives.contains(&difference.ours)
             || unknown.iter().any(|part| key.contains(part));
         if !is_consequence && !is_accepted {
             differences.push(difference);

@@ -10,6 +10,7 @@ mod facts;
 mod recording;
 mod story;
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::fs;
 use std::path::PathBuf;
 use std::thread;
@@ -18,47 +19,76 @@ use keelson_tests::environment::{number, switch, tests_folder};
 use serde_json::{Value, json};
 
 use self::differences::Differences;
+use self::facts::Difference;
 use self::recording::Recording;
 use self::story::Story;
 use crate::harness::{Agent, Cluster, own_world};
+
+/// Further runs of a story whose history lacks a passing state.
+const REPETITIONS: usize = 2;
 
 fn fixtures() -> PathBuf {
     tests_folder().join("fixtures/node")
 }
 
-/// Runs all stories side by side; a story that does not reach its end has an error.
-fn run_all<'a>(cluster: &Cluster, stories: &'a [Story]) -> Vec<(&'a Story, Recording, Option<String>)> {
-    thread::scope(|scope| {
-        let threads: Vec<_> =
-            stories.iter().map(|story| (story, scope.spawn(|| story.run(cluster)))).collect();
-        let runs: Vec<_> =
-            threads.into_iter().map(|(story, thread)| (story, thread.join().expect("a run"))).collect();
-        story::await_quiet(runs.iter().map(|(_, run)| run));
-        let calls = cluster.calls();
-        runs.into_iter().map(|(story, run)| (story, Recording::of(story, &run, &calls), run.stuck)).collect()
-    })
+/// Runs stories side by side. One that does not reach its end has the step at which it is stuck.
+fn run_together(cluster: &Cluster, stories: &[&Story]) -> Vec<(Recording, Option<String>)> {
+    let runs: Vec<_> = thread::scope(|scope| {
+        let threads: Vec<_> = stories.iter().map(|story| scope.spawn(|| story.run(cluster))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a run")).collect()
+    });
+    story::await_quiet(&runs);
+    let calls = cluster.calls();
+    stories.iter().zip(runs).map(|(story, run)| (Recording::of(story, &run, &calls), run.stuck)).collect()
+}
+
+/// The differences of one run that the list does not accept.
+fn differences(story: &Story, ours: &Recording, allowed: &mut Differences) -> Vec<Difference> {
+    if switch("KEELSON_TEST_LOGS") {
+        println!("---- {}\n{ours}", story.name);
+    }
+    let mut found = facts::compare(&Recording::read(&story.file()), ours);
+    found.retain(|difference| !allowed.covers(&story.name, &difference.key));
+    found
 }
 
 #[test]
 fn the_same_pods_cause_the_same_calls_statuses_and_events() {
     own_world(|| {
         let stories = story::selected();
+        let stories: Vec<&Story> = stories.iter().collect();
         let cluster = Cluster::foreign(Agent::Keelson, &[]);
         let mut allowed = Differences::read(&fixtures().join("differences.txt"));
-        let mut findings = Vec::new();
-        for (story, ours, stuck) in run_all(&cluster, &stories) {
-            let theirs = Recording::read(&story.file());
-            if let Some(step) = stuck {
-                findings.push(format!("{}: stuck at `{step}`", story.name));
+        let (mut findings, mut doubtful) = (Vec::new(), Vec::new());
+        for (story, (ours, stuck)) in stories.iter().zip(run_together(&cluster, &stories)) {
+            let found = differences(story, &ours, &mut allowed);
+            if stuck.is_none() && !found.is_empty() && found.iter().all(Difference::is_omission) {
+                doubtful.push((*story, found));
+            } else {
+                findings.extend(stuck.map(|step| format!("{} is stuck at `{step}`", story.name)));
+                findings.extend(found.iter().map(|difference| format!("{} {difference}", story.name)));
             }
-            for difference in facts::compare(&theirs, &ours) {
-                if !allowed.covers(&story.name, &difference.key) {
-                    findings.push(format!("{} {difference}", story.name));
-                }
+        }
+        // A busy agent sends only the newest status, as the kubelet does. An omission counts if every run has it.
+        for _ in 0..REPETITIONS {
+            let again: Vec<&Story> = doubtful.iter().map(|(story, _)| *story).collect();
+            if again.is_empty() || !findings.is_empty() {
+                break;
             }
-            if switch("KEELSON_TEST_LOGS") {
-                println!("---- {}\n{ours}", story.name);
+            println!("once more: {:?}", again.iter().map(|story| &story.name).collect::<Vec<_>>());
+            story::clear(&cluster, &again);
+            for ((story, earlier), (ours, stuck)) in doubtful.iter_mut().zip(run_together(&cluster, &again)) {
+                let found = differences(story, &ours, &mut allowed);
+                earlier.retain(|difference| found.iter().any(|it| it.key == difference.key));
+                findings.extend(stuck.map(|step| format!("{} is stuck at `{step}`", story.name)));
+                findings.extend(
+                    found.iter().filter(|it| !it.is_omission()).map(|it| format!("{} {it}", story.name)),
+                );
             }
+            doubtful.retain(|(_, left)| !left.is_empty());
+        }
+        for (story, left) in doubtful {
+            findings.extend(left.iter().map(|difference| format!("{} {difference}", story.name)));
         }
         if story::is_all() {
             findings
@@ -78,21 +108,24 @@ fn the_same_pods_cause_the_same_calls_statuses_and_events() {
 fn record() {
     own_world(|| {
         let stories = story::selected();
+        let stories: Vec<&Story> = stories.iter().collect();
         let cluster = Cluster::foreign(Agent::Kubelet, &[]);
-        let mut first: Vec<Recording> = Vec::new();
-        for round in 0..number("KEELSON_TEST_ROUNDS", 5) {
-            for (index, (story, recording, stuck)) in run_all(&cluster, &stories).into_iter().enumerate() {
-                assert!(stuck.is_none(), "{}: stuck at {stuck:?}:\n{recording}", story.name);
-                if round == 0 {
-                    first.push(recording);
-                } else {
-                    facts::add_alternatives(&mut first[index], &recording);
+        let mut recordings = BTreeMap::new();
+        for round in 0..number("KEELSON_TEST_RECORDINGS", 6) {
+            // Calm rounds show every status, crowded ones show which the kubelet may leave out.
+            for group in stories.chunks(if round % 3 == 0 { 4 } else { stories.len() }) {
+                for (story, (recording, stuck)) in group.iter().zip(run_together(&cluster, group)) {
+                    assert!(stuck.is_none(), "{} is stuck at {stuck:?}:\n{recording}", story.name);
+                    match recordings.entry(story.file()) {
+                        Entry::Vacant(place) => _ = place.insert(recording),
+                        Entry::Occupied(first) => facts::add_alternatives(first.into_mut(), &recording),
+                    }
                 }
             }
-            stories.iter().for_each(|story| story.clear(&cluster));
+            story::clear(&cluster, &stories);
         }
-        for (story, recording) in stories.iter().zip(first) {
-            fs::write(story.file(), recording.to_string()).expect("a fixture");
+        for (file, recording) in recordings {
+            fs::write(file, recording.to_string()).expect("a fixture");
         }
     });
 }

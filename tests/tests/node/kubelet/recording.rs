@@ -68,7 +68,9 @@ impl Recording {
         }
         for (at, event) in run.events.seen() {
             let event = &event["object"];
-            if event["source"]["component"] == "kubelet" {
+            // By chance a probe meets a container that is being stopped.
+            let is_chance = text(&event["message"]).contains("probe errored");
+            if event["source"]["component"] == "kubelet" && !is_chance {
                 let (kind, path) = (&event["type"], &event["involvedObject"]["fieldPath"]);
                 let event = json!({"type": kind, "reason": event["reason"], "fieldPath": path, "message": event["message"]});
                 timeline.push((at, json!({"event": event})));

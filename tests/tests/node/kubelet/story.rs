@@ -70,13 +70,29 @@ pub(super) fn selected() -> Vec<Story> {
 }
 
 /// Waits until no event has arrived for a while.
-pub(super) fn await_quiet<'a>(runs: impl Iterator<Item = &'a Run> + Clone) {
+pub(super) fn await_quiet(runs: &[Run]) {
     let ended = now();
     until("the last event", || {
-        let finished = runs.clone().filter(|run| run.stuck.is_none());
+        let finished = runs.iter().filter(|run| run.stuck.is_none());
         let last = finished.filter_map(|run| run.events.look(|seen| seen.last().map(|(at, _)| *at))).max();
         (now() - last.unwrap_or(ended).max(ended) >= QUIET).then_some(()).ok_or_else(String::new)
     });
+}
+
+/// Removes what runs have left, so that the stories can be run again.
+pub(super) fn clear(cluster: &Cluster, stories: &[&Story]) {
+    let path = |story: &Story| format!("/api/v1/namespaces/{}", story.name);
+    stories.iter().for_each(|story| cluster.api.delete(&path(story)));
+    for story in stories {
+        until("the end of a namespace", || {
+            cluster.api.find(&path(story)).map_or(Ok(()), |left| Err(left.to_string()))
+        });
+        fs::remove_dir_all(story.orders()).expect("the pipes");
+        for image in &story.images {
+            let image = Some(ImageSpec { image: image.clone(), ..ImageSpec::default() });
+            block_on(cluster.cri().remove_image(RemoveImageRequest { image })).expect("an image");
+        }
+    }
 }
 
 impl Story {
@@ -153,20 +169,6 @@ impl Story {
             }
         }
         run
-    }
-
-    /// Removes what a run has left, so that the story can be run again.
-    pub(super) fn clear(&self, cluster: &Cluster) {
-        let path = format!("/api/v1/namespaces/{}", self.name);
-        cluster.api.delete(&path);
-        until("the end of a namespace", || {
-            cluster.api.find(&path).map_or(Ok(()), |left| Err(left.to_string()))
-        });
-        fs::remove_dir_all(self.orders()).expect("the pipes");
-        for image in &self.images {
-            let image = Some(ImageSpec { image: image.clone(), ..ImageSpec::default() });
-            block_on(cluster.cri().remove_image(RemoveImageRequest { image })).expect("an image");
-        }
     }
 }
 

@@ -6,6 +6,7 @@ mod dependencies;
 mod documents;
 mod manifests;
 mod sources;
+mod traps;
 
 /// Fails with all findings at once, one per line.
 fn report(findings: Vec<String>) {
