@@ -20,6 +20,8 @@ mod keyring;
 mod node;
 mod pod;
 mod qos;
+#[cfg(test)]
+mod recorded_test;
 mod resources;
 mod sandbox;
 mod security;
