@@ -8,7 +8,8 @@
 
 # Seconds for each target, unless the caller says otherwise.
 fuzz_seconds=60
-# Not empty: the same inputs each time. A gate that tries new ones would be red by chance, for a fault that is not the change's.
+# Not empty: as nearly the same inputs each time as can be. A gate that tries new ones is red by chance, for a fault that is not the
+# change's. Targets whose branches depend on threads, the order of a hash map or a fresh key still differ between runs.
 fuzz_again=
 # How many those are at most: a faster machine must not get further than the one that the change was tried on.
 fuzz_again_inputs=10000
@@ -87,7 +88,11 @@ fuzz_one() {
   [ -z "$fuzz_again" ] || fuzz_learned=$fuzz_results/$1.corpus
   mkdir -p "$fuzz_folder" "$fuzz_learned"
   fuzz_log=$fuzz_results/$1.log
-  if "$fuzz_program" "$1" ${fuzz_again:+-seed=1 -runs="$fuzz_again_inputs"} -max_total_time="$fuzz_seconds" -timeout=20 -rss_limit_mb=2048 \
+  # The engine learns from compared values, pointers among them. A container may forbid fixed addresses.
+  fuzz_fixed=
+  if [ -n "$fuzz_again" ] && setarch -R true 2>/dev/null; then fuzz_fixed=yes; fi
+  if ${fuzz_fixed:+setarch -R} "$fuzz_program" "$1" ${fuzz_again:+-seed=1 -reload=0 -runs="$fuzz_again_inputs"} \
+    -max_total_time="$fuzz_seconds" -timeout=20 -rss_limit_mb=2048 \
     -print_final_stats=1 -artifact_prefix="$fuzz_folder/failed-" "$fuzz_learned" >"$fuzz_log" 2>&1; then
     [ ! -t 1 ] || printf '\r\033[K'
     printf '%-16s ok      %s inputs, %s branches\n' "$1" \

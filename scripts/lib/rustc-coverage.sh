@@ -13,7 +13,8 @@ for word in "$@"; do
     # The control plane and the load generator, which come along with the program's settings. Targets reach little of them.
     keelson_apiserver | keelson_cel | keelson_controllers | keelson_controlplane | keelson_custom | keelson_kinds | keelson_local | \
       keelson_merge | keelson_openapi | keelson_client | keelson_node | keelson_scheduler | keelson_inprocess | \
-      keelson_kubeconfig | keelson_bench) exec "$@" -Copt-level=0 ;;
+      keelson_kubeconfig | keelson_bench | keelson_agent | keelson_cgroups | keelson_cri | keelson_dns | keelson_kuberuntime | \
+      keelson_network | keelson_podconfig | keelson_prober | keelson_volumes) exec "$@" -Copt-level=0 ;;
   esac
 done
 exec "$@" -Copt-level=1 -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
