@@ -4,7 +4,7 @@ set -eu
 
 . scripts/lib/common.sh
 
-cargo test --workspace --profile checked --no-run --lib --bins --tests
+RUSTC_WRAPPER=${RUSTC_WRAPPER:-$PWD/scripts/lib/rustc-tests.sh} cargo test --workspace --profile checked --no-run --lib --bins --tests
 
 # A feature that only a test's dependency asks for makes a second build of that crate, and of all above it.
 units=$(cargo build --workspace --profile checked --bin keelson --message-format=json)
