@@ -65,9 +65,11 @@ impl Network {
     ///
     /// # Cancel safety
     /// All rules stay in place. A sync that is under way ends on its own thread.
-    pub async fn run(self) {
+    pub fn run(self) -> impl Future<Output = ()> + Send {
         let (warnings, queued) = mpsc::channel(WARNINGS_QUEUED_MAX);
-        tokio::join!(self.informers.run(), self.keep(warnings), self.record(queued));
+        async move {
+            tokio::join!(self.informers.run(), self.keep(warnings), self.record(queued));
+        }
     }
 
     async fn keep(&self, warnings: mpsc::Sender<Warning>) {
@@ -99,7 +101,7 @@ impl Network {
             (dataplane, result) = sync(dataplane, std::mem::take(&mut events)).await;
 
             let (checks, addresses) = dataplane.health_checks();
-            let failures = health.update(&checks, &addresses, result.is_ok()).await;
+            let failures = health.update(&checks, &addresses, result.is_ok());
             let failures = failures.into_iter().map(|(service, why)| Warning {
                 about: Object::Service(service),
                 reason: "FailedToStartServiceHealthcheck",

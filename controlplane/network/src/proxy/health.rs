@@ -41,7 +41,7 @@ impl HealthServer {
     }
 
     /// Serves exactly `checks` on each address, and gives the Services whose port has newly failed to open.
-    pub(crate) async fn update(
+    pub(crate) fn update(
         &mut self,
         checks: &[HealthCheck],
         addresses: &[IpAddr],
@@ -57,7 +57,7 @@ impl HealthServer {
                     sender.send_replace(response);
                     Ok(sender)
                 }
-                None => TcpListener::bind(address).await.map(|listener| {
+                None => listen(address).map(|listener| {
                     let (sender, receiver) = watch::channel(response);
                     tokio::spawn(serve(listener, receiver, Arc::clone(&self.clock)));
                     sender
@@ -88,6 +88,12 @@ impl HealthCheck {
             body.len()
         )
     }
+}
+
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let listener = std::net::TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
+    TcpListener::from_std(listener)
 }
 
 async fn serve(listener: TcpListener, mut response: watch::Receiver<String>, clock: Arc<dyn Clock>) {
