@@ -1,1 +1,135 @@
-//! The runtime of the node agent on the Container Runtime Interface.
+//! The runtime of the node agent on the Container Runtime Interface: it carries out the pod machine's actions.
+//!
+//! # Invariants
+//! - A call that hangs holds only its pod: each pod has its own queue, each container its own task.
+//! - An action first looks what exists, and adopts the result of an earlier call whose answer was lost.
+//! - While the container runtime is away, calls are repeated and nothing is reported.
+//! - All state about pods is rebuilt from the runtime's labels and annotations.
+//!
+//! Cost: an idle pod has no timer. The node lists containers every 10 s, or every second if the runtime has no events.
+//!
+//! Source: k8s.io/kubernetes `pkg/kubelet/kuberuntime`, `pkg/kubelet/images`, `pkg/kubelet/pleg`.
+
+mod calls;
+mod cgroups;
+mod cleanup;
+mod container;
+mod container_config;
+mod files;
+mod image_gc;
+mod images;
+mod instance;
+mod manager;
+mod pleg;
+mod pod;
+mod pull_records;
+mod recovery;
+mod sandbox;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use keelson_client::{Client, Clock, Informers};
+use keelson_node::runtime::{
+    Action, FoundPod, NodeImage, PodRef, RealRuntime, Reports, Runtime, RuntimeStatus,
+};
+use keelson_volumes::Volumes;
+
+pub use cgroups::PodCgroups;
+pub use image_gc::ImageGc;
+pub use images::LocalImages;
+use manager::Manager;
+
+/// The settings of a [`KubeRuntime`].
+pub struct Options {
+    /// Facts and directories of the node.
+    pub node: keelson_podconfig::Node,
+    /// The directory of the links to container logs, which log collectors read.
+    pub container_logs_dir: PathBuf,
+    /// The node's resolver file; none if pods inherit nothing from it.
+    pub resolv_conf: Option<PathBuf>,
+    /// The home directory, for the node's registry credentials.
+    pub home: Option<PathBuf>,
+    /// The most processes of a pod.
+    pub pod_pids_limit: Option<i64>,
+    /// The thresholds of image garbage collection.
+    pub image_gc: ImageGc,
+}
+
+/// The surroundings of a [`KubeRuntime`].
+pub struct Ports {
+    /// The container runtime.
+    pub cri: keelson_cri::Client,
+    /// The API as the node's user, for RuntimeClasses.
+    pub client: Client,
+    /// The source of the Services that containers get variables for.
+    pub informers: Arc<Informers>,
+    /// Time and randomness.
+    pub clock: Arc<dyn Clock>,
+    /// The cgroups of pods.
+    pub cgroups: Arc<dyn PodCgroups>,
+    /// The volumes, Secrets and ConfigMaps of pods.
+    pub volumes: Volumes,
+    /// Images of other container engines on this machine.
+    pub local_images: Option<Arc<dyn LocalImages>>,
+}
+
+/// A [`RealRuntime`] on a CRI socket. Dropping it ends its tasks and touches no container.
+pub struct KubeRuntime {
+    manager: Arc<Manager>,
+}
+
+impl KubeRuntime {
+    /// Starts watching the container runtime and collecting its garbage.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    pub fn new(options: Options, ports: Ports) -> Arc<KubeRuntime> {
+        let informers = Arc::clone(&ports.informers);
+        let manager = Arc::new(Manager::new(options, ports));
+        manager.spawn(async move { informers.run().await });
+        manager.spawn(Arc::clone(&manager).follow_events());
+        manager.spawn(Arc::clone(&manager).poll());
+        manager.spawn(Arc::clone(&manager).collect_containers());
+        manager.spawn(Arc::clone(&manager).collect_images());
+        Arc::new(KubeRuntime { manager })
+    }
+}
+
+impl Drop for KubeRuntime {
+    fn drop(&mut self) {
+        self.manager.close();
+    }
+}
+
+impl Runtime for KubeRuntime {
+    fn begin(&self, pod: PodRef<'_>, action: Action, reports: &Arc<dyn Reports>) {
+        self.manager.begin(pod, action, reports);
+    }
+}
+
+impl RealRuntime for KubeRuntime {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<FoundPod>, String>> {
+        Box::pin(self.manager.find_pods())
+    }
+
+    fn release_pod<'a>(&'a self, uid: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.manager.release_pod(uid))
+    }
+
+    fn remove_pod<'a>(&'a self, uid: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.manager.remove_pod(uid))
+    }
+
+    fn status(&self) -> BoxFuture<'_, Result<RuntimeStatus, String>> {
+        Box::pin(self.manager.runtime_status())
+    }
+
+    fn images(&self) -> BoxFuture<'_, Result<Vec<NodeImage>, String>> {
+        Box::pin(self.manager.node_images())
+    }
+}
