@@ -98,7 +98,8 @@ fn nobody_is_there() {
     }
     let refused = format!("--endpoints=127.0.0.1:{}", free_port());
     check("refused", answered(&[&refused, "get", "a"]), 2);
-    check("DNS", answered(&["--endpoints=no-such-host.invalid:2379", "get", "a"]), 2);
+    // With its empty label the name is rejected by the resolver itself, whatever name servers the machine has.
+    check("DNS", answered(&["--endpoints=no..host.invalid:2379", "get", "a"]), 2);
     check("socket file", answered(&["--endpoints=unix:///nowhere/x.sock", "get", "a"]), 2);
     // Connections are taken by the system alone.
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -261,7 +262,9 @@ async fn the_store_refuses() {
         let full = (0..40)
             .map(|index| ctl(&["put", &format!("fill{index}")], &value))
             .find(|(code, _)| *code != Some(0));
-        check("quota", full.expect("the quota is reached"), 1);
+        let (code, text) = full.expect("the quota is reached");
+        // The size is read after the refusal, and a flush in between compresses these values.
+        check("quota", (code, text.replace("N kB of", "N MB of")), 1);
     }
 }
 
