@@ -15,4 +15,5 @@ pub mod offline;
 pub mod phases;
 pub mod replace;
 pub mod server;
+mod up;
 pub mod version;

@@ -86,6 +86,11 @@ pub fn is_stop_requested() -> bool {
 /// Says that clients are served now: the log line that tools wait for, and READY=1 to systemd.
 pub fn ready() {
     tracing::info!("ready to serve client requests");
+    notify_ready();
+}
+
+/// Says READY=1 to systemd, and keeps its watchdog quiet from then on.
+pub fn notify_ready() {
     notify(&[NotifyState::Ready]);
     let limit = sd_notify::watchdog_enabled().filter(|limit| *limit >= WATCHDOG_MIN);
     if let (Some(limit), Ok(runtime)) = (limit, Handle::try_current()) {

@@ -7,6 +7,10 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // containerd runs this program as a CNI plug-in for every pod.
+    if std::env::args_os().next().is_some_and(|program| keelson_agent::cni::is_plugin(&program)) {
+        return keelson_agent::cni::main();
+    }
     keelson::version::record_commit(option_env!("KEELSON_GIT_SHA"));
     keelson::cli::run(std::env::args_os().collect())
 }

@@ -147,6 +147,36 @@ pub fn ensure(folder: &Path, names: &[String], now: Duration) -> Result<Certific
     })
 }
 
+/// A node's certificates, each with its key, as PEM.
+pub struct NodeCertificates {
+    /// The client certificate of the user `system:node:NAME`.
+    pub client: (String, String),
+    /// The serving certificate for the node's name and addresses.
+    pub serving: (String, String),
+}
+
+/// Issues the certificates of a node with the CA of a folder that [`ensure`] has filled. Nothing is written.
+///
+/// # Errors
+/// See [`CertificateError`].
+pub fn issue_node(
+    folder: &Path,
+    node: &str,
+    addresses: &[IpAddr],
+    now: Duration,
+) -> Result<NodeCertificates, CertificateError> {
+    let authority = Ca::ensure(CLUSTER_CA, folder, now, &mut Vec::new())?;
+    if authority.is_new {
+        let [path, _] = files(folder, CLUSTER_CA.name);
+        return Err(CertificateError::InvalidCa { path, problem: "it is missing or about to expire" });
+    }
+    let user = &format!("system:node:{node}");
+    let names: Vec<String> = addresses.iter().map(IpAddr::to_string).chain([node.to_owned()]).collect();
+    let sign =
+        |names| Leaf { name: "kubelet", user, group: Some("system:nodes"), names }.sign(&authority, now);
+    Ok(NodeCertificates { client: sign(&[])?, serving: sign(&names)? })
+}
+
 /// A file to be written.
 pub(crate) type PendingFile = (PathBuf, String);
 
@@ -213,7 +243,7 @@ fn params(subject: &str) -> CertificateParams {
 /// A leaf certificate: a serving certificate if it has names, else a client certificate.
 struct Leaf<'a> {
     name: &'static str,
-    user: &'static str,
+    user: &'a str,
     group: Option<&'static str>,
     names: &'a [String],
 }
@@ -235,6 +265,15 @@ impl Leaf<'_> {
         now: Duration,
         new: &mut Vec<PendingFile>,
     ) -> Result<(), CertificateError> {
+        let (made, pair) = self.sign(authority, now)?;
+        let [certificate, key] = files(folder, self.name);
+        new.push((key, pair));
+        new.push((certificate, made));
+        Ok(())
+    }
+
+    /// A new certificate and its key, as PEM.
+    fn sign(&self, authority: &Ca, now: Duration) -> Result<(String, String), CertificateError> {
         let failed = |source| CertificateError::Generate { name: self.name, source };
         let mut params = CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -258,10 +297,7 @@ impl Leaf<'_> {
         validity(&mut params, now, LIFETIME);
         let pair = new_key(self.name)?;
         let made = params.signed_by(&pair, &authority.issuer).map_err(failed)?;
-        let [certificate, key] = files(folder, self.name);
-        new.push((key, key_pem(&pair)));
-        new.push((certificate, made.pem()));
-        Ok(())
+        Ok((made.pem(), key_pem(&pair)))
     }
 }
 

@@ -9,15 +9,22 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future;
-use keelson_client::{Api, Clock, Informers, LeaderElector};
+use keelson_client::{Api, ApiError, Client, Clock, Informers, LeaderElector, User};
 use keelson_controllers::Controllers;
 use keelson_inprocess::InProcess;
 pub use keelson_node::NODES_MAX;
 use keelson_node::SimulatedNodes;
 use keelson_scheduler::Scheduler;
+use serde_json::json;
 
 use crate::ambient::SystemClock;
 use crate::serve::ControlPlane;
+
+/// The source of the nodes' pod CIDRs: room for 256 nodes, clear of the default Service CIDR.
+pub const CLUSTER_CIDR: &str = "10.244.0.0/16";
+
+/// The ClusterRole of a node agent's service proxy and DNS, and its binding.
+const NODE_NETWORK_ROLE: &str = "keelson:node-network";
 
 /// The leader election Lease of the simulated nodes.
 const NODES_LEASE: &str = "keelson-simulated-nodes";
@@ -69,6 +76,37 @@ impl Components {
         let (api, clock, informers) =
             (Arc::clone(&self.api), Arc::clone(&self.clock), Arc::clone(&self.informers));
         Nodes { leader, api, clock, informers, options }
+    }
+
+    /// Lets one node read what its built-in service proxy and DNS need beyond a node's rights.
+    ///
+    /// # Errors
+    /// The role or its binding is refused.
+    pub async fn grant_node_network(&self, node: &str) -> Result<(), ApiError> {
+        const GROUP: &str = "rbac.authorization.k8s.io";
+        let rule = |group, resource| json!({ "apiGroups": [group], "resources": [resource], "verbs": ["list", "watch"] });
+        let role = json!({
+            "kind": "ClusterRole",
+            "rules": [
+                rule("", "namespaces"),
+                rule("discovery.k8s.io", "endpointslices"),
+                rule("networking.k8s.io", "servicecidrs"),
+            ],
+        });
+        let binding = json!({
+            "kind": "ClusterRoleBinding",
+            "roleRef": { "apiGroup": GROUP, "kind": "ClusterRole", "name": NODE_NETWORK_ROLE },
+            "subjects": [{ "apiGroup": GROUP, "kind": "User", "name": format!("system:node:{node}") }],
+        });
+        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
+        let client = Client::new(Arc::clone(&self.api), user, "keelson");
+        for (resource, mut object) in [("clusterroles", role), ("clusterrolebindings", binding)] {
+            object["apiVersion"] = format!("{GROUP}/v1").into();
+            object["metadata"] = json!({ "name": NODE_NETWORK_ROLE });
+            let path = format!("/apis/{GROUP}/v1/{resource}/{NODE_NETWORK_ROLE}");
+            client.apply(&path, "keelson", object.to_string().into()).await?;
+        }
+        Ok(())
     }
 }
 

@@ -34,6 +34,16 @@ impl ServiceRange {
         }
     }
 
+    /// The address of the cluster's DNS: the tenth, as with kubeadm, or the last but one of a range of eight.
+    pub fn dns(&self) -> IpAddr {
+        let bits = if self.first.network.is_ipv4() { 32 } else { 128 };
+        let offset: u8 = if bits - self.first.prefix > HOST_BITS_MIN { 10 } else { 6 };
+        match self.first.network {
+            IpAddr::V4(network) => IpAddr::V4(Ipv4Addr::from(u32::from(network) + u32::from(offset))),
+            IpAddr::V6(network) => IpAddr::V6(Ipv6Addr::from(u128::from(network) + u128::from(offset))),
+        }
+    }
+
     /// The CIDRs as strings, the primary one first.
     pub fn cidrs(&self) -> Vec<String> {
         [Some(self.first), self.second].into_iter().flatten().map(|block| block.to_string()).collect()

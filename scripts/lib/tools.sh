@@ -43,6 +43,12 @@ find_libclang() {
 
 # Everything for `cargo build`: a C++ compiler, libclang, git, curl, the pinned Rust toolchain.
 ensure_toolchain() {
+  ensure_build_packages
+  ensure_rust
+}
+
+# The part of it that is installed for all users.
+ensure_build_packages() {
   tools_missing=
   have c++ || tools_missing="$tools_missing g++"
   have pkg-config || tools_missing="$tools_missing pkg-config"
@@ -51,7 +57,6 @@ ensure_toolchain() {
   [ -n "$(find_libclang)" ] || tools_missing="$tools_missing libclang-dev"
   # shellcheck disable=SC2086 # a list of packages
   [ -z "$tools_missing" ] || ensure_packages $tools_missing
-  ensure_rust
 }
 
 # The toolchain that rust-toolchain.toml names.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future;
 use keelson_controllers::Options;
-use keelson_controlplane::components::{Component, Components};
+use keelson_controlplane::components::{CLUSTER_CIDR, Component, Components};
 use keelson_controlplane::machine;
 use keelson_controlplane::serve::ControlPlane;
 use keelson_edge::clock;
@@ -21,9 +21,6 @@ use crate::server::StartError;
 
 /// A store without a quorum must not keep the program from stopping.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The source of the nodes' pod CIDRs: room for 256 nodes, clear of the default Service CIDR.
-const CLUSTER_CIDR: &str = "10.244.0.0/16";
 
 #[derive(Default)]
 pub(super) struct Running {
@@ -65,7 +62,15 @@ impl Running {
             running.spawn(clients.scheduler(&identity));
         }
         if config.nodes > 0 {
-            tracing::info!(nodes = config.nodes, "nodes are simulated: their pods run no containers");
+            let real_ones = config.up.filter(|_| config.node.real.is_none()).map(|_| "sudo keelson up");
+            tracing::info!(
+                nodes = config.nodes,
+                real_ones,
+                "nodes are simulated: their pods run no containers"
+            );
+        }
+        // Beside a real node the count may be 0: that removes the simulated nodes of an earlier start.
+        if config.nodes > 0 || config.node.real.is_some() {
             running.spawn(clients.nodes(&identity, config.nodes));
         }
         Ok(running)

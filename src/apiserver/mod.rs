@@ -9,6 +9,7 @@ mod audit;
 mod auth;
 mod components;
 mod encryption;
+mod real_node;
 mod welcome;
 
 pub(crate) use encryption::rotate;
@@ -40,7 +41,7 @@ use crate::config::behavior::KubernetesService;
 use crate::config::protection::InflightLimits;
 use crate::config::url::Url;
 use crate::server::StartError;
-use crate::{lifecycle, phases, version};
+use crate::{lifecycle, phases, up, version};
 use auth::Auth;
 
 /// The number of further ports that are tried if the default one is in use.
@@ -192,6 +193,9 @@ impl Port {
             let running =
                 components::Running::start(&control_plane, &self.config, advertised, trusted, signer);
             clients = Some(running?);
+            if let Some(node) = &self.config.node.real {
+                real_node::start(&control_plane, &self.config, node, &kubeconfig).await?;
+            }
             tokio::spawn(renew(self.config, kubeconfig));
         }
         let presence = tokio::spawn(control_plane.run_background());
@@ -227,7 +231,9 @@ impl Port {
         let given = self.config.kubelets.certificate.clone();
         let given = given.map(|(certificate, key)| certificates::CertKeyPaths { certificate, key });
         let admin = self.certificates.as_ref().map(|made| made.admin.clone());
-        ClusterDialer::new(self.config.kubelets.ca.clone(), given.or(admin)).map_err(|error| {
+        let is_verified = self.config.node.real.as_ref().is_some_and(|node| node.is_verified);
+        let own = self.certificates.as_ref().filter(|_| is_verified).map(|made| made.ca.clone());
+        ClusterDialer::new(self.config.kubelets.ca.clone().or(own), given.or(admin)).map_err(|error| {
             StartError::new("load the certificates for kubelets", "check --kubelet-certificate-authority, --kubelet-client-certificate and --kubelet-client-key").caused_by(error)
         })
     }
@@ -245,6 +251,8 @@ impl Api {
     /// Lets readiness fail and deregisters this server, serves on for the shutdown delay, then drains the requests. Must run
     /// before the store shuts down.
     pub(crate) async fn leave(&mut self) {
+        // The agent first, or it would report the loss of its server.
+        up::stop().await;
         self.control_plane.server().announce_shutdown();
         let delay = clock::sleep(self.shutdown_delay);
         futures::join!(self.deregister(), delay);
@@ -393,9 +401,7 @@ fn bind(config: &ApiServer, tls: &Arc<ServerTls>) -> Result<Vec<Listener>, Start
     let options = BindOptions { reuse_port: config.serving.shares_port, ..BindOptions::default() };
     let mut port = config.port;
     loop {
-        let url =
-            format!("https://{}", SocketAddr::new(config.address, port)).parse().map_err(listen_error)?;
-        match Listener::bind_all(&[url], Some(tls), &options) {
+        match bind_port(config, port, tls, &options) {
             Err(ListenError::InUse { .. }) if port < last => port += 1,
             Err(error @ ListenError::InUse { .. }) => {
                 let remedy = "stop the other program, or choose another --secure-port";
@@ -404,6 +410,25 @@ fn bind(config: &ApiServer, tls: &Arc<ServerTls>) -> Result<Vec<Listener>, Start
             bound => return bound.map_err(listen_error),
         }
     }
+}
+
+/// Binds a port of `--bind-address`, and the same one of a real node's address, at which its pods reach the server.
+fn bind_port(
+    config: &ApiServer,
+    port: u16,
+    tls: &Arc<ServerTls>,
+    options: &BindOptions,
+) -> Result<Vec<Listener>, ListenError> {
+    let bind = |address, port| {
+        let url = format!("https://{}", SocketAddr::new(address, port)).parse()?;
+        Listener::bind_all(&[url], Some(tls), options)
+    };
+    let mut listeners = bind(config.address, port)?;
+    if let Some(address) = config.node.real.as_ref().and_then(|node| node.listen) {
+        let port = listeners.iter().find_map(Listener::local_address).map_or(port, |bound| bound.port());
+        listeners.extend(bind(address, port)?);
+    }
+    Ok(listeners)
 }
 
 fn listen_error(error: ListenError) -> StartError {
@@ -427,6 +452,14 @@ async fn renew(config: ApiServer, kubeconfig: welcome::Kubeconfig) {
             Ok(found) if found.renewed => {
                 tracing::info!(folder = %config.certificates.display(), "renewed the certificates of the cluster");
                 kubeconfig.renew();
+                let sent = config
+                    .node
+                    .real
+                    .as_ref()
+                    .map(|node| real_node::send_credentials(&config, node, &kubeconfig));
+                if let Some(Err(error)) = sent {
+                    tracing::error!(%error, remedy = error.remedy(), "cannot renew the node's certificates");
+                }
             }
             Ok(_) => {}
             Err(error) => tracing::error!(%error, remedy = error.remedy(), "cannot renew the certificates"),

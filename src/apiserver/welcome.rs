@@ -25,6 +25,8 @@ pub(super) struct Kubeconfig {
     first_steps: Option<UpOptions>,
     /// How many simulated nodes there are.
     nodes: u32,
+    /// The name of the node with real containers, if there is one.
+    real_node: Option<String>,
     certificates: Certificates,
     /// The CA file, or the serving certificate itself if one was configured.
     authority: PathBuf,
@@ -47,6 +49,7 @@ impl Kubeconfig {
         Kubeconfig {
             first_steps: config.up,
             nodes: config.nodes,
+            real_node: config.node.real.as_ref().map(|node| node.name.clone()),
             certificates: certificates.clone(),
             authority: own.unwrap_or_else(|| certificates.ca.clone()),
             folder: config.certificates.clone(),
@@ -57,6 +60,11 @@ impl Kubeconfig {
     /// The file with which clients verify the API server.
     pub(super) fn authority(&self) -> &Path {
         &self.authority
+    }
+
+    /// The API server's URL for clients on this machine.
+    pub(super) fn server(&self) -> &str {
+        &self.server
     }
 
     /// Writes the kubeconfig and, on a terminal, prints how to begin.
@@ -70,8 +78,13 @@ impl Kubeconfig {
             self.server,
             phases::elapsed().as_secs_f64()
         );
+        if let Some(name) = &self.real_node {
+            out += &format!("node: {name}; its pods run on containerd\n");
+        }
         if self.nodes > 0 {
-            out += &format!("simulated nodes: {} (--nodes); their pods run no containers\n", self.nodes);
+            let advice = if self.real_node.is_some() { "" } else { " (real ones: start with sudo)" };
+            out +=
+                &format!("simulated nodes: {} (--nodes); their pods run no containers{advice}\n", self.nodes);
         }
         let mut flag = String::new();
         match &entered {
@@ -96,6 +109,9 @@ impl Kubeconfig {
              kubectl{flag} get pods -o wide\n  kubectl{flag} describe node\n\nCtrl-C ends it; the next start in this folder \
              goes on with what there is.\n"
         );
+        if self.real_node.is_some() {
+            out += "Containers keep running meanwhile, until sudo keelson down (in a clone: sudo scripts/up down).\n";
+        }
         // A terminal that is gone reads nothing, and the API is there all the same.
         let _ = std::io::stdout().lock().write_all(out.as_bytes());
     }

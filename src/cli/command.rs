@@ -13,6 +13,7 @@ use crate::config::table::{self, Table};
 /// The whole tree.
 pub(super) fn tree() -> Command {
     let [controllers, scheduler, simulated_nodes] = super::components::trees();
+    let [agent, image, down] = super::agent::trees();
     Command::new("keelson")
         .about("A Kubernetes API on a strictly serializable store that speaks the etcd v3 API, in one program")
         .disable_version_flag(true)
@@ -20,7 +21,10 @@ pub(super) fn tree() -> Command {
         .arg(Arg::new("version").long("version").short('V').action(ArgAction::SetTrue).help("Print the version"))
         .subcommands([
             up(),
+            down,
+            image,
             server(),
+            agent,
             store(),
             Command::new("version").about("Print the version").arg(output(&["text", "json"])).after_help(
                 "Example:\n  keelson version -o json",
@@ -99,7 +103,7 @@ fn up() -> Command {
     flags(Command::new("up"), table::UP)
         .about("Start a Kubernetes API on this machine, data in this folder, and configure kubectl")
         .arg(config_file())
-        .after_help("Example:\n  keelson up\n  kubectl get namespaces")
+        .after_help("With sudo its pods are real containers; without, they are simulated.\n\nExample:\n  keelson up\n  kubectl get namespaces")
 }
 
 fn server() -> Command {

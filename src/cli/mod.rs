@@ -6,6 +6,7 @@
 //! - Started through a link named `etcd` or `kube-apiserver`, the program has that program's flags, help and version.
 //! - Started through a link named `etcdctl`, it is the client.
 
+mod agent;
 mod bundle;
 mod command;
 mod components;
@@ -72,6 +73,7 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
     match rest.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         // The load generator has a command line of its own.
         ["bench", ..] => return keelson_bench::cli::run(rest),
+        ["agent", "supervise", ..] => return agent::supervise(&rest[2..]),
         ["ctl", ..] => return ctl::run("keelson ctl", &rest[1..]),
         ["doctor", ..] => return look(&rest[1..], doctor::run),
         ["upgrade", "check", ..] => return look(&rest[2..], upgrade::check),
@@ -109,6 +111,12 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
             Some((_, matches)) => install::run(matches),
             None => report::usage("install what?", "there is: keelson install service", 2),
         },
+        Some(("agent", matches)) => agent::run(matches),
+        Some(("image", matches)) => match matches.subcommand() {
+            Some((_, matches)) => agent::load(matches),
+            None => report::usage("keelson image needs a command", "there is: keelson image load", 2),
+        },
+        Some(("down", matches)) => agent::down(matches),
         Some(("man", matches)) => shell::man(matches),
         Some(("snapshot", matches)) => snapshot::run(matches),
         Some(("recover", matches)) => recover::run(matches),

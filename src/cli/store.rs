@@ -1,6 +1,6 @@
 //! `keelson store`, `server` and `up`, and the program under the names `etcd` and `kube-apiserver`: from flags to an exit code.
 //!
-//! The order matters: logs before anything that warns, signals before anything that has threads.
+//! The order matters: root is given up before any file is written, logs come before anything that warns, signals before anything that has threads.
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -9,12 +9,12 @@ use super::{environment, report};
 use crate::config::{self, ConfigError, EffectiveConfig, Flavor, Request, Resolved, data_dir, help};
 use crate::offline::OfflineError;
 use crate::offline::recover::{self, Folders};
-use crate::{apiserver, discovery, lifecycle, logging, phases, server, version};
+use crate::{apiserver, discovery, lifecycle, logging, phases, server, up, version};
 
 /// Runs the store with etcd's flags, and with what else the flavor knows.
 pub(super) fn run(arguments: &[String], flavor: Flavor) -> ExitCode {
     phases::begin();
-    let resolved = match config::resolve(arguments, &environment(), flavor) {
+    let mut resolved = match config::resolve(arguments, &environment(), flavor) {
         Ok(Request::Help) => return report::print(&help::text(flavor)),
         Ok(Request::Version) if flavor == Flavor::Etcd => return report::print(&version::as_etcd()),
         Ok(Request::Version) if flavor == Flavor::KubeApiserver => {
@@ -24,6 +24,11 @@ pub(super) fn run(arguments: &[String], flavor: Flavor) -> ExitCode {
         Ok(Request::Run(resolved)) => *resolved,
         Err(error) => return report::config(&error),
     };
+    match up::prepare(&mut resolved) {
+        Ok(()) => {}
+        Err(up::Failure::Config(error)) => return report::config(&error),
+        Err(up::Failure::Reported) => return ExitCode::FAILURE,
+    }
     if let Err(error) = logging::install(&resolved.config.logging) {
         return report::usage(&report::chain(&error), "correct --log-outputs", 1);
     }

@@ -74,6 +74,8 @@ pub struct ApiServer {
     pub schedules: bool,
     /// How many simulated nodes there are.
     pub nodes: u32,
+    /// The node of `keelson up` that runs real containers.
+    pub node: Node,
     /// Encryption at rest, audit, and limits on requests in flight.
     pub protection: Protection,
     /// TLS, connections, HTTP filters and shutdown.
@@ -122,6 +124,41 @@ pub struct ExternalStore {
 pub struct UpOptions {
     /// Whether to add the cluster to the user's kubeconfig.
     pub kubeconfig: bool,
+}
+
+/// The settings of the real node of `keelson up`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    /// `--runtime`.
+    pub runtime: Runtime,
+    /// `--agent-arg`, each with its dashes.
+    pub agent_args: Vec<String>,
+    /// Set at the start, once the runtime is known to be containerd.
+    pub real: Option<RealNode>,
+}
+
+/// The values of `--runtime`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Runtime {
+    /// containerd under sudo and without `--nodes`, else simulated.
+    Auto,
+    /// A node agent with its own containerd.
+    Containerd,
+    /// No containers.
+    Simulated,
+}
+
+/// A node whose agent this server has started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RealNode {
+    /// The Node's name.
+    pub name: String,
+    /// Its addresses, one of each IP family at most.
+    pub addresses: Vec<IpAddr>,
+    /// A further address to listen on, for its pods.
+    pub listen: Option<IpAddr>,
+    /// Whether its serving certificate is of the cluster's CA.
+    pub is_verified: bool,
 }
 
 /// Defaults the embedded store's addresses to Unix sockets that only its user can open.
@@ -255,6 +292,7 @@ pub(super) fn read(
                 nodes.ok_or_else(|| wrong("nodes", &format!("a number up to {NODES_MAX}")))?
             }
         },
+        node: node(&read),
         protection: protection::read(given)?,
         serving: serving::read(given, &gates, remarks)?,
         behavior: behavior::read(given)?,
@@ -299,6 +337,18 @@ pub(super) fn read(
         },
         up: first_steps.then(|| UpOptions { kubeconfig: !read.switch("no-kubeconfig") }),
     })
+}
+
+fn node(read: &Reader<'_>) -> Node {
+    let runtime = match read.text("runtime").as_str() {
+        "containerd" => Runtime::Containerd,
+        "simulated" => Runtime::Simulated,
+        _ => Runtime::Auto,
+    };
+    let flags = read.text("agent-arg");
+    let flags = flags.split(';').map(str::trim).filter(|flag| !flag.is_empty());
+    let agent_args = flags.map(|flag| format!("--{}", flag.trim_start_matches('-'))).collect();
+    Node { runtime, agent_args, real: None }
 }
 
 /// Reads `--etcd-servers-overrides`. Of several entries the last one counts, as upstream.

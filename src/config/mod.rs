@@ -10,6 +10,7 @@
 //! Source: etcd 3.7, server/etcdmain and server/embed.
 
 mod admission;
+pub(crate) mod agent;
 pub mod apiserver;
 pub mod auditing;
 pub mod auth;

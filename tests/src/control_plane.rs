@@ -321,7 +321,7 @@ fn begin(program: &Path, folder: &Path, port: u16, flags: &[String]) -> Child {
 /// Starts a server in its folder, where its log is, too.
 fn spawn(program: &Path, folder: &Path, command: &mut Command) -> Child {
     let output = File::create(folder.join("log")).expect("a log");
-    command.current_dir(folder).env("HOME", folder).env_remove("KUBECONFIG");
+    command.current_dir(folder).env("HOME", folder).env_remove("KUBECONFIG").env_remove("SUDO_UID");
     let spawned = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output).spawn();
     spawned.unwrap_or_else(|error| panic!("{} does not start: {error}", program.display()))
 }

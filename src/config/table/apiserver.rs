@@ -13,7 +13,8 @@ pub(super) const GROUP: Group = Group {
             "bind-address",
             Kind::Text,
             "0.0.0.0",
-            "Address to listen on for the Kubernetes API; keelson up listens on 127.0.0.1 alone.",
+            "Address to listen on for the Kubernetes API; keelson up listens on 127.0.0.1 alone, and with a real \
+             node on that node's address too.",
         ),
         Setting::new(
             "advertise-address",
@@ -121,8 +122,8 @@ pub(super) const CONTROLLERS: Group = Group {
             "nodes",
             Kind::Unsigned,
             "0",
-            "Number of simulated nodes; 1 for `keelson up`. No containers run: pods start, end and fail as their commands and \
-             annotations say. The key nodes of the ConfigMap kube-system/simulated-nodes changes the number.",
+            "Number of simulated nodes; 1 for `keelson up` without a real node. No containers run: pods start, end and fail as \
+             their commands and annotations say. The key nodes of the ConfigMap kube-system/simulated-nodes changes the number.",
         ),
     ],
 };
@@ -191,10 +192,25 @@ pub(super) const EXTERNAL_STORE: Group = Group {
 /// The group "First steps".
 pub(super) const UP: Group = Group {
     title: "First steps",
-    settings: &[Setting::new(
-        "no-kubeconfig",
-        Kind::Switch,
-        "false",
-        "Leave the kubeconfig alone; the administrator's certificate is in --cert-dir.",
-    )],
+    settings: &[
+        Setting::new(
+            "no-kubeconfig",
+            Kind::Switch,
+            "false",
+            "Leave the kubeconfig alone; the administrator's certificate is in --cert-dir.",
+        ),
+        Setting::new(
+            "runtime",
+            Kind::Choice(&["auto", "containerd", "simulated"]),
+            "auto",
+            "containerd runs real containers and needs root; under sudo only its node agent stays root. simulated runs none. \
+             auto is containerd under sudo and without --nodes, else simulated.",
+        ),
+        Setting::new(
+            "agent-arg",
+            Kind::Text,
+            "",
+            "A flag of `keelson agent` for the real node, e.g. --agent-arg=--max-pods=50; repeat it, or separate flags by ';'.",
+        ),
+    ],
 };

@@ -141,7 +141,7 @@ pub fn find(name: &str) -> Option<&'static Setting> {
 pub fn separator(setting: &Setting, table: Table) -> Option<char> {
     match setting.name {
         // Their values have commas.
-        "tls-sni-cert-key" | "allow-metric-labels" => Some(';'),
+        "tls-sni-cert-key" | "allow-metric-labels" | "agent-arg" => Some(';'),
         "feature-gates" if table.has_api_server() => Some(','),
         name => (setting.kind == Kind::List && find(name).is_none()).then_some(','),
     }

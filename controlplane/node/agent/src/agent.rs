@@ -1,0 +1,451 @@
+//! `keelson agent`: the start of the parts of a node, in order.
+//!
+//! # Invariants
+//! - Flags, credentials, locks and ports are checked before any pod is looked at.
+//! - Nothing waits for the API server: a restart without it still supervises containerd and serves the node's port.
+//! - Dropping the future touches no container, mount, cgroup or rule.
+
+use std::convert::Infallible;
+use std::fs;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::{self, BoxFuture, FutureExt as _};
+use keelson_cgroups::{Cgroups, Driver, Limits, Version};
+use keelson_client::{Client, Clock, Informers, User};
+use keelson_cri::v1;
+use keelson_kuberuntime::{ImageGc, KubeRuntime, LocalImages};
+use keelson_network::{Network, Switch};
+use keelson_node::{Kubelet, NodeDescription};
+use keelson_node_server::{Rotation, Server};
+use keelson_podconfig::ResolvConf;
+use keelson_volumes::Volumes;
+use serde_json::{Value, json};
+
+use crate::containerd::{self, Containerd};
+use crate::credentials::Credentials;
+use crate::error::{chain, need_root};
+use crate::images::Images;
+use crate::images::engines::Engines;
+use crate::lock::{self, Lock};
+use crate::machine::{self, Resources};
+use crate::{Account, Error, Installation, Options, OwnRuntime, RuntimeOptions, files};
+
+pub(crate) const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
+const USER_AGENT: &str = "kubelet/v1.37.0";
+/// The kubelet's: the kernel kills every container before the agent and its containerd.
+const OOM_SCORE_ADJ: &str = "-999";
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The attempts between two warnings about an absent runtime.
+const ATTEMPTS_PER_WARNING: u64 = 30;
+const DNS_PORT: u16 = 53;
+
+/// A part of the agent; it never ends.
+type Part = BoxFuture<'static, ()>;
+
+/// Runs the agent; returns only if it cannot start, or a part of it has failed. `started` is called once all parts run.
+pub async fn run(options: &Options, clock: Arc<dyn Clock>, started: impl FnOnce()) -> Error {
+    let Err(error) = try_run(options, clock, started).await;
+    error
+}
+
+async fn try_run(
+    options: &Options,
+    clock: Arc<dyn Clock>,
+    started: impl FnOnce(),
+) -> Result<Infallible, Error> {
+    let credentials = Arc::new(Credentials::load(&options.kubeconfig, clock.now())?);
+    need_root("keelson agent")?;
+    // The modes of volumes and mount points must not depend on the caller's shell.
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+    if machine::lowers_oom_score() {
+        drop(fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ));
+    }
+    let user = User::new(&format!("system:node:{}", options.node_name), ["system:nodes".to_owned()]);
+    let client = Client::new(credentials.clone(), user, USER_AGENT);
+    let informers = Informers::new(client.clone(), Arc::clone(&clock));
+    let context = Context { options, clock, client, informers };
+    let mut runtime = match &options.runtime {
+        RuntimeOptions::Own(own) => context.own_runtime(own).await?,
+        RuntimeOptions::External(socket) => context.external_runtime(socket).await?,
+    };
+    let capacity = Resources::capacity(&options.root_dir, options.pods_max)?;
+    let cgroups = Arc::new(context.cgroups(&runtime.cri, &capacity).await?);
+    let client_ca_file = context.client_ca_file(&credentials)?;
+
+    // Nothing is awaited from here until the ports are bound, so no part acts beside a kubelet that has them.
+    let pods = context.pods(&runtime, &cgroups, &capacity);
+    let clock = &context.clock;
+    let kubelet = Kubelet::new(credentials.clone(), Arc::clone(clock), describe(options, &capacity), pods);
+    let _server = context.serve(&kubelet, &runtime.cri, cgroups, client_ca_file)?;
+    let rotation = Rotation {
+        bytes_max: options.log_bytes_max,
+        files_max: options.log_files_max,
+        interval: options.log_monitor_interval,
+    };
+    let (cri, own_clock) = (runtime.cri.clone(), Arc::clone(clock));
+    runtime.parts.extend([
+        keelson_node_server::rotate_logs(cri.clone(), Arc::clone(clock), rotation).boxed(),
+        announce_pod_cidrs(Arc::clone(&kubelet), cri, Arc::clone(clock)).boxed(),
+        async move { credentials.follow(&*own_clock).await }.boxed(),
+        async move { kubelet.run().await }.boxed(),
+    ]);
+    let mut tasks: tokio::task::JoinSet<()> = runtime.parts.drain(..).collect();
+    started();
+    let cause = match tasks.join_next().await {
+        Some(Err(error)) => error.to_string(),
+        _ => "it has returned".to_owned(),
+    };
+    Err(Error::new(
+        format!("a part of the node agent has ended: {cause}"),
+        "start the agent again; containers keep running",
+    ))
+}
+
+/// The surroundings that all parts share.
+struct Context<'a> {
+    options: &'a Options,
+    clock: Arc<dyn Clock>,
+    client: Client,
+    informers: Arc<Informers>,
+}
+
+/// A container runtime that is ready, with all that comes with it.
+struct ReadyRuntime {
+    cri: keelson_cri::Client,
+    local_images: Option<Arc<dyn LocalImages>>,
+    parts: Vec<Part>,
+    _locks: Vec<Lock>,
+}
+
+impl Context<'_> {
+    async fn own_runtime(&self, own: &OwnRuntime) -> Result<ReadyRuntime, Error> {
+        let Context { options, clock, .. } = self;
+        Installation::claim(options, own)?;
+        let mut locks = Vec::new();
+        for folder in [&options.root_dir, &own.state_dir] {
+            locks.push(Lock::acquire(folder, lock::AGENT, &**clock).await?);
+        }
+        let installation = Installation::prepare(options, own)?;
+        let program = installation.own_program()?;
+        // Not the root directory itself: `keelson down` could not tell that mount from an operator's.
+        share(&options.root_dir.join("pods"))?;
+        let mut parts = self.network(own, &installation, program)?;
+        let containerd = Containerd::start(&installation, Arc::clone(clock)).await?;
+        let cri = keelson_cri::Client::new(installation.socket());
+        let images = Images::new(installation, Arc::clone(clock));
+        images.ensure_pause().await?;
+        parts.push(containerd.supervise().boxed());
+        let programs = own.local_image_engines.clone();
+        let engines = Engines { images, programs, user: own.local_image_user.and_then(Account::find) };
+        let local_images = (!engines.programs.is_empty()).then(|| Arc::new(engines) as Arc<dyn LocalImages>);
+        Ok(ReadyRuntime { cri, local_images, parts, _locks: locks })
+    }
+
+    async fn external_runtime(&self, socket: &Path) -> Result<ReadyRuntime, Error> {
+        let root_dir = &self.options.root_dir;
+        share(root_dir)?;
+        let lock = Lock::acquire(root_dir, lock::AGENT, &*self.clock).await?;
+        let cri = keelson_cri::Client::new(socket);
+        let mut attempts = 0_u64;
+        while let Err(error) = containerd::check_ready(&cri).await {
+            if attempts.is_multiple_of(ATTEMPTS_PER_WARNING) {
+                let remedy = "start it with its CRI plugin enabled, or correct --container-runtime-endpoint";
+                tracing::warn!(socket = %socket.display(), error, remedy, "waiting for the container runtime");
+            }
+            attempts += 1;
+            self.clock.sleep(RETRY_INTERVAL).await;
+        }
+        Ok(ReadyRuntime { cri, local_images: None, parts: Vec::new(), _locks: vec![lock] })
+    }
+
+    /// The built-in pod network, service proxy and DNS. `program` becomes the CNI plug-in.
+    fn network(
+        &self,
+        own: &OwnRuntime,
+        installation: &Installation,
+        program: PathBuf,
+    ) -> Result<Vec<Part>, Error> {
+        let Context { options, clock, client, informers } = self;
+        let mut parts = Vec::new();
+        let mut dns = None;
+        if let Some(address) = options.cluster_dns.first() {
+            let bind = || {
+                let bound = keelson_network::bind_dns(*address)?;
+                let udp = tokio::net::UdpSocket::from_std(bound.udp)?;
+                Ok((udp, tokio::net::TcpListener::from_std(bound.tcp)?, bound.address))
+            };
+            let (udp, tcp, bound) = bind().map_err(|error: io::Error| {
+                let problem = format!("cannot listen for DNS at {address}: {error}");
+                Error::new(problem, "give another address of the Service range as --cluster-dns")
+            })?;
+            dns = Some(bound);
+            let settings = keelson_dns::Options {
+                domain: options.cluster_domain.clone(),
+                upstreams: upstreams(options),
+            };
+            parts.push(
+                keelson_dns::Server::new(informers, Arc::clone(clock), settings).serve(udp, tcp).boxed(),
+            );
+        }
+        let settings = keelson_network::Options {
+            node_name: options.node_name.clone(),
+            paths: installation.network_paths(),
+            program,
+            pod_network: Switch::Auto,
+            // A kube-proxy on this machine serves another cluster.
+            service_proxy: Switch::On,
+            cluster_cidrs: own.cluster_cidrs.clone(),
+            node_port_addresses: Vec::new(),
+            dns,
+        };
+        parts.push(Network::new(client, informers, Arc::clone(clock), settings).run().boxed());
+        Ok(parts)
+    }
+
+    /// Creates the cgroups above the pods', with the runtime's driver.
+    async fn cgroups(&self, cri: &keelson_cri::Client, capacity: &Resources) -> Result<Cgroups, Error> {
+        let answer = cri.runtime_config(v1::RuntimeConfigRequest::default()).await;
+        let of_runtime =
+            answer.ok().and_then(|answer| answer.linux).map(|linux| match linux.cgroup_driver() {
+                v1::CgroupDriver::Systemd => Driver::Systemd,
+                v1::CgroupDriver::Cgroupfs => Driver::Cgroupfs,
+            });
+        let driver = keelson_cgroups::choose_driver(self.options.cgroup_driver, of_runtime);
+        let driver = driver
+            .map_err(|problem| Error::new(problem, "drop --cgroup-driver: the runtime's is used then"))?;
+        let root = self.options.cgroup_root.clone();
+        let problem = format!("cannot create the cgroup kubepods below {root}");
+        let limits = Limits {
+            cpu_shares: Some(keelson_podconfig::cpu_shares(signed(capacity.cpus) * 1000)),
+            memory: Some(signed(capacity.memory_bytes)),
+            ..Limits::default()
+        };
+        let cgroups = Cgroups::new(keelson_cgroups::Options { mount: CGROUP_MOUNT.into(), root, driver });
+        cgroups.and_then(|cgroups| cgroups.start(&limits).map(|()| cgroups)).map_err(|error| {
+            let remedy =
+                format!("check --cgroup-root and --cgroup-driver, and that {CGROUP_MOUNT} is writable");
+            Error::new(format!("{problem}: {error}"), remedy)
+        })
+    }
+
+    /// The executor of the pod machines' actions.
+    fn pods(&self, runtime: &ReadyRuntime, cgroups: &Arc<Cgroups>, capacity: &Resources) -> Arc<KubeRuntime> {
+        let Context { options, clock, client, informers } = self;
+        let (allocatable, cgroup_v2) = (capacity.allocatable(), cgroups.version() == Version::V2);
+        let node = keelson_podconfig::Node {
+            root_dir: options.root_dir.clone(),
+            pod_logs_dir: options.pod_logs_dir.clone(),
+            ips: texts(&options.node_ips),
+            cluster_domain: options.cluster_domain.clone(),
+            cluster_dns: texts(&options.cluster_dns),
+            memory_capacity_bytes: signed(capacity.memory_bytes),
+            allocatable: keelson_podconfig::Allocatable {
+                cpu_milli: signed(allocatable.cpus) * 1000,
+                memory_bytes: signed(allocatable.memory_bytes),
+                ephemeral_storage_bytes: signed(allocatable.storage_bytes),
+            },
+            hugepage_sizes: capacity.huge_page_sizes(),
+            cgroup_v2,
+            swap_controller: machine::has_swap_controller(cgroup_v2),
+            seccomp_default: options.seccomp_default,
+            apparmor: machine::has_apparmor(),
+            selinux: machine::has_selinux(),
+            thermal_throttle_paths: machine::thermal_throttle_paths(),
+            allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
+            ..keelson_podconfig::Node::default()
+        };
+        let (high_percent, low_percent) = options.image_gc_percent;
+        let settings = keelson_kuberuntime::Options {
+            node,
+            container_logs_dir: options.pod_logs_dir.with_file_name("containers"),
+            resolv_conf: options.resolv_conf.clone(),
+            home: std::env::var_os("HOME").map(PathBuf::from),
+            pod_pids_limit: options.pod_pids_max,
+            image_gc: ImageGc { high_percent, low_percent },
+        };
+        let volumes =
+            keelson_volumes::Options { root: options.root_dir.clone(), node_name: options.node_name.clone() };
+        let ports = keelson_kuberuntime::Ports {
+            cri: runtime.cri.clone(),
+            client: client.clone(),
+            informers: Arc::clone(informers),
+            clock: Arc::clone(clock),
+            cgroups: cgroups.clone(),
+            volumes: Volumes::new(client.clone(), Arc::clone(clock), volumes),
+            local_images: runtime.local_images.clone(),
+        };
+        KubeRuntime::new(settings, ports)
+    }
+
+    /// `--client-ca-file`, or a file with the kubeconfig's CA; none if there is neither.
+    fn client_ca_file(&self, credentials: &Credentials) -> Result<Option<PathBuf>, Error> {
+        let authority = credentials.authority();
+        if self.options.client_ca_file.is_some() || authority.is_empty() {
+            return Ok(self.options.client_ca_file.clone());
+        }
+        let folder = self.options.root_dir.join("pki");
+        files::create_folder(&folder)?;
+        files::replace(&folder.join("kubeconfig-ca.crt"), &authority)?;
+        Ok(Some(folder.join("kubeconfig-ca.crt")))
+    }
+
+    fn serve(
+        &self,
+        kubelet: &Arc<Kubelet>,
+        cri: &keelson_cri::Client,
+        cgroups: Arc<Cgroups>,
+        client_ca_file: Option<PathBuf>,
+    ) -> Result<Server, Error> {
+        let Context { options, clock, client, .. } = self;
+        let settings = keelson_node_server::Options {
+            node_name: options.node_name.clone(),
+            address: SocketAddr::new(options.address, options.port),
+            healthz_address: (options.healthz_port != 0)
+                .then(|| (Ipv4Addr::LOCALHOST, options.healthz_port).into()),
+            certificate: options.serving_certificate.clone(),
+            cert_dir: options.root_dir.join("pki"),
+            node_addresses: options.node_ips.clone(),
+            root_dir: options.root_dir.clone(),
+            pod_logs_dir: options.pod_logs_dir.clone(),
+            configuration: configuration(options, cri, cgroups.driver(), client_ca_file.as_deref()),
+            client_ca_file,
+        };
+        let ports = keelson_node_server::Ports {
+            node: Arc::new(ServedPods(Arc::clone(kubelet))),
+            runtime: cri.clone(),
+            cgroups,
+            client: client.clone(),
+            clock: Arc::clone(clock),
+        };
+        Server::start(settings, ports).map_err(|error| {
+            let remedy = "stop a kubelet that has the port, or check --address, --port, --healthz-port, --client-ca-file and \
+                          --tls-cert-file";
+            Error::new(chain(&error), remedy)
+        })
+    }
+}
+
+/// The pod machines' view of their pods, for the node's port.
+struct ServedPods(Arc<Kubelet>);
+
+#[async_trait]
+impl keelson_node_server::Node for ServedPods {
+    async fn pods(&self) -> Vec<Arc<Value>> {
+        self.0.pods().into_iter().map(Arc::new).collect()
+    }
+
+    async fn pod(&self, namespace: &str, name: &str) -> Option<Arc<Value>> {
+        self.0.pod(namespace, name).map(Arc::new)
+    }
+}
+
+/// Creates a folder on a shared mount, through which mounts reach containers.
+fn share(folder: &Path) -> Result<(), Error> {
+    keelson_volumes::make_shared(folder).map_err(Error::io("make a shared mount of", folder))
+}
+
+fn describe(options: &Options, capacity: &Resources) -> NodeDescription {
+    NodeDescription {
+        name: options.node_name.clone(),
+        addresses: options.node_ips.clone(),
+        labels: options.labels.clone(),
+        taints: options.taints.clone(),
+        capacity: capacity.quantities(),
+        allocatable: capacity.allocatable().quantities(),
+        node_info: machine::node_info(),
+        port: options.port,
+        allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
+        has_apparmor: machine::has_apparmor(),
+        ..NodeDescription::default()
+    }
+}
+
+/// The settings as the KubeletConfiguration of `/configz`.
+fn configuration(
+    options: &Options,
+    cri: &keelson_cri::Client,
+    driver: Driver,
+    client_ca: Option<&Path>,
+) -> Value {
+    json!({
+        "apiVersion": "kubelet.config.k8s.io/v1beta1",
+        "kind": "KubeletConfiguration",
+        "address": options.address,
+        "port": options.port,
+        "healthzPort": options.healthz_port,
+        "authentication": {
+            "anonymous": { "enabled": false },
+            "webhook": { "enabled": true },
+            "x509": { "clientCAFile": client_ca.unwrap_or(Path::new("")).to_string_lossy() },
+        },
+        "authorization": { "mode": "Webhook" },
+        "containerRuntimeEndpoint": format!("unix://{}", cri.socket().display()),
+        "cgroupDriver": driver.to_string(),
+        "cgroupRoot": options.cgroup_root,
+        "clusterDNS": options.cluster_dns,
+        "clusterDomain": options.cluster_domain,
+        "resolvConf": options.resolv_conf.as_deref().unwrap_or(Path::new("")).to_string_lossy(),
+        "maxPods": options.pods_max,
+        "podPidsLimit": options.pod_pids_max.unwrap_or(-1),
+        "podLogsDir": options.pod_logs_dir.to_string_lossy(),
+        "containerLogMaxSize": machine::binary(options.log_bytes_max),
+        "containerLogMaxFiles": options.log_files_max,
+        "imageGCHighThresholdPercent": options.image_gc_percent.0,
+        "imageGCLowThresholdPercent": options.image_gc_percent.1,
+        "allowedUnsafeSysctls": options.allowed_unsafe_sysctls,
+        "seccompDefault": options.seccomp_default,
+    })
+}
+
+/// The node's own DNS servers, for names outside the cluster.
+fn upstreams(options: &Options) -> Vec<SocketAddr> {
+    let text = options.resolv_conf.as_ref().and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    let servers = ResolvConf::parse(&text).map(|read| read.servers).unwrap_or_default();
+    let addresses = servers.iter().filter_map(|server| server.parse::<IpAddr>().ok());
+    // The cluster's own address would be a loop.
+    addresses
+        .filter(|address| !options.cluster_dns.contains(address))
+        .map(|address| (address, DNS_PORT).into())
+        .collect()
+}
+
+/// Tells the runtime the node's pod CIDRs, from which a foreign one may fill its CNI template; never returns.
+async fn announce_pod_cidrs(kubelet: Arc<Kubelet>, cri: keelson_cri::Client, clock: Arc<dyn Clock>) {
+    let mut cidrs = kubelet.pod_cidrs();
+    loop {
+        let pod_cidr = cidrs.borrow_and_update().join(",");
+        if !pod_cidr.is_empty() {
+            let config = v1::RuntimeConfig { network_config: Some(v1::NetworkConfig { pod_cidr }) };
+            let answer = cri
+                .update_runtime_config(v1::UpdateRuntimeConfigRequest { runtime_config: Some(config) })
+                .await;
+            match answer {
+                Err(status) if status.code() == keelson_cri::Code::Unavailable => {
+                    clock.sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+                Err(status) => tracing::warn!(
+                    error = keelson_cri::error_text(&status),
+                    "the runtime refuses the pod CIDR"
+                ),
+                Ok(_) => {}
+            }
+        }
+        if cidrs.changed().await.is_err() {
+            return future::pending().await;
+        }
+    }
+}
+
+fn texts(addresses: &[IpAddr]) -> Vec<String> {
+    addresses.iter().map(IpAddr::to_string).collect()
+}
+
+fn signed(amount: u64) -> i64 {
+    i64::try_from(amount).unwrap_or(i64::MAX)
+}

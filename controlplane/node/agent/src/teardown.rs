@@ -1,0 +1,145 @@
+//! `keelson down`: removes the containers of an agent's own containerd, and all that was made for them.
+//!
+//! # Invariants
+//! - Only a root directory with an [`Installation`] is touched, and only the places that the record names.
+//! - Every step works without the earlier ones, so a second run finishes an interrupted one.
+//! - Mounts are removed before folders, and no removal crosses a mount.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future;
+use keelson_cgroups::Cgroups;
+use keelson_client::Clock;
+use keelson_cri::{Client, Status, v1};
+
+use crate::containerd::{self, Containerd};
+use crate::error::{chain, need_root};
+use crate::lock::{self, Lock};
+use crate::process::{self, Process};
+use crate::{Error, Installation, files};
+
+/// The time of the supervisor and the agent to end, and of containers after their stop signal.
+const PROCESS_GRACE: Duration = Duration::from_secs(10);
+const CONTAINER_GRACE_SECONDS: i64 = 5;
+/// After this time containers are removed without containerd.
+const RUNTIME_TIME: Duration = Duration::from_secs(60);
+/// Killed processes leave their cgroups within this time.
+const CGROUP_TIME: Duration = Duration::from_secs(20);
+/// The entries of the root directory that belong to pods or to one cluster.
+const OF_PODS: [&str; 5] = ["pods", "logs", "pki", "network", "cni"];
+
+/// The outcome of [`down`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removed {
+    /// The root directory holds no node.
+    Nothing,
+    /// The node is gone, with this number of pods.
+    Node {
+        /// The pods that containerd knew.
+        pods: usize,
+    },
+}
+
+/// Stops the agent of a root directory and removes its pods, containerd, mounts, cgroups, interfaces and rules. With `purge` the
+/// images and programs go too.
+///
+/// # Errors
+/// The first step that failed; the later ones were still tried.
+pub async fn down(root_dir: &Path, purge: bool, clock: Arc<dyn Clock>) -> Result<Removed, Error> {
+    need_root("keelson down")?;
+    let Some(installation) = Installation::read(root_dir)? else {
+        if !root_dir.join(lock::AGENT).exists() || root_dir.join(files::MARK).exists() {
+            return Ok(Removed::Nothing);
+        }
+        return Err(Error::new(
+            format!("the agent of {} has no containerd of its own", root_dir.display()),
+            "its containers are those of --container-runtime-endpoint: remove them with kubectl drain",
+        ));
+    };
+    let mut locks = Vec::new();
+    for name in [lock::SUPERVISOR, lock::AGENT] {
+        if let Some(holder) = lock::holder(root_dir, name).and_then(Process::open) {
+            holder.stop(&*clock, PROCESS_GRACE).await;
+        }
+        locks.push(Lock::acquire(root_dir, name, &*clock).await?);
+    }
+    // A reboot has emptied it. An agent with another root directory may have taken it since.
+    files::claim(&installation.state_dir, "--state-dir")?;
+    locks.push(Lock::acquire(&installation.state_dir, lock::AGENT, &*clock).await?);
+
+    let pods = process::within(&*clock, RUNTIME_TIME, remove_pods(&installation, &clock)).await;
+    let pods = pods.unwrap_or_else(|| Err("it does not answer".to_owned())).unwrap_or_else(|error| {
+        tracing::warn!(error, "containerd cannot remove the pods; killing their processes");
+        0
+    });
+    containerd::stop(&installation, &*clock).await;
+    let cgroups = remove_cgroups(&installation, &*clock).await;
+    let shims = installation.shims();
+    future::join_all(shims.iter().map(|shim| shim.stop(&*clock, Duration::ZERO))).await;
+    let network = keelson_network::teardown(&installation.network_paths()).map_err(|error| {
+        Error::new(format!("cannot remove the pod network: {}", chain(&error)), "run keelson down again")
+    });
+    let state = remove_claimed(&installation.state_dir);
+    // The network's record and the installation's are needed for another attempt.
+    cgroups.and(network).and(state)?;
+    OF_PODS.iter().try_for_each(|name| files::remove(&root_dir.join(name)))?;
+    if purge {
+        remove_claimed(root_dir)?;
+    }
+    Ok(Removed::Node { pods })
+}
+
+/// Stops and removes all sandboxes with their containers; the number of pods.
+async fn remove_pods(installation: &Installation, clock: &Arc<dyn Clock>) -> Result<usize, String> {
+    Containerd::start(installation, Arc::clone(clock)).await.map_err(|error| error.to_string())?;
+    let client = &Client::new(installation.socket());
+    let text = |status: Status| keelson_cri::error_text(&status);
+    let containers =
+        client.list_containers(v1::ListContainersRequest::default()).await.map_err(text)?.containers;
+    let stop = |container: v1::Container| {
+        client.stop_container(v1::StopContainerRequest {
+            container_id: container.id,
+            timeout: CONTAINER_GRACE_SECONDS,
+        })
+    };
+    // Stopping its sandbox kills a container that could not be stopped here.
+    drop(future::join_all(containers.into_iter().map(stop)).await);
+    let sandboxes = client.list_pod_sandbox(v1::ListPodSandboxRequest::default()).await.map_err(text)?.items;
+    let remove = async |sandbox: &v1::PodSandbox| {
+        client.stop_pod_sandbox(v1::StopPodSandboxRequest { pod_sandbox_id: sandbox.id.clone() }).await?;
+        client.remove_pod_sandbox(v1::RemovePodSandboxRequest { pod_sandbox_id: sandbox.id.clone() }).await
+    };
+    let removed = future::join_all(sandboxes.iter().map(remove)).await;
+    removed.into_iter().try_for_each(|result| result.map(drop)).map_err(text)?;
+    let uids = sandboxes.iter().filter_map(|sandbox| sandbox.metadata.as_ref()).map(|metadata| &metadata.uid);
+    Ok(uids.collect::<std::collections::BTreeSet<_>>().len())
+}
+
+async fn remove_cgroups(installation: &Installation, clock: &dyn Clock) -> Result<(), Error> {
+    let root = &installation.cgroup_root;
+    let failed =
+        |error| Error::new(format!("cannot remove the cgroup {root}: {error}"), "run keelson down again");
+    let options = keelson_cgroups::Options {
+        mount: crate::agent::CGROUP_MOUNT.into(),
+        root: root.clone(),
+        driver: installation.cgroup_driver(),
+    };
+    let cgroups = Cgroups::new(options).map_err(failed)?;
+    process::wait_until(clock, CGROUP_TIME, || cgroups.remove_all().is_ok()).await;
+    cgroups.remove_all().map_err(failed)
+}
+
+/// Removes a claimed folder. If it is itself a mount point or a link, it was the operator's and stays, empty.
+fn remove_claimed(folder: &Path) -> Result<(), Error> {
+    let entries = fs::read_dir(folder).map_err(Error::io("read", folder))?;
+    let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
+    paths.retain(|path| !path.ends_with("lost+found"));
+    // The folders first: the record and the mark locate them for another attempt.
+    paths.sort_by_key(|path| (!path.is_dir(), path.ends_with(files::MARK)));
+    paths.iter().try_for_each(|path| files::remove(path))?;
+    drop(fs::remove_dir(folder));
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! The credentials and rights of the node agent that `keelson up` runs.
+
+use std::path::Path;
+
+use keelson_agent::NodeCredentials;
+use keelson_controlplane::certificates;
+use keelson_controlplane::components::Components;
+use keelson_controlplane::serve::ControlPlane;
+use keelson_edge::clock;
+
+use super::welcome::Kubeconfig;
+use crate::config::apiserver::{ApiServer, RealNode};
+use crate::server::StartError;
+use crate::up;
+
+/// Grants the node what its service proxy and DNS need, and starts its agent.
+pub(super) async fn start(
+    control_plane: &ControlPlane,
+    config: &ApiServer,
+    node: &RealNode,
+    kubeconfig: &Kubeconfig,
+) -> Result<(), StartError> {
+    Components::in_process(control_plane).grant_node_network(&node.name).await.map_err(|error| {
+        let remedy = "check the admission plugins, webhooks and policies that apply to ClusterRoles";
+        StartError::new("grant the node the rights of its service proxy and DNS", remedy).caused_by(error)
+    })?;
+    send_credentials(config, node, kubeconfig)?;
+    tracing::info!(node = node.name, "starting the node agent: its pods run on containerd");
+    Ok(())
+}
+
+/// Issues the node's certificates and hands them to the agent.
+pub(super) fn send_credentials(
+    config: &ApiServer,
+    node: &RealNode,
+    kubeconfig: &Kubeconfig,
+) -> Result<(), StartError> {
+    let remedy = "check --data-dir and --cert-dir";
+    let issued =
+        certificates::issue_node(&config.certificates, &node.name, &node.addresses, clock::unix_now());
+    let issued =
+        issued.map_err(|error| StartError::new("issue the node's certificates", remedy).caused_by(error))?;
+    let read = |path: &Path| {
+        let failed = StartError::new(format!("read {}", path.display()), remedy);
+        std::fs::read_to_string(path).map_err(|error| failed.caused_by(error))
+    };
+    let credentials = NodeCredentials {
+        server: kubeconfig.server().to_owned(),
+        server_ca: read(kubeconfig.authority())?,
+        client_ca: read(&config.certificates.join("ca.crt"))?,
+        client: issued.client,
+        serving: issued.serving,
+    };
+    up::send(&credentials).map_err(|error| {
+        StartError::new("hand the certificates to the node agent", "start keelson up again").caused_by(error)
+    })
+}

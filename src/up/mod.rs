@@ -1,0 +1,200 @@
+//! The real node of `keelson up`: the choice of the runtime, the agent's supervisor, and giving up root.
+//!
+//! ```text
+//! sudo keelson up        the server, as the calling user
+//! └ agent supervise      root; restarts the agent
+//!   └ agent              root
+//!     └ containerd       root; in a session of its own, and outlives the three
+//! ```
+//!
+//! # Invariants
+//! - Root is given up before the server opens a log, a data folder or a kubeconfig, and before it has a thread.
+//! - The agent's flags are fixed before that. Afterwards the supervisor takes only certificates from the server.
+
+mod supervisor;
+
+use std::net::{IpAddr, TcpListener};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use keelson_agent::{Account, NodeCredentials, Options};
+use keelson_controlplane::components::CLUSTER_CIDR;
+use keelson_controlplane::machine;
+use rustix::process::DumpableBehavior;
+
+use crate::config::apiserver::{ApiServer, RealNode, Runtime};
+use crate::config::effective::Logging;
+use crate::config::{ConfigError, Given, Resolved, agent};
+pub(crate) use supervisor::{send, stop};
+
+/// The number of further ports that are tried if a kubelet has the default one.
+const PORTS_TRIED: u16 = 100;
+
+/// The reasons for which `keelson up` does not go on.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    Config(ConfigError),
+    /// The supervisor has said why it ends.
+    Reported,
+}
+
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Failure {
+        Failure::Config(error)
+    }
+}
+
+/// Chooses the runtime. For containerd it starts the supervisor, becomes the calling user, and fits the configuration to the node.
+/// The process must have no other thread.
+pub(crate) fn prepare(resolved: &mut Resolved) -> Result<(), Failure> {
+    let Resolved { config, given, remarks, .. } = resolved;
+    let Some(api) = config.api_server.as_mut().filter(|api| api.up.is_some()) else { return Ok(()) };
+    let is_root = rustix::process::geteuid().is_root();
+    let caller = caller().filter(|_| is_root);
+    match api.node.runtime {
+        Runtime::Containerd if !is_root => {
+            let problem = "--runtime=containerd needs root".to_owned();
+            return Err(ConfigError::contradiction(problem, "run keelson up with sudo").into());
+        }
+        Runtime::Containerd => {}
+        Runtime::Auto if caller.is_some() && !given.is_set("nodes") => {}
+        Runtime::Auto | Runtime::Simulated => {
+            if !api.node.agent_args.is_empty() {
+                remarks.push("--agent-arg is ignored: the nodes are simulated (see --runtime)".to_owned());
+            }
+            return Ok(());
+        }
+    }
+    let user = caller.filter(|caller| caller.uid != 0);
+    let data_dir = &config.member.data_dir;
+    if let Some(user) = user.as_ref().filter(|user| is_of_another(data_dir, user)) {
+        let problem = format!("{} belongs to another user than the one who ran sudo", data_dir.display());
+        let remedy = format!("sudo chown -R {}:{} {}", user.uid, user.gid, data_dir.display());
+        if api.node.runtime == Runtime::Containerd {
+            return Err(ConfigError::contradiction(problem, format!("run {remedy}")).into());
+        }
+        remarks.push(format!("nodes are simulated, because {problem}; for real containers run {remedy}"));
+        return Ok(());
+    }
+    let (arguments, options) = agent_flags(api, &config.logging, user.as_ref())?;
+    fit(api, given, &options, remarks);
+    supervisor::start(&arguments)?;
+    if let Some(user) = user {
+        become_user(&user).map_err(|error| {
+            let problem = format!("cannot become the user {} of SUDO_UID: {error}", user.uid);
+            ConfigError::contradiction(problem, "unset SUDO_UID to run the server as root")
+        })?;
+    }
+    Ok(())
+}
+
+/// The user who ran sudo.
+fn caller() -> Option<Account> {
+    let number = |name: &str| std::env::var(name).ok()?.parse::<u32>().ok();
+    let uid = number("SUDO_UID")?;
+    let known = Account::find(uid);
+    let gid = number("SUDO_GID").or(known.as_ref().map(|known| known.gid)).unwrap_or(uid);
+    let (groups, home) = known.map_or((vec![gid], None), |known| (known.groups, known.home));
+    Some(Account { uid, gid, groups, home: std::env::var_os("SUDO_HOME").map(PathBuf::from).or(home) })
+}
+
+fn is_of_another(folder: &Path, user: &Account) -> bool {
+    std::fs::metadata(folder).is_ok_and(|found| found.uid() != user.uid)
+}
+
+fn become_user(user: &Account) -> std::io::Result<()> {
+    user.assume()?;
+    // The change of user has made this process's files in /proc root's, and its own metrics read them.
+    rustix::process::set_dumpable_behavior(DumpableBehavior::Dumpable)?;
+    // SAFETY: the process has no other thread, so nothing reads the environment meanwhile.
+    unsafe {
+        match &user.home {
+            Some(home) => std::env::set_var("HOME", home),
+            None => std::env::remove_var("HOME"),
+        }
+    }
+    Ok(())
+}
+
+/// The agent's flags, and their meaning: the defaults of `keelson up`, then those of `--agent-arg`.
+fn agent_flags(
+    api: &ApiServer,
+    logging: &Logging,
+    user: Option<&Account>,
+) -> Result<(Vec<String>, Options), ConfigError> {
+    let with_defaults = |defaults: &[String]| {
+        let all = [defaults, &api.node.agent_args].concat();
+        let matches = agent::matches(&all).map_err(|error| {
+            let text = error.to_string();
+            let first = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+            ConfigError::contradiction(
+                format!("--agent-arg: {first}"),
+                "keelson agent --help lists its flags",
+            )
+        })?;
+        Ok::<_, ConfigError>((all, matches))
+    };
+    let (_, given) = with_defaults(&["--kubeconfig=/".to_owned()])?;
+    if agent::is_given(&given, "container-runtime-endpoint") {
+        return Err(ConfigError::contradiction(
+            "--agent-arg=--container-runtime-endpoint: keelson up runs a containerd of its own".to_owned(),
+            "drop it, or start keelson up --nodes=0 and keelson agent separately",
+        ));
+    }
+    let first = agent::read(&given)?.options;
+    let mut defaults = NodeCredentials::flags(&first.root_dir);
+    let mut address = first.node_ips[0];
+    if !agent::is_given(&given, "node-ip") {
+        let is_own = |address: &IpAddr| machine::names().contains(&address.to_string());
+        address = api.advertised.into_iter().chain([api.address]).find(is_own).unwrap_or(address);
+        defaults.push(format!("--node-ip={address}"));
+    }
+    let is_free = |port: &u16| TcpListener::bind((address, *port)).is_ok();
+    let port = (first.port..first.port.saturating_add(PORTS_TRIED)).find(is_free).unwrap_or(first.port);
+    let level =
+        if ["debug", "info", "warn"].contains(&logging.level.as_str()) { &logging.level } else { "error" };
+    defaults.extend([
+        format!("--address={address}"),
+        format!("--port={port}"),
+        "--healthz-port=0".to_owned(),
+        // On a workstation's full disk it would remove loaded images, which no registry has.
+        "--image-gc-high-threshold=100".to_owned(),
+        format!("--cluster-dns={}", api.services.dns()),
+        format!("--cluster-cidr={CLUSTER_CIDR}"),
+        "--local-image-engines=docker,podman".to_owned(),
+        format!("--log-level={level}"),
+        format!("--logging-format={}", if logging.json { "json" } else { "text" }),
+    ]);
+    defaults.extend(user.map(|user| format!("--local-image-user={}", user.uid)));
+    let (all, matches) = with_defaults(&defaults)?;
+    Ok((all, agent::read(&matches)?.options))
+}
+
+/// Changes the defaults of the server to those of a cluster with a real node.
+fn fit(api: &mut ApiServer, given: &Given, node: &Options, remarks: &mut Vec<String>) {
+    let address = node.node_ips[0];
+    if !given.is_set("nodes") {
+        api.nodes = 0;
+    }
+    if !given.is_set("kubelet-preferred-address-types") {
+        // The host name may resolve to a loopback address, on which the agent does not listen.
+        api.kubelets.addressing.address_types = ["InternalIP", "Hostname"].map(str::to_owned).into();
+    }
+    let is_loopback = api.address.is_loopback();
+    if is_loopback || api.address.is_unspecified() {
+        api.advertised = api.advertised.or(Some(address));
+    }
+    if is_loopback && given.is_set("bind-address") {
+        remarks.push(format!(
+            "pods cannot reach the API server at --bind-address={}; drop that flag",
+            api.address
+        ));
+    }
+    let has_own_certificate = api.node.agent_args.iter().any(|flag| flag.starts_with("--tls-cert-file"));
+    api.node.real = Some(RealNode {
+        name: node.node_name.clone(),
+        addresses: node.node_ips.clone(),
+        listen: (is_loopback && !given.is_set("bind-address")).then_some(address),
+        is_verified: !has_own_certificate,
+    });
+}
