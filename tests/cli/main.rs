@@ -4,6 +4,7 @@ mod commands;
 mod day2;
 mod kube_apiserver;
 mod lifecycle;
+mod node;
 mod program;
 mod refusals;
 mod running;

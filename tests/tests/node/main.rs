@@ -10,4 +10,5 @@ mod harness;
 
 mod bench;
 mod kubelet;
+mod machine;
 mod stories;
