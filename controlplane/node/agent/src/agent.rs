@@ -359,6 +359,7 @@ fn describe(options: &Options, capacity: &Resources) -> NodeDescription {
         allocatable: capacity.allocatable().quantities(),
         node_info: machine::node_info(),
         port: options.port,
+        declared_features: vec!["ExtendWebSocketsToKubelet".to_owned()],
         allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
         has_apparmor: machine::has_apparmor(),
         ..NodeDescription::default()

@@ -30,7 +30,9 @@ impl Process {
     /// None if it has ended.
     pub(crate) fn open(pid: Pid) -> Option<Process> {
         let handle = rustix::process::pidfd_open(pid, PidfdFlags::empty()).ok()?;
-        Some(Process { pid, handle: AsyncFd::with_interest(handle, Interest::READABLE).ok()? })
+        // SAFETY: an `OwnedFd` keeps its one descriptor open for as long as it lives.
+        let handle = unsafe { AsyncFd::register_with_interest(handle, Interest::READABLE) }.ok()?;
+        Some(Process { pid, handle })
     }
 
     /// The processes of root whose program's name begins with `program`, and which have `flag` followed by `value`.
