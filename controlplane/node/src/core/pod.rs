@@ -169,9 +169,10 @@ impl Pod {
         self.sandbox == Sandbox::Starting || self.containers.iter().any(|held| held.is_starting)
     }
 
-    /// Whether the runtime is starting a container in the place of one that the node has stopped.
+    /// Whether a container that the node has stopped is about to start again in the same sandbox.
     pub fn is_replacing(&self) -> bool {
-        self.containers.iter().any(|held| held.is_starting && held.is_replaced)
+        let is_next = |held: &Container| held.is_replaced && !held.is_stale && held.waiting.is_none();
+        !self.is_terminating() && self.sandbox == Sandbox::Running && self.containers.iter().any(is_next)
     }
 
     /// The addresses of its sandbox.

@@ -98,13 +98,14 @@ impl Pod {
         }
         let mut view = StatusBuilder { machine: self, pod, old, now, api_state: Vec::new() };
         view.api_state = (0..self.containers.len()).map(|at| view.api_state(at)).collect();
-        let phase = view.phase();
+        let outcome = view.phase();
+        let phase = view.reported(outcome);
         if let Stage::Terminated { .. } = self.stage {
             view.end_all();
         }
         let mut status = json!({
             "phase": phase,
-            "conditions": view.conditions(phase),
+            "conditions": view.conditions(outcome),
             "startTime": old.get("startTime").cloned().unwrap_or_else(|| json!(self.started_at)),
         });
         let reason = match self.stage {
@@ -277,9 +278,12 @@ impl<'a> StatusBuilder<'a> {
         }
     }
 
+    /// The phase by the states of the containers.
     fn phase(&self) -> &'static str {
         let ended = match self.machine.stage {
-            Stage::Terminated { failure: Some(_) } => return "Failed",
+            Stage::Terminating { failure: Some(_), .. } | Stage::Terminated { failure: Some(_) } => {
+                return "Failed";
+            }
             Stage::Terminated { failure: None } => true,
             _ => false,
         };
@@ -306,7 +310,7 @@ impl<'a> StatusBuilder<'a> {
         let is_over = |(at, seen): (usize, &ApiState<'_>)| {
             seen.code().is_some_and(|code| !self.pod.restarts(init + at, code))
         };
-        let phase = if has_failed {
+        if has_failed {
             "Failed"
         } else if (0..init).any(is_pending) || is_waiting {
             "Pending"
@@ -316,15 +320,20 @@ impl<'a> StatusBuilder<'a> {
             "Succeeded"
         } else {
             "Failed"
-        };
-        match (ended, phase) {
-            (true, "Pending" | "Running") => "Failed",
-            // Something of it may run still, or its addresses are still taken.
-            (false, "Succeeded" | "Failed") => match self.old["phase"].as_str() {
-                Some("Running") => "Running",
-                _ if has_begun => "Running",
-                _ => "Pending",
-            },
+        }
+    }
+
+    /// The phase to report. A terminal one waits until nothing of the pod runs and its addresses are free; the conditions do not.
+    fn reported(&self, phase: &'static str) -> &'static str {
+        match phase {
+            "Succeeded" | "Failed" if !self.machine.is_terminated() => {
+                if self.old["phase"] == "Running" {
+                    "Running"
+                } else {
+                    "Pending"
+                }
+            }
+            "Pending" | "Running" if self.machine.is_terminated() => "Failed",
             _ => phase,
         }
     }

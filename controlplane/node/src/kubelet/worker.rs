@@ -23,8 +23,8 @@ use crate::core::pod::{Pod, PodEvent};
 use crate::core::status::{is_final, merged};
 use crate::runtime::{Action, FoundPod, PodRef, Report, Reports, RuntimeStatus};
 
-/// A status waits this long for the starts that are under way, so that one patch shows them all, as the kubelet's does.
-const STATUS_DELAY_MAX: Duration = Duration::from_secs(2);
+/// A status waits at most this long for the starts or stops that are under way. The kubelet's waits without a limit.
+const STATUS_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Statuses of a pod that wait for the API; the oldest is dropped first.
 const UNSENT_MAX: usize = 8;
 /// A pod may record this many Events of a type at once, then one per [`EVENT_PERIOD`]; as client-go's spam filter.
@@ -178,13 +178,18 @@ impl Worker<'_> {
             if reports.iter().any(|report| matches!(report, Report::Pulled { pull: Some(_), .. })) {
                 kubelet.wake.images.notify_one();
             }
-            let has_sandbox = reports.iter().any(|report| matches!(report, Report::SandboxRunning(_)));
-            let (now, was_starting) = (self.now(), machine.is_starting());
+            let is_probed = reports.iter().any(|report| matches!(report, Report::Probed { .. }));
+            let (now, was_terminating) = (self.now(), machine.is_terminating());
             let result = machine.sync(&self.pod, reports, now);
+            let begins_start =
+                result.actions.iter().any(|action| matches!(action, Action::StartContainer { .. }));
+            // The kubelet reports before and after each of its syncs, and on a probe's result; not in between.
+            let is_midway = machine.is_replacing()
+                || was_terminating
+                || machine.is_starting() && !begins_start && !result.must_report && !machine.is_terminating();
             result.actions.into_iter().for_each(|action| self.begin(&machine, action));
             result.events.into_iter().for_each(|event| self.record(event));
-            let is_midway = machine.is_starting() && was_starting || machine.is_replacing();
-            self.publish(&machine, is_midway && !result.must_report && !has_sandbox);
+            self.publish(&machine, is_midway && !is_probed && !machine.is_terminated());
             if machine.is_terminated() {
                 return;
             }

@@ -2,6 +2,8 @@
 
 mod kubelet;
 mod machine;
+mod recording;
+mod replay;
 
 use std::pin::pin;
 use std::sync::Arc;
