@@ -54,7 +54,10 @@ impl Pod {
         machine.complete_init_containers(pod);
         machine.sandbox = match &found.sandbox {
             Some(sandbox) if sandbox.is_ready => {
-                machine.addresses.clone_from(&sandbox.addresses);
+                // Without an answer about them, the status knows them best.
+                if !sandbox.addresses.is_empty() {
+                    machine.addresses.clone_from(&sandbox.addresses);
+                }
                 Sandbox::Running
             }
             None if !machine.containers.iter().any(Container::has_run) => Sandbox::Absent,
