@@ -25,7 +25,7 @@ use crate::ip::{Family, Protocol};
 use crate::netlink::route::{self, Mac, Routing};
 use crate::nftables::Nftables;
 use crate::pods::conflist::{LOOPBACK, PLUGIN};
-use crate::pods::{self, HostPort, Pods, Sandbox, Settings};
+use crate::pods::{self, Bandwidth, HostPort, Pods, Sandbox, Settings};
 
 const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 const NEWEST: &str = VERSIONS[VERSIONS.len() - 1];
@@ -152,7 +152,8 @@ impl Request<'_> {
 
     fn add(&self, pods: &Pods<'_>) -> Result<Value, Failure> {
         let (sandbox, namespace, ports) = (self.sandbox()?, self.namespace()?, self.host_ports()?);
-        let attached = pods.attach(&sandbox, &namespace, ports)?;
+        let bandwidth: Option<Bandwidth> = self.field("/runtimeConfig/bandwidth")?;
+        let attached = pods.attach(&sandbox, &namespace, ports, bandwidth.unwrap_or_default())?;
         let ips = attached.addresses.iter().map(|&address| {
             let mut ip = self.ip(address.into(), 1);
             ip["gateway"] = json!(pods::gateway(Family::of(address)));

@@ -14,7 +14,7 @@ use keelson_client::Event;
 use keelson_client::views::{Node, Object, Service};
 
 use crate::error::{Context, Error};
-use crate::host::{self, Changes, firewall};
+use crate::host::{self, Changes, firewall, sysctl};
 use crate::ip::{Family, parse_ranges};
 use crate::netlink::conntrack;
 use crate::netlink::route::{LOOPBACK, Route, Routing};
@@ -270,19 +270,20 @@ impl Dataplane {
                 "the built-in service proxy is off, since a kube-proxy runs on this machine".to_owned(),
             );
         }
-        let obstacles = firewall::obstacles(&chains, &self.settings.pod_cidrs);
+        let firewalls = firewall::obstacles(&chains, &self.settings.pod_cidrs);
+        let mut obstacles: Vec<_> =
+            firewalls.into_iter().map(|message| ("FirewallPolicy", message)).collect();
+        obstacles.extend(host::conntrack_pressure(sysctl::read).map(|message| ("ConntrackFull", message)));
         aside
             .iter()
             .filter(|notice| !self.notices.contains(*notice))
             .for_each(|notice| tracing::info!("{notice}"));
-        for message in obstacles.iter().filter(|message| !self.notices.contains(*message)).cloned() {
-            self.warnings.push(Warning {
-                about: Object::Node(Arc::clone(node)),
-                reason: "FirewallPolicy",
-                message,
-            });
+        for (reason, message) in
+            obstacles.iter().filter(|(_, message)| !self.notices.contains(message)).cloned()
+        {
+            self.warnings.push(Warning { about: Object::Node(Arc::clone(node)), reason, message });
         }
-        self.notices = aside.into_iter().chain(obstacles).collect();
+        self.notices = aside.into_iter().chain(obstacles.into_iter().map(|(_, message)| message)).collect();
         Ok(Survey { host, has_pod_network })
     }
 

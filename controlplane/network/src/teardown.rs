@@ -24,22 +24,24 @@ pub fn teardown(paths: &Paths) -> Result<(), Error> {
     if !Changes::exist(&paths.state_dir) {
         return Ok(());
     }
-    let mut changes = Changes::open(&paths.state_dir)?;
-    let routing = Routing::open().context("open an rtnetlink socket")?;
-    let steps = [
-        conflist::withdraw(paths),
-        conflist::remove_links(paths),
-        remove_links_and_routes(&routing),
-        remove_rules(),
-        changes.set_addresses(&[], &routing),
-        changes.restore_forwarding(&routing),
-        Allocations::remove_files(&paths.state_dir),
-    ];
-    steps.into_iter().collect::<Result<(), Error>>()?;
-    changes.remove_file()?;
+    let files = conflist::withdraw(paths).and(conflist::remove_links(paths));
+    // After a reboot, whatever has our marks belongs to an agent with other folders.
+    let kernel = if Changes::are_void(&paths.state_dir)? { Ok(()) } else { restore_kernel(paths) };
+    files.and(kernel)?;
+    Allocations::remove_files(&paths.state_dir)?;
+    Changes::remove_file(&paths.state_dir)?;
     // It stays if somebody has put other files there.
     drop(fs::remove_dir(&paths.state_dir));
     Ok(())
+}
+
+fn restore_kernel(paths: &Paths) -> Result<(), Error> {
+    let mut changes = Changes::open(&paths.state_dir)?;
+    let routing = Routing::open().context("open an rtnetlink socket")?;
+    remove_links_and_routes(&routing)
+        .and(remove_rules())
+        .and(changes.set_addresses(&[], &routing))
+        .and(changes.restore_forwarding(&routing))
 }
 
 fn remove_links_and_routes(routing: &Routing) -> Result<(), Error> {

@@ -11,4 +11,5 @@ mod harness;
 mod bench;
 mod kubelet;
 mod machine;
+mod network;
 mod stories;

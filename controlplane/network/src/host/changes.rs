@@ -39,8 +39,7 @@ impl Changes {
     pub(crate) fn open(state_dir: &Path) -> Result<Changes, Error> {
         files::create_dir(state_dir)?;
         let path = state_dir.join(FILE);
-        let boot_id =
-            fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
+        let boot_id = boot_id();
         let record = files::read(&path)?.filter(|record: &Record| record.boot_id == boot_id);
         let changes = Changes { path, record: record.unwrap_or(Record { boot_id, ..Record::default() }) };
         changes.save().map(|()| changes)
@@ -49,6 +48,11 @@ impl Changes {
     /// Whether a folder was ever used.
     pub(crate) fn exist(state_dir: &Path) -> bool {
         fs::exists(state_dir.join(FILE)).unwrap_or(true)
+    }
+
+    /// Whether the machine has booted since a folder was used.
+    pub(crate) fn are_void(state_dir: &Path) -> Result<bool, Error> {
+        Ok(files::read(&state_dir.join(FILE))?.is_some_and(|record: Record| record.boot_id != boot_id()))
     }
 
     pub(crate) fn enable_forwarding(&mut self, family: Family, routing: &Routing) -> Result<(), Error> {
@@ -108,13 +112,17 @@ impl Changes {
         self.save()
     }
 
-    pub(crate) fn remove_file(self) -> Result<(), Error> {
-        files::remove(&self.path)
+    pub(crate) fn remove_file(state_dir: &Path) -> Result<(), Error> {
+        files::remove(&state_dir.join(FILE))
     }
 
     fn save(&self) -> Result<(), Error> {
         files::replace(&self.path, &serde_json::to_vec(&self.record).expect("it has only text keys"))
     }
+}
+
+fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
 fn bridges(routing: &Routing) -> Result<Vec<String>, Error> {

@@ -30,3 +30,29 @@ pub(crate) fn is_listening(address: SocketAddr, protocol: Protocol) -> bool {
     });
     bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
+
+/// A warning if the conntrack table is nearly full. Its size is the whole machine's, so we do not change it.
+pub(crate) fn conntrack_pressure(read_sysctl: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let number = |name| read_sysctl(&format!("netfilter/nf_conntrack_{name}"))?.parse::<u64>().ok();
+    let (count, max) = (number("count")?, number("max")?);
+    (max > 0 && count * 5 >= max * 4).then(|| {
+        format!(
+            "80 % of the {max} conntrack entries are in use, and a full table drops new connections: \
+             raise net.netfilter.nf_conntrack_max"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn network_trap_16_a_conntrack_table_is_reported_before_it_is_full() {
+        let warns = |count: u32, max: u32| {
+            conntrack_pressure(|name| Some(if name.ends_with("max") { max } else { count }.to_string()))
+                .is_some()
+        };
+        assert_eq!([warns(790, 1000), warns(890, 1000), warns(890, 0)], [false, true, false]);
+    }
+}

@@ -78,7 +78,14 @@ fn teardown_leaves_the_machine_as_it_was() {
     let running = snapshot();
     assert!(running.contains("wire/accept_ra 2"), "{running}");
     teardown(&Paths { state_dir: paths.state_dir.join("unused"), ..paths.clone() }).unwrap();
-    assert_eq!(snapshot(), running);
+    let stale = paths.state_dir.with_file_name("stale");
+    fs::create_dir(&stale).unwrap();
+    let record =
+        json!({ "bootId": "earlier", "sysctls": [["ipv4/ip_forward", "0"]], "bridges": [], "addresses": [] });
+    fs::write(stale.join("changes.json"), record.to_string()).unwrap();
+    teardown(&Paths { state_dir: stale.clone(), cni_conf_dir: stale.clone(), cni_bin_dir: stale.clone() })
+        .unwrap();
+    assert_eq!((snapshot(), stale.exists()), (running, false));
 
     for _ in 0..2 {
         teardown(&paths).unwrap();

@@ -117,7 +117,8 @@ impl Namespace {
 
     /// The different answers to many connections.
     fn answers(&self, address: &str) -> BTreeSet<String> {
-        self.enter(|| (0..50).map(|_| ask(address, PATIENCE)).collect())
+        let answer = |_| Some(ask(address, PATIENCE)).filter(|answer| answer != "TimedOut").expect(address);
+        self.enter(|| (0..50).map(answer).collect())
     }
 
     fn is_dropped(&self, address: &str) -> bool {

@@ -231,3 +231,20 @@ fn pods_outlive_a_change_of_the_pod_cidr_and_of_the_nodes_address() {
     assert_eq!(old.ask("192.0.2.1:8080"), "outside 192.0.2.11");
     assert_eq!(lab.node.ask("10.244.0.1:8080"), "old 192.0.2.11");
 }
+
+#[test]
+fn bandwidth_is_limited_in_both_directions() {
+    let Some(lab) = Lab::started() else { return };
+    let pod = Namespace::new();
+    let limits =
+        json!({ "IngressRate": 1_000_000, "IngressBurst": u32::MAX, "EgressRate": 80_000_000_000_u64 });
+    lab.cni("ADD", "a", &pod.path(), json!({ "runtimeConfig": { "bandwidth": limits } })).unwrap();
+    let qdiscs = || String::from_utf8(Command::new("tc").arg("qdisc").output().unwrap().stdout).unwrap();
+    let (ingress, egress) = (qdiscs(), pod.enter(qdiscs));
+    assert!(
+        ingress.contains("rate 1Mbit burst 128Kb") && egress.contains("rate 80Gbit"),
+        "{ingress}{egress}"
+    );
+    pod.serve("0.0.0.0:8080", "a");
+    assert_eq!(lab.node.ask("10.244.0.1:8080"), "a 192.0.2.10");
+}

@@ -316,3 +316,18 @@ fn network_trap_01_two_questions_at_once_on_a_new_socket_are_both_answered() {
         assert_eq!(answers, ["dns 10.244.0.1"; 2]);
     }
 }
+
+#[test]
+fn network_trap_18_an_outgoing_connection_may_use_the_number_of_a_node_port() {
+    let Some(mut lab) = Lab::started() else { return };
+    let _a = lab.pod("a");
+    lab.outside.serve("192.0.2.1:8080", "outside");
+    lab.apply([web(Value::Null)]);
+    fs::write("/proc/sys/net/ipv4/ip_local_port_range", "30080 30081").unwrap();
+    let outgoing =
+        [(); 2].map(|()| TcpStream::connect_timeout(&"192.0.2.1:8080".parse().unwrap(), PATIENCE).unwrap());
+    assert_eq!(outgoing.each_ref().map(ask_on), ["outside 192.0.2.10"; 2]);
+    lab.apply([slice("web", &["10.244.0.1"])]);
+    assert_eq!(lab.outside.ask("192.0.2.10:30080"), "a 192.0.2.10");
+    assert_eq!(outgoing.each_ref().map(ask_on), ["outside 192.0.2.10"; 2]);
+}

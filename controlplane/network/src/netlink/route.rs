@@ -3,7 +3,7 @@
 //! # Invariants
 //! - Our routes carry [`PROTOCOL`]; no other route is listed or deleted.
 //!
-//! Source: Linux `include/uapi/linux/rtnetlink.h`, `if_link.h`, `if_addr.h`, `neighbour.h`.
+//! Source: Linux `include/uapi/linux/rtnetlink.h`, `if_link.h`, `if_addr.h`, `neighbour.h`, `pkt_sched.h`.
 
 use std::io;
 use std::net::IpAddr;
@@ -33,6 +33,10 @@ const UP: u32 = libc::IFF_UP as u32;
 const VETH_INFO_PEER: u16 = 1;
 const SKIP_STATISTICS: u32 = 1 << 3;
 const NO_DUPLICATE_DETECTION: u8 = 0x2;
+const ROOT_QDISC: u32 = u32::MAX;
+const TBF_PARAMETERS: u16 = 1;
+const TBF_RATE: u16 = 4;
+const TBF_BURST: u16 = 6;
 
 pub(crate) type Mac = [u8; 6];
 
@@ -185,6 +189,20 @@ impl Routing {
 
     pub(crate) fn delete_route(&self, route: &Route) -> io::Result<()> {
         unless_gone(self.0.execute(&route_request(RTM_DELROUTE, ACK, RT_SCOPE_NOWHERE, route)))
+    }
+
+    /// Limits what a link sends, by a token bucket filter.
+    pub(crate) fn limit_rate(&self, link: u32, bytes_per_second: u64, burst_bytes: u32) -> io::Result<()> {
+        let rate = u32::try_from(bytes_per_second).unwrap_or(u32::MAX);
+        // `struct tc_tbf_qopt`: the rate on an Ethernet link, no peak rate, and a queue as long as a burst.
+        let parameters = [u32::from_ne_bytes([0, 1, 0, 0]), 0, rate, 0, 0, 0, burst_bytes, 0, 0];
+        let header = [0, link, 0, ROOT_QDISC, 0].map(u32::to_ne_bytes).concat();
+        self.0.execute(&Writer::request(libc::RTM_NEWQDISC, ACK | CREATE | REPLACE, &header, |message| {
+            message.text(libc::TCA_KIND, "tbf").nest(libc::TCA_OPTIONS, |options| {
+                options.put(TBF_PARAMETERS, &parameters.map(u32::to_ne_bytes).concat());
+                options.put(TBF_RATE, &bytes_per_second.to_ne_bytes()).native(TBF_BURST, burst_bytes)
+            });
+        }))
     }
 
     /// Adds a permanent neighbour entry.

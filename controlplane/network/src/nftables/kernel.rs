@@ -13,7 +13,7 @@ use std::io;
 use super::rule::{COMMENT_PREFIX, put_verdict};
 use super::{
     Chain, Changes, Data, Element, Field, Hook, Item, Point, Rule, Set, SetKind, Table, TableId, Tuple,
-    Verdict,
+    Verdict, types,
 };
 use crate::error::unless_gone;
 use crate::ip::Family;
@@ -308,11 +308,14 @@ impl<'a> Batch<'a> {
         let [flags, key_bytes, data_bytes] = shape_of(set, family);
         self.message(NEW_SET, CREATE, |message| {
             message.text(2, &set.name).big(3, flags).big(10, number);
-            message.big(4, type_of(set.key, family)).big(5, key_bytes);
+            message.big(4, types::number(set.key, family)).big(5, key_bytes);
+            if let Some(declaration) = types::declaration(set.key, TARGET, family) {
+                message.put(13, &declaration);
+            }
             match set.kind {
                 SetKind::Keys => message,
                 SetKind::Verdicts => message.big(6, VERDICT_TYPE),
-                SetKind::Targets => message.big(6, type_of(TARGET, family)).big(7, data_bytes),
+                SetKind::Targets => message.big(6, types::number(TARGET, family)).big(7, data_bytes),
                 SetKind::Expiring(seconds) => message.put(11, &(u64::from(seconds) * 1000).to_be_bytes()),
             }
         });
@@ -328,8 +331,7 @@ impl<'a> Batch<'a> {
     }
 
     fn add_rule(&mut self, chain: &str, rule: &Rule) {
-        let comment = rule.comment();
-        let user_data = [&[0, comment.len() as u8 + 1], comment.as_bytes(), &[0]].concat();
+        let user_data = types::entry(0, format!("{}\0", rule.comment()).as_bytes());
         self.message(NEW_RULE, CREATE | APPEND, |message| {
             message.text(2, chain).nest(4, |list| list.raw(rule.bytes())).put(7, &user_data)
         });
@@ -387,18 +389,6 @@ fn shape_of(set: &Set, family: Family) -> [u32; 3] {
         SetKind::Expiring(_) => (SET_TIMEOUT | SET_DYNAMIC, 0),
     };
     [flags, width(set.key), data_bytes]
-}
-
-/// nft's number of a type, which the kernel only stores: six bits per field.
-fn type_of(fields: &[Field], family: Family) -> u32 {
-    let number = |field: &Field| match field {
-        Field::Address(_) => family.choose(7, 8),
-        Field::Protocol => 12,
-        Field::Port => 13,
-        // The type `mark`: a 32-bit number in the machine's byte order.
-        Field::Random(_) => 19,
-    };
-    fields.iter().fold(0, |all, field| all << 6 | number(field))
 }
 
 fn put_element<'a>(to: &'a mut Writer, element: &Element, with_data: bool) -> &'a mut Writer {

@@ -8,6 +8,7 @@
 
 mod kernel;
 mod rule;
+mod types;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

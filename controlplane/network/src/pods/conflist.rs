@@ -29,7 +29,7 @@ pub(crate) fn install(paths: &Paths, program: &Path, settings: &Settings) -> Res
     }
     let mut plugin = serde_json::to_value(settings).context("encode the CNI configuration")?;
     plugin["type"] = PLUGIN.into();
-    plugin["capabilities"] = json!({ "portMappings": true });
+    plugin["capabilities"] = json!({ "portMappings": true, "bandwidth": true });
     // containerd 1.6 knows only `cniVersion`, and nothing later than 1.0.0.
     let list = json!({ "cniVersion": "1.0.0", "cniVersions": ["1.0.0", "1.1.0"], "name": "keelson", "plugins": [plugin] });
     files::create_dir(&paths.cni_conf_dir)?;

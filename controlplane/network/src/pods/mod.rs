@@ -36,6 +36,8 @@ pub(crate) const LINK_GROUP: u32 = 0x6b6c;
 pub(crate) const ROUTE_METRIC: u32 = LINK_GROUP;
 pub(crate) const HOST_MAC: Mac = [0xee; 6];
 const LINK_DIGITS: usize = 11;
+/// Two packets of segmentation offload.
+const BURST_BYTES_MIN: u32 = 128 * 1024;
 
 /// The plug-in's part of the CNI configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +64,16 @@ pub(crate) struct Sandbox {
     /// The name of the interface inside.
     #[serde(rename = "ifname")]
     pub(crate) interface: String,
+}
+
+/// The annotations `kubernetes.io/ingress-bandwidth` and `egress-bandwidth` in bits per second, 0 for no limit.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Bandwidth {
+    #[serde(alias = "IngressRate")]
+    ingress_rate: u64,
+    #[serde(alias = "EgressRate")]
+    egress_rate: u64,
 }
 
 /// The result of an attachment.
@@ -99,6 +111,7 @@ impl Pods<'_> {
         sandbox: &Sandbox,
         namespace: &File,
         ports: Vec<HostPort>,
+        bandwidth: Bandwidth,
     ) -> Result<Attached, Error> {
         let inside = Routing::open_in(namespace.as_fd()).context("enter the sandbox's network namespace")?;
         let name = sandbox.host_link();
@@ -114,7 +127,7 @@ impl Pods<'_> {
         let attachment = allocations.allocate(sandbox, &self.settings.pod_cidrs, ports)?;
         // The record comes first: with a link and no record, the address could be given twice.
         allocations.save()?;
-        let result = self.wire(&attachment, namespace, &inside).and_then(|mac| {
+        let result = self.wire(&attachment, namespace, &inside, bandwidth).and_then(|mac| {
             if !attachment.ports.is_empty() {
                 self.sync_rules(&allocations)?;
                 self.forget_flows(&attachment)?;
@@ -211,7 +224,13 @@ impl Pods<'_> {
     }
 
     /// Gives the pod end's MAC address.
-    fn wire(&self, attachment: &Attachment, namespace: &File, inside: &Routing) -> Result<Mac, Error> {
+    fn wire(
+        &self,
+        attachment: &Attachment,
+        namespace: &File,
+        inside: &Routing,
+        bandwidth: Bandwidth,
+    ) -> Result<Mac, Error> {
         let (name, interface) = (&attachment.link, &attachment.sandbox.interface);
         let veth = Veth {
             name,
@@ -225,6 +244,9 @@ impl Pods<'_> {
         let host_end = self.routing.link(name).context(format!("find {name}"))?;
         let pod_end = inside.link(interface).context(format!("find {interface} in the sandbox"))?;
         configure_host_end(attachment)?;
+        limit_rate(self.routing, &host_end, bandwidth.ingress_rate)?;
+        // Inside, it needs no `ifb` device, which would outlive the namespace. A pod with CAP_NET_ADMIN can lift it.
+        limit_rate(inside, &pod_end, bandwidth.egress_rate)?;
         self.routing.set_up(host_end.index).context(format!("set {name} up"))?;
         inside.set_up(pod_end.index).context(format!("set {interface} up"))?;
         for &address in &attachment.addresses {
@@ -272,6 +294,16 @@ impl Pods<'_> {
                 .context("delete the conntrack entries of host ports")
         })
     }
+}
+
+/// The burst is a tenth of a second. containerd asks for 512 MB, which would leave most transfers unlimited.
+fn limit_rate(routing: &Routing, link: &Link, bits_per_second: u64) -> Result<(), Error> {
+    if bits_per_second == 0 {
+        return Ok(());
+    }
+    let rate = bits_per_second.div_ceil(8);
+    let burst = u32::try_from(rate / 10).unwrap_or(u32::MAX).max(BURST_BYTES_MIN);
+    routing.limit_rate(link.index, rate, burst).context(format!("limit the bandwidth of {}", link.name))
 }
 
 fn configure_host_end(attachment: &Attachment) -> Result<(), Error> {
