@@ -95,7 +95,7 @@ Starts a Kubernetes API on this machine, in this folder, and adds it to the kube
 Usage: keelson up [--flag=value]...
 
 Data and certificates are in keelson.data (--data-dir=FOLDER); the next start goes on with them. Every setting of
-`keelson server` can be given.
+`keelson server` can be given. With sudo its pods are real containers, until `keelson down`; without, they are simulated.
 
 Example:
   keelson up

@@ -12,7 +12,7 @@ use crate::harness::{
 };
 
 const ROOT: &str = "/var/lib/keelson-agent";
-/// A user whom the machine does not know.
+/// A user whom only the world knows.
 const USER: &str = "4321";
 
 /// A pod that is ready as long as its probe succeeds, behind a Service.
@@ -28,9 +28,14 @@ fn run_web(namespace: &Namespace<'_>) -> Value {
     namespace.run(&web)
 }
 
-/// The PIDs of the processes whose command line matches a pattern of grep.
-fn processes(pattern: &str) -> String {
-    sh(&format!("grep -lsaz -x -e '{pattern}' /proc/[0-9]*/cmdline | cut -d / -f 3 | tr '\\n' ' '"))
+/// The PIDs of the processes whose command line has a word, each followed by a blank.
+fn processes(word: &str) -> String {
+    let has_it = |entry: &fs::DirEntry| {
+        let line = fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
+        line.split(['\0', '=']).any(|found| found == word)
+    };
+    let found = fs::read_dir("/proc").unwrap().flatten().filter(has_it);
+    found.map(|entry| format!("{} ", entry.file_name().display())).collect()
 }
 
 fn user_of(pid: impl std::fmt::Display) -> String {
@@ -120,9 +125,11 @@ fn trap_07_a_stop_leaves_the_containers_and_down_leaves_nothing() {
         namespace.run(&keeper);
         let httpd = processes("httpd");
 
-        cluster.restart(Part::Agent);
+        let killed = cluster.pid(Part::Agent);
+        cluster.kill(Part::Agent);
+        assert_ne!(cluster.pid(Part::Agent), killed, "keelson up starts another");
         cluster.terminate(Part::Server);
-        assert_eq!(processes("--kubeconfig=.*"), "", "the agent and its supervisor end with keelson up");
+        assert_eq!(processes("agent"), "", "the agent and its supervisor end with keelson up");
         cluster.start(Part::Server);
         cluster.start(Part::Agent);
         namespace.exec_until("keeper", "wget -qO- http://web", "hello");
@@ -141,8 +148,7 @@ fn trap_07_a_stop_leaves_the_containers_and_down_leaves_nothing() {
         let said = output(keelson().arg("down")).unwrap();
         assert!(said.starts_with("removed the node (pods: 2)"), "{said}");
         until("the end of all processes", || {
-            let left =
-                ["httpd", "/pause", "--config", "-address", "--kubeconfig=.*", "up"].map(processes).concat();
+            let left = ["httpd", "/pause", "--config", "-address", "agent", "up"].map(processes).concat();
             if left.is_empty() { Ok(()) } else { Err(left) }
         });
         assert_eq!(traces(), untouched);
@@ -165,15 +171,13 @@ fn down_removes_the_pods_of_a_containerd_that_cannot_start() {
         run_web(&namespace);
         cluster.kill(Part::Agent);
         cluster.kill(Part::Containerd);
-        sh(&format!(
-            "cd {ROOT}/containerd/root/io.containerd.metadata.v1.bolt; rm meta.db; mkdir meta.db; \
-                     sed -i 's|\"folder\": \".*\"|\"folder\": \"/gone\"|' {ROOT}/installation.json"
-        ));
-        output(keelson().args(["down", "--purge"])).unwrap();
+        let record = Path::new(ROOT).join("installation.json");
+        let folder = format!("\"{}\"", harness::tools().join("bin").display());
+        fs::write(&record, fs::read_to_string(&record).unwrap().replace(&folder, "\"/gone\"")).unwrap();
+        let said = output(keelson().args(["down", "--purge"])).unwrap();
+        assert!(said.starts_with("removed the node (pods: 0)"), "containerd has not helped: {said}");
         assert_eq!(["httpd", "/pause", "-address"].map(processes).concat(), "");
         assert_eq!(traces(), untouched);
-        // The namespace's deletion would wait for nothing.
-        drop(namespace);
     });
 }
 
@@ -187,6 +191,9 @@ fn under_sudo_only_the_agent_is_root() {
     own_world(|| {
         let tools = harness::tools().join("bin").display().to_string();
         sh(&format!("mkdir -m 755 /var/lib/mocks; mkdir /var/lib/jane; chown {USER}:{USER} /var/lib/jane"));
+        sh(&format!(
+            "echo jane:x:{USER}:{USER}::/var/lib/jane:/bin/sh >>/etc/passwd; echo engines:x:4322:jane >>/etc/group"
+        ));
         // Only the user's Podman has the image, under Podman's name for it.
         let image = Image::busybox().file("/built", 0o644, "locally");
         fs::write("/var/lib/mocks/app.tar", image.archive("localhost/app:latest")).unwrap();
@@ -194,8 +201,8 @@ fn under_sudo_only_the_agent_is_root() {
         write_program(
             "/var/lib/mocks/podman",
             &format!(
-                "case \"$(id -u) $HOME $*\" in\n{USER}*'image inspect '*' app:latest') echo 1234 ;;\n\
-                 {USER}*' save app:latest') cat /var/lib/mocks/app.tar ;;\n*) exit 1 ;;\nesac"
+                "case \"$(id -u) $(id -G) $HOME $*\" in\n'{USER} {USER} 4322 /var/lib/jane image inspect '*' app:latest') echo 1234 ;;\n\
+                 '{USER} '*' save app:latest') cat /var/lib/mocks/app.tar ;;\n*) exit 1 ;;\nesac"
             ),
         );
         // The machine has no package lists, and the packages have links to the tests' programs.
@@ -217,7 +224,7 @@ fn under_sudo_only_the_agent_is_root() {
         let up = |flags: &[&str]| {
             let mut command = keelson();
             command.args(["up", "--election-timeout=10000"]).args(flags).current_dir("/var/lib/jane");
-            command.env("PATH", "/var/lib/mocks").env("SUDO_HOME", "/var/lib/jane");
+            command.env("PATH", "/var/lib/mocks").env_remove("SUDO_HOME");
             let mut up = Process::start(
                 command.envs([("SUDO_UID", USER), ("SUDO_GID", USER)]),
                 "/var/lib/up.log".as_ref(),
@@ -256,7 +263,7 @@ fn under_sudo_only_the_agent_is_root() {
         // Its policy is Always, and no registry can be reached.
         until("a pod", || kubectl("run app --image=app -- idle"));
         shows("exec app -- cat /built", "locally");
-        shows("exec app -- nc -z -w 5 kubernetes.default.svc.cluster.local 443", "");
+        shows("exec app -- nc -w 5 kubernetes.default.svc.cluster.local 443 -e true", "");
         shows("get nodes -o jsonpath={..addresses[*].address}", &format!("{ADDRESS} {NODE}"));
         let may =
             |what: &str| kubectl(&format!("--kubeconfig={ROOT}/pki/kubeconfig auth can-i -A {what}")).is_ok();

@@ -21,7 +21,7 @@ use keelson_cri::v1;
 use keelson_kuberuntime::{ImageGc, KubeRuntime, LocalImages};
 use keelson_network::{Network, Switch};
 use keelson_node::{Kubelet, NodeDescription};
-use keelson_node_server::{Rotation, Server};
+use keelson_node_server::{Rotation, Server, StartError};
 use keelson_podconfig::ResolvConf;
 use keelson_volumes::Volumes;
 use serde_json::{Value, json};
@@ -322,10 +322,15 @@ impl Context<'_> {
             client: client.clone(),
             clock: Arc::clone(clock),
         };
-        Server::start(settings, ports).map_err(|error| {
-            let remedy = "stop a kubelet that has the port, or check --address, --port, --healthz-port, --client-ca-file and \
-                          --tls-cert-file";
-            Error::new(chain(&error), remedy)
+        Server::start(settings, ports).map_err(|error| match &error {
+            StartError::Listen { flag, source, .. } => Error::new(
+                chain(source),
+                format!("stop the kubelet that has the port, or check --address and --{flag}"),
+            ),
+            StartError::Tls(_) => Error::new(
+                chain(&error),
+                "check --client-ca-file, --tls-cert-file and --tls-private-key-file",
+            ),
         })
     }
 }

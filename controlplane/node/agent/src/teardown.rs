@@ -1,7 +1,7 @@
 //! `keelson down`: removes the containers of an agent's own containerd, and all that was made for them.
 //!
 //! # Invariants
-//! - Only a root directory with an [`Installation`] is touched, and only the places that the record names.
+//! - Only a root directory that an agent has claimed is touched, and the places that its [`Installation`] names.
 //! - Every step works without the earlier ones, so a second run finishes an interrupted one.
 //! - Mounts are removed before folders, and no removal crosses a mount.
 
@@ -50,15 +50,16 @@ pub enum Removed {
 /// The first step that failed; the later ones were still tried.
 pub async fn down(root_dir: &Path, purge: bool, clock: Arc<dyn Clock>) -> Result<Removed, Error> {
     need_root("keelson down")?;
-    let Some(installation) = Installation::read(root_dir)? else {
-        if !root_dir.join(lock::AGENT).exists() || root_dir.join(files::MARK).exists() {
+    if !root_dir.join(files::MARK).exists() {
+        if !root_dir.join(lock::AGENT).exists() {
             return Ok(Removed::Nothing);
         }
         return Err(Error::new(
             format!("the agent of {} has no containerd of its own", root_dir.display()),
             "its containers are those of --container-runtime-endpoint: remove them with kubectl drain",
         ));
-    };
+    }
+    files::claim(root_dir, "--root-dir")?;
     let mut locks = Vec::new();
     for name in [lock::SUPERVISOR, lock::AGENT] {
         if let Some(holder) = lock::holder(root_dir, name).and_then(Process::open) {
@@ -66,6 +67,13 @@ pub async fn down(root_dir: &Path, purge: bool, clock: Arc<dyn Clock>) -> Result
         }
         locks.push(Lock::acquire(root_dir, name, &*clock).await?);
     }
+    let Some(installation) = Installation::read(root_dir)? else {
+        // A first start has failed before it ran containerd.
+        if purge {
+            remove_claimed(root_dir)?;
+        }
+        return Ok(Removed::Nothing);
+    };
     // A reboot has emptied it. An agent with another root directory may have taken it since.
     files::claim(&installation.state_dir, "--state-dir")?;
     locks.push(Lock::acquire(&installation.state_dir, lock::AGENT, &*clock).await?);

@@ -20,6 +20,9 @@ const OF_CONTAINERD: [&str; 3] = ["containerd-shim-runc-v2", "ctr", "containerd"
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The oldest containerd that serves CRI v1.
 const VERSION_MIN: (u32, u32) = (1, 6);
+/// The hooks of an update would write to the system, and apt's own user cannot enter the root directory.
+const APT_SETTINGS: &str = "#clear APT::Update::Pre-Invoke;\n#clear APT::Update::Post-Invoke;\n\
+                            #clear APT::Update::Post-Invoke-Success;\nAPT::Sandbox::User \"root\";\n";
 const INSTALL: &str = "install containerd 1.6 or later and runc with this system's package manager, or give \
                        --containerd-bin-dir (to keelson up: --agent-arg=--containerd-bin-dir=FOLDER)";
 
@@ -135,10 +138,11 @@ fn unpack(own: &Path) -> Result<(), Error> {
 }
 
 fn download(work: &Path) -> Result<(), String> {
+    let settings = work.join("apt.conf");
+    fs::write(&settings, APT_SETTINGS).map_err(|error| format!("{}: {error}", settings.display()))?;
     let apt = |has_own_lists: bool, arguments: &[&str]| {
         let mut command = Command::new("apt-get");
-        // apt's own user cannot enter the root directory.
-        command.args(["-q", "-o", "APT::Sandbox::User=root", "-o"]);
+        command.args(["-q", "-c"]).arg(&settings).arg("-o");
         command.arg(format!("Dir::Cache={}", work.join("cache").display()));
         if has_own_lists {
             command.arg("-o").arg(format!("Dir::State::Lists={}", work.join("lists").display()));
@@ -147,7 +151,11 @@ fn download(work: &Path) -> Result<(), String> {
     };
     let packages = ["download", "containerd", "runc"];
     // The machine's package lists may be missing, or name versions that the mirror no longer has.
-    apt(false, &packages).or_else(|_| apt(true, &["update"]).and_then(|()| apt(true, &packages)))
+    apt(false, &packages).or_else(|_| {
+        // One broken source need not matter; but if the packages are missing, it is the likely cause.
+        let updated = apt(true, &["-o", "APT::Update::Error-Mode=any", "update"]);
+        apt(true, &packages).map_err(|error| updated.err().unwrap_or(error))
+    })
 }
 
 fn extract(work: &Path, own: &Path) -> Result<(), String> {
