@@ -154,7 +154,7 @@ impl Cluster {
             "cd {FOLDER}; openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key \
              -subj {subject} -out {name}.csr; echo extendedKeyUsage=clientAuth >{name}.ext; \
              openssl x509 -req -in {name}.csr -CA {CERTIFICATES}/ca.crt -CAkey {CERTIFICATES}/ca.key -set_serial $$ \
-             -days 1 -extfile {name}.ext -out {name}.crt"
+             -days 365 -extfile {name}.ext -out {name}.crt"
         ));
         let file = |ending: &str| Path::new(FOLDER).join(format!("{name}.{ending}"));
         let authority = Path::new(CERTIFICATES).join("ca.crt");

@@ -3,7 +3,7 @@
 //! | key | values |
 //! |---|---|
 //! | `call/METHOD/OF` | `made`, if there was such a call |
-//! | `call/METHOD/OF/FIELD` | the field in these calls |
+//! | `call/METHOD/OF/FIELD` | the field in these calls; `error` is the code of a failure |
 //! | `order/METHOD/OF/METHOD/OF` | `before` or `after`, for two calls that depend on each other |
 //! | `status/FIELD`, `status/CONDITION`, `status/CONTAINER/FIELD` | the history of that part of the status |
 //! | `event/REASON/CONTAINER` | types and messages |
@@ -150,6 +150,10 @@ fn depend(a: &(&str, String), b: &(&str, String), inits: &[&str]) -> bool {
 fn add_call(facts: &mut Facts, key: &str, entry: &Value) {
     let mut fields = Vec::new();
     flatten("", &entry["request"], &mut fields);
+    // A second CreateContainer or StartContainer shows as its failure.
+    if let Some((code, _)) = text(&entry["error"]).split_once(':').filter(|_| entry["call"] != "ExecSync") {
+        fields.push(("error".to_owned(), code.into()));
+    }
     facts.insert(key.to_owned(), vec!["made".to_owned()]);
     for (path, mut value) in fields {
         // The time that hooks and other containers have taken is subtracted from a long grace period.

@@ -13,7 +13,9 @@ mod story;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::fs;
 use std::path::PathBuf;
-use std::thread;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{iter, thread};
 
 use keelson_tests::environment::{number, switch, tests_folder};
 use serde_json::{Value, json};
@@ -21,22 +23,30 @@ use serde_json::{Value, json};
 use self::differences::Differences;
 use self::facts::Difference;
 use self::recording::Recording;
-use self::story::Story;
+use self::story::{Run, Story};
 use crate::harness::{Agent, Cluster, own_world};
 
 /// Further runs of a story whose history lacks a passing state.
 const REPETITIONS: usize = 2;
+/// Stories at a time: few enough that no step waits long on a busy machine, and so few that an agent keeps up with them.
+const WIDTH: usize = 12;
+const CALM_WIDTH: usize = 4;
 
 fn fixtures() -> PathBuf {
     tests_folder().join("fixtures/node")
 }
 
-/// Runs stories side by side. One that does not reach its end has the step at which it is stuck.
-fn run_together(cluster: &Cluster, stories: &[&Story]) -> Vec<(Recording, Option<String>)> {
-    let runs: Vec<_> = thread::scope(|scope| {
-        let threads: Vec<_> = stories.iter().map(|story| scope.spawn(|| story.run(cluster))).collect();
-        threads.into_iter().map(|thread| thread.join().expect("a run")).collect()
+/// Runs stories, `width` at a time. One that does not reach its end has the step at which it is stuck.
+fn run_together(cluster: &Cluster, stories: &[&Story], width: usize) -> Vec<(Recording, Option<String>)> {
+    let runs: Vec<OnceLock<Run>> = stories.iter().map(|_| OnceLock::new()).collect();
+    let next = AtomicUsize::new(0);
+    let take = || stories.iter().zip(&runs).nth(next.fetch_add(1, Ordering::Relaxed));
+    thread::scope(|scope| {
+        for _ in 0..width {
+            scope.spawn(|| iter::from_fn(take).for_each(|(story, run)| _ = run.set(story.run(cluster))));
+        }
     });
+    let runs: Vec<Run> = runs.into_iter().map(|run| run.into_inner().expect("a run")).collect();
     story::await_quiet(&runs);
     let calls = cluster.calls();
     stories.iter().zip(runs).map(|(story, run)| (Recording::of(story, &run, &calls), run.stuck)).collect()
@@ -52,6 +62,11 @@ fn differences(story: &Story, ours: &Recording, allowed: &mut Differences) -> Ve
     found
 }
 
+fn stuck_at(story: &Story, step: &str, ours: &Recording) -> String {
+    let status = ours.entries.iter().rev().find_map(|entry| entry.get("status")).unwrap_or(&Value::Null);
+    format!("{} is stuck at `{step}` with {status}", story.name)
+}
+
 #[test]
 fn the_same_pods_cause_the_same_calls_statuses_and_events() {
     own_world(|| {
@@ -60,13 +75,14 @@ fn the_same_pods_cause_the_same_calls_statuses_and_events() {
         let cluster = Cluster::foreign(Agent::Keelson, &[]);
         let mut allowed = Differences::read(&fixtures().join("differences.txt"));
         let (mut findings, mut doubtful) = (Vec::new(), Vec::new());
-        for (story, (ours, stuck)) in stories.iter().zip(run_together(&cluster, &stories)) {
+        for (story, (ours, stuck)) in stories.iter().zip(run_together(&cluster, &stories, WIDTH)) {
             let found = differences(story, &ours, &mut allowed);
-            if stuck.is_none() && !found.is_empty() && found.iter().all(Difference::is_omission) {
-                doubtful.push((*story, found));
-            } else {
-                findings.extend(stuck.map(|step| format!("{} is stuck at `{step}`", story.name)));
+            if let Some(step) = stuck {
+                findings.push(stuck_at(story, &step, &ours));
+            } else if !found.iter().all(Difference::is_omission) {
                 findings.extend(found.iter().map(|difference| format!("{} {difference}", story.name)));
+            } else if !found.is_empty() {
+                doubtful.push((*story, found));
             }
         }
         // A busy agent sends only the newest status, as the kubelet does. An omission counts if every run has it.
@@ -77,10 +93,12 @@ fn the_same_pods_cause_the_same_calls_statuses_and_events() {
             }
             println!("once more: {:?}", again.iter().map(|story| &story.name).collect::<Vec<_>>());
             story::clear(&cluster, &again);
-            for ((story, earlier), (ours, stuck)) in doubtful.iter_mut().zip(run_together(&cluster, &again)) {
+            for ((story, earlier), (ours, stuck)) in
+                doubtful.iter_mut().zip(run_together(&cluster, &again, CALM_WIDTH))
+            {
                 let found = differences(story, &ours, &mut allowed);
                 earlier.retain(|difference| found.iter().any(|it| it.key == difference.key));
-                findings.extend(stuck.map(|step| format!("{} is stuck at `{step}`", story.name)));
+                findings.extend(stuck.map(|step| stuck_at(story, &step, &ours)));
                 findings.extend(
                     found.iter().filter(|it| !it.is_omission()).map(|it| format!("{} {it}", story.name)),
                 );
@@ -113,13 +131,12 @@ fn record() {
         let mut recordings = BTreeMap::new();
         for round in 0..number("KEELSON_TEST_RECORDINGS", 6) {
             // Calm rounds show every status, crowded ones show which the kubelet may leave out.
-            for group in stories.chunks(if round % 3 == 0 { 4 } else { stories.len() }) {
-                for (story, (recording, stuck)) in group.iter().zip(run_together(&cluster, group)) {
-                    assert!(stuck.is_none(), "{} is stuck at {stuck:?}:\n{recording}", story.name);
-                    match recordings.entry(story.file()) {
-                        Entry::Vacant(place) => _ = place.insert(recording),
-                        Entry::Occupied(first) => facts::add_alternatives(first.into_mut(), &recording),
-                    }
+            let width = if round % 3 == 0 { CALM_WIDTH } else { stories.len() };
+            for (story, (recording, stuck)) in stories.iter().zip(run_together(&cluster, &stories, width)) {
+                assert!(stuck.is_none(), "{} is stuck at {stuck:?}:\n{recording}", story.name);
+                match recordings.entry(story.file()) {
+                    Entry::Vacant(place) => _ = place.insert(recording),
+                    Entry::Occupied(first) => facts::add_alternatives(first.into_mut(), &recording),
                 }
             }
             story::clear(&cluster, &stories);
