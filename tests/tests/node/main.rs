@@ -10,6 +10,7 @@ mod harness;
 
 mod bench;
 mod kubelet;
+mod lifecycle;
 mod machine;
 mod network;
 mod stories;

@@ -215,6 +215,8 @@ impl Agents {
         let mut all = self.pod_workers.lock();
         let Some(known) = all.get_mut(key) else { return Vec::new() };
         let mut due: Vec<_> = known.inbox.extract_if(.., |(at, _)| *at <= now).collect();
+        // An idle pod keeps no room for reports.
+        known.inbox.shrink_to_fit();
         due.sort_by_key(|(at, _)| *at);
         due.into_iter().map(|(_, report)| report).collect()
     }

@@ -104,7 +104,15 @@ impl Simulated {
         is_new
     }
 
-    fn start(&self, node: &str, spec: &ContainerSpec, behavior: Behavior, at: usize, reports: &dyn Reports) {
+    fn start(
+        &self,
+        node: &str,
+        spec: &ContainerSpec,
+        behavior: Behavior,
+        at: usize,
+        attempt: u32,
+        reports: &dyn Reports,
+    ) {
         let image = self.image(&spec.image);
         if let Some(message) = behavior.pull_error {
             reports.send(Duration::ZERO, Report::Pulling { at });
@@ -121,7 +129,7 @@ impl Simulated {
         self.clock.random(&mut id.0);
         reports.send(behavior.start, Report::Pulled { at, pull });
         reports.send(behavior.start, Report::Created { at });
-        let run = Run { id, image, attempt: 0, started_at: None, user: None };
+        let run = Run { id, image, attempt, started_at: None, user: None };
         reports.send(behavior.start, Report::Started { at, run, has_hook: false });
         // By the first success of each probe.
         let time = |probe: &Probe| {
@@ -155,7 +163,7 @@ impl Runtime for Simulated {
             }
             Action::StartContainer { at, attempt } => {
                 if let Some((spec, behavior)) = behavior(at, attempt) {
-                    self.start(node, spec, behavior, at, &**reports);
+                    self.start(node, spec, behavior, at, attempt, &**reports);
                 }
             }
             Action::WatchContainer { at, id, started_at, attempt, .. } => {
