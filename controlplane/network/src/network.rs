@@ -16,8 +16,9 @@ use tokio::sync::{mpsc, watch};
 
 use crate::dataplane::{Dataplane, Depth, Warning};
 use crate::error::Error;
-use crate::host::Monitor;
+use crate::host::{Changes, Monitor};
 use crate::options::{Options, Switch};
+use crate::pods::conflist;
 use crate::proxy::cluster_ips;
 use crate::proxy::health::HealthServer;
 
@@ -45,13 +46,18 @@ pub struct Network {
 }
 
 impl Network {
-    /// Changes nothing before [`Network::run`].
+    /// Removes the CNI configuration of an earlier boot, whose rules are gone. If the container runtime starts afterwards, it
+    /// reports its network as ready only once Services work.
     pub fn new(
         client: &Client,
         informers: &Arc<Informers>,
         clock: Arc<dyn Clock>,
         options: Options,
     ) -> Network {
+        // `run` meets the same errors, and reports them.
+        if Changes::are_void(&options.paths.state_dir).unwrap_or(false) {
+            drop(conflist::withdraw(&options.paths));
+        }
         let readiness = watch::Sender::new(Err("Services and EndpointSlices are not listed yet".to_owned()));
         Network { client: client.clone(), informers: Arc::clone(informers), clock, options, readiness }
     }
@@ -168,6 +174,10 @@ impl Network {
         self.readiness.send_if_modified(|known| {
             let is_news = known.is_err() && *known != new;
             if is_news {
+                match &new {
+                    Ok(()) => tracing::info!("the node's network is ready"),
+                    Err(reason) => tracing::info!(reason, "the node's network is not ready"),
+                }
                 *known = new;
             }
             is_news

@@ -148,7 +148,12 @@ fn ready_agent(lab: &Lab, service: Value) -> Agent {
 #[test]
 fn the_cni_configuration_waits_for_the_pod_cidr_and_yields_to_a_foreign_one() {
     let Some(lab) = Lab::new() else { return };
+    let Paths { state_dir, cni_conf_dir, .. } = &lab.options.paths;
+    fs::create_dir(state_dir).and(fs::create_dir(cni_conf_dir)).and(fs::write(lab.conflist(), "{}")).unwrap();
+    let record = json!({ "bootId": "earlier", "sysctls": [], "bridges": [], "addresses": [] });
+    fs::write(state_dir.join("changes.json"), record.to_string()).unwrap();
     let mut agent = Agent::start(&lab);
+    assert!(!lab.conflist().exists(), "the configuration of an earlier boot");
     for object in [node(&[], &[NODE_IP]), web(Value::Null), slice("web", &["10.244.0.1"])] {
         agent.list(object);
     }
