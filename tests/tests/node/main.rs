@@ -14,3 +14,4 @@ mod lifecycle;
 mod machine;
 mod network;
 mod stories;
+mod volumes;

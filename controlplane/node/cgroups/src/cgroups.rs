@@ -133,7 +133,11 @@ impl Cgroups {
         self.remove(&self.names.class(Qos::Guaranteed))?;
         self.applied.lock().clear();
         for level in Path::new(&self.names.root()).ancestors().filter(|level| level.file_name().is_some()) {
-            self.hierarchies.remove_if_empty(&level.to_string_lossy());
+            let level = level.to_string_lossy();
+            self.hierarchies.remove_if_empty(&level);
+            if let Some(systemd) = self.systemd.as_ref().filter(|_| !self.hierarchies.exists(&level)) {
+                systemd.stop(&level)?;
+            }
         }
         Ok(())
     }
