@@ -353,14 +353,13 @@ impl Pod {
         let clock = Arc::clone(&node.api.clock);
         let written = self.on_files(move |_| {
             empty_dir::set_up(&directory, &marker, medium, group)?;
-            for point in mount_points.iter().filter(|point| !has_backsteps(point)) {
-                // Below a projected path, the volume's own file or directory is the mount point.
-                let top = point.components().next();
-                if !payload.keys().any(|path| path.components().next() == top) {
-                    create_directories(&directory.join(point), 0o755)?;
-                }
-            }
-            atomic_writer::write(&directory, &payload, group, &*clock)
+            atomic_writer::write(&directory, &payload, group, &*clock)?;
+            // Below a projected path, the volume's own file or directory is the mount point.
+            let is_projected =
+                |point: &Path| payload.keys().any(|path| path.iter().next() == point.iter().next());
+            let mut missing =
+                mount_points.iter().filter(|point| !has_backsteps(point) && !is_projected(point));
+            missing.try_for_each(|point| create_directories(&directory.join(point), 0o755))
         });
         written.await.map_err(|error| error.to_string())
     }

@@ -56,7 +56,7 @@ pub(crate) fn detach(point: &Path) -> io::Result<bool> {
     let isolated = mount_change(point, MountPropagationFlags::PRIVATE | MountPropagationFlags::REC);
     match isolated.and_then(|()| unmount(point, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)) {
         Ok(()) => Ok(true),
-        Err(Errno::INVAL | Errno::NOENT) => Ok(false),
+        Err(Errno::INVAL | Errno::NOENT | Errno::NOTDIR) => Ok(false),
         Err(error) => Err(error).context("unmount", point),
     }
 }
