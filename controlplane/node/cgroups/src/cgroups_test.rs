@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
@@ -188,6 +188,27 @@ fn in_world() -> Option<Driver> {
     None
 }
 
+/// A frozen cgroup, by its file and the value that thaws it. A world cannot end while it has one, so a failed test must thaw it.
+struct Frozen(PathBuf, &'static str);
+
+impl Frozen {
+    fn new(hierarchies: &Hierarchies, cgroup: &str) -> Frozen {
+        let (file, frozen, thawed) = match hierarchies.version {
+            Version::V1 => ("freezer.state", "FROZEN", "THAWED"),
+            Version::V2 => ("cgroup.freeze", "1", "0"),
+        };
+        let file = hierarchies.directory("freezer", cgroup).join(file);
+        fs::write(&file, frozen).unwrap();
+        Frozen(file, thawed)
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        fs::write(&self.0, self.1).ok();
+    }
+}
+
 #[test]
 fn the_kernel_takes_the_limits_and_removal_kills_what_is_left() {
     let Some(driver) = in_world() else { return };
@@ -222,16 +243,12 @@ fn the_kernel_takes_the_limits_and_removal_kills_what_is_left() {
             )
             .unwrap();
         }
-        let (file, frozen) = if cgroups.version() == Version::V1 {
-            ("freezer.state", "FROZEN")
-        } else {
-            ("cgroup.freeze", "1")
-        };
-        fs::write(hierarchies.directory("freezer", &container).join(file), frozen).unwrap();
+        let frozen = Frozen::new(&hierarchies, &container);
         assert_eq!(cgroups.processes(pod).unwrap(), [child.id()]);
-        child
+        (child, frozen)
     };
-    let (mut first, mut second) = (leave_process(&pod), leave_process(&cgroups.parent("3", Qos::Guaranteed)));
+    let ((mut first, _frozen), (mut second, _also_frozen)) =
+        (leave_process(&pod), leave_process(&cgroups.parent("3", Qos::Guaranteed)));
     let node = cgroups.node_usage().unwrap();
     assert!(node.cpu_nanoseconds > 0 && node.working_set_bytes > 0, "{node:?}");
 
