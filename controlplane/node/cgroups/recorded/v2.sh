@@ -9,7 +9,7 @@ device=$1
 pod=kubepods/burstable/pod1-2
 cd /sys/fs/cgroup
 mkdir -p $pod/abc
-for parent in . kubepods kubepods/burstable $pod; do echo '+cpu +io +memory +pids' >$parent/cgroup.subtree_control; done
+for parent in . kubepods kubepods/burstable $pod; do echo '+cpu +io +memory +pids' >"$parent"/cgroup.subtree_control; done
 echo 39 >$pod/cpu.weight
 echo '20000 100000' >$pod/cpu.max
 echo 64M >$pod/memory.max
@@ -21,8 +21,8 @@ printf '==> kernel <==\n%s\n\n' "$(uname -r)"
 for cgroup in . kubepods kubepods/burstable $pod $pod/abc; do
   for file in cgroup.controllers cgroup.subtree_control cpu.max cpu.stat cpu.weight io.stat memory.current memory.max \
     memory.swap.current pids.current pids.max; do
-    [ ! -e $cgroup/$file ] || printf '==> %s <==\n%s\n\n' $cgroup/$file "$(cat $cgroup/$file)"
+    [ ! -e "$cgroup"/$file ] || printf '==> %s <==\n%s\n\n' "$cgroup"/$file "$(cat "$cgroup"/$file)"
   done
 done
-for cgroup in . $pod; do printf '==> %s <==\n%s\n\n' $cgroup/memory.stat "$(cat $cgroup/memory.stat)"; done
+for cgroup in . $pod; do printf '==> %s <==\n%s\n\n' "$cgroup"/memory.stat "$(cat "$cgroup"/memory.stat)"; done
 kill $!
