@@ -24,6 +24,7 @@ use keelson_node::{Kubelet, NodeDescription};
 use keelson_node_server::{Rotation, Server, StartError};
 use keelson_podconfig::ResolvConf;
 use keelson_volumes::Volumes;
+use rustix::process::{Resource, Rlimit};
 use serde_json::{Value, json};
 
 use crate::containerd::{self, Containerd};
@@ -39,6 +40,8 @@ pub(crate) const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 const USER_AGENT: &str = "kubelet/v1.37.0";
 /// The kubelet's: the kernel kills every container before the agent and its containerd.
 const OOM_SCORE_ADJ: &str = "-999";
+/// A shell's 1024 are too few for the probes and streams of a full node.
+const OPEN_FILES_MAX: u64 = 1 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The attempts between two warnings about an absent runtime.
 const ATTEMPTS_PER_WARNING: u64 = 30;
@@ -60,11 +63,7 @@ async fn try_run(
 ) -> Result<Infallible, Error> {
     let credentials = Arc::new(Credentials::load(&options.kubeconfig, clock.now())?);
     need_root("keelson agent")?;
-    // The modes of volumes and mount points must not depend on the caller's shell.
-    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    if machine::lowers_oom_score() {
-        drop(fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ));
-    }
+    set_up_process();
     let user = User::new(&format!("system:node:{}", options.node_name), ["system:nodes".to_owned()]);
     let client = Client::new(credentials.clone(), user, USER_AGENT);
     let informers = Informers::new(client.clone(), Arc::clone(&clock));
@@ -104,6 +103,21 @@ async fn try_run(
         format!("a part of the node agent has ended: {cause}"),
         "start the agent again; containers keep running",
     ))
+}
+
+/// Sets what containerd and containers inherit, so that it does not depend on the caller's shell.
+fn set_up_process() {
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+    let files = rustix::process::getrlimit(Resource::Nofile);
+    let current = Some(files.maximum.map_or(OPEN_FILES_MAX, |hard| hard.min(OPEN_FILES_MAX)));
+    if let Err(error) = rustix::process::setrlimit(Resource::Nofile, Rlimit { current, ..files }) {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
+    if machine::lowers_oom_score()
+        && let Err(error) = fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ)
+    {
+        tracing::warn!(%error, "cannot lower the agent's OOM score");
+    }
 }
 
 /// The surroundings that all parts share.

@@ -112,7 +112,7 @@ fn output(command: &mut Command) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&ran.stdout).trim().to_owned())
 }
 
-/// Downloads the packages and moves their programs into `own`.
+/// Downloads the packages and moves their programs into `own`. runc's one library, libseccomp, is there: apt needs it too.
 fn unpack(own: &Path) -> Result<(), Error> {
     if on_path("apt-get").is_none() || on_path("dpkg-deb").is_none() {
         return Err(Error::new(
