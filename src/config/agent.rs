@@ -14,7 +14,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use keelson_agent::{
-    CgroupDriver, DEFAULT_ROOT_DIR, DEFAULT_STATE_DIR, Options, OwnRuntime, RuntimeOptions, parse,
+    CgroupDriver, DEFAULT_ROOT_DIR, DEFAULT_STATE_DIR, Options, OwnRuntime, RuntimeOptions, Switch, parse,
 };
 use keelson_controlplane::machine;
 
@@ -24,8 +24,15 @@ use super::{ConfigError, DEBUG_VERBOSITY};
 /// The tenth address of the default Service range, as with kubeadm.
 const CLUSTER_DNS: [u8; 4] = [10, 96, 0, 10];
 /// The flags that have no meaning with another runtime.
-const OF_OWN_RUNTIME: [&str; 5] =
-    ["state-dir", "containerd-bin-dir", "cluster-cidr", "local-image-engines", "local-image-user"];
+const OF_OWN_RUNTIME: [&str; 7] = [
+    "state-dir",
+    "pod-network",
+    "service-proxy",
+    "containerd-bin-dir",
+    "cluster-cidr",
+    "local-image-engines",
+    "local-image-user",
+];
 
 /// The agent's configuration.
 #[derive(Debug, Clone)]
@@ -40,6 +47,17 @@ fn flag(name: &'static str, value: &'static str, help: &'static str) -> Arg {
 
 fn path(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     flag(name, value, help).value_hint(ValueHint::AnyPath).value_parser(absolute)
+}
+
+fn boolean(name: &'static str, help: &'static str) -> Arg {
+    let arg = flag(name, "BOOL", help).value_parser(value_parser!(bool)).num_args(0..=1).require_equals(true);
+    arg.default_missing_value("true").default_value("false")
+}
+
+/// The switch of a built-in part.
+fn switch(name: &'static str, help: &'static str) -> Arg {
+    let parse = |text: &str| text.parse::<Switch>().map_err(|_| "expected auto, on or off");
+    flag(name, "auto|on|off", help).value_parser(parse).default_value("auto")
 }
 
 /// A flag with comma-separated values, of which an empty one stands for none.
@@ -132,7 +150,7 @@ fn node() -> [Arg; 6] {
     ]
 }
 
-fn runtime() -> [Arg; 10] {
+fn runtime() -> [Arg; 12] {
     [
         flag(
             "container-runtime-endpoint",
@@ -170,6 +188,11 @@ fn runtime() -> [Arg; 10] {
             "Folder with containerd, containerd-shim-runc-v2, ctr and runc [default: those on PATH, else unpacked from the \
              packages of Debian or Ubuntu]",
         ),
+        switch(
+            "pod-network",
+            "The built-in CNI plugin; auto yields to another configuration in cni/net.d of --root-dir",
+        ),
+        switch("service-proxy", "The built-in service proxy; auto yields to a kube-proxy on this machine"),
         list(
             flag(
                 "cluster-cidr",
@@ -192,7 +215,7 @@ fn runtime() -> [Arg; 10] {
     ]
 }
 
-fn pods() -> [Arg; 10] {
+fn pods() -> [Arg; 11] {
     [
         list(
             flag(
@@ -212,12 +235,8 @@ fn pods() -> [Arg; 10] {
             .value_parser(value_parser!(i64))
             .allow_negative_numbers(true)
             .default_value("-1"),
-        flag("seccomp-default", "BOOL", "Use RuntimeDefault for containers without a seccomp profile")
-            .value_parser(value_parser!(bool))
-            .num_args(0..=1)
-            .require_equals(true)
-            .default_missing_value("true")
-            .default_value("false"),
+        boolean("seccomp-default", "Use RuntimeDefault for containers without a seccomp profile"),
+        boolean("single-process-oom-kill", "With cgroup v2, kill only the process that ran out of memory, not its container"),
         path(
             "pod-logs-dir",
             "FOLDER",
@@ -316,6 +335,7 @@ pub(crate) fn read(matches: &ArgMatches) -> Result<Flags, ConfigError> {
         resolv_conf: absolute(&value::<String>(matches, "resolv-conf")).ok(),
         allowed_unsafe_sysctls: all(matches, "allowed-unsafe-sysctls"),
         seccomp_default: value(matches, "seccomp-default"),
+        single_process_oom_kill: value(matches, "single-process-oom-kill"),
         address: value(matches, "address"),
         port: value(matches, "port"),
         healthz_port: value(matches, "healthz-port"),
@@ -341,6 +361,8 @@ fn read_runtime(matches: &ArgMatches) -> Result<RuntimeOptions, ConfigError> {
         return Ok(RuntimeOptions::Own(OwnRuntime {
             state_dir: value(matches, "state-dir"),
             bin_dir: one(matches, "containerd-bin-dir"),
+            pod_network: value(matches, "pod-network"),
+            service_proxy: value(matches, "service-proxy"),
             cluster_cidrs: all(matches, "cluster-cidr"),
             local_image_engines: all(matches, "local-image-engines"),
             local_image_user: one(matches, "local-image-user"),

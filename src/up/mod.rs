@@ -157,6 +157,8 @@ fn agent_flags(
         format!("--address={address}"),
         format!("--port={port}"),
         "--healthz-port=0".to_owned(),
+        // A kube-proxy on this machine serves another cluster.
+        "--service-proxy=on".to_owned(),
         // On a workstation's full disk it would remove loaded images, which no registry has.
         "--image-gc-high-threshold=100".to_owned(),
         format!("--cluster-dns={}", api.services.dns()),

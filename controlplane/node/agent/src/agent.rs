@@ -19,7 +19,7 @@ use keelson_cgroups::{Cgroups, Driver, Limits, Version};
 use keelson_client::{Client, Clock, Informers, User};
 use keelson_cri::v1;
 use keelson_kuberuntime::{ImageGc, KubeRuntime, LocalImages};
-use keelson_network::{Network, Switch};
+use keelson_network::Network;
 use keelson_node::{Kubelet, NodeDescription};
 use keelson_node_server::{Rotation, Server, StartError};
 use keelson_podconfig::ResolvConf;
@@ -210,9 +210,8 @@ impl Context<'_> {
             node_name: options.node_name.clone(),
             paths: installation.network_paths(),
             program,
-            pod_network: Switch::Auto,
-            // A kube-proxy on this machine serves another cluster.
-            service_proxy: Switch::On,
+            pod_network: own.pod_network,
+            service_proxy: own.service_proxy,
             cluster_cidrs: own.cluster_cidrs.clone(),
             node_port_addresses: Vec::new(),
             dns,
@@ -267,6 +266,7 @@ impl Context<'_> {
             cgroup_v2,
             swap_controller: machine::has_swap_controller(cgroup_v2),
             seccomp_default: options.seccomp_default,
+            single_process_oom_kill: options.single_process_oom_kill,
             apparmor: machine::has_apparmor(),
             selinux: machine::has_selinux(),
             thermal_throttle_paths: machine::thermal_throttle_paths(),
@@ -418,6 +418,7 @@ fn configuration(
         "imageGCHighThresholdPercent": options.image_gc_percent.0,
         "imageGCLowThresholdPercent": options.image_gc_percent.1,
         "allowedUnsafeSysctls": options.allowed_unsafe_sysctls,
+        "singleProcessOOMKill": options.single_process_oom_kill,
         "seccompDefault": options.seccomp_default,
     })
 }

@@ -30,7 +30,7 @@ pub use agent::run;
 pub use error::Error;
 pub use images::load_images;
 pub use keelson_cgroups::Driver as CgroupDriver;
-pub use keelson_network::cni;
+pub use keelson_network::{Switch, cni};
 pub use options::{DEFAULT_ROOT_DIR, DEFAULT_STATE_DIR, Options, OwnRuntime, RuntimeOptions, parse};
 pub use supervisor::{NodeCredentials, PREPARED, supervise};
 pub use teardown::{Removed, down};

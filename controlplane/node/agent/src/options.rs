@@ -51,6 +51,8 @@ pub struct Options {
     pub allowed_unsafe_sysctls: Vec<String>,
     /// `--seccomp-default`.
     pub seccomp_default: bool,
+    /// `--single-process-oom-kill`.
+    pub single_process_oom_kill: bool,
     /// `--address`.
     pub address: IpAddr,
     /// `--port`.
@@ -85,6 +87,10 @@ pub struct OwnRuntime {
     pub state_dir: PathBuf,
     /// `--containerd-bin-dir`.
     pub bin_dir: Option<PathBuf>,
+    /// `--pod-network`.
+    pub pod_network: keelson_network::Switch,
+    /// `--service-proxy`.
+    pub service_proxy: keelson_network::Switch,
     /// `--cluster-cidr`.
     pub cluster_cidrs: Vec<keelson_network::IpNet>,
     /// `--local-image-engines`.
