@@ -9,9 +9,11 @@
 mod harness;
 
 mod bench;
+mod configuration;
 mod kubelet;
 mod lifecycle;
 mod machine;
 mod network;
+mod probes;
 mod stories;
 mod volumes;
