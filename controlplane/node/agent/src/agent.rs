@@ -270,7 +270,6 @@ impl Context<'_> {
             apparmor: machine::has_apparmor(),
             selinux: machine::has_selinux(),
             thermal_throttle_paths: machine::thermal_throttle_paths(),
-            allowed_unsafe_sysctls: options.allowed_unsafe_sysctls.clone(),
             ..keelson_podconfig::Node::default()
         };
         let (high_percent, low_percent) = options.image_gc_percent;

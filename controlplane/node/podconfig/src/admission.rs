@@ -1,6 +1,6 @@
-//! The pods that this node refuses for their settings, whatever room it has.
+//! The settings of a pod that no configuration can honour. Forbidden sysctls are rejected earlier, by the pod machine.
 //!
-//! Source: kubernetes `pkg/kubelet/sysctl`, `pkg/security/apparmor`, `pkg/kubelet/lifecycle`.
+//! Source: kubernetes `pkg/security/apparmor`, `pkg/kubelet/lifecycle`.
 
 use keelson_go::quoted;
 
@@ -8,28 +8,10 @@ use crate::pod::{ContainerSpec, Profile};
 use crate::security::apparmor_profile;
 use crate::{Error, Node, Pod};
 
-/// Sysctls that affect nothing outside their pod.
-const SAFE_SYSCTLS: [&str; 14] = [
-    "kernel.shm_rmid_forced",
-    "net.ipv4.ip_local_port_range",
-    "net.ipv4.ip_local_reserved_ports",
-    "net.ipv4.ip_unprivileged_port_start",
-    "net.ipv4.ping_group_range",
-    "net.ipv4.tcp_fin_timeout",
-    "net.ipv4.tcp_keepalive_intvl",
-    "net.ipv4.tcp_keepalive_probes",
-    "net.ipv4.tcp_keepalive_time",
-    "net.ipv4.tcp_notsent_lowat",
-    "net.ipv4.tcp_rmem",
-    "net.ipv4.tcp_slow_start_after_idle",
-    "net.ipv4.tcp_syncookies",
-    "net.ipv4.tcp_wmem",
-];
-
-/// The `status.reason` and `status.message` of a refused pod.
+/// The reason and message of a refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// `SysctlForbidden`, `AppArmor`, `PodOSNotSupported` or `UnsupportedField`.
+    /// `AppArmor`, `PodOSNotSupported` or `UnsupportedField`.
     pub reason: &'static str,
     /// The setting, and the reason against it.
     pub message: String,
@@ -57,12 +39,6 @@ pub fn admit(pod: &Pod, node: &Node) -> Result<(), Refusal> {
     }
     if !pod.spec.resource_claims.is_empty() {
         return Err(unsupported("spec.resourceClaims", "dynamic resource allocation"));
-    }
-    for sysctl in &pod.spec.security_context.sysctls {
-        check_sysctl(pod, node, &sysctl_name(&sysctl.name)).map_err(|problem| Refusal {
-            reason: "SysctlForbidden",
-            message: format!("forbidden sysctl: {problem}"),
-        })?;
     }
     pod.planned_containers().try_for_each(|container| admit_container(pod, node, container))
 }
@@ -92,38 +68,6 @@ fn unsupported(field: &str, feature: &str) -> Refusal {
     let message =
         format!("{field} needs {feature}, which this node does not support: remove it, or use another node");
     Refusal { reason: "UnsupportedField", message }
-}
-
-/// A name with dots between its parts. If the first separator is a slash, the two characters trade places, so that
-/// the dot of an interface such as `eth0.100` survives.
-pub(crate) fn sysctl_name(written: &str) -> String {
-    if written.matches(['.', '/']).next() != Some("/") {
-        return written.to_owned();
-    }
-    Vec::from_iter(written.split('/').map(|part| part.replace('.', "/"))).join(".")
-}
-
-fn check_sysctl(pod: &Pod, node: &Node, name: &str) -> Result<(), String> {
-    let matches = |pattern: &String| match sysctl_name(pattern).split_once('*') {
-        Some((prefix, _)) => name.starts_with(prefix),
-        None => sysctl_name(pattern) == name,
-    };
-    if !SAFE_SYSCTLS.contains(&name) && !node.allowed_unsafe_sysctls.iter().any(matches) {
-        return Err(format!("{} not allowlisted", quoted(name)));
-    }
-    let is_ipc =
-        ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."].iter().any(|start| name.starts_with(start));
-    let (namespace, is_the_nodes) = match name {
-        _ if is_ipc => ("IPC", pod.spec.host_ipc),
-        _ if name.starts_with("net.") => ("Net", pod.spec.host_network),
-        _ if name.starts_with("user.") => ("User", true),
-        "kernel.domainname" => ("UTS", pod.spec.host_network),
-        _ => return Err(format!("{} is not known to be namespaced", quoted(name))),
-    };
-    if is_the_nodes {
-        return Err(format!("{} not allowed with host {namespace} enabled", quoted(name)));
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -156,26 +100,6 @@ mod tests {
         }
         let fine = json!({"hostUsers": true, "os": {"name": "linux"}, "ephemeralContainers": [{"volumeDevices": [{}]}]});
         assert_eq!(verdict(fine, &Node::default()), "");
-    }
-
-    #[test]
-    fn a_sysctl_must_be_allowed_and_stay_in_its_pod() {
-        let allowed_unsafe_sysctls = vec!["kernel/msg*".into(), "net.core.somaxconn".into(), "vm.*".into()];
-        let node = Node { allowed_unsafe_sysctls, ..Node::default() };
-        for (name, shared, expected) in [
-            ("net/ipv4/tcp_syncookies", "hostIPC", ""),
-            ("kernel.msgmax", "hostNetwork", ""),
-            ("net.core.somaxconn", "hostPID", ""),
-            ("kernel.sem", "hostPID", r#""kernel.sem" not allowlisted"#),
-            ("kernel.msgmax", "hostIPC", r#""kernel.msgmax" not allowed with host IPC enabled"#),
-            ("net.ipv4.tcp_rmem", "hostNetwork", r#""net.ipv4.tcp_rmem" not allowed with host Net enabled"#),
-            ("vm.swappiness", "hostPID", r#""vm.swappiness" is not known to be namespaced"#),
-        ] {
-            let verdict =
-                verdict(json!({shared: true, "securityContext": {"sysctls": [{"name": name}]}}), &node);
-            assert_eq!(verdict.trim_start_matches("SysctlForbidden: forbidden sysctl: "), expected);
-        }
-        assert_eq!(sysctl_name("net/ipv4/conf/eth0.100/rp_filter"), "net.ipv4.conf.eth0/100.rp_filter");
     }
 
     #[test]

@@ -36,7 +36,7 @@ pub use container::{Container, ContainerInput, container_config, container_hash}
 pub use dns::{ResolvConf, UPSTREAM_RESOLV_CONF};
 pub use downward::{downward_item, field_value, resource_value};
 pub use environment::{Environment, Needs, Sources, env_needs, environment};
-pub use expansion::{expand, expand_sub_path};
+pub use expansion::expand;
 pub use hosts::{etc_hosts, etc_hosts_path};
 pub use image::{ImageReference, with_default_tag};
 pub use keyring::Keyring;
@@ -45,7 +45,6 @@ pub use pod::Pod;
 pub use qos::{QosClass, qos_class};
 pub use resources::{PodCgroup, cpu_shares, pod_cgroup};
 pub use sandbox::{SandboxInput, runtime_handler, sandbox_config};
-pub use security::namespace_options;
 pub use services::{Service, service_env};
 
 /// The decoded `data` of a Secret or ConfigMap.

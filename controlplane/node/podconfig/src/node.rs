@@ -48,8 +48,6 @@ pub struct Node {
     pub apparmor: bool,
     /// Whether SELinux is enabled.
     pub selinux: bool,
-    /// Names of sysctls that pods may set beyond the safe ones; a name may end in `*`.
-    pub allowed_unsafe_sysctls: Vec<String>,
     /// The CPUs' `thermal_throttle` directories in sysfs. They are a side channel, so containers do not see them.
     pub thermal_throttle_paths: Vec<String>,
 }
@@ -72,7 +70,6 @@ impl Default for Node {
             seccomp_default: false,
             apparmor: false,
             selinux: false,
-            allowed_unsafe_sysctls: Vec::new(),
             thermal_throttle_paths: Vec::new(),
         }
     }

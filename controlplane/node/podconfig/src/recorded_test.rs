@@ -225,11 +225,6 @@ fn refusals_are_worded_as_by_the_kubelet() {
     let mut reasons = BTreeSet::new();
     for story in stories() {
         for status in story.entries.iter().map(|entry| &entry["status"]) {
-            if status["reason"] == "SysctlForbidden" {
-                let refusal = admit(&story.pod(), &story.node).unwrap_err();
-                assert_eq!(status["message"], format!("Pod was rejected: {}", refusal.message));
-                reasons.insert(refusal.reason.to_owned());
-            }
             for container in items(&status["containerStatuses"]) {
                 let waiting = &container["state"]["waiting"];
                 let error = match text(&waiting["reason"]) {
@@ -244,10 +239,7 @@ fn refusals_are_worded_as_by_the_kubelet() {
             }
         }
     }
-    assert_eq!(
-        Vec::from_iter(reasons),
-        ["CreateContainerConfigError", "InvalidImageName", "SysctlForbidden"]
-    );
+    assert_eq!(Vec::from_iter(reasons), ["CreateContainerConfigError", "InvalidImageName"]);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use keelson_cri::{labels, v1};
 use keelson_go::quoted;
 use serde_json::Value;
 
-use crate::admission::sysctl_name;
 use crate::pod::Port;
 use crate::{Error, Node, Pod, ResolvConf, Warning, admit, dns, hosts, resources, security};
 
@@ -91,6 +90,15 @@ pub(crate) fn pod_labels(pod: &Pod) -> BTreeMap<String, String> {
     .into()
 }
 
+/// The name of a sysctl with dots between its parts. If the first separator is a slash, the two characters trade places, so that
+/// the dot of an interface such as `eth0.100` survives.
+fn sysctl_name(written: &str) -> String {
+    if written.matches(['.', '/']).next() != Some("/") {
+        return written.to_owned();
+    }
+    Vec::from_iter(written.split('/').map(|part| part.replace('.', "/"))).join(".")
+}
+
 /// Every port of one container, also without a host port; a repeated one once.
 fn port_mappings(ports: &[Port]) -> impl Iterator<Item = v1::PortMapping> {
     let distinct = ports.iter().enumerate().filter(|(index, port)| !ports[..*index].contains(port));
@@ -127,6 +135,13 @@ mod tests {
         let ports: Vec<_> =
             mappings.iter().map(|port| (port.protocol(), port.container_port, port.host_port)).collect();
         assert_eq!(ports, [(v1::Protocol::Udp, 53, 5353), (v1::Protocol::Tcp, 80, 0)]);
+    }
+
+    #[test]
+    fn a_sysctl_is_named_with_dots() {
+        for written in ["net/ipv4/conf/eth0.100/rp_filter", "net.ipv4.conf.eth0/100.rp_filter"] {
+            assert_eq!(sysctl_name(written), "net.ipv4.conf.eth0/100.rp_filter");
+        }
     }
 
     #[test]

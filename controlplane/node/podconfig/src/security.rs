@@ -32,7 +32,7 @@ const MASKED_PATHS: [&str; 12] = [
 const READ_ONLY_PATHS: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// The namespaces that a pod shares with the node, or among its containers.
-pub fn namespace_options(pod: &Pod) -> v1::NamespaceOption {
+fn namespace_options(pod: &Pod) -> v1::NamespaceOption {
     let spec = &pod.spec;
     let unless_host =
         |of_host: bool, own: NamespaceMode| i32::from(if of_host { NamespaceMode::Node } else { own });
