@@ -14,6 +14,7 @@ mod kubelet;
 mod lifecycle;
 mod machine;
 mod network;
+mod port;
 mod probes;
 mod stories;
 mod volumes;
