@@ -56,6 +56,7 @@ pub static TARGETS: &[Target] = &[
     targets::ctl_lines::TARGET,
     targets::redaction::TARGET,
     targets::patterns::TARGET,
+    targets::container_logs::TARGET,
 ];
 
 /// The folder of inputs that once failed. Cargo names the package's folder to its tests; the program itself is run at the root of

@@ -2,6 +2,7 @@
 
 pub mod auth_rules;
 pub mod certificates;
+pub mod container_logs;
 pub mod ctl_lines;
 pub mod database_import;
 pub mod etcd_log;
