@@ -308,7 +308,8 @@ async fn run_story(
             _ => {}
         }
     }
-    let (mut statuses, mut events) = (std::mem::take(&mut *observer.statuses.lock()), events().await);
+    let mut events = events().await;
+    let mut statuses = std::mem::take(&mut *observer.statuses.lock());
     normalise(&mut statuses, &mut events, &uid);
     histories(statuses.iter(), events.iter())
 }
