@@ -1,22 +1,31 @@
 //! Calls of the container runtime that several parts share, and the meaning of its errors.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use keelson_client::Clock;
 use keelson_cri::{Code, Status, error_text, labels, v1};
 use keelson_prober::{Exec, ExecError, ExecOutput};
 
 use crate::manager::Manager;
-use crate::status::{Inventory, name_attempt, sandbox_attempt};
+use crate::status::{Inventory, is_unsettled, name_attempt, sandbox_attempt};
 
 /// The delay before a call is repeated.
 pub(crate) const RETRY: Duration = Duration::from_millis(500);
+/// The longest wait for the runtime to say why a container has ended without a start.
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Whether the runtime is down or starting. The call may have taken effect before it went down.
 pub(crate) fn is_away(error: &Status) -> bool {
-    // containerd answers so while it loads its state.
-    matches!(error.code(), Code::Unavailable | Code::Cancelled)
-        || error.message().contains("not initialized yet")
+    // The words of our client, and of containerd while it loads its state. The code `Unavailable` alone may be about a registry
+    // or a shim, and such an error has to reach the user.
+    error.message().starts_with("connection error: ") || error.message().contains("not initialized yet")
+}
+
+/// Whether a call may have taken effect although it failed.
+pub(crate) fn is_unanswered(error: &Status) -> bool {
+    is_away(error) || matches!(error.code(), Code::DeadlineExceeded | Code::Cancelled | Code::Unavailable)
 }
 
 /// Whether the name of a sandbox or container is taken by an earlier call.
@@ -96,9 +105,17 @@ impl Manager {
         Ok(found(self.cri.pod_sandbox_status(request).await)?.and_then(|answer| answer.status))
     }
 
+    /// The status of a container, once it has settled.
     pub(crate) async fn container_status(&self, id: &str) -> Result<Option<v1::ContainerStatus>, Status> {
-        let request = v1::ContainerStatusRequest { container_id: id.to_owned(), verbose: false };
-        Ok(found(self.cri.container_status(request).await)?.and_then(|answer| answer.status))
+        let end = self.after(SETTLE_TIME_MAX);
+        loop {
+            let request = v1::ContainerStatusRequest { container_id: id.to_owned(), verbose: false };
+            let status = found(self.cri.container_status(request).await)?.and_then(|answer| answer.status);
+            if !status.as_ref().is_some_and(is_unsettled) || self.until(end).is_zero() {
+                return Ok(status);
+            }
+            self.clock.sleep(RETRY).await;
+        }
     }
 
     pub(crate) async fn image_status(&self, image: &v1::ImageSpec) -> Result<Option<v1::Image>, Status> {
@@ -113,7 +130,10 @@ impl Manager {
 }
 
 /// Commands of probes and hooks, by `ExecSync`.
-pub(crate) struct ExecSync(pub(crate) keelson_cri::Client);
+pub(crate) struct ExecSync {
+    pub(crate) cri: keelson_cri::Client,
+    pub(crate) clock: Arc<dyn Clock>,
+}
 
 #[async_trait::async_trait]
 impl Exec for ExecSync {
@@ -128,7 +148,13 @@ impl Exec for ExecSync {
             cmd: command.to_vec(),
             timeout: i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX),
         };
-        match self.0.exec_sync(request).await {
+        let mut result = self.cri.exec_sync(request.clone()).await;
+        // Only hooks have no timeout. They run at least once, and a postStart hook that failed would restart its container.
+        while timeout.is_zero() && result.as_ref().is_err_and(is_away) {
+            self.clock.sleep(RETRY).await;
+            result = self.cri.exec_sync(request.clone()).await;
+        }
+        match result {
             Ok(v1::ExecSyncResponse { stdout, stderr, exit_code }) => {
                 Ok(ExecOutput { exit_code, stdout, stderr })
             }

@@ -189,6 +189,8 @@ impl Manager {
     }
 
     async fn sweep(self: &Arc<Self>) -> Result<(), Status> {
+        // Before the list, so that each record is of a container that the list can have.
+        let exits = self.recorded_exits().await?;
         let inventory = self.inventory(None).await?;
         let ids: HashSet<String> =
             inventory.containers.iter().map(|container| container.id.clone()).collect();
@@ -197,9 +199,8 @@ impl Manager {
             let known = self.pods.lock().get(&uid).cloned();
             match known {
                 Some(pod) => {
-                    if garbage(&inventory, pod.sandbox().as_ref().map(|sandbox| &*sandbox.id))
-                        != Garbage::default()
-                    {
+                    let current = pod.sandbox().map(|sandbox| sandbox.id.clone());
+                    if garbage(&inventory, current.as_deref()) != Garbage::default() {
                         self.prune_later(&pod);
                     }
                 }
@@ -216,6 +217,7 @@ impl Manager {
                 None => {}
             }
         }
+        self.forget_exits(exits.difference(&ids).cloned().collect()).await?;
         let links = self.options.container_logs_dir.clone();
         if let Err(error) = blocking(move || files::remove_dead_links(&links, &ids)).await {
             tracing::warn!(%error, "cannot remove dead links to container logs");

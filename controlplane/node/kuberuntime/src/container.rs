@@ -12,7 +12,7 @@ use keelson_cri::{Code, Status};
 use keelson_node::runtime::{ContainerId, Report, StartError};
 use serde_json::Value;
 
-use crate::calls::{RETRY, is_away, is_reserved};
+use crate::calls::{RETRY, is_away, is_reserved, is_unanswered};
 use crate::container_config::Prepared;
 use crate::files::{self, blocking};
 use crate::pod::{Halt, Job, Sandbox, container_spec, field};
@@ -246,9 +246,4 @@ impl Start<'_> {
         let (at, message, again) = (self.at, message.to_owned(), self.job.retry_delay());
         Report::StartFailed { at, reason, message, again, exited: None }.into()
     }
-}
-
-/// Whether a call may have taken effect although it failed.
-fn is_unanswered(error: &Status) -> bool {
-    is_away(error) || error.code() == Code::DeadlineExceeded
 }

@@ -17,7 +17,6 @@ use keelson_node::runtime::{Image, NodeImage, Pull, PullError, Report};
 use keelson_podconfig::{self as podconfig, ImageReference, Keyring};
 use parking_lot::Mutex;
 
-use crate::calls::{RETRY, is_away};
 use crate::container::Start;
 use crate::files::blocking;
 use crate::manager::Manager;
@@ -179,8 +178,8 @@ impl Start<'_> {
             for (auth, keys) in candidates {
                 let sandbox_config = Some(wanted.sandbox_config.clone());
                 let request = v1::PullImageRequest { image: Some(spec.clone()), auth, sandbox_config };
-                match manager.pull_image(request).await {
-                    Ok(image_ref) => return Ok((image_ref, keys)),
+                match manager.patiently(|| manager.cri.pull_image(request.clone())).await {
+                    Ok(pulled) => return Ok((pulled.image_ref, keys)),
                     Err(error) => errors.push(error),
                 }
             }
@@ -300,17 +299,6 @@ impl Manager {
         Ok(listed.map_err(|error| error_text(&error))?.images.into_iter().map(image).collect())
     }
 
-    /// Pulls an image, again if the connection to the runtime fails. The runtime's own `Unavailable` is about the registry.
-    async fn pull_image(&self, request: v1::PullImageRequest) -> Result<String, Status> {
-        loop {
-            match self.cri.pull_image(request.clone()).await {
-                Err(error) if is_away(&error) && is_about_runtime(&error) => {}
-                result => return result.map(|pulled| pulled.image_ref),
-            }
-            self.clock.sleep(RETRY).await;
-        }
-    }
-
     async fn node_credentials(&self, image: &str) -> Vec<v1::AuthConfig> {
         let (root, home, image) =
             (self.options.node.root_dir.clone(), self.options.home.clone(), image.to_owned());
@@ -319,11 +307,6 @@ impl Manager {
         };
         blocking(lookup).await.unwrap_or_default()
     }
-}
-
-fn is_about_runtime(error: &Status) -> bool {
-    error.message().starts_with("connection error: container runtime")
-        || error.message().contains("not initialized yet")
 }
 
 /// The waiting reason and message after the errors of all credentials.

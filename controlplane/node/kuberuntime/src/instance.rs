@@ -230,16 +230,20 @@ impl Manager {
 
     /// The end of an exited container, with its termination message.
     pub(crate) async fn end(&self, status: &v1::ContainerStatus) -> End {
+        let (code, reason) = match self.lost_exit_code(status).await {
+            Some(0) => (0, "Completed"),
+            Some(code) => (code, "Error"),
+            None => (status.exit_code, status.reason.as_str()),
+        };
         let path = files::termination_log(status);
         let policy = text(&status.annotations, labels::TERMINATION_MESSAGE_POLICY);
-        let log =
-            (policy == "FallbackToLogsOnError" && status.exit_code != 0).then(|| status.log_path.clone());
+        let log = (policy == "FallbackToLogsOnError" && code != 0).then(|| status.log_path.clone());
         let own = blocking(move || Ok(files::termination_message(path.as_deref(), log.as_deref()))).await;
         let own = own.unwrap_or_default();
         let separator = if status.message.is_empty() || own.is_empty() { "" } else { ": " };
         End {
-            code: status.exit_code,
-            reason: status.reason.as_str().into(),
+            code,
+            reason: reason.into(),
             message: format!("{}{separator}{own}", status.message).into(),
             finished_at: (status.finished_at > 0).then(|| status::time(status.finished_at)),
         }

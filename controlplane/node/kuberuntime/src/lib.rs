@@ -26,6 +26,7 @@ mod pull_records;
 mod recovery;
 mod sandbox;
 mod status;
+mod task_exits;
 #[cfg(test)]
 mod tests;
 
@@ -43,6 +44,7 @@ pub use cgroups::PodCgroups;
 pub use image_gc::ImageGc;
 pub use images::LocalImages;
 use manager::Manager;
+use pleg::Source;
 
 /// The settings of a [`KubeRuntime`].
 pub struct Options {
@@ -92,7 +94,8 @@ impl KubeRuntime {
         let informers = Arc::clone(&ports.informers);
         let manager = Arc::new(Manager::new(options, ports));
         manager.spawn(async move { informers.run().await });
-        manager.spawn(Arc::clone(&manager).follow_events());
+        manager.spawn(Arc::clone(&manager).follow_events(Source::Cri));
+        manager.spawn(Arc::clone(&manager).follow_events(Source::TaskExits));
         manager.spawn(Arc::clone(&manager).poll());
         manager.spawn(Arc::clone(&manager).collect_containers());
         manager.spawn(Arc::clone(&manager).collect_images());

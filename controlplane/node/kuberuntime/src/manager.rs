@@ -50,7 +50,10 @@ impl Manager {
     pub(crate) fn new(options: Options, ports: Ports) -> Manager {
         let Ports { cri, client, informers, clock, cgroups, volumes, local_images } = ports;
         Manager {
-            prober: Prober::new(Arc::clone(&clock), Arc::new(ExecSync(cri.clone()))),
+            prober: Prober::new(
+                Arc::clone(&clock),
+                Arc::new(ExecSync { cri: cri.clone(), clock: Arc::clone(&clock) }),
+            ),
             images: Images::new(&options.node.root_dir, local_images),
             services: informers.cache(),
             options,

@@ -14,67 +14,96 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use keelson_cri::Status;
 use keelson_cri::v1::{self, ContainerEventType, ContainerState, PodSandboxState};
+use keelson_cri::{Code, Status};
 use keelson_node::runtime::ContainerId;
 use tokio::sync::Notify;
 
-use crate::calls::is_away;
 use crate::manager::Manager;
 use crate::pod::Pod;
 
 /// The period of lists if the runtime has no events.
 const POLL_PERIOD: Duration = Duration::from_secs(1);
-/// The first delay after a start, which doubles up to the period: many init containers end at once.
+/// The first delay when an end is expected; it doubles up to the period.
 const POLL_DELAY_MIN: Duration = Duration::from_millis(40);
 /// The period of full lists.
 const FULL_PERIOD: Duration = Duration::from_secs(10);
+/// The delay before a stream is opened again. Short, since an exit before that has no record.
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// The delay before a runtime without events is asked again; it may have been upgraded.
 const RESUBSCRIBE_PERIOD: Duration = Duration::from_secs(300);
 
+/// A stream of events.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source {
+    /// `GetContainerEvents`; an event comes when the status has changed.
+    Cri,
+    /// [`crate::task_exits`]; an event comes some time before the status changes.
+    TaskExits,
+}
+
 #[derive(Default)]
 pub(crate) struct Pleg {
-    has_events: AtomicBool,
+    /// Whether the stream of each [`Source`] is open.
+    is_open: [AtomicBool; 2],
     /// The next list is a full one.
     must_list_all: AtomicBool,
     hurried: Notify,
 }
 
 impl Pleg {
-    /// Shortens the next delays, unless events come.
+    /// Shortens the next delays after a start, unless events come: many init containers end at once.
     pub(crate) fn hurry(&self) {
-        if !self.has_events.load(Ordering::Relaxed) {
+        if !self.has_events() {
             self.hurried.notify_one();
         }
     }
 
-    /// Notes that events begin or end. Some may have been missed then.
-    fn set_has_events(&self, has_events: bool) {
-        if self.has_events.swap(has_events, Ordering::Relaxed) != has_events {
+    /// Shortens the next delays after the exit of a process, unless CRI's event follows.
+    pub(crate) fn expect_exit(&self) {
+        if !self.is_open[Source::Cri as usize].load(Ordering::Relaxed) {
+            self.hurried.notify_one();
+        }
+    }
+
+    fn has_events(&self) -> bool {
+        self.is_open.iter().any(|is_open| is_open.load(Ordering::Relaxed))
+    }
+
+    /// Notes that a stream begins or ends; events may have been missed then. Returns whether it was open.
+    fn set_open(&self, source: Source, is_open: bool) -> bool {
+        let was_open = self.is_open[source as usize].swap(is_open, Ordering::Relaxed);
+        if was_open != is_open {
             self.must_list_all.store(true, Ordering::Relaxed);
             self.hurried.notify_one();
         }
+        was_open
     }
 }
 
 impl Manager {
-    pub(crate) async fn follow_events(self: Arc<Self>) {
+    pub(crate) async fn follow_events(self: Arc<Self>, source: Source) {
         loop {
+            let read = async {
+                match source {
+                    Source::Cri => self.read_events().await,
+                    Source::TaskExits => self.read_task_exits().await,
+                }
+            };
             // A runtime sends nothing before its first event, so a stream counts as open once it has not failed for a while.
             let opened = async {
                 self.clock.sleep(POLL_PERIOD).await;
-                self.pleg.set_has_events(true);
+                self.pleg.set_open(source, true);
                 std::future::pending().await
             };
             let result = tokio::select! {
-                result = self.read_events() => result,
+                result = read => result,
                 result = opened => result,
             };
-            let was_open = self.pleg.has_events.load(Ordering::Relaxed);
-            self.pleg.set_has_events(false);
-            tracing::debug!(?result, "the runtime's events have ended");
-            let is_temporary = was_open || result.as_ref().is_err_and(is_away);
-            self.clock.sleep(if is_temporary { POLL_PERIOD } else { RESUBSCRIBE_PERIOD }).await;
+            let was_open = self.pleg.set_open(source, false);
+            tracing::debug!(?source, ?result, "the runtime's events have ended");
+            let is_temporary = result.map_or_else(|error| error.code() != Code::Unimplemented, |()| was_open);
+            self.clock.sleep(if is_temporary { RECONNECT_DELAY } else { RESUBSCRIBE_PERIOD }).await;
         }
     }
 
@@ -93,15 +122,15 @@ impl Manager {
         let mut delay = POLL_PERIOD;
         let mut next_full = self.after(FULL_PERIOD);
         loop {
-            let has_events = self.pleg.has_events.load(Ordering::Relaxed);
+            let period = if self.pleg.has_events() { FULL_PERIOD } else { POLL_PERIOD };
             tokio::select! {
-                () = self.clock.sleep(if has_events { self.until(next_full) } else { delay }) => {}
+                () = self.clock.sleep(delay.min(period).min(self.until(next_full))) => {}
                 () = self.pleg.hurried.notified() => {
                     delay = POLL_DELAY_MIN;
                     self.clock.sleep(delay).await;
                 }
             }
-            delay = (delay * 2).min(POLL_PERIOD);
+            delay = (delay * 2).min(FULL_PERIOD);
             let is_full =
                 self.pleg.must_list_all.swap(false, Ordering::Relaxed) || self.until(next_full).is_zero();
             let result = self.within(FULL_PERIOD, self.relist(is_full)).await;

@@ -131,6 +131,12 @@ pub(crate) fn is_start_error(status: &v1::ContainerStatus) -> bool {
         && status.reason == "StartError"
 }
 
+/// Whether a container was killed without having started, and has no reason yet. containerd shows this for a moment while it
+/// cleans up after a failed start.
+pub(crate) fn is_unsettled(status: &v1::ContainerStatus) -> bool {
+    status.state() == ContainerState::ContainerExited && status.started_at == 0 && status.exit_code == 137
+}
+
 /// Whether a start failed before the container's program could begin.
 pub(crate) fn has_never_run(status: &v1::ContainerStatus) -> bool {
     is_start_error(status) && !status.message.starts_with("failed to start containerd task")
@@ -154,11 +160,13 @@ pub(crate) fn run(id: ContainerId, status: &v1::ContainerStatus) -> Run {
         gid: user.gid,
         supplemental_groups: user.supplemental_groups.clone(),
     });
+    // containerd has no time for a start that it was killed in.
+    let is_lost = status.started_at == 0 && !is_start_error(status);
     Run {
         id,
         image: Arc::new(Image { name: name.into(), id: status.image_ref.as_str().into() }),
         attempt: restart_count(&status.annotations),
-        started_at: Some(time(status.started_at)),
+        started_at: Some(time(if is_lost { status.created_at } else { status.started_at })),
         user: user.map(Arc::new),
     }
 }

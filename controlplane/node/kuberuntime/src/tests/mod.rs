@@ -164,6 +164,16 @@ async fn a_local_engine_is_asked_before_a_pull_and_after_one_that_must_be_tried(
 }
 
 #[tokio::test]
+async fn a_storage_limit_that_is_not_enforced_is_named() {
+    let node = Node::new().await;
+    let mut pod = TestPod::new("a").with("resources", json!({ "limits": { "ephemeral-storage": "1Gi" } }));
+    pod.object["spec"]["volumes"] = json!([{ "name": "v", "emptyDir": { "sizeLimit": "1Mi" } }]);
+    node.begin(&pod, Action::RunPodSandbox);
+    let fields = r#"emptyDir.sizeLimit of volume "v", limits.ephemeral-storage of container "app";"#;
+    assert!(node.event(&pod, "UnsupportedField").await.contains(fields));
+}
+
+#[tokio::test]
 async fn trap_02_calls_that_hang_hold_only_their_pods() {
     let node = Node::new().await;
     let (silent, unborn) = (TestPod::new("silent"), TestPod::new("unborn"));
@@ -300,7 +310,7 @@ async fn trap_13_the_restart_count_outlives_collection_and_the_runtimes_state() 
 #[tokio::test]
 async fn trap_16_no_container_runs_twice_after_a_timeout() {
     let node = Node::new().await;
-    let errors = [timeout(), Status::unavailable("connection reset")];
+    let errors = [timeout(), Status::unavailable("connection error: reset")];
     let faults = errors.into_iter().flat_map(|error| [Fault::LoseAnswer(error.clone()), Fault::Fail(error)]);
     let calls =
         faults.flat_map(|fault| ["CreateContainer", "StartContainer"].map(|call| (call, fault.clone())));
@@ -339,6 +349,23 @@ async fn a_start_that_was_broken_off_before_the_program_began_is_no_run() {
     node.begin(&pod, Action::WatchPodSandbox);
     let again = node.start(&pod, 0).await;
     assert!(again.id != run.id && again.attempt == 0, "{again:?}");
+}
+
+#[tokio::test]
+async fn an_exit_code_that_the_runtime_has_lost_is_the_recorded_one() {
+    let node = Node::new().await;
+    let run = node.run(&TestPod::new("a")).await;
+    // The second is containerd's clean-up after its restart.
+    for code in [0, 137] {
+        node.runtime.manager.record_exit(run.id, code).await;
+    }
+    node.machine().exit(&run.id.hex(), 255);
+    node.machine().container(&run.id.hex()).unwrap().reason = "Unknown".into();
+    let node = node.restarted().await;
+    let end = node.runtime.list().await.unwrap().remove(0).containers.remove(0).end.unwrap();
+    assert_eq!((end.code, &*end.reason), (0, "Completed"));
+    node.runtime.remove_pod("a").await.unwrap();
+    node.until(|| entries(&node, "root/exit_codes").is_empty().then_some(())).await;
 }
 
 #[tokio::test]
