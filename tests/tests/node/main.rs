@@ -16,5 +16,6 @@ mod machine;
 mod network;
 mod port;
 mod probes;
+mod runtime;
 mod stories;
 mod volumes;

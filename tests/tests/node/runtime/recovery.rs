@@ -1,0 +1,99 @@
+//! A node whose agent, containerd or whole machine has restarted.
+
+use serde_json::json;
+
+use super::{
+    APP, allow, await_no_remains, command, container, containers, pause_and_shim, sandboxes, trace,
+    trace_becomes, traced,
+};
+use crate::harness::{Cluster, Part, own_world, sh, text, until};
+
+#[test]
+fn trap_13_restart_count_and_previous_log_outlive_collection_and_the_agent() {
+    own_world(|| {
+        let cluster = Cluster::apart(&[]);
+        let space = cluster.namespace();
+        let pod =
+            space.run(&traced(&space, "a", "note run; echo run $(wc -l </trace/a); await crash; exit 3"));
+        for crashes in 1..=5 {
+            space.logs_until("a", &format!("run {crashes}"));
+            // A new agent has no back-off, and finds every other crash already over.
+            cluster.kill(Part::Agent);
+            if crashes % 2 == 0 {
+                allow(&space, "a", "crash");
+            }
+            cluster.start(Part::Agent);
+            if crashes % 2 == 1 {
+                allow(&space, "a", "crash");
+            }
+            space.becomes("pods/a", &format!("{APP}/restartCount"), crashes);
+        }
+        let before = space.ready("a");
+        until("the collection of all but the last dead container", || {
+            match containers(&cluster, Some(&pod)).len() {
+                2 => Ok(()),
+                count => Err(count.to_string()),
+            }
+        });
+        cluster.restart(Part::Agent);
+        space.logs_until("a", "run 6");
+        assert_eq!(space.kubectl("logs a --previous"), "run 5");
+        assert_eq!(space.get("pods/a")["status"], before["status"]);
+        assert_eq!(before["status"]["containerStatuses"][0]["lastState"]["terminated"]["exitCode"], 3);
+    });
+}
+
+#[test]
+fn orphans_are_stopped_and_pods_come_back_after_a_reboot() {
+    own_world(|| {
+        let cluster = Cluster::apart(&[]);
+        let space = cluster.namespace();
+        let mut orphan = traced(&space, "orphan", "trap 'note signal; exit 0' TERM; note app; await never");
+        orphan["spec"]["containers"][0]["lifecycle"] =
+            json!({"preStop": {"exec": {"command": command("note hook")}}});
+        orphan["spec"]["terminationGracePeriodSeconds"] = 80.into();
+        let mut lasting = traced(&space, "lasting", "note app; echo run >>/data/runs; exec idle");
+        lasting["spec"]["initContainers"] = json!([container("init", "note init")]);
+        let spec = &mut lasting["spec"];
+        spec["volumes"].as_array_mut().expect("volumes").push(json!({"name": "data", "emptyDir": {}}));
+        let mounts = spec["containers"][0]["volumeMounts"].as_array_mut().expect("mounts");
+        mounts.push(json!({"name": "data", "mountPath": "/data"}));
+        let mut once = traced(&space, "once", "note app; exec idle");
+        once["spec"]["restartPolicy"] = "Never".into();
+        let [orphan, lasting, once] = [orphan, lasting, once].map(|pod| space.create(&pod));
+        for (name, expected) in [("orphan", "app"), ("lasting", "init app"), ("once", "app")] {
+            space.ready(name);
+            trace_becomes(&space, name, expected);
+        }
+
+        cluster.kill(Part::Agent);
+        space.kubectl("delete pod orphan --force --grace-period=0");
+        cluster.start(Part::Agent);
+        await_no_remains(&cluster, &orphan);
+        assert_eq!(trace(&space, "orphan"), "app hook signal");
+
+        // A reboot ends all processes and mounts, and empties /run.
+        let shims = [&lasting, &once].map(|pod| pause_and_shim(&cluster, pod).1).join(" ");
+        cluster.kill(Part::Agent);
+        cluster.kill(Part::Containerd);
+        let root = cluster.root().display();
+        sh(&format!(
+            "children=$(for shim in {shims}; do cat /proc/$shim/task/*/children; done); kill -KILL {shims} $children; \
+             cut -d' ' -f2 /proc/self/mounts | grep -E '^(/run/(keelson-agent|netns|containerd)|{root}/pods)/' | sort -r | \
+             xargs -r -n1 umount -l; rm -rf --one-file-system /run/keelson-agent /run/netns/* /run/containerd"
+        ));
+        cluster.start(Part::Agent);
+        space.becomes("pods/lasting", &format!("{APP}/restartCount"), 1);
+        space.ready("lasting");
+        space.exec_until("lasting", "wc -l </data/runs", "2");
+        assert_eq!(trace(&space, "lasting"), "init app init app");
+        assert!(
+            space.exec("lasting", "cat /var/run/secrets/kubernetes.io/serviceaccount/namespace")
+                == space.name
+        );
+        let attempts = sandboxes(&cluster, Some(&lasting)).into_iter().filter_map(|sandbox| sandbox.metadata);
+        assert_eq!(attempts.map(|metadata| metadata.attempt).max(), Some(1));
+        let failed = space.becomes("pods/once", "/status/phase", "Failed");
+        assert_eq!(trace(&space, "once"), "app", "{}", text(&failed["status"]["message"]));
+    });
+}
