@@ -11,7 +11,7 @@
 #   tests/peers/build.sh etcd ...   only the named ones: etcd etcdctl etcdutl go-client rust-client promql promtool python
 #                                   kube-codec kube-testdata kube-apiserver kube-controller-manager kube-scheduler kubectl
 #                                   kubectl-1.25 kubectl-1.29 kube-peer kube-go-client kube-rust-client kube-agent kube-envtest
-#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy node-tools node-tools-2
+#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy node-tools
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -204,24 +204,6 @@ END
   echo "$folder"
 }
 
-# The same programs with the pinned containerd 2 in the place of the distribution's, for KEELSON_TEST_NODE_TOOLS.
-build_node_tools_2() {
-  local module=github.com/containerd/containerd/v2 version folder base
-  version=$(cd "$here/containerd" && go list -m -f '{{.Version}}' $module)
-  folder=$cache/node-tools-${version#v}
-  if [[ ! -d $folder ]]; then
-    base=$(build_node_tools)
-    echo "building containerd ${version}" >&2
-    rm -rf "$folder.new"
-    cp -a "$base" "$folder.new"
-    rm "$folder.new"/bin/{containerd,containerd-shim-runc-v2,ctr}
-    (cd "$here/containerd" && CGO_ENABLED=0 nice go build -mod=readonly -trimpath -ldflags "-s -w -X $module/version.Version=$version" \
-      -o "$folder.new/bin/" $module/cmd/{containerd,containerd-shim-runc-v2,ctr})
-    mv -T "$folder.new" "$folder"
-  fi
-  echo "$folder"
-}
-
 # A virtual environment that holds the Python clients, keyed by the content of the requirements file.
 build_python() {
   local requirements=$tests/clients/python/requirements.txt key folder
@@ -260,7 +242,6 @@ build() {
     kube-testdata) build_kube_testdata ;;
     python) build_python ;;
     node-tools) build_node_tools ;;
-    node-tools-2) build_node_tools_2 ;;
     *) echo "unknown peer: $1" >&2; exit 2 ;;
   esac
 }

@@ -5,7 +5,6 @@
 //! - Tests share one cluster and have a namespace each. A test that disturbs the node has a world of its own.
 //! - A test is skipped only if `skipped.txt` lists it.
 
-#[allow(dead_code)]
 mod harness;
 
 mod bench;

@@ -58,7 +58,7 @@ pub(crate) struct Cluster {
     pub(crate) api: Api,
     layout: Layout,
     /// The flags of `keelson up` where that starts the agent, else the agent's.
-    flags: Mutex<Vec<String>>,
+    flags: Vec<String>,
     children: Mutex<BTreeMap<Part, Process>>,
     calls: Calls,
 }
@@ -107,7 +107,7 @@ impl Cluster {
         let cluster = Cluster {
             api: Api::new(SERVER, Path::new(CERTIFICATES)),
             layout,
-            flags: Mutex::new(flags),
+            flags,
             children: Mutex::new([(Part::Server, server)].into()),
             calls: proxy.map_or_else(Calls::default, |socket| {
                 proxy::start(socket.as_ref(), foreign::SOCKET.as_ref())
@@ -184,11 +184,6 @@ impl Cluster {
         self.calls.lock().unwrap().clone()
     }
 
-    /// Replaces the flags for the agent's next start.
-    pub(crate) fn set_agent_flags(&self, flags: &[&str]) {
-        *self.flags.lock().unwrap() = flags.iter().map(|flag| (*flag).to_owned()).collect();
-    }
-
     /// The output of a part, over all its starts.
     pub(crate) fn log(&self, part: Part) -> String {
         let file = match part {
@@ -232,10 +227,9 @@ impl Cluster {
 
     /// Starts a part, unless another part does, and waits until it serves.
     pub(crate) fn start(&self, part: Part) {
-        let flags = self.flags.lock().unwrap().clone();
         let mut child = self.is_child(part).then(|| match part {
-            Part::Server => start_server(self.layout, &flags),
-            Part::Agent => Process::start(self.agent().args(&flags), &log_file(part)),
+            Part::Server => start_server(self.layout, &self.flags),
+            Part::Agent => Process::start(self.agent().args(&self.flags), &log_file(part)),
             Part::Containerd => Process::start(
                 Command::new("containerd").args(["--config", foreign::CONFIG]),
                 &log_file(part),

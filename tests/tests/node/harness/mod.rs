@@ -25,7 +25,6 @@ use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
-#[allow(unused_imports)]
 pub(crate) use self::{
     api::{Api, Watch},
     cluster::{Agent, Cluster, Part},
@@ -33,7 +32,7 @@ pub(crate) use self::{
     namespace::Namespace,
     process::Process,
     proxy::Call,
-    world::{own_world, skip},
+    world::{own_world, skip, weighted_world},
 };
 
 /// The node's name and address, as `tests/node/world` sets them.

@@ -5,6 +5,7 @@
 
 use std::env;
 use std::ffi::{OsStr, OsString};
+use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -81,7 +82,18 @@ pub(super) fn is_own() -> bool {
 
 /// Runs the body of a test in a world of its own, by starting this program again with that test alone.
 pub(crate) fn own_world(body: impl FnOnce()) {
+    weighted_world(4, body);
+}
+
+/// The same with the share of the processors that so many threads of the shared world have. Without a weight a whole world counts as
+/// one thread, and starves on a busy machine.
+pub(crate) fn weighted_world(threads: u32, body: impl FnOnce()) {
     if is_own() {
+        for (file, weight) in [("cpu/cpu.shares", 1024), ("cpu.weight", 100)] {
+            // One of them exists, and cgroup v2 may refuse the write.
+            let file = std::fs::File::options().write(true).open(format!("/sys/fs/cgroup/{file}"));
+            file.and_then(|mut file| file.write_all((threads * weight).to_string().as_bytes())).ok();
+        }
         return body();
     }
     let test = test_name();
@@ -133,7 +145,7 @@ fn every_ignored_test_is_listed_and_every_listed_test_exists() {
 #[test]
 #[should_panic(expected = "skipped.txt does not list it")]
 fn a_skip_that_is_not_listed_fails() {
-    skip("no reason");
+    super::skip("no reason");
 }
 
 #[test]

@@ -10,6 +10,7 @@
 //!
 //! # Invariants
 //! - Each part of a status has its own history, so the order of changes in independent parts is free.
+//! - Only the first stop of a sandbox or container counts: stopping is idempotent, and the kubelet repeats it too.
 //! - Removals are recorded and not compared: garbage collection has its own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +110,9 @@ fn of(recording: &Recording) -> Facts {
     for entry in &recording.entries {
         if let Some(method) = entry["call"].as_str().filter(|method| !method.starts_with("Remove")) {
             let call = (method, text(&entry["of"]).replace('/', "_"));
+            if method.starts_with("Stop") && calls.contains(&call) {
+                continue;
+            }
             add_call(&mut facts, &format!("call/{method}/{}", call.1), entry);
             if !calls.contains(&call) {
                 calls.push(call);

@@ -24,7 +24,7 @@ use self::differences::Differences;
 use self::facts::Difference;
 use self::recording::Recording;
 use self::story::{Run, Story};
-use crate::harness::{Agent, Cluster, own_world};
+use crate::harness::{Agent, Cluster, own_world, weighted_world};
 
 /// Further runs of a story whose history lacks a passing state.
 const REPETITIONS: usize = 2;
@@ -69,7 +69,8 @@ fn stuck_at(story: &Story, step: &str, ours: &Recording) -> String {
 
 #[test]
 fn the_same_pods_cause_the_same_calls_statuses_and_events() {
-    own_world(|| {
+    // This world starts more pods than all others together.
+    weighted_world(24, || {
         let stories = story::selected();
         let stories: Vec<&Story> = stories.iter().collect();
         let cluster = Cluster::foreign(Agent::Keelson, &[]);

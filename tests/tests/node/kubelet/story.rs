@@ -252,7 +252,7 @@ impl Run {
 
 /// Whether something comes to hold. A story that is stuck does not end the others.
 fn holds(mut look: impl FnMut() -> bool) -> bool {
-    let deadline = Deadline::after(WAIT);
+    let deadline = Deadline::after(2 * WAIT);
     while !look() {
         if deadline.passed() {
             return false;
