@@ -38,6 +38,15 @@ fn processes(word: &str) -> String {
     found.map(|entry| format!("{} ", entry.file_name().display())).collect()
 }
 
+/// The PID of the web pod's first process. Its children, one for each probe, have the same command line.
+fn web_server() -> String {
+    let is_first = |pid: &&str| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        status.lines().any(|line| line.starts_with("NSpid:") && line.ends_with("\t1"))
+    };
+    processes("httpd").split_whitespace().find(is_first).expect("a web server").to_owned()
+}
+
 fn user_of(pid: impl std::fmt::Display) -> String {
     sh(&format!("sed -n 's/^Uid:\\t//p' /proc/{pid}/status | tr '\\t' '\\n' | sort -u"))
 }
@@ -62,7 +71,7 @@ fn trap_01_restarts_of_the_agent_and_of_containerd_change_no_object() {
             }
         });
         let (web, httpd, containerd) =
-            (namespace.get("pods/web"), processes("httpd"), cluster.pid(Part::Containerd));
+            (namespace.get("pods/web"), web_server(), cluster.pid(Part::Containerd));
 
         for round in 0..10 {
             if round % 2 == 0 {
@@ -83,7 +92,7 @@ fn trap_01_restarts_of_the_agent_and_of_containerd_change_no_object() {
         // Equal resource versions: nothing was written in between.
         assert_eq!(namespace.get("pods/web"), web);
         assert_eq!(cluster.api.get(&slices)["items"], before);
-        assert_eq!(processes("httpd"), httpd);
+        assert_eq!(web_server(), httpd);
 
         let agent = || {
             let mut command = keelson();
@@ -98,7 +107,7 @@ fn trap_01_restarts_of_the_agent_and_of_containerd_change_no_object() {
         cluster.terminate(Part::Agent);
         let said = refusal(agent().arg("--cgroup-root=/elsewhere"));
         assert!(said.contains("started with --cgroup-root=/keelson are still running"), "{said}");
-        assert_eq!(processes("httpd"), httpd);
+        assert_eq!(web_server(), httpd);
     });
 }
 
@@ -123,7 +132,7 @@ fn trap_07_a_stop_leaves_the_containers_and_down_leaves_nothing() {
         keeper["spec"]["containers"][0]["volumeMounts"] =
             json!([{"name": "data", "mountPath": "/data", "subPath": "precious"}]);
         namespace.run(&keeper);
-        let httpd = processes("httpd");
+        let httpd = web_server();
 
         let killed = cluster.pid(Part::Agent);
         cluster.kill(Part::Agent);
@@ -134,7 +143,7 @@ fn trap_07_a_stop_leaves_the_containers_and_down_leaves_nothing() {
         cluster.start(Part::Agent);
         namespace.exec_until("keeper", "wget -qO- http://web", "hello");
         assert_eq!(namespace.ready("web")["status"]["containerStatuses"], web["status"]["containerStatuses"]);
-        assert_eq!(processes("httpd"), httpd);
+        assert_eq!(web_server(), httpd);
 
         let said = refusal(keelson().args([
             "up",

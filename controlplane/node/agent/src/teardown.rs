@@ -6,7 +6,7 @@
 //! - Mounts are removed before folders, and no removal crosses a mount.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use keelson_cri::{Client, Status, v1};
 
 use crate::containerd::{self, Containerd};
 use crate::error::{chain, need_root};
+use crate::images::pause::sha256;
 use crate::lock::{self, Lock};
 use crate::process::{self, Process};
 use crate::{Error, Installation, files};
@@ -87,10 +88,11 @@ pub async fn down(root_dir: &Path, purge: bool, clock: Arc<dyn Clock>) -> Result
     let cgroups = remove_cgroups(&installation, &*clock).await;
     let shims = installation.shims();
     future::join_all(shims.iter().map(|shim| shim.stop(&*clock, Duration::ZERO))).await;
+    let sockets = shim_sockets(&installation).iter().try_for_each(|socket| files::remove(socket));
     let network = keelson_network::teardown(&installation.network_paths()).map_err(|error| {
         Error::new(format!("cannot remove the pod network: {}", chain(&error)), "run keelson down again")
     });
-    let state = remove_claimed(&installation.state_dir);
+    let state = sockets.and_then(|()| remove_claimed(&installation.state_dir));
     // The network's record and the installation's are needed for another attempt.
     cgroups.and(network).and(state)?;
     OF_PODS.iter().try_for_each(|name| files::remove(&root_dir.join(name)))?;
@@ -138,6 +140,16 @@ async fn remove_cgroups(installation: &Installation, clock: &dyn Clock) -> Resul
     let cgroups = Cgroups::new(options).map_err(failed)?;
     process::wait_until(clock, CGROUP_TIME, || cgroups.remove_all().is_ok()).await;
     cgroups.remove_all().map_err(failed)
+}
+
+/// The sockets that killed shims leave in the folder of all containerds. Each is named by a hash of its containerd and its task.
+fn shim_sockets(installation: &Installation) -> Vec<PathBuf> {
+    let tasks = fs::read_dir(installation.state_dir.join("containerd/io.containerd.runtime.v2.task/k8s.io"));
+    let socket = |task: fs::DirEntry| {
+        let name = installation.socket().join("k8s.io").join(task.file_name());
+        Path::new("/run/containerd/s").join(sha256(name.as_os_str().as_encoded_bytes()))
+    };
+    tasks.into_iter().flatten().flatten().map(socket).collect()
 }
 
 /// Removes a claimed folder. If it is itself a mount point or a link, it was the operator's and stays, empty.

@@ -98,11 +98,11 @@ pub(super) fn archive(architecture: &str) -> Option<Vec<u8>> {
         "architecture": architecture,
         "os": "linux",
         "config": { "User": "65535:65535", "Entrypoint": ["/pause"] },
-        "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{}", hash(&layer))] },
+        "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{}", sha256(&layer))] },
     });
     let mut files = vec![("oci-layout".to_owned(), br#"{"imageLayoutVersion":"1.0.0"}"#.to_vec())];
     let mut blob = |kind: &str, content: Vec<u8>| -> Value {
-        let (hash, size) = (hash(&content), content.len());
+        let (hash, size) = (sha256(&content), content.len());
         files.push((format!("blobs/sha256/{hash}"), content));
         let kind = format!("application/vnd.oci.image.{kind}");
         json!({ "mediaType": kind, "digest": format!("sha256:{hash}"), "size": size })
@@ -120,7 +120,8 @@ pub(super) fn archive(architecture: &str) -> Option<Vec<u8>> {
     Some(tar(&files))
 }
 
-fn hash(content: &[u8]) -> String {
+/// A SHA-256 hash in hexadecimal.
+pub(crate) fn sha256(content: &[u8]) -> String {
     Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
