@@ -1,4 +1,4 @@
-//! The WebSocket handshake, and watches over WebSockets, with one message per event.
+//! Watches over WebSockets, with one message per event.
 //!
 //! # Invariants
 //! - As upstream, a watch needs an `Origin` header and may name at most one sub-protocol, which is echoed.
@@ -7,27 +7,19 @@
 //! Source: k8s.io/apiserver `endpoints/handlers/watch.go` (`HandleWS`); golang.org/x/net `websocket`, whose `Handler` it is; RFC
 //! 6455.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{SinkExt, StreamExt};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header};
+use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 use keelson_schema::codec::Format;
-use sha1::{Digest, Sha1};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
-use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSocketConfig};
+use keelson_streams::websocket::with_message_limit;
+pub(crate) use keelson_streams::websocket::{close_message, open};
+use tokio_tungstenite::tungstenite::protocol::Message;
 
 use crate::access::authenticate::without_token;
 use crate::response::{ApiResponse, Payload, header_value};
 
-/// Appended to the client's key before it is hashed (RFC 6455, section 1.3).
-const ACCEPT_SALT: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// The maximum message size on streams such as exec, as in golang.org/x/net.
-const STREAM_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// The maximum message size on watches, where incoming messages are ignored.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// The length prefix of a protobuf event, which a WebSocket message does not need.
@@ -55,52 +47,13 @@ pub(super) fn accept(headers: &HeaderMap) -> ApiResponse {
 
 /// The response that accepts (101) or rejects an upgrade. `protocol` is the sub-protocol, or empty.
 pub(crate) fn handshake(headers: &HeaderMap, protocol: &str) -> ApiResponse {
-    let text = |name: header::HeaderName| header_value(headers, name.as_str());
-    let key = text(header::SEC_WEBSOCKET_KEY);
-    if key.is_empty() {
-        return plain(StatusCode::BAD_REQUEST, "missing or bad challenge response");
-    }
-    if text(header::SEC_WEBSOCKET_VERSION) != "13" {
-        let mut refused = plain(StatusCode::BAD_REQUEST, "missing or bad WebSocket Version");
-        refused.headers_mut().insert(header::SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
-        return refused;
-    }
-    let accepted = BASE64_STANDARD.encode(Sha1::new().chain_update(key).chain_update(ACCEPT_SALT).finalize());
-    let mut response = plain(StatusCode::SWITCHING_PROTOCOLS, "");
-    let told = response.headers_mut();
-    told.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
-    told.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-    told.insert(header::SEC_WEBSOCKET_ACCEPT, HeaderValue::from_str(&accepted).expect("base64"));
-    if let Ok(protocol) = HeaderValue::from_str(protocol)
-        && !protocol.is_empty()
-    {
-        told.insert(header::SEC_WEBSOCKET_PROTOCOL, protocol);
-    }
-    response
+    keelson_streams::websocket::handshake(headers, protocol).map(Payload::Full)
 }
 
 fn plain(code: StatusCode, text: &'static str) -> ApiResponse {
     let mut response = Response::new(Payload::Full(Bytes::from_static(text.as_bytes())));
     *response.status_mut() = code;
     response
-}
-
-/// The server's side of a WebSocket.
-pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> WebSocketStream<S> {
-    with_message_limit(stream, STREAM_MESSAGE_BYTES_MAX).await
-}
-
-async fn with_message_limit<S>(stream: S, bytes_max: usize) -> WebSocketStream<S>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let config = WebSocketConfig::default().max_message_size(Some(bytes_max)).max_frame_size(Some(bytes_max));
-    WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await
-}
-
-/// The close frame of a normal closure.
-pub(crate) fn close_message() -> Message {
-    Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))
 }
 
 /// Sends events until they end or the client disconnects. The upgrade completes only after the response of [`accept`] is sent.

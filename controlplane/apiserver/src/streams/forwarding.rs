@@ -5,15 +5,16 @@
 //!
 //! Source: k8s.io/apiserver `endpoints/filters/authentication.go`, `impersonation.go`; Go, `net/http/httputil` (`ReverseProxy`).
 
-use bytes::Bytes;
+use http::Response;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use http::{Request, Response};
 use hyper::body::Incoming;
+pub(crate) use keelson_streams::upgrade::is_requested as is_upgrade;
+pub(super) use keelson_streams::websocket::is_requested as is_websocket;
 
 use super::StreamRequest;
 use super::proxied::{self, ClientAddress};
 use crate::access::authenticate::without_token;
-use crate::response::{ApiResponse, Payload, header_value};
+use crate::response::{ApiResponse, Payload};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// Headers that apply to one connection only.
@@ -28,25 +29,6 @@ const HOP_BY_HOP: [&str; 9] = [
     "transfer-encoding",
     "upgrade",
 ];
-
-/// Whether the client requests a protocol upgrade.
-pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(header::CONNECTION).into_iter().filter_map(|value| value.to_str().ok());
-    values.into_iter().any(|value| value.to_ascii_lowercase().contains("upgrade"))
-}
-
-/// Whether it is a WebSocket.
-pub(super) fn is_websocket(headers: &HeaderMap) -> bool {
-    is_upgrade(headers) && header_value(headers, "upgrade").eq_ignore_ascii_case("websocket")
-}
-
-/// The sub-protocols of a request for a WebSocket.
-pub(super) fn protocols(request: &Request<Bytes>) -> impl Iterator<Item = &str> {
-    let headers = request.headers();
-    let is_websocket = is_websocket(headers);
-    let texts = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).into_iter().filter(move |_| is_websocket);
-    texts.filter_map(|text| text.to_str().ok()).flat_map(|text| text.split(',')).map(str::trim)
-}
 
 /// The request headers for the backend.
 pub(crate) fn backend_headers(call: &StreamRequest<'_>) -> HeaderMap {

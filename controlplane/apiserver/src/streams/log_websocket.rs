@@ -15,7 +15,7 @@ use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use tokio_tungstenite::tungstenite::protocol::Message;
 
-use super::{StreamRequest, forwarding, upgrade};
+use super::{StreamRequest, upgrade};
 use crate::StatusError;
 use crate::edge::websocket;
 use crate::response::{self, ApiResponse, ResponseAborted};
@@ -25,7 +25,9 @@ const BASE64: &str = "base64.binary.k8s.io";
 
 /// The first supported sub-protocol that the client offers; empty if it offers none, `None` if all are unsupported.
 fn protocol<'a>(call: &StreamRequest<'a>) -> Option<&'a str> {
-    let mut wanted = forwarding::protocols(call.request).filter(|protocol| !protocol.is_empty()).peekable();
+    let mut wanted = keelson_streams::websocket::protocols(call.request.headers())
+        .filter(|protocol| !protocol.is_empty())
+        .peekable();
     if wanted.peek().is_none() {
         return Some("");
     }

@@ -6,6 +6,8 @@
 //! kubectl port-forward ── SPDY in a WebSocket ─> tunnel ─> the kubelet's SPDY
 //! ```
 //!
+//! The protocols are in [`keelson_streams`].
+//!
 //! # Invariants
 //! - The caller is already authenticated and authorized.
 //! - The caller's credentials are never forwarded.
@@ -24,7 +26,6 @@ mod options;
 mod pods;
 pub(crate) mod proxied;
 mod proxy;
-mod spdy;
 mod throttled;
 mod translator;
 mod tunnel;

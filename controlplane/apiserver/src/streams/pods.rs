@@ -10,7 +10,7 @@ use keelson_schema::{Object, Value};
 
 use super::kubelet::Kubelet;
 use super::options::{self, ExecOptions};
-use super::{StreamRequest, forwarding, translator, tunnel, upgrade};
+use super::{StreamRequest, translator, tunnel, upgrade};
 use crate::StatusError;
 use crate::access::Identity;
 use crate::access::authorize::{Attributes, authorize};
@@ -50,7 +50,7 @@ impl StreamRequest<'_> {
         let kubelet = self.kubelet_of(&pod).await?;
         let path = format!("/{verb}/{}/{}/{container}", self.info.namespace, self.info.name);
         let location = Location::new(kubelet.peer, &path, &wanted.to_query());
-        if forwarding::protocols(self.request).any(translator::is_supported) && !kubelet.speaks_websocket {
+        if keelson_streams::translator::is_requested(self.request.headers()) && !kubelet.speaks_websocket {
             return translator::translate(self, location, wanted);
         }
         upgrade::forward(self, &location).await
@@ -64,9 +64,7 @@ impl StreamRequest<'_> {
         let kubelet = self.kubelet_of(&pod).await?;
         let path = format!("/portForward/{}/{}", self.info.namespace, self.info.name);
         let location = Location::new(kubelet.peer, &path, &ports);
-        if forwarding::protocols(self.request).any(|protocol| tunnel::tunneled_protocol(protocol).is_some())
-            && !kubelet.speaks_websocket
-        {
+        if keelson_streams::tunnel::is_requested(self.request.headers()) && !kubelet.speaks_websocket {
             return tunnel::open(self, &location).await;
         }
         upgrade::forward(self, &location).await

@@ -12,7 +12,7 @@ use http::{Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use keelson_streams::upgrade::copy;
 
 use super::call::CallError;
 use super::pods::Location;
@@ -20,9 +20,6 @@ use super::proxied::ProxiedRequest;
 use super::{StreamRequest, call, forwarding, proxied};
 use crate::StatusError;
 use crate::response::{ApiResponse, Payload};
-
-/// The buffer size of Go's `io.Copy`.
-const PIECE_BYTES: usize = 32 << 10;
 
 /// Forwards the upgrade request, and joins the two connections.
 ///
@@ -95,23 +92,4 @@ pub(crate) fn join(
         drop(proxied);
     });
     Ok(handshake)
-}
-
-/// Carries bytes both ways until one side is done.
-async fn copy(client: impl AsyncRead + AsyncWrite, agent: impl AsyncRead + AsyncWrite) {
-    let (from_client, mut to_client) = tokio::io::split(client);
-    let (from_agent, mut to_agent) = tokio::io::split(agent);
-    let (mut from_client, mut from_agent) = (
-        BufReader::with_capacity(PIECE_BYTES, from_client),
-        BufReader::with_capacity(PIECE_BYTES, from_agent),
-    );
-    let ended = tokio::select! {
-        ended = tokio::io::copy_buf(&mut from_client, &mut to_agent) => ended,
-        ended = tokio::io::copy_buf(&mut from_agent, &mut to_client) => ended,
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "proxied connection closed with an error");
-    }
-    // These fail only if a side has disconnected.
-    drop((to_client.shutdown().await, to_agent.shutdown().await));
 }
