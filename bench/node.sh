@@ -15,13 +15,14 @@ cd "$(dirname "$0")/.."
 . scripts/lib/common.sh
 tests/node/world true
 ensure_toolchain
-ensure_built_rocksdb
+if [ -z "$KEELSON_BIN" ]; then ensure_built_rocksdb; else ensure_rocksdb; fi
 use_shared_target
 if [ -z "$KEELSON_BIN" ]; then
   cargo build --release --bin keelson
   KEELSON_BIN=$(target_dir)/release/keelson
 fi
-export KEELSON_BIN KEELSON_REQUIRE_PEERS=1
+KEELSON_GIT_SHA=$(git_commit)
+export KEELSON_GIT_SHA KEELSON_BIN KEELSON_REQUIRE_PEERS=1
 tests/peers/build.sh kubectl >/dev/null
 [ -n "${KEELSON_TEST_KUBELET:-}" ] || tests/peers/build.sh kubelet >/dev/null
 [ -n "${KEELSON_TEST_KUBE_PROXY:-}" ] || tests/peers/build.sh kube-proxy >/dev/null
