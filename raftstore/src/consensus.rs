@@ -2,6 +2,7 @@
 //!
 //! Tests of services may implement it without Raft. Nothing here depends on the runtime or the engine.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -85,6 +86,15 @@ pub trait Consensus: Send + Sync + 'static {
         &self,
         id: MemberId,
         peer_urls: Vec<String>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Members, MemberError>>;
+
+    /// Makes `to` the voters in one change, provided that `from` are the voters now. Those who lose their vote stay as
+    /// learners. Only on the leader, which must be among `to`; new voters must be learners in sync.
+    fn change_voters(
+        &self,
+        from: BTreeSet<MemberId>,
+        to: BTreeSet<MemberId>,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Members, MemberError>>;
 

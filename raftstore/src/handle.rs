@@ -2,6 +2,7 @@
 //!
 //! The handle hides the runtime's type; [`Consensus`] is implemented on the core behind it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -219,6 +220,20 @@ impl<RT: AsyncRuntime, E: KvEngine> Consensus for Member<RT, E> {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Members, MemberError>> {
         self.change(MemberChange::Update { id, peer_urls }, timeout)
+    }
+
+    fn change_voters(
+        &self,
+        from: BTreeSet<MemberId>,
+        to: BTreeSet<MemberId>,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Members, MemberError>> {
+        let core = self.0.clone();
+        async move {
+            let changed = RT::timeout(timeout, core.change_voters(&from, &to)).await;
+            changed.unwrap_or(Err(MemberError::Timeout(TimeoutCause::Plain)))
+        }
+        .boxed()
     }
 
     fn transfer_leader(

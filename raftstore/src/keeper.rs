@@ -221,9 +221,11 @@ fn purge_upto(
     kept.max(capped).map(|upto| upto.min(flushed_next))
 }
 
-/// Makes a member that was added as a voter one, once it has caught up.
+/// Ends a joint membership, and makes a member that was added as a voter one, once it has caught up.
 async fn join<RT: AsyncRuntime, E: KvEngine>(core: &Arc<Core<RT, E>>) {
-    let next = core.with_scene(|scene, at| membership::joined(scene).map(|joined| (joined, at)));
+    let next = core.with_scene(|scene, at| {
+        membership::settled(scene).or_else(|| membership::joined(scene)).map(|next| (next, at))
+    });
     if let Some(Some((membership, at))) = next {
         let core = core.clone();
         drop(RT::spawn(async move {

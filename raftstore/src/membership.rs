@@ -4,6 +4,8 @@
 //! once it has caught up. So adding a member that never starts does not cost the quorum, and the call returns before
 //! the member is started, as clients of etcd expect. The checks count joining members as voters, as etcd does.
 //!
+//! Several voters change at once through a joint membership (Raft dissertation 4.3), which the leader of the moment settles.
+//!
 //! Source: etcd server/etcdserver/server.go (`mayAddMember`, `mayPromoteMember`, `mayRemoveMember`) and
 //! server/etcdserver/api/membership/cluster.go (`IsReadyTo...`) for checks and numbers.
 
@@ -42,7 +44,7 @@ pub(crate) struct Scene<'a> {
 /// What to propose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
-    /// This membership, in one entry: at most one voter differs.
+    /// This membership, in one entry: at most one voter differs, or it begins or ends a joint membership.
     Append(Membership),
     /// New facts about a member.
     SetNode(MemberId, MemberNode),
@@ -132,7 +134,8 @@ fn add(
     member: &NewMember,
     options: &MembershipOptions,
 ) -> Result<Plan, MemberError> {
-    if options.strict {
+    let is_spare = member.learner && options.learners_are_spares;
+    if options.strict && !is_spare {
         let voting = scene.voting();
         // One member is up and grows to two: the start of every cluster that is grown one by one.
         let first_growth = voting.len() == 1;
@@ -151,7 +154,7 @@ fn add(
         return Err(MemberError::Exists);
     }
     scene.check_urls_are_free(member.id, &member.peer_urls)?;
-    if member.learner {
+    if member.learner && !is_spare {
         let learners = scene
             .membership
             .learner_ids()
@@ -204,6 +207,49 @@ fn remove(
         voters.remove(&id);
         nodes.remove(&id);
     })))
+}
+
+/// The joint membership that leads from the voters `from` to the voters `to`.
+pub(crate) fn joint(
+    scene: &Scene<'_>,
+    from: &BTreeSet<MemberId>,
+    to: &BTreeSet<MemberId>,
+) -> Result<Membership, MemberError> {
+    if !scene.membership.get_joint_config().iter().eq([from]) {
+        return Err(MemberError::Refused("the voters have changed meanwhile".to_owned()));
+    }
+    if !to.contains(&scene.leader) {
+        return Err(MemberError::Refused(
+            "the leader keeps its vote: transfer the leadership first".to_owned(),
+        ));
+    }
+    for id in to.difference(from) {
+        if scene.node(*id)?.joining {
+            return Err(MemberError::NotLearner);
+        }
+        if !scene.connected(*id) {
+            return Err(MemberError::LearnerNotReady);
+        }
+        scene.check_in_sync(*id)?;
+    }
+    if to.iter().filter(|id| scene.connected(**id)).count() < quorum(to.len()) {
+        return Err(MemberError::Unhealthy);
+    }
+    // A voter keeps the mark of its joining, which would promote it again once it is a learner.
+    let nodes = scene.membership.nodes().map(|(id, node)| {
+        (*id, MemberNode { peer_urls: node.peer_urls.clone(), joining: node.joining && !from.contains(id) })
+    });
+    let nodes: BTreeMap<_, _> = nodes.collect();
+    Ok(Membership::new(vec![from.clone(), to.clone()], nodes).expect("voters are nodes, and there is one"))
+}
+
+/// The membership that ends a joint one: its new voters, or the old ones if this leader is only among those.
+///
+/// A leader without a vote would break the reads of a sole voter, which asks nobody.
+pub(crate) fn settled(scene: &Scene<'_>) -> Option<Membership> {
+    let [old, new] = scene.membership.get_joint_config().as_slice() else { return None };
+    let kept = if new.contains(&scene.leader) { new } else { old };
+    Some(with(scene.membership, |voters, _| voters.clone_from(kept)))
 }
 
 /// The joining member to make a voter next, if one is in sync.

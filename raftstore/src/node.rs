@@ -4,7 +4,7 @@
 //! read batcher ([`crate::read_index`]), the keeper ([`crate::keeper`]). Give it a runtime of its own with one or two
 //! workers, so that work for clients never delays a heartbeat.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -477,6 +477,38 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
         match RT::timeout_at(deadline, self.applied.wait(log_id.index + 1)).await {
             Ok(()) => Ok(self.facts.members()),
             Err(_) => Err(MemberError::Timeout(TimeoutCause::Plain)),
+        }
+    }
+
+    /// See [`crate::Consensus::change_voters`]; the caller bounds the time.
+    pub(crate) async fn change_voters(
+        &self,
+        from: &BTreeSet<MemberId>,
+        to: &BTreeSet<MemberId>,
+    ) -> Result<Members, MemberError> {
+        let not_leader = || MemberError::Timeout(TimeoutCause::LeaderFailed);
+        let joint_at = loop {
+            let planned =
+                self.with_scene(|scene, at| membership::joint(scene, from, to).map(|joint| (joint, at)));
+            let (joint, at) = planned.ok_or_else(not_leader)??;
+            match self.propose_membership(Plan::Append(joint), at).await {
+                Ok(Some(log_id)) => break log_id,
+                Ok(None) => RT::sleep(Duration::from_millis(20)).await,
+                Err(error) => return Err(error.unwrap_or_else(not_leader)),
+            }
+        };
+        // The keeper settles it, as that of another leader would.
+        loop {
+            let changed = self.facts.changed();
+            let row = self.facts.membership();
+            let is_later = row.stored.log_id().is_some_and(|at| at.index > joint_at.index);
+            match row.stored.membership().get_joint_config().as_slice() {
+                [voters] if is_later && voters == to => return Ok(members(&row)),
+                [_] if is_later => return Err(not_leader()),
+                _ if self.facts.is_stopped() => return Err(MemberError::Stopped),
+                _ => {}
+            }
+            changed.await;
         }
     }
 

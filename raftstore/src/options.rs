@@ -140,11 +140,18 @@ pub struct MembershipOptions {
     pub strict: bool,
     /// How long a member must have been connected to count for that quorum; etcd's `HealthInterval`.
     pub health_interval_ms: u64,
+    /// Learners are exempt from `learners_max` and `strict`: they wait in any number, and are most needed when a voter is down.
+    pub learners_are_spares: bool,
 }
 
 impl Default for MembershipOptions {
     fn default() -> Self {
-        MembershipOptions { learners_max: 1, strict: true, health_interval_ms: 5000 }
+        MembershipOptions {
+            learners_max: 1,
+            strict: true,
+            health_interval_ms: 5000,
+            learners_are_spares: false,
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod common;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -604,5 +605,84 @@ fn messages_of_another_cluster_or_for_another_member_are_refused() {
         let garbage =
             message::answered(service.call(Bytes::from_static(b"\x09hi")).await).expect("an answer");
         assert_eq!(garbage.err(), Some(Refusal::Version { theirs: 9, ours: 1 }));
+    });
+}
+
+fn voters(node: &Node) -> BTreeSet<MemberId> {
+    node.members().members.iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
+}
+
+/// Member 1 with the learners 2 to `last`, which have caught up.
+async fn with_spares(last: MemberId) -> Simulated {
+    let mut cluster = Simulated::new();
+    cluster.tune = |options| options.membership.learners_are_spares = true;
+    cluster.start(1, bootstrap([1])).await.expect("starts");
+    cluster.leader().await;
+    for id in 2..=last {
+        cluster.node(1).add_member(new_member(id, true), TIMEOUT).await.expect("added");
+        cluster.start(id, Begin::Join).await.expect("starts");
+        cluster.put(id, "k", "v").await.expect("a learner takes writes");
+    }
+    SimRuntime::sleep(Duration::from_millis(200)).await;
+    cluster
+}
+
+#[test]
+fn two_learners_become_voters_at_once_and_a_spare_takes_the_place_of_a_dead_one() {
+    run(async || {
+        let mut cluster = with_spares(4).await;
+        let (three, replaced) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4]));
+        cluster.node(1).change_voters([1].into(), three.clone(), TIMEOUT).await.expect("grown");
+        assert_eq!(voters(cluster.node(1)), three);
+        cluster.crash(3, Crash::Seeded);
+        cluster.node(1).change_voters(three, replaced.clone(), TIMEOUT).await.expect("replaced");
+
+        cluster.crash(1, Crash::Seeded);
+        cluster.leader().await;
+        cluster.put(2, "after", "v").await.expect("2 and 4 are a quorum");
+        cluster.start(3, Begin::Join).await.expect("starts");
+        cluster.wait("the former voter's copy", || cluster.get(3, "after")).await;
+        assert!(cluster.node(3).status().is_learner);
+        assert_eq!(voters(cluster.node(3)), replaced);
+        assert!(cluster.fatal.lock().is_empty(), "{:?}", cluster.fatal.lock());
+    });
+}
+
+#[test]
+fn a_member_that_joined_as_a_voter_stays_a_learner_once_it_has_lost_its_vote() {
+    run(async || {
+        let mut cluster = Simulated::started(1).await;
+        cluster.leader().await;
+        cluster.node(1).add_member(new_member(2, false), TIMEOUT).await.expect("added");
+        cluster.start(2, Begin::Join).await.expect("starts");
+        let votes = || cluster.node(1).members().get(2).is_some_and(|member| !member.joining).then_some(());
+        cluster.wait("its vote", votes).await;
+        cluster.node(1).change_voters([1, 2].into(), [1].into(), TIMEOUT).await.expect("shrunk");
+        SimRuntime::sleep(Duration::from_secs(2)).await;
+        assert_eq!(voters(cluster.node(1)), [1].into());
+        cluster.crash(2, Crash::Seeded);
+        cluster.put(1, "k", "v").await.expect("1 is a quorum");
+    });
+}
+
+#[test]
+fn a_change_of_voters_survives_the_death_of_its_leader_at_any_moment() {
+    run(async || {
+        for after_ms in [0, 1, 2, 5, 10, 20, 40] {
+            let mut cluster = with_spares(5).await;
+            let (three, five) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 3, 4, 5]));
+            cluster.node(1).change_voters([1].into(), three.clone(), TIMEOUT).await.expect("grown");
+            let cut_short = Duration::from_millis(after_ms);
+            drop(cluster.node(1).change_voters(three.clone(), five.clone(), cut_short).await);
+            cluster.crash(1, Crash::Seeded);
+            let leader = cluster.leader().await;
+            cluster.put(leader, "after", "v").await.expect("applied");
+            SimRuntime::sleep(Duration::from_secs(1)).await;
+            // A further change is refused while the membership is joint.
+            let now = voters(cluster.node(leader));
+            assert!(now == three || now == five, "{now:?}");
+            cluster.node(leader).change_voters(now, [leader].into(), TIMEOUT).await.expect("settled");
+            assert!(cluster.fatal.lock().is_empty(), "{:?}", cluster.fatal.lock());
+        }
     });
 }

@@ -427,6 +427,17 @@ impl Consensus for Fake {
         })
     }
 
+    fn change_voters(
+        &self,
+        _: std::collections::BTreeSet<u64>,
+        to: std::collections::BTreeSet<u64>,
+        _: Duration,
+    ) -> BoxFuture<'static, Result<Members, MemberError>> {
+        self.change_members(|members| {
+            members.members.iter_mut().for_each(|member| member.is_learner = !to.contains(&member.id));
+        })
+    }
+
     fn transfer_leader(&self, to: u64, _: Duration) -> BoxFuture<'static, Result<(), TransferError>> {
         let cluster = self.cluster();
         let mut control = cluster.control.lock();

@@ -148,3 +148,44 @@ fn a_member_counts_after_five_seconds() {
     world.connections.remove(&3);
     assert!(check(&world, MemberChange::Remove(3)).is_ok(), "a member that is down");
 }
+
+#[test]
+fn spares_are_added_in_any_number_and_beside_a_voter_that_is_down() {
+    let world = world(&[1, 2, 3], &[], &[4], &[2, 4]);
+    let options = MembershipOptions { learners_are_spares: true, ..MembershipOptions::default() };
+    let add = |learner| plan(&scene(&world, 1), &world.connections, &add_member(5, learner), &options);
+    assert!(add(true).is_ok());
+    assert_eq!(add(false), Err(MemberError::Unhealthy));
+}
+
+fn scene(world: &World, leader: u64) -> Scene<'_> {
+    Scene { leader, membership: &world.membership, row: &world.row, sights: &world.sights, last_next: 100 }
+}
+
+fn set(ids: &[u64]) -> BTreeSet<u64> {
+    ids.iter().copied().collect()
+}
+
+#[test]
+fn voters_change_only_to_a_connected_majority_with_the_leader() {
+    let world = world(&[1, 2, 3], &[6], &[4, 5], &[2, 4, 6]);
+    let change = |from: &[u64], to: &[u64]| joint(&scene(&world, 1), &set(from), &set(to));
+    let all = [1, 2, 3];
+    let made = change(&all, &[1, 2, 4]).expect("allowed");
+    assert_eq!(*made.get_joint_config(), [set(&all), set(&[1, 2, 4])]);
+    assert_eq!(change(&all, &[1, 2, 5]), Err(MemberError::LearnerNotReady));
+    assert_eq!(change(&all, &[1, 2, 6]), Err(MemberError::NotLearner));
+    assert_eq!(change(&all, &[1, 2, 9]), Err(MemberError::NotFound));
+    assert_eq!(change(&all, &[1, 3]), Err(MemberError::Unhealthy));
+    assert!(matches!(change(&all, &[2]), Err(MemberError::Refused(_))));
+    assert!(matches!(change(&[1, 2], &[1]), Err(MemberError::Refused(_))));
+}
+
+#[test]
+fn a_joint_membership_is_settled_so_that_the_leader_votes() {
+    let mut world = world(&[1, 2, 3], &[], &[], &[2, 3]);
+    assert_eq!(settled(&scene(&world, 1)), None);
+    world.membership = joint(&scene(&world, 1), &set(&[1, 2, 3]), &set(&[1])).expect("allowed");
+    let by = |leader| voters(Plan::Append(settled(&scene(&world, leader)).expect("joint")));
+    assert_eq!((by(1), by(2)), (vec![1], vec![1, 2, 3]));
+}
