@@ -13,6 +13,7 @@ pub mod lifecycle;
 pub mod logging;
 pub mod offline;
 pub mod phases;
+pub mod quorum;
 pub mod replace;
 pub mod server;
 mod up;

@@ -44,7 +44,7 @@ use keelson_raftstore::consensus::Stopped;
 use thiserror::Error;
 
 use crate::config::{EffectiveConfig, data_dir, duration};
-use crate::{apiserver, lifecycle, phases, version};
+use crate::{apiserver, lifecycle, phases, quorum, version};
 
 /// How long requests under way may take to finish at a graceful stop.
 const STOP_GRACE: Duration = Duration::from_secs(5);
@@ -125,7 +125,9 @@ async fn serve(config: EffectiveConfig) -> Result<(), StartError> {
     let ports = ports::Ports::bind(&config, tls.clone())?;
     let api = config.api_server.as_ref().map(apiserver::Port::open).transpose()?;
     let traffic = peer_traffic::PeerTraffic::new(metrics.clone());
-    let node = node::start(&config, tls.connector(), metrics.clone(), traffic.clone()).await?;
+    let (connector, redirects) = (tls.connector(), quorum::Redirects::default());
+    let node =
+        node::start(&config, connector.clone(), metrics.clone(), traffic.clone(), redirects.clone()).await?;
     phases::done("store open");
     tokio::spawn(tls.reload_at_hangup());
 
@@ -139,7 +141,9 @@ async fn serve(config: EffectiveConfig) -> Result<(), StartError> {
         hub: node.handle.hub(),
         clock: Arc::new(TokioClock::new()),
     });
-    state.consensus.serve_calls(Arc::new(state.clone()));
+    let monitor = quorum::Monitor::new(&config, state.clone(), redirects);
+    state.consensus.serve_calls(monitor.clone());
+    tokio::spawn(monitor.clone().run(connector));
     let slow_apply = config.checks.warning_apply;
     state.consensus.observe_applied(Arc::new(observe::Applied::new(&metrics, &state, slow_apply)));
     state.measure_into(metrics.clone());
@@ -155,7 +159,7 @@ async fn serve(config: EffectiveConfig) -> Result<(), StartError> {
     }
     let mut serving = {
         let _on_raft = node.runtime.enter();
-        ports.serve_peers(&node.handle, &state, traffic)?
+        ports.serve_peers(&node.handle, &state, traffic, monitor)?
     };
 
     // Before the member is ready, a read could go back in time; a quorum that is not there yet must not keep a

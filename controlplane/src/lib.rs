@@ -22,6 +22,7 @@ pub mod machine;
 pub mod network;
 mod post_start;
 pub mod prefixed;
+mod recall;
 pub mod registration;
 pub mod remote;
 pub mod serve;

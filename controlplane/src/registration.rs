@@ -23,6 +23,7 @@ use keelson_schema::codec::{self, Format};
 use keelson_schema::{Schema, Value as Tree, json as text};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use tokio::sync::watch;
 
 use crate::ambient::SystemClock;
 use crate::authentication_trust::ClusterAuthenticationInfo;
@@ -59,13 +60,25 @@ pub enum RegistrationError {
 }
 
 impl Registration {
-    /// Reconciles periodically; never returns.
-    pub(crate) async fn run(&self, server: &Server, store: &dyn Store) {
+    /// The same server after a move to another address, if it has moved. The old master lease expires.
+    pub(crate) fn at(&self, moved_to: Option<IpAddr>) -> Registration {
+        let address = moved_to.map_or(self.address, |ip| SocketAddr::new(ip, self.address.port()));
+        Registration { address, ..self.clone() }
+    }
+
+    /// Reconciles periodically, under the address of the moment; never returns.
+    pub(crate) async fn run(
+        &self,
+        server: &Server,
+        store: &dyn Store,
+        moved_to: watch::Receiver<Option<IpAddr>>,
+    ) {
         let mut uid = [0; 16];
         SystemClock.random(&mut uid);
         let holder = format!("{}_{}", self.identity(), metadata::uid(uid));
         loop {
-            if let Err(error) = self.reconcile(server, store, &holder).await {
+            let current = self.at(*moved_to.borrow());
+            if let Err(error) = current.reconcile(server, store, &holder).await {
                 tracing::warn!(%error, "cannot register this API server in the cluster; retrying");
             }
             SystemClock.sleep(RECONCILE_INTERVAL).await;

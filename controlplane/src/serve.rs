@@ -5,6 +5,7 @@
 //! - Earlier connections wait in the listen backlog; none is refused.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,8 +24,11 @@ use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::{Options, Server};
 use keelson_apiserver::store::Store;
 use keelson_apiserver::streams::{Kubelets, Streams};
+use keelson_client::{Client, User};
 use keelson_edge::listener::{self, ListenError, Listener, ServerOptions};
+use keelson_inprocess::InProcess;
 use keelson_schema::Schema;
+use tokio::sync::watch;
 
 use crate::ambient::SystemClock;
 use crate::bootstrap::Bootstrap;
@@ -33,6 +37,7 @@ use crate::dialer::ClusterDialer;
 use crate::loopback::LoopbackError;
 use crate::network::SystemNetwork;
 use crate::post_start;
+use crate::recall;
 use crate::registration::{Registration, RegistrationError};
 use crate::signer::Signer;
 
@@ -74,6 +79,8 @@ pub struct ControlPlane {
     store: Arc<dyn Store>,
     edge: Arc<Edge>,
     settings: Settings,
+    /// The address that has replaced the advertised one, if any has.
+    moved_to: watch::Receiver<Option<IpAddr>>,
 }
 
 impl ControlPlane {
@@ -105,7 +112,13 @@ impl ControlPlane {
         };
         let server = Arc::new(server);
         let edge = Edge::with_policy(Arc::clone(&server), settings.limits.clone(), settings.policy.clone());
-        ControlPlane { server, store, edge, settings }
+        ControlPlane { server, store, edge, settings, moved_to: watch::channel(None).1 }
+    }
+
+    /// The same, registered under each new address of the machine.
+    #[must_use]
+    pub fn following(self, moved_to: watch::Receiver<Option<IpAddr>>) -> ControlPlane {
+        ControlPlane { moved_to, ..self }
     }
 
     /// The API server, e.g. to hand it reloaded configuration.
@@ -130,10 +143,20 @@ impl ControlPlane {
         let (server, store) = (Arc::clone(&self.server), Arc::clone(&self.store));
         let (registration, boot) = (self.settings.registration.clone(), self.settings.bootstrap);
         let follows = Arc::clone(&self.edge).sync_flow_control();
+        let moved_to = self.moved_to.clone();
         async move {
             let loops = post_start::run(&server, &boot, &registration.host);
-            futures::join!(registration.run(&server, &*store), loops, follows);
+            futures::join!(registration.run(&server, &*store, moved_to), loops, follows);
         }
+    }
+
+    /// Tells the nodes that have fallen silent where this server is, until it is dropped.
+    pub fn recall_nodes(&self) -> impl Future<Output = ()> + Send + use<> {
+        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
+        let client = Client::new(Arc::new(InProcess(self.server())), user, "keelson");
+        let (dialer, moved_to) = (self.settings.dialer.clone(), self.moved_to.clone());
+        let address = self.settings.registration.address;
+        async move { recall::run(&client, &dialer, address, moved_to).await }
     }
 
     /// Removes this server's endpoint and identity Lease.
@@ -141,7 +164,8 @@ impl ControlPlane {
     /// # Errors
     /// A request failed; the leases then expire.
     pub async fn deregister(&self) -> Result<(), RegistrationError> {
-        self.settings.registration.deregister(&self.server, &*self.store).await
+        let registration = self.settings.registration.at(*self.moved_to.borrow());
+        registration.deregister(&self.server, &*self.store).await
     }
 
     /// The signer for the CA file `authority`; `known_by` is the root CA bundle published to clients.

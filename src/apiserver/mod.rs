@@ -9,10 +9,12 @@ mod audit;
 mod auth;
 mod components;
 mod encryption;
+mod moved;
 mod real_node;
 mod welcome;
 
 pub(crate) use encryption::rotate;
+pub(crate) use welcome::{CONTEXT, users_environment};
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -98,6 +100,9 @@ impl Port {
         let needs_none = config.as_upstream && config.serving_cert.is_some() && config.client_ca.is_some();
         let certificates = if needs_none { None } else { Some(certificates(config)?) };
         phases::done("certificates");
+        if config.quorum.as_ref().is_some_and(|quorum| quorum.follows_address) {
+            tokio::spawn(moved::reissue_certificates(config.clone()));
+        }
         let made = certificates.as_ref();
         let server = made.map(|made| (made.server.certificate.clone(), made.server.key.clone()));
         let (cert_file, key_file) = config.serving_cert.clone().or(server).unzip();
@@ -166,7 +171,7 @@ impl Port {
             kubelets: self.config.kubelets.addressing.clone(),
             dialer: self.dialer()?,
         };
-        let control_plane = ControlPlane::new(store, settings);
+        let control_plane = ControlPlane::new(store, settings).following(crate::quorum::address::subscribe());
         if let Some(pair) = aggregator::proxy_client_cert(&self.config, self.certificates.as_ref()) {
             aggregator::load(&pair, &control_plane.server()).map_err(|error| {
                 let remedy = "check --proxy-client-cert-file and --proxy-client-key-file";
@@ -184,6 +189,9 @@ impl Port {
         tracing::info!(address = %advertised, made, "serving the Kubernetes API");
         tokio::spawn(reload_at_hangup(self.tls));
         tokio::spawn(Auth::reload_loop(self.config.auth.clone(), policies, control_plane.server()));
+        if self.config.quorum.is_some() && self.config.up.is_none() {
+            tokio::spawn(control_plane.recall_nodes());
+        }
         let mut clients = None;
         if let Some(certificates) = self.certificates.filter(|_| !self.config.as_upstream) {
             let kubeconfig = welcome::Kubeconfig::new(&self.config, &certificates, self.port, advertised);

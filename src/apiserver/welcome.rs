@@ -16,7 +16,7 @@ use crate::config::apiserver::{ApiServer, UpOptions};
 use crate::phases;
 
 /// Name of the context, until another cluster has it.
-const CONTEXT: &str = "keelson";
+pub(crate) const CONTEXT: &str = "keelson";
 /// The administrator's kubeconfig beside the certificates, as of kubeadm.
 const ADMIN_CONF: &str = "admin.conf";
 
@@ -162,7 +162,8 @@ impl Kubeconfig {
     }
 }
 
-fn users_environment() -> Environment {
+/// The variables that name the kubeconfig of the user who runs this program.
+pub(crate) fn users_environment() -> Environment {
     Environment {
         kubeconfig: std::env::var_os("KUBECONFIG"),
         home: std::env::var_os("HOME").map(PathBuf::from),

@@ -1,6 +1,8 @@
 //! `keelson agent`, `keelson image load` and `keelson down`: the commands of a real node.
 
+use std::net::IpAddr;
 use std::os::fd::AsFd as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use keelson_controlplane::ambient::SystemClock;
 use super::report;
 use crate::config::agent::{self, Flags};
 use crate::config::effective::Logging;
-use crate::{lifecycle, logging, version};
+use crate::{lifecycle, logging, quorum, version};
 
 /// The commands.
 pub(super) fn trees() -> [Command; 3] {
@@ -60,6 +62,7 @@ pub(super) fn trees() -> [Command; 3] {
 
 /// Runs the node agent until it is asked to stop.
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
+    let follows_address = !["node-ip", "address"].iter().any(|name| agent::is_given(matches, name));
     serve(matches, async |flags| {
         let started = || {
             tracing::info!(
@@ -75,8 +78,26 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
                 tracing::info!("node agent stopped; containers keep running");
                 Ok(())
             }
+            () = restart_after_move(flags.options.node_ips[0]), if follows_address => Ok(()),
         }
     })
+}
+
+/// Starts this program anew, in place, once the node's address has been replaced by another; never returns.
+///
+/// The address is in the Node, its certificate, its routes and its pods' environment, all of which a start gets right. The
+/// containers keep running, as at any restart.
+async fn restart_after_move(before: IpAddr) {
+    let address = quorum::address::successor(before).await;
+    tracing::warn!(%before, %address, "the node's address has changed; restarting the agent, containers keep running");
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    let error = std::env::current_exe().map_or_else(
+        |error| error,
+        |program| std::process::Command::new(program).arg0(name).args(arguments).exec(),
+    );
+    tracing::error!(%error, remedy = "start it again", "cannot restart the agent");
+    std::process::exit(1);
 }
 
 /// `keelson agent supervise`: the root child of `keelson up`, with the agent's flags and the server's socket as stdin.

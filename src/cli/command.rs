@@ -51,6 +51,7 @@ pub(super) fn tree() -> Command {
             super::member::tree(),
             upgrade(),
             secrets(),
+            status(),
             doctor(),
             controllers,
             scheduler,
@@ -156,6 +157,15 @@ fn doctor() -> Command {
         .after_help(
             "All flags of the command can be given: what it would start with is checked. Exit code 1 if something fails.\n\n\
              Example:\n  keelson doctor up\n  keelson doctor --config-file=/etc/keelson/keelson.yml",
+        )
+}
+
+fn status() -> Command {
+    client_flags(flags(Command::new("status"), table::SERVER).next_help_heading(None).arg(output(&["text", "json"])))
+        .about("Show the servers of the cluster, and how many of them may fail")
+        .after_help(
+            "To be run on a server, with the --data-dir or --config-file that it was started with. It answers without a quorum \
+             too, and then exits with 1.\n\nExample:\n  keelson status --data-dir=/var/lib/keelson",
         )
 }
 

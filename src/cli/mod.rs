@@ -21,6 +21,7 @@ mod report;
 mod secrets;
 mod shell;
 mod snapshot;
+mod status;
 mod store;
 mod upgrade;
 
@@ -83,6 +84,11 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
             let up = Flavor::Up { terminal: has_terminal() };
             let (flavor, rest) = started(&rest[2..]).unwrap_or((up, &rest[2..]));
             return secrets::run(rest, flavor);
+        }
+        ["status", ..] => {
+            let server = Flavor::Server { terminal: has_terminal() };
+            let (flavor, rest) = started(&rest[1..]).unwrap_or((server, &rest[1..]));
+            return status::run(rest, flavor);
         }
         ["config", "print", ..] => return look(&rest[2..], config::print),
         _ => {}

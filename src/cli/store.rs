@@ -24,6 +24,11 @@ pub(super) fn run(arguments: &[String], flavor: Flavor) -> ExitCode {
         Ok(Request::Run(resolved)) => *resolved,
         Err(error) => return report::config(&error),
     };
+    match up::servers::plan(&resolved) {
+        Ok(None) => {}
+        Ok(Some(plan)) => return several_servers(&resolved, &plan),
+        Err(error) => return report::config(&error),
+    }
     match up::prepare(&mut resolved) {
         Ok(()) => {}
         Err(up::Failure::Config(error)) => return report::config(&error),
@@ -38,6 +43,21 @@ pub(super) fn run(arguments: &[String], flavor: Flavor) -> ExitCode {
         fault.tell(&error, &error.remedy());
         ExitCode::from(error.exit_code())
     })
+}
+
+/// `keelson up --servers`: this process is no server itself.
+fn several_servers(resolved: &Resolved, plan: &up::servers::Plan) -> ExitCode {
+    let logging = &resolved.config.logging;
+    if let Err(error) = logging::install(logging) {
+        return report::usage(&report::chain(&error), "correct --log-outputs", 1);
+    }
+    for remark in &resolved.remarks {
+        tracing::warn!("{remark}");
+    }
+    if lifecycle::install().is_err() {
+        return report::usage("cannot handle signals", "check the limit of open files", 1);
+    }
+    ended(up::servers::run(plan), Fault { for_people: !logging.json && logging.outputs == ["default"] })
 }
 
 /// How a start that fails is told.

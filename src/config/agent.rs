@@ -83,6 +83,15 @@ fn address(text: &str) -> Result<IpAddr, String> {
     text.parse().map_err(|_| "expected an IP address such as 10.96.0.10".to_owned())
 }
 
+fn host_and_port(text: &str) -> Result<String, String> {
+    let parsed = text.parse::<http::uri::Authority>().ok().filter(|_| !text.contains('@'));
+    let is_whole = parsed
+        .is_some_and(|parsed| !parsed.host().is_empty() && parsed.port_u16().is_some_and(|port| port > 0));
+    is_whole
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected a host and a port, such as 192.0.2.7:6443".to_owned())
+}
+
 fn interval(text: &str) -> Result<Duration, String> {
     let parsed = keelson_go::duration::parse_unsigned(text).filter(|time| !time.is_zero());
     parsed.ok_or_else(|| "expected a duration such as 10s".to_owned())
@@ -94,6 +103,15 @@ pub(crate) fn command() -> Command {
         .about("Run the node agent: real containers for any Kubernetes API server, in a kubelet's place")
         .args_override_self(true)
         .arg(path("kubeconfig", "FILE", "Kubeconfig with the API server's address and the node's credentials").required(true))
+        .arg(list(
+            flag(
+                "api-servers",
+                "HOST:PORT",
+                "API servers to begin with. The agent then listens at the kubeconfig's loopback address, and passes connections on \
+                 to a server that is ready; it learns and remembers the others",
+            ),
+            host_and_port,
+        ))
         .next_help_heading("Node")
         .args(node())
         .next_help_heading("Container runtime")
@@ -317,6 +335,7 @@ pub(crate) fn read(matches: &ArgMatches) -> Result<Flags, ConfigError> {
     }
     let options = Options {
         kubeconfig: value(matches, "kubeconfig"),
+        api_servers: all(matches, "api-servers"),
         node_name: node_name(matches)?,
         node_ips: node_ips(matches, &cluster_dns)?,
         labels: all(matches, "node-labels"),

@@ -28,6 +28,7 @@ use super::error::ConfigError;
 use super::given::{Given, Source};
 use super::kubernetes_gates::KubernetesGates;
 use super::protection::{self, Protection};
+use super::quorum::{self, Quorum};
 use super::serving::{self, Serving};
 use super::table;
 use super::url::{Scheme, Url};
@@ -88,6 +89,8 @@ pub struct ApiServer {
     pub external_store: Option<ExternalStore>,
     /// The health checks of either store.
     pub store_checks: StoreChecks,
+    /// The choice of voters and the following of addresses; none with `--voters=manual`.
+    pub quorum: Option<Quorum>,
     /// Set for `keelson up`, which writes the user's kubeconfig and prints how to begin.
     pub up: Option<UpOptions>,
 }
@@ -124,6 +127,8 @@ pub struct ExternalStore {
 pub struct UpOptions {
     /// Whether to add the cluster to the user's kubeconfig.
     pub kubeconfig: bool,
+    /// `--servers`.
+    pub servers: u64,
 }
 
 /// The settings of the real node of `keelson up`.
@@ -335,7 +340,11 @@ pub(super) fn read(
             ready_timeout: read.duration("etcd-readycheck-timeout"),
             has_override: !read.list("etcd-servers-overrides").is_empty(),
         },
-        up: first_steps.then(|| UpOptions { kubeconfig: !read.switch("no-kubeconfig") }),
+        quorum: quorum::read(given, flavor)?,
+        up: first_steps.then(|| UpOptions {
+            kubeconfig: !read.switch("no-kubeconfig"),
+            servers: read.unsigned("servers"),
+        }),
     })
 }
 

@@ -53,12 +53,12 @@ fn the_first_cluster_stays_on_this_machine_and_finds_a_port() {
     let api = |flavor, flags: &[&str]| config(flavor, flags).unwrap().api_server.unwrap();
     let up = api(UP, &[]);
     assert_eq!((up.address.to_string().as_str(), up.port, up.port_may_differ), ("127.0.0.1", 6443, true));
-    assert_eq!(up.up, Some(UpOptions { kubeconfig: true }));
+    assert_eq!(up.up, Some(UpOptions { kubeconfig: true, servers: 1 }));
     assert_eq!((up.nodes, up.schedules), (1, true));
     assert_eq!(up.certificates, Path::new("keelson.data/certificates"));
     let asked = api(UP, &["--secure-port=7000", "--no-kubeconfig", "--bind-address=::", "--nodes=3"]);
     assert_eq!((asked.address.to_string().as_str(), asked.port, asked.port_may_differ), ("::", 7000, false));
-    assert_eq!(asked.up, Some(UpOptions { kubeconfig: false }));
+    assert_eq!(asked.up, Some(UpOptions { kubeconfig: false, servers: 1 }));
     assert_eq!(asked.nodes, 3);
     let server = api(SERVER, &[]);
     assert_eq!((server.address.to_string().as_str(), server.port_may_differ), ("0.0.0.0", false));

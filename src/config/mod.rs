@@ -33,6 +33,7 @@ mod kubernetes_gates;
 pub mod log_rotation;
 pub mod print;
 pub mod protection;
+pub mod quorum;
 pub mod serving;
 pub mod setting;
 mod suggest;
@@ -44,11 +45,10 @@ use std::path::{Path, PathBuf};
 
 pub use effective::EffectiveConfig;
 pub use error::ConfigError;
-pub use given::Given;
+pub use given::{Given, Source};
 
 use discovery::Discovery;
 use effective::{Derived, Reader};
-use given::Source;
 use table::Table;
 
 /// The `--v` from which Kubernetes' components log for debugging.

@@ -31,6 +31,7 @@ use super::no_sync::OptionalSync;
 use super::observe::LogObserver;
 use super::peer_traffic::PeerTraffic;
 use crate::config::EffectiveConfig;
+use crate::quorum::Redirects;
 
 /// A running member.
 pub(super) struct Node {
@@ -50,6 +51,7 @@ pub(super) async fn start(
     connector: PeerConnector,
     metrics: Arc<EtcdMetrics>,
     traffic: Arc<PeerTraffic>,
+    redirects: Redirects,
 ) -> Result<Node, StartError> {
     let data_dir = &config.member.data_dir;
     make_private(data_dir)?;
@@ -77,7 +79,8 @@ pub(super) async fn start(
                 }
             };
             runtime.block_on(async {
-                let result = start_here(&config, &thread_identity, connector, metrics, traffic).await;
+                let result =
+                    start_here(&config, &thread_identity, connector, metrics, traffic, redirects).await;
                 let result = result.map(|handle| (handle, tokio::runtime::Handle::current()));
                 // Where the start was given up meanwhile, the handle goes and nobody is left to serve.
                 if started.send(result).is_ok() {
@@ -131,6 +134,7 @@ async fn start_here(
     connector: PeerConnector,
     metrics: Arc<EtcdMetrics>,
     traffic: Arc<PeerTraffic>,
+    redirects: Redirects,
 ) -> Result<Handle<RocksEngine>, StartError> {
     let data_dir = &config.member.data_dir;
     let wal_dir = config.member.wal_dir.clone().unwrap_or_else(|| data_dir.join("wal"));
@@ -179,7 +183,7 @@ async fn start_here(
         log: LogOptions::default(),
         store,
         hub,
-        transport: super::ports::transport(connector, traffic),
+        transport: redirects.around(super::ports::transport(connector, traffic)),
         begin: identity.begin(),
         on_fatal: Box::new(move |cause| end_process(cause, &own, &own_dir)),
     };
@@ -222,6 +226,7 @@ fn node_options(config: &EffectiveConfig, identity: &Identity) -> NodeOptions {
         membership: MembershipOptions {
             learners_max: config.cluster.learners_max,
             strict: config.cluster.strict_reconfig_check,
+            learners_are_spares: config.api_server.as_ref().is_some_and(|api| api.quorum.is_some()),
             ..MembershipOptions::default()
         },
         ..NodeOptions::new(identity.cluster, identity.member)

@@ -31,6 +31,7 @@ use super::peer_traffic::{CountedPeers, CountedTransport, PeerTraffic};
 use super::{StartError, health, observe, peers, profiles, tls};
 use crate::config::EffectiveConfig;
 use crate::config::url::Url;
+use crate::quorum::Monitor;
 
 /// Bound sockets that do not serve yet.
 pub(super) struct Ports {
@@ -46,6 +47,7 @@ pub(super) struct Serving {
     ports: Ports,
     peers: Option<Server>,
     others: Vec<Server>,
+    monitor: Arc<Monitor>,
 }
 
 impl Ports {
@@ -84,18 +86,19 @@ impl Ports {
         node: &Handle<RocksEngine>,
         state: &AppState,
         traffic: Arc<PeerTraffic>,
+        monitor: Arc<Monitor>,
     ) -> Result<Serving, StartError> {
         let listeners = std::mem::take(&mut self.peers);
         let service: Arc<dyn PeerService> = Arc::new(CountedPeers { inner: node.peer_service(), traffic });
-        let state = state.clone();
+        let (state, quorum) = (state.clone(), monitor.peer_routes());
         // Members look for signs of life far more often than clients may, also where nothing else is said.
         let keepalive = Keepalive { min_time: Duration::ZERO, ..Keepalive::default() };
         let options = ServerOptions { runtimes: 0, keepalive, ..default_server_options() };
         let server = Server::start(listeners, options, move |_| {
-            Dispatch::new(PeerGrpc::new(service.clone()), peers::router(state.clone()))
+            Dispatch::new(PeerGrpc::new(service.clone()), peers::router(state.clone()).merge(quorum.clone()))
         })
         .map_err(listen_error)?;
-        Ok(Serving { ports: self, peers: Some(server), others: Vec::new() })
+        Ok(Serving { ports: self, peers: Some(server), others: Vec::new(), monitor })
     }
 }
 
@@ -131,7 +134,7 @@ impl Serving {
         let profiles = config.listen.profiles.then(|| profiles::router(state.clock.clone()));
         let message_bytes_max = state.options.message_bytes_max();
         let (app, endpoints, rules) = (state.clone(), http_options.clone(), access.clone());
-        let profiled = profiles.clone();
+        let (profiled, status) = (profiles.clone(), self.monitor.client_routes());
         // As in etcd: addresses for HTTP of its own take it away from the others.
         let with_http = config.listen.client_http_urls.is_empty();
         let clients = Server::start(std::mem::take(&mut self.ports.clients), options, move |runtime| {
@@ -146,6 +149,9 @@ impl Serving {
             }
             if with_http && let Some(profiles) = &profiled {
                 http = http.merge(profiles.clone());
+            }
+            if let Some(status) = &status {
+                http = http.merge(status.clone());
             }
             Dispatch::new(grpc, rules.clone().protect(http))
         })

@@ -11,6 +11,7 @@
 //! - Root is given up before the server opens a log, a data folder or a kubeconfig, and before it has a thread.
 //! - The agent's flags are fixed before that. Afterwards the supervisor takes only certificates from the server.
 
+pub(crate) mod servers;
 mod supervisor;
 
 use std::net::{IpAddr, TcpListener};

@@ -6,6 +6,7 @@ mod kube_apiserver;
 mod lifecycle;
 mod node;
 mod program;
+mod quorum;
 mod refusals;
 mod running;
 mod secrets;

@@ -194,6 +194,13 @@ pub(super) const UP: Group = Group {
     title: "First steps",
     settings: &[
         Setting::new(
+            "servers",
+            Kind::Unsigned,
+            "1",
+            "Number of servers. Several are processes of their own behind a balancer, for trying out failures; their nodes are \
+             simulated. The data folder remembers the number.",
+        ),
+        Setting::new(
             "no-kubeconfig",
             Kind::Switch,
             "false",

@@ -18,6 +18,7 @@ mod monitoring;
 mod protection;
 pub mod retired;
 mod security;
+mod servers;
 mod serving;
 mod tuning;
 
@@ -57,6 +58,7 @@ pub const SERVER: Table = Table(&[
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
         apiserver::EXTERNAL_STORE,
+        servers::GROUP,
     ],
     GROUPS,
 ]);
@@ -72,6 +74,7 @@ pub const UP: Table = Table(&[
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
         apiserver::EXTERNAL_STORE,
+        servers::GROUP,
     ],
     GROUPS,
 ]);
@@ -176,7 +179,9 @@ mod tests {
         let of_controllers = |setting: &&Setting| controllers.iter().any(|own| own.name == setting.name);
         let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !of_controllers(setting));
         let upstream: BTreeSet<&str> = include_str!("kube-apiserver-1.37-flags.txt").lines().collect();
-        for setting in own {
+        for setting in
+            own.filter(|setting| servers::GROUP.settings.iter().all(|own| own.name != setting.name))
+        {
             assert!(upstream.contains(setting.name), "{}", setting.name);
         }
     }

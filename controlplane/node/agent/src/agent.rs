@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::{self, BoxFuture, FutureExt as _};
+use keelson_balancer::Balancer;
 use keelson_cgroups::{Cgroups, Driver, Limits, Version};
 use keelson_client::{Client, Clock, Informers, User};
 use keelson_cri::v1;
@@ -34,7 +35,7 @@ use crate::images::Images;
 use crate::images::engines::Engines;
 use crate::lock::{self, Lock};
 use crate::machine::{self, Resources};
-use crate::{Account, Error, Installation, Options, OwnRuntime, RuntimeOptions, files};
+use crate::{Account, Error, Installation, Options, OwnRuntime, RuntimeOptions, balancer, files};
 
 pub(crate) const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 const USER_AGENT: &str = "kubelet/v1.37.0";
@@ -72,6 +73,11 @@ async fn try_run(
         RuntimeOptions::Own(own) => context.own_runtime(own).await?,
         RuntimeOptions::External(socket) => context.external_runtime(socket).await?,
     };
+    let balancer =
+        balancer::start(options, &credentials, &context.informers, &context.clock)?.map(|started| {
+            runtime.parts.push(started.run);
+            started.balancer
+        });
     let capacity = Resources::capacity(&options.root_dir, options.pods_max)?;
     let cgroups = Arc::new(context.cgroups(&runtime.cri, &capacity).await?);
     let client_ca_file = context.client_ca_file(&credentials)?;
@@ -80,7 +86,12 @@ async fn try_run(
     let pods = context.pods(&runtime, &cgroups, &capacity);
     let clock = &context.clock;
     let kubelet = Kubelet::new(credentials.clone(), Arc::clone(clock), describe(options, &capacity), pods);
-    let _server = context.serve(&kubelet, &runtime.cri, cgroups, client_ca_file)?;
+    let _server = context.serve(
+        ServedNode { kubelet: Arc::clone(&kubelet), balancer },
+        &runtime.cri,
+        cgroups,
+        client_ca_file,
+    )?;
     let rotation = Rotation {
         bytes_max: options.log_bytes_max,
         files_max: options.log_files_max,
@@ -309,7 +320,7 @@ impl Context<'_> {
 
     fn serve(
         &self,
-        kubelet: &Arc<Kubelet>,
+        node: ServedNode,
         cri: &keelson_cri::Client,
         cgroups: Arc<Cgroups>,
         client_ca_file: Option<PathBuf>,
@@ -329,7 +340,7 @@ impl Context<'_> {
             client_ca_file,
         };
         let ports = keelson_node_server::Ports {
-            node: Arc::new(ServedPods(Arc::clone(kubelet))),
+            node: Arc::new(node),
             runtime: cri.clone(),
             cgroups,
             client: client.clone(),
@@ -348,17 +359,26 @@ impl Context<'_> {
     }
 }
 
-/// The pod machines' view of their pods, for the node's port.
-struct ServedPods(Arc<Kubelet>);
+/// The pod machines' view of their pods, and the balancer, for the node's port.
+struct ServedNode {
+    kubelet: Arc<Kubelet>,
+    balancer: Option<Arc<Balancer>>,
+}
 
 #[async_trait]
-impl keelson_node_server::Node for ServedPods {
+impl keelson_node_server::Node for ServedNode {
     async fn pods(&self) -> Vec<Arc<Value>> {
-        self.0.pods().into_iter().map(Arc::new).collect()
+        self.kubelet.pods().into_iter().map(Arc::new).collect()
     }
 
     async fn pod(&self, namespace: &str, name: &str) -> Option<Arc<Value>> {
-        self.0.pod(namespace, name).map(Arc::new)
+        self.kubelet.pod(namespace, name).map(Arc::new)
+    }
+
+    fn api_server_is_at(&self, address: SocketAddr) {
+        if let Some(balancer) = &self.balancer {
+            balancer.suggest(&address.to_string());
+        }
     }
 }
 

@@ -45,6 +45,11 @@ impl Credentials {
         self.current.read().0.ca.clone()
     }
 
+    /// The server and credentials that the kubeconfig has now.
+    pub(crate) fn connection(&self) -> Connection {
+        self.current.read().0.clone()
+    }
+
     /// Follows the kubeconfig and reports its expiry; never returns.
     pub(crate) async fn follow(&self, clock: &dyn Clock) {
         let mut next_warning = clock.uptime();

@@ -10,6 +10,7 @@
 
 mod account;
 mod agent;
+mod balancer;
 mod containerd;
 mod credentials;
 mod error;

@@ -17,6 +17,8 @@ pub const DEFAULT_STATE_DIR: &str = "/run/keelson-agent";
 pub struct Options {
     /// `--kubeconfig`.
     pub kubeconfig: PathBuf,
+    /// `--api-servers`, as `host:port`; none if the agent runs no balancer.
+    pub api_servers: Vec<String>,
     /// `--hostname-override`, or the host name in lower case.
     pub node_name: String,
     /// `--node-ip`, or the machine's main address; one of each family at most.

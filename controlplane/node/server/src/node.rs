@@ -1,5 +1,6 @@
 //! The server's view of the agent.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -16,6 +17,9 @@ pub trait Node: Send + Sync {
         let is_it = |metadata: &Value| metadata["namespace"] == namespace && metadata["name"] == name;
         self.pods().await.into_iter().find(|pod| is_it(&pod["metadata"]))
     }
+
+    /// An API server has named its address, for a node that may have lost it.
+    fn api_server_is_at(&self, _address: SocketAddr) {}
 
     /// The check `syncloop` of `/healthz`.
     ///

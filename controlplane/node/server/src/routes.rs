@@ -80,6 +80,9 @@ impl Routes {
 
     /// Answers a request to the HTTPS port.
     pub(crate) async fn serve(&self, request: Request) -> Response {
+        if let Some(address) = self.access.api_server_address(&request) {
+            self.ports.node.api_server_is_at(address);
+        }
         if let Err(refusal) = self.access.check(&request).await {
             return refusal.into_response();
         }

@@ -10,6 +10,7 @@
 mod cache;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,6 +57,18 @@ impl Access {
     pub(crate) fn new(node_name: String, client: Client, clock: Arc<dyn Clock>) -> Access {
         let token_reviews = Semaphore::new(TOKEN_REVIEWS_MAX);
         Access { node_name, client, clock, tokens: Cache::new(), token_reviews, decisions: Cache::new() }
+    }
+
+    /// The address that an API server names as its own, in a call to a node that has fallen silent.
+    ///
+    /// No review can be had then, so the caller's certificate must be of the group that passes every review.
+    pub(crate) fn api_server_address(&self, request: &Request) -> Option<SocketAddr> {
+        let address = request.parts.headers.get("keelson-api-server")?.to_str().ok()?.parse().ok()?;
+        self.certificate_user(request)?
+            .groups
+            .iter()
+            .any(|group| group == "system:masters")
+            .then_some(address)
     }
 
     /// Lets a request pass, or gives the kubelet's refusal.

@@ -115,3 +115,35 @@ async fn a_certificate_names_its_user_until_it_expires() {
     *world.clock.ahead.lock() = Duration::from_secs(11);
     assert_eq!(code().await, 401);
 }
+
+#[tokio::test]
+async fn only_a_certificate_of_the_masters_names_an_api_server() {
+    let world = World::new();
+    let (_, ports) = world.server();
+    let access = super::Access::new("node".to_owned(), ports.client, ports.clock);
+    let named = |group: Option<&str>, address: &str| {
+        let identity = group.map(|group| PeerIdentity {
+            common_name: "caller".to_owned(),
+            organizations: vec![group.to_owned()],
+            not_after_unix_s: START + 10,
+            ..PeerIdentity::default()
+        });
+        let connection = Arc::new(ConnectionInfo {
+            listener: "test".into(),
+            remote: RemoteAddress::Unix,
+            secure: true,
+            identity: identity.map(Arc::new),
+            front_proxy: None,
+            stranger: false,
+            runtime: 0,
+            payer: Arc::default(),
+        });
+        let request =
+            http::Request::get("/healthz").header("keelson-api-server", address).extension(connection);
+        access.api_server_address(&Request::new(request.body(()).unwrap().into_parts().0))
+    };
+    assert_eq!(named(Some("system:masters"), "192.0.2.1:6443"), Some(([192, 0, 2, 1], 6443).into()));
+    assert_eq!(named(Some("system:masters"), "a.example:6443"), None);
+    assert_eq!(named(Some("system:nodes"), "192.0.2.1:6443"), None);
+    assert_eq!(named(None, "192.0.2.1:6443"), None);
+}
