@@ -1,12 +1,11 @@
 //! API server, controllers, scheduler and a hundred nodes in one process, from one seed.
 //!
 //! A user makes random changes while requests are lost, watches break, and processes and nodes die (`network.rs`, `processes.rs`,
-//! `user.rs`). `invariants/` is checked at every revision of the store, `settled.rs` at the end. For each check there is a
-//! planted bug that breaks it (`planted.rs`). A failing seed is printed with the command that replays it.
+//! `user.rs`). The library's invariants and `lead.rs` are checked at every revision of the store, `settled.rs` at the end. For each
+//! check there is a planted bug that breaks it (`planted.rs`). A failing seed is printed with the command that replays it.
 
-mod invariants;
+mod lead;
 mod network;
-mod observed;
 mod planted;
 mod processes;
 mod random;
@@ -14,6 +13,7 @@ mod run;
 mod settled;
 mod user;
 
+use keelson_simulation::{invariants, observed};
 use planted::Bug;
 use run::{ACTIONS, Planted, run};
 

@@ -17,14 +17,12 @@ use futures::stream::{self, BoxStream};
 use http::{Method, Request, Response, StatusCode, header};
 use keelson_client::{Api, ApiError, Body, Clock, User};
 use keelson_simulation::World;
+use keelson_simulation::invariants::LATE_MAX;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::planted::Bug;
 use crate::random::Random;
-
-/// No request is longer under way, and no watch is further behind.
-pub(crate) const LATE_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) struct Faults {
     pub(crate) world: Arc<World>,

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::invariants;
+use crate::lead::OneLeads;
 use crate::network::Faults;
 use crate::observed::Observed;
 use crate::planted::Bug;
@@ -96,7 +97,8 @@ async fn check_invariants(
     observed: Arc<Mutex<Observed>>,
     planted: Option<Planted>,
 ) -> String {
-    let mut invariants = invariants::all(&faults);
+    let mut invariants = invariants::all();
+    invariants.push(Box::new(OneLeads::new(Arc::clone(&faults))));
     invariants.retain(|one| planted.is_none_or(|planted| planted.invariant == one.name()));
     let mut watch =
         cluster.store.watch(Keys::Prefix("/registry/".to_owned()), 0).await.expect("all is there");

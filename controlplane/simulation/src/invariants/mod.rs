@@ -1,28 +1,28 @@
 //! Invariants that hold at every revision of the store, under any fault.
 //!
-//! A controller may act on a stale cache, so some accept any [`Recent`] value.
+//! A controller may act on a stale cache, so some accept any recent value.
 
 mod addresses;
 mod binding;
 mod capacity;
 mod endpoints;
-mod lead;
 mod phases;
 mod ports;
 mod replicas;
 mod rollout;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::network::{Faults, LATE_MAX};
 use crate::observed::{Change, Observed};
 
+/// The longest delay of a request or a watch that the invariants allow for.
+pub const LATE_MAX: Duration = Duration::from_secs(30);
 /// The maximum staleness of a decision: a late watch, a late request, and some time between the two.
 const OLD: Duration = Duration::from_secs(2 * LATE_MAX.as_secs() + 30);
 
-pub(crate) trait Invariant: Send {
+/// A property of the cluster that no revision may break.
+pub trait Invariant: Send {
     /// What a test calls it.
     fn name(&self) -> &'static str;
 
@@ -31,7 +31,7 @@ pub(crate) trait Invariant: Send {
 }
 
 /// All of them.
-pub(crate) fn all(faults: &Arc<Faults>) -> Vec<Box<dyn Invariant>> {
+pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(binding::BoundOnce),
         Box::new(phases::PhasesGoOn),
@@ -41,7 +41,6 @@ pub(crate) fn all(faults: &Arc<Faults>) -> Vec<Box<dyn Invariant>> {
         Box::new(replicas::NoPodTooMany::default()),
         Box::new(rollout::RolloutWithinLimits::default()),
         Box::new(endpoints::EndpointsArePods::default()),
-        Box::new(lead::OneLeads::new(Arc::clone(faults))),
     ]
 }
 

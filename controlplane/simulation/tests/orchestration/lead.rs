@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Invariant;
+use keelson_simulation::invariants::Invariant;
+
 use crate::network::{Faults, LeaderWrite};
 use crate::observed::{Change, Object, Observed};
 
-pub(super) struct OneLeads {
+pub(crate) struct OneLeads {
     faults: Arc<Faults>,
     /// Who held each Lease from which revision on.
     holders: BTreeMap<(String, u64), String>,
 }
 
 impl OneLeads {
-    pub(super) fn new(faults: Arc<Faults>) -> OneLeads {
+    pub(crate) fn new(faults: Arc<Faults>) -> OneLeads {
         OneLeads { faults, holders: BTreeMap::new() }
     }
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 /// An object as far as it matters here.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Object {
+pub enum Object {
     Pod(Pod),
     Set(Set),
     Deployment(Deployment),
@@ -25,119 +25,129 @@ pub(crate) enum Object {
     Lease(String, String),
 }
 
+/// A Pod.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Pod {
-    pub(crate) name: String,
-    pub(crate) uid: String,
+pub struct Pod {
+    pub name: String,
+    pub uid: String,
     /// Kind and uid of its controller.
-    pub(crate) owner: Option<(String, String)>,
-    pub(crate) app: String,
-    pub(crate) image: String,
-    pub(crate) node: Option<String>,
+    pub owner: Option<(String, String)>,
+    pub app: String,
+    pub image: String,
+    pub node: Option<String>,
     /// Thousandths of a core.
-    pub(crate) cpu: u64,
-    pub(crate) host_ports: Vec<u64>,
-    pub(crate) phase: String,
-    pub(crate) ip: String,
+    pub cpu: u64,
+    pub host_ports: Vec<u64>,
+    pub phase: String,
+    pub ip: String,
     /// When it became ready, in the words of its condition.
-    pub(crate) ready_since: Option<String>,
-    pub(crate) is_deleting: bool,
+    pub ready_since: Option<String>,
+    pub is_deleting: bool,
 }
 
 impl Pod {
-    pub(crate) fn has_ended(&self) -> bool {
+    /// Whether its phase is final.
+    pub fn has_ended(&self) -> bool {
         ["Succeeded", "Failed"].contains(&self.phase.as_str())
     }
 
-    pub(crate) fn is_active(&self) -> bool {
+    /// Whether its owner counts it as a replica.
+    pub fn is_active(&self) -> bool {
         !self.has_ended() && !self.is_deleting
     }
 
-    pub(crate) fn is_of(&self, owner: &str) -> bool {
+    /// Whether its controller has this uid.
+    pub fn is_of(&self, owner: &str) -> bool {
         self.owner.as_ref().is_some_and(|(_, uid)| uid == owner)
     }
 }
 
+/// A ReplicaSet.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Set {
-    pub(crate) name: String,
-    pub(crate) uid: String,
+pub struct Set {
+    pub name: String,
+    pub uid: String,
     /// The uid of its Deployment.
-    pub(crate) owner: Option<String>,
-    pub(crate) app: String,
-    pub(crate) image: String,
-    pub(crate) replicas: u64,
+    pub owner: Option<String>,
+    pub app: String,
+    pub image: String,
+    pub replicas: u64,
 }
 
+/// A Deployment, with surge and unavailability as numbers of pods.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Deployment {
-    pub(crate) name: String,
-    pub(crate) uid: String,
-    pub(crate) image: String,
-    pub(crate) replicas: u64,
-    pub(crate) surge: u64,
-    pub(crate) unavailable: u64,
-    pub(crate) is_rolling: bool,
+pub struct Deployment {
+    pub name: String,
+    pub uid: String,
+    pub image: String,
+    pub replicas: u64,
+    pub surge: u64,
+    pub unavailable: u64,
+    pub is_rolling: bool,
 }
 
+/// A Node, with its allocatable resources.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Node {
-    pub(crate) name: String,
-    pub(crate) cpu: u64,
-    pub(crate) pods: u64,
+pub struct Node {
+    pub name: String,
+    pub cpu: u64,
+    pub pods: u64,
     /// Keys and effects.
-    pub(crate) taints: Vec<(String, String)>,
+    pub taints: Vec<(String, String)>,
 }
 
+/// A Service.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Service {
-    pub(crate) name: String,
-    pub(crate) app: String,
-    pub(crate) addresses: Vec<String>,
-    pub(crate) node_ports: Vec<u64>,
+pub struct Service {
+    pub name: String,
+    pub app: String,
+    pub addresses: Vec<String>,
+    pub node_ports: Vec<u64>,
 }
 
+/// An EndpointSlice.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Slice {
-    pub(crate) service: String,
+pub struct Slice {
+    pub service: String,
     /// Pod, address, and whether it is ready.
-    pub(crate) endpoints: Vec<(String, String, bool)>,
+    pub endpoints: Vec<(String, String, bool)>,
 }
 
 /// What happened at a revision.
 #[derive(Clone, Debug)]
-pub(crate) struct Change {
-    pub(crate) revision: u64,
+pub struct Change {
+    pub revision: u64,
     /// When it happened.
-    pub(crate) at: Duration,
-    pub(crate) before: Option<Object>,
-    pub(crate) after: Option<Object>,
+    pub at: Duration,
+    pub before: Option<Object>,
+    pub after: Option<Object>,
 }
 
+/// All objects at one revision.
 #[derive(Debug, Default)]
-pub(crate) struct Observed {
-    pub(crate) revision: u64,
+pub struct Observed {
+    pub revision: u64,
     /// Writes of anything but Leases and Nodes, which both show that they live.
-    pub(crate) writes: u64,
+    pub writes: u64,
     /// The key of the last of them.
-    pub(crate) last: String,
+    pub last: String,
     /// By uid.
-    pub(crate) pods: BTreeMap<String, Pod>,
+    pub pods: BTreeMap<String, Pod>,
     /// By uid.
-    pub(crate) sets: BTreeMap<String, Set>,
+    pub sets: BTreeMap<String, Set>,
     /// By uid.
-    pub(crate) deployments: BTreeMap<String, Deployment>,
+    pub deployments: BTreeMap<String, Deployment>,
     /// By name.
-    pub(crate) nodes: BTreeMap<String, Node>,
+    pub nodes: BTreeMap<String, Node>,
     /// By name.
-    pub(crate) services: BTreeMap<String, Service>,
+    pub services: BTreeMap<String, Service>,
     /// By key.
-    pub(crate) slices: BTreeMap<String, Slice>,
+    pub slices: BTreeMap<String, Slice>,
 }
 
 impl Observed {
     /// Takes note of a change; none if it is of nothing that matters.
-    pub(crate) fn note(&mut self, stored: &Stored, at: Duration) -> Option<Change> {
+    pub fn note(&mut self, stored: &Stored, at: Duration) -> Option<Change> {
         self.revision = stored.revision;
         let key = std::str::from_utf8(stored.key()).expect("keys are text");
         let kind = key.strip_prefix("/registry/")?.split('/').next()?;
@@ -172,18 +182,18 @@ impl Observed {
     }
 
     /// The pods of an owner.
-    pub(crate) fn pods_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = &'a Pod> {
+    pub fn pods_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = &'a Pod> {
         self.pods.values().filter(move |pod| pod.is_of(owner))
     }
 
     /// The ReplicaSets of a Deployment.
-    pub(crate) fn sets_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = &'a Set> {
+    pub fn sets_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = &'a Set> {
         self.sets.values().filter(move |set| set.owner.as_deref() == Some(owner))
     }
 }
 
 /// The JSON of a stored object.
-pub(crate) fn json(value: &Bytes) -> Value {
+pub fn json(value: &Bytes) -> Value {
     let envelope = proto::parse_envelope(value).expect("objects are stored in envelopes");
     let (group, version) =
         envelope.api_version.as_str().rsplit_once('/').unwrap_or(("", envelope.api_version.as_str()));
