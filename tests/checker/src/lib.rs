@@ -80,9 +80,16 @@ impl Verdict {
 
 /// Checks a history against the promises of the API.
 pub fn check(history: &History, rules: Rules) -> Verdict {
+    check_keys(history, &KeyRange::all(), rules)
+}
+
+/// The same for a store that others write to as well: the recorded clients are the only writers of the keys `own`.
+///
+/// A revision that changes none of these keys needs no recorded operation. It is still replayed, and watchers are held to it.
+pub fn check_keys(history: &History, own: &KeyRange, rules: Rules) -> Verdict {
     let mut verdict = Verdict::default();
     let floors = real_time::floors(history);
-    let placed = operations::check(history, &floors, &mut verdict);
+    let placed = operations::check(history, own, &floors, &mut verdict);
     real_time::check(history, &placed, &floors, rules, &mut verdict);
     watches::check(history, &mut verdict);
     leases::check(history, &placed, &mut verdict);

@@ -3,13 +3,15 @@
 //! The replay of the log; the attribution of revisions to acknowledged and unknown operations.
 //!
 //! # Invariants
-//! - Each revision of the log is explained by exactly one operation or by the end of one lease.
+//! - Each revision that changes a key of the recorded clients is explained by exactly one operation or by the end of one lease.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use crate::history::{Event, EventKind, History, Operation, Outcome, Record, Revision, RevisionRecord};
+use crate::history::{
+    Event, EventKind, History, KeyRange, Operation, Outcome, Record, Revision, RevisionRecord,
+};
 use crate::model::State;
 use crate::real_time::Floor;
 use crate::violation::Violation;
@@ -36,7 +38,12 @@ struct Agenda {
 }
 
 /// Replays the log; the result has one place per record.
-pub(crate) fn check(history: &History, floors: &[Floor], verdict: &mut Verdict) -> Vec<Place> {
+pub(crate) fn check(
+    history: &History,
+    own: &KeyRange,
+    floors: &[Floor],
+    verdict: &mut Verdict,
+) -> Vec<Place> {
     let mut places = vec![Place::Nowhere; history.records.len()];
     let last = history.log.last().map_or(history.initial_revision, |record| record.revision);
     let agenda = plan(history, last, &mut places, verdict);
@@ -53,6 +60,7 @@ pub(crate) fn check(history: &History, floors: &[Floor], verdict: &mut Verdict) 
         before = record.revision;
         match agenda.writers.get(&record.revision) {
             Some(writers) => acknowledged(history, record, &state, writers, verdict),
+            None if is_foreign(record, own) => {}
             None => explain(record, &state, &values, &mut search, verdict),
         }
         values.applied(history, record, verdict);
@@ -61,6 +69,11 @@ pub(crate) fn check(history: &History, floors: &[Floor], verdict: &mut Verdict) 
         verdict.summary.revisions += 1;
     }
     search.places
+}
+
+/// Whether a revision is the work of a writer that was not recorded.
+fn is_foreign(record: &RevisionRecord, own: &KeyRange) -> bool {
+    !record.events.is_empty() && !record.events.iter().any(|event| own.contains(&event.kv.key))
 }
 
 /// What the search for the author of a revision reads and narrows down.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use keelson_checker::{
     Compare, CompareResult, CompareTarget, Consistency, Delete, Effect, Event, EventKind, History, KeyRange,
     LeasePromise, Operation, Outcome, Put, Range, Record, Response, Revision, RevisionRecord, Rules, State,
-    Txn, Verdict, Violation, WatchItem, WatchPromise, WatchRecord, check,
+    Txn, Verdict, Violation, WatchItem, WatchPromise, WatchRecord, check, check_keys,
 };
 
 const RULES: Rules = Rules { member_revision_monotone: true };
@@ -319,6 +319,20 @@ fn a_write_applied_twice_is_found() {
     store.append(again.events);
     let found = violations(&store.history);
     assert!(matches!(found[..], [Violation::AppliedTwice { first: 2, second: 3, .. }]), "{found:?}");
+}
+
+#[test]
+fn only_the_keys_of_the_recorded_clients_need_an_operation() {
+    let own = KeyRange { key: "k".into(), end: "l".into() };
+    let written_by_another = |key: &'static str| {
+        let mut store = Store::new(3);
+        let put = Operation::Put(Put { key: key.into(), value: "v".into(), ..Put::default() });
+        store.append(store.state.evaluate(&put, 2).unwrap().events);
+        store.history
+    };
+    assert_eq!(check_keys(&written_by_another("/registry/a"), &own, RULES).violations, []);
+    let found = check_keys(&written_by_another("k1"), &own, RULES).violations;
+    assert!(matches!(found[..], [Violation::Unexplained { revision: 2, .. }]), "{found:?}");
 }
 
 #[test]

@@ -41,6 +41,8 @@ pub struct Worker {
     random: Random,
     recorder: Arc<Recorder>,
     wait: Duration,
+    /// The pause after each request.
+    pause: Duration,
     sequence: u64,
     /// The last mod revision seen per key, for compare-and-set.
     seen: Vec<i64>,
@@ -58,6 +60,7 @@ impl Worker {
             random: Random::new(seed ^ (u64::from(number) << 32)),
             recorder,
             wait: REQUEST_WAIT,
+            pause: Duration::ZERO,
             sequence: 0,
             seen: vec![0; KEYS],
             lease: 0,
@@ -68,6 +71,17 @@ impl Worker {
     pub fn waiting(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self
+    }
+
+    /// The same with a pause after each request, which leaves the processors to other work.
+    pub fn pausing(mut self, pause: Duration) -> Self {
+        self.pause = pause;
+        self
+    }
+
+    /// The range of all keys that workers write.
+    pub fn keys() -> KeyRange {
+        KeyRange { key: Bytes::from_static(b"key"), end: Bytes::from_static(b"kez") }
     }
 
     /// Works until the run is stopped.
@@ -85,6 +99,9 @@ impl Worker {
             };
             if let Err(Down) = outcome {
                 clock::pause(DOWN_PAUSE).await;
+            }
+            if !self.pause.is_zero() {
+                clock::pause(self.pause).await;
             }
         }
     }
@@ -291,7 +308,9 @@ impl Worker {
 struct Down;
 
 fn refused_connection(status: &Status) -> bool {
-    status.code() == Code::Unavailable && status.message().contains("connect error")
+    // Of TCP, and of a Unix socket that is stale or missing.
+    let texts = ["connect error", "Connection refused", "No such file"];
+    status.code() == Code::Unavailable && texts.iter().any(|text| status.message().contains(text))
 }
 
 async fn within<T: Unwrap>(

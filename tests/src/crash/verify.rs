@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use keelson_checker::{
     Consistency, Event, History, KeyRange, Operation, Outcome, Range, Record, RevisionRecord, Rules, Verdict,
-    WatchItem, check,
+    WatchItem, check_keys,
 };
 use keelson_proto::etcdserverpb as pb;
 
@@ -26,17 +26,29 @@ use crate::cluster::{Cluster, READY_WAIT};
 /// # Panics
 /// If a promise is broken, members differ, or the order of changes has a hole.
 pub async fn verify(cluster: &Cluster, recorder: &Arc<Recorder>, rules: Rules) -> Verdict {
-    let clients: Vec<Client> =
-        (0..cluster.size()).map(|index| Client::lazy(&cluster.member(index).client_url())).collect();
+    let urls: Vec<String> = (0..cluster.size()).map(|index| cluster.member(index).client_url()).collect();
+    verify_members(&urls, recorder, &KeyRange::all(), rules).await.0
+}
+
+/// The same for the members at `urls`, in whose store the recorded clients are the only writers of the keys `own`.
+///
+/// # Panics
+/// As [`verify`].
+pub async fn verify_members(
+    urls: &[String],
+    recorder: &Arc<Recorder>,
+    own: &KeyRange,
+    rules: Rules,
+) -> (Verdict, History) {
+    let clients: Vec<Client> = urls.iter().map(|url| Client::lazy(url)).collect();
     let mut last = 0;
     for (member, client) in clients.iter().enumerate() {
         last = last.max(final_read(recorder, client, member as u32).await);
     }
     let mut watches = std::mem::take(&mut *recorder.watches.lock().expect("no recorder panics"));
     let from = (recorder.compaction() + 1).max(2);
-    for member in 0..cluster.size() {
-        let watcher =
-            Watcher::new(cluster.member(member).client_url(), member as u32, 1_000, recorder.clone());
+    for (member, url) in urls.iter().enumerate() {
+        let watcher = Watcher::new(url.clone(), member as u32, 1_000, recorder.clone());
         let mut record = watcher.catch_up(from, last).await;
         record.complete_through = last;
         watches.push(record);
@@ -49,7 +61,7 @@ pub async fn verify(cluster: &Cluster, recorder: &Arc<Recorder>, rules: Rules) -
     lease_ids.dedup();
     let history =
         History { initial: Vec::new(), initial_revision: 1, log, records, watches, leases, lease_ids };
-    let verdict = check(&history, rules);
+    let verdict = check_keys(&history, own, rules);
     assert!(
         verdict.accepted(),
         "{} violations, first: {:#?}",
@@ -57,7 +69,7 @@ pub async fn verify(cluster: &Cluster, recorder: &Arc<Recorder>, rules: Rules) -
         verdict.violations.first()
     );
     hashes_agree(&clients).await;
-    verdict
+    (verdict, history)
 }
 
 /// A linearizable read of everything, recorded like any other operation; returns the revision.
