@@ -20,6 +20,8 @@
 //! | `KEELSON_TEST_STORIES` | the stories that the suite `node` compares or records, with commas; default all |
 //! | `KEELSON_TEST_RECORDINGS` | how often the kubelet runs each story for its recording; default 6 |
 //! | `KEELSON_TEST_NODE_KILLS` | how often the suite `node` kills agent, containerd or API server; default 15 |
+//! | `KEELSON_TEST_FAULT_SECONDS` | how long the stage `machines` inflicts faults; default 120 |
+//! | `KEELSON_TEST_UPDATES` | its rolling updates; default 20 |
 //! | `KEELSON_TEST_WORLD_SECONDS` | the time limit of a world in the suite `node`; default 900 |
 //! | `KEELSON_UPGRADE_KILLS` | kills after each of the nine steps of the mixed quorum in the suite `upgrade`; default 2 |
 

@@ -9,6 +9,7 @@ mod harness;
 
 mod bench;
 mod configuration;
+mod five;
 mod kubelet;
 mod lifecycle;
 mod machine;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -48,7 +48,18 @@ impl Api {
 
     /// One request. The error of a refusal begins with its status code; a body that is not JSON becomes a string.
     pub(crate) fn send(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
-        block_on(async {
+        self.send_within(WAIT, method, path, body)
+    }
+
+    /// The same with another time limit, after which the outcome is open.
+    pub(crate) fn send_within(
+        &self,
+        wait: Duration,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, String> {
+        let exchange = async {
             let (head, body) = self.open(method, path, body).await?.into_parts();
             let body = body.into_bytes().await;
             let text = String::from_utf8_lossy(&body);
@@ -56,7 +67,9 @@ impl Api {
                 return Err(format!("{}: {text}", head.status.as_u16()));
             }
             Ok(serde_json::from_str(&text).unwrap_or_else(|_| text.into()))
-        })
+        };
+        block_on(async { tokio::time::timeout(wait, exchange).await })
+            .unwrap_or_else(|_| Err("no response".to_owned()))
     }
 
     #[track_caller]

@@ -7,6 +7,7 @@ mod api;
 mod cluster;
 mod foreign;
 mod image;
+mod machines;
 mod namespace;
 mod process;
 mod proxy;
@@ -29,6 +30,7 @@ pub(crate) use self::{
     api::{Api, Watch},
     cluster::{Agent, Cluster, Part},
     image::Image,
+    machines::Machines,
     namespace::Namespace,
     process::Process,
     proxy::Call,
