@@ -31,6 +31,19 @@ fn the_documents_that_readers_look_for_exist() {
     report(missing.map(|path| format!("{path} is missing: write it")).collect());
 }
 
+/// The gate runs the script, so the manual's commands work.
+#[test]
+fn the_manual_quotes_the_story_of_five_machines() {
+    let read = |path: &str| std::fs::read_to_string(repository::root().join(path)).expect("read the file");
+    let script = read("tests/node/five-machines");
+    let (_, rest) = script.split_once("# The story begins.\n").expect("the story has a beginning");
+    let (story, _) = rest.split_once("# The story ends.\n").expect("the story has an end");
+    assert!(
+        read("docs/operating.md").contains(&format!("```sh\n{story}```")),
+        "docs/operating.md differs from the story in tests/node/five-machines: copy the story into it"
+    );
+}
+
 /// `docs/rules.md` says which test holds which rule; a test that is renamed takes its line along.
 #[test]
 fn tests_named_beside_the_rules_exist() {
