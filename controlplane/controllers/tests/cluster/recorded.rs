@@ -1,7 +1,15 @@
 //! The settled state of objects, compared with a real kube-controller-manager's.
 //!
 //! `tests/fixtures/kubernetes/states` holds scenarios recorded on a real cluster. The same requests go to a cluster with our
-//! controllers, and each settled state is compared field by field.
+//! controllers, and each settled state is compared field by field. A controller with a file of its own has a module here, with
+//! a [`Recording`].
+
+/// The text of a file of scenarios.
+macro_rules! stories {
+    ($file:literal) => {
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/kubernetes/states/", $file))
+    };
+}
 
 mod settled;
 
@@ -21,8 +29,43 @@ const ROUND_TRIP: Duration = Duration::from_millis(5);
 /// How many seconds a recording waits without a write until a state counts as settled.
 const QUIET: u64 = 2;
 
-/// The scenario, the list in which something is, the object that it is about, and why it is another.
+/// The least number of scenarios in a [`Recording`].
+const SCENARIOS_MIN: usize = 10;
+
+/// A known difference: the scenario, the beginning of the path, the object in the list at that path, and the reason. Without an
+/// object the whole state at the path differs.
 type Other = (&'static str, &'static str, &'static str, &'static str);
+
+/// The scenarios of one controller, as recorded beside upstream's.
+struct Recording {
+    /// The controllers that ran, by any of their names.
+    controllers: &'static [&'static str],
+    /// The text of the file, from `stories!`.
+    scenarios: &'static str,
+    /// The known differences. One that no longer shows fails the test.
+    differences: &'static [Other],
+}
+
+impl Recording {
+    /// Replays the scenarios on our controllers, and fails with every state that differs.
+    fn replay(&self) {
+        let scenarios: Vec<Value> = serde_json::from_str(self.scenarios).unwrap();
+        assert!(scenarios.len() >= SCENARIOS_MIN, "{} scenarios; add some", scenarios.len());
+        for scenario in &scenarios {
+            let steps = scenario["steps"].as_array().into_iter().flatten();
+            let mut states = steps.filter_map(|step| step["seen"].as_object()).flat_map(|seen| seen.values());
+            assert!(
+                states.any(|state| !state.is_null()),
+                "{} has no state; record it as tests/fixtures/kubernetes/README.md says",
+                scenario["name"]
+            );
+        }
+        for (name, ..) in self.differences {
+            assert!(scenarios.iter().any(|scenario| scenario["name"] == *name), "no scenario {name:?}");
+        }
+        check_except(self.controllers, self.scenarios, self.differences);
+    }
+}
 
 /// What differs from upstream and stays so.
 const OTHERS: [Other; 3] = [
@@ -44,12 +87,6 @@ const OTHERS: [Other; 3] = [
 /// Controllers that did not run when the first stories were recorded: these make the pods of workloads themselves.
 const WORKLOADS: [&str; 3] = ["deployment", "replicaset", "replicationcontroller"];
 
-macro_rules! stories {
-    ($file:literal) => {
-        include_str!(concat!("../../../../tests/fixtures/kubernetes/states/", $file))
-    };
-}
-
 pub(crate) const STORIES: &str = stories!("controllers.json");
 
 #[test]
@@ -57,7 +94,7 @@ fn objects_settle_as_with_upstreams_controllers() {
     // One cluster for all of them, as when they were recorded.
     run_scenario_without(&WORKLOADS, async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
-        compare(&cluster, STORIES).await;
+        compare(&cluster, STORIES, &OTHERS).await;
     });
 }
 
@@ -66,16 +103,21 @@ fn services_and_nodes_settle_as_with_upstreams_controllers() {
     run_scenario_without(&WORKLOADS, async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
         cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
-        compare(&cluster, stories!("services.json")).await;
+        compare(&cluster, stories!("services.json"), &OTHERS).await;
     });
 }
 
 /// Tells stories to a cluster with some controllers, and with that of service accounts: here pods need one.
 fn check(enabled: &[&str], stories: &str) {
+    check_except(enabled, stories, &OTHERS);
+}
+
+/// The same with a list of known differences.
+fn check_except(enabled: &[&str], stories: &str, known: &[Other]) {
     run_scenario_with_only(&[enabled, &["serviceaccount"]].concat(), async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
         cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
-        compare(&cluster, stories).await;
+        compare(&cluster, stories, known).await;
     });
 }
 
@@ -110,7 +152,7 @@ fn nodes_get_upstreams_ttl_annotations() {
 }
 
 /// Tells stories to a cluster, and compares the states.
-async fn compare(cluster: &Cluster, stories: &str) {
+async fn compare(cluster: &Cluster, stories: &str, known: &[Other]) {
     let stories: Vec<Value> = serde_json::from_str(stories).unwrap();
     let (mut compared, mut wrong, mut others) = (0, Vec::new(), BTreeSet::<&Other>::new());
     for scenario in &stories {
@@ -125,7 +167,7 @@ async fn compare(cluster: &Cluster, stories: &str) {
             for (path, there) in step["seen"].as_object().into_iter().flatten() {
                 let (mut there, mut here) = (settled(path, there.clone()), look(cluster, path).await);
                 compared += 1;
-                for other in OTHERS.iter().filter(|other| other.0 == name && path.starts_with(other.1)) {
+                for other in known.iter().filter(|other| other.0 == name && path.starts_with(other.1)) {
                     let [there, here] = [&mut there, &mut here].map(|state| take(state, other.2));
                     others.extend((there != here).then_some(other));
                 }
@@ -136,7 +178,7 @@ async fn compare(cluster: &Cluster, stories: &str) {
         }
     }
     let is_told = |other: &&Other| stories.iter().any(|scenario| scenario["name"] == other.0);
-    for other in OTHERS.iter().filter(is_told).filter(|other| !others.contains(other)) {
+    for other in known.iter().filter(is_told).filter(|other| !others.contains(other)) {
         wrong.push(format!("{}: {} is as upstream's, and needs no exception", other.0, other.2));
     }
     assert!(compared > 0 && wrong.is_empty(), "{} of {compared}:\n{}", wrong.len(), wrong.join("\n"));
@@ -155,8 +197,11 @@ async fn settle(cluster: &Cluster) {
     }
 }
 
-/// Takes from a list what is about an object.
+/// Takes from a list the items about an object; without a name the whole state.
 fn take(state: &mut Value, name: &str) -> Vec<Value> {
+    if name.is_empty() {
+        return vec![state.take()];
+    }
     let list = state.as_array_mut().expect("only lists have exceptions");
     list.extract_if(.., |item| is_about(item, name)).collect()
 }
