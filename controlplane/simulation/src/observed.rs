@@ -4,6 +4,7 @@
 //! - It is read from the store itself, with none of the product's caches or views in between.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,21 @@ use keelson_apiserver::store::{Change as Stored, StoredObject};
 use keelson_schema::transcode::{Projection, to_json};
 use keelson_schema::{Schema, proto};
 use serde_json::Value;
+
+/// Resources that are kept as JSON, by their names in the store's keys.
+const OTHER_RESOURCES: [&str; 11] = [
+    "controllerrevisions",
+    "cronjobs",
+    "daemonsets",
+    "horizontalpodautoscalers",
+    "jobs",
+    "persistentvolumeclaims",
+    "persistentvolumes",
+    "poddisruptionbudgets",
+    "statefulsets",
+    "storageclasses",
+    "volumeattachments",
+];
 
 /// An object as far as it matters here.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +39,26 @@ pub enum Object {
     Slice(Slice),
     /// Name and holder of a Lease by which somebody leads.
     Lease(String, String),
+    /// An object of one of the other resources, such as a Job.
+    Other(Json),
+}
+
+/// A whole object, which failure messages leave out.
+#[derive(Clone, PartialEq)]
+pub struct Json(Arc<Value>);
+
+impl std::ops::Deref for Json {
+    type Target = Value;
+
+    fn deref(&self) -> &Value {
+        &self.0
+    }
+}
+
+impl std::fmt::Debug for Json {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("..")
+    }
 }
 
 /// A Pod.
@@ -43,6 +79,7 @@ pub struct Pod {
     /// When it became ready, in the words of its condition.
     pub ready_since: Option<String>,
     pub is_deleting: bool,
+    pub json: Json,
 }
 
 impl Pod {
@@ -94,6 +131,7 @@ pub struct Node {
     pub pods: u64,
     /// Keys and effects.
     pub taints: Vec<(String, String)>,
+    pub json: Json,
 }
 
 /// A Service.
@@ -143,6 +181,8 @@ pub struct Observed {
     pub services: BTreeMap<String, Service>,
     /// By key.
     pub slices: BTreeMap<String, Slice>,
+    /// The objects of the other resources, by uid.
+    pub others: BTreeMap<String, Json>,
 }
 
 impl Observed {
@@ -156,7 +196,8 @@ impl Observed {
             key.clone_into(&mut self.last);
         }
         let kinds = ["pods", "replicasets", "deployments", "minions", "services", "endpointslices"];
-        if !kinds.contains(&kind) && !key.starts_with("/registry/leases/kube-system/") {
+        let is_kept = kinds.contains(&kind) || OTHER_RESOURCES.contains(&kind);
+        if !is_kept && !key.starts_with("/registry/leases/kube-system/") {
             return None;
         }
         let after = stored.now.as_ref().and_then(|kept| read(key, kept));
@@ -176,6 +217,10 @@ impl Observed {
             (Some(Object::Service(service)), None) => drop(self.services.remove(&service.name)),
             (_, Some(Object::Slice(slice))) => drop(self.slices.insert(key.to_owned(), slice.clone())),
             (Some(Object::Slice(_)), None) => drop(self.slices.remove(key)),
+            (_, Some(Object::Other(new))) => {
+                drop(self.others.insert(text(&new["metadata"]["uid"]), new.clone()));
+            }
+            (Some(Object::Other(gone)), None) => drop(self.others.remove(&text(&gone["metadata"]["uid"]))),
             _ => {}
         }
         (before != after).then_some(Change { revision: stored.revision, at, before, after })
@@ -184,6 +229,11 @@ impl Observed {
     /// The pods of an owner.
     pub fn pods_of<'a>(&'a self, owner: &'a str) -> impl Iterator<Item = &'a Pod> {
         self.pods.values().filter(move |pod| pod.is_of(owner))
+    }
+
+    /// The objects of one of the other kinds, such as `Job`.
+    pub fn of_kind<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Value> {
+        self.others.values().map(|object| &**object).filter(move |object| object["kind"] == kind)
     }
 
     /// The ReplicaSets of a Deployment.
@@ -205,7 +255,7 @@ pub fn json(value: &Bytes) -> Value {
 }
 
 fn read(key: &str, kept: &StoredObject) -> Option<Object> {
-    let object = json(&kept.value);
+    let object = Json(Arc::new(json(&kept.value)));
     let (metadata, spec, status) = (&object["metadata"], &object["spec"], &object["status"]);
     let (name, uid) = (text(&metadata["name"]), text(&metadata["uid"]));
     let owner = list(&metadata["ownerReferences"]).find(|owner| owner["controller"] == true);
@@ -231,6 +281,7 @@ fn read(key: &str, kept: &StoredObject) -> Option<Object> {
                 ip: text(&status["podIP"]),
                 ready_since: ready.map(|ready| text(&ready["lastTransitionTime"])),
                 is_deleting: metadata["deletionTimestamp"].is_string(),
+                json: object.clone(),
             })
         }
         "ReplicaSet" => Object::Set(Set {
@@ -264,6 +315,7 @@ fn read(key: &str, kept: &StoredObject) -> Option<Object> {
             taints: list(&spec["taints"])
                 .map(|taint| (text(&taint["key"]), text(&taint["effect"])))
                 .collect(),
+            json: object.clone(),
         }),
         "Service" => Object::Service(Service {
             name: format!("{}/{name}", text(&metadata["namespace"])),
@@ -281,15 +333,19 @@ fn read(key: &str, kept: &StoredObject) -> Option<Object> {
                 .collect(),
         }),
         "Lease" => Object::Lease(key.rsplit('/').next()?.to_owned(), text(&spec["holderIdentity"])),
-        _ => return None,
+        // They share the prefix of Services.
+        "Endpoints" => return None,
+        _ => Object::Other(object.clone()),
     })
 }
 
-fn text(value: &Value) -> String {
+/// A string; empty for anything else.
+pub fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
+/// The items of a list; none for anything else.
+pub fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 

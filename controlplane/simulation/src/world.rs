@@ -3,6 +3,7 @@
 //! # Invariants
 //! - Timers fire in the order of their deadlines, and equal ones in a fixed order.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,7 +32,9 @@ pub struct World {
 #[derive(Default)]
 struct Time {
     now: Mutex<Duration>,
-    sleepers: Mutex<Vec<(Duration, oneshot::Sender<()>)>>,
+    /// By deadline, then by the order in which they began.
+    sleepers: Mutex<BTreeMap<(Duration, u64), oneshot::Sender<()>>>,
+    begun: AtomicU64,
 }
 
 impl World {
@@ -81,10 +84,8 @@ impl Time {
     /// Fires the earliest timer.
     fn advance(&self) {
         let mut sleepers = self.sleepers.lock();
-        sleepers.retain(|(_, sleeper)| !sleeper.is_canceled());
-        let next = sleepers.iter().enumerate().min_by_key(|(_, (until, _))| *until).map(|(at, _)| at);
-        let (until, sleeper) =
-            sleepers.remove(next.expect("deadlock: all tasks are blocked and no timer is pending"));
+        let next = std::iter::from_fn(|| sleepers.pop_first()).find(|(_, sleeper)| !sleeper.is_canceled());
+        let ((until, _), sleeper) = next.expect("deadlock: all tasks are blocked and no timer is pending");
         let mut now = self.now.lock();
         // After a jump some should have been woken earlier.
         *now = until.max(*now);
@@ -104,7 +105,8 @@ impl Clock for World {
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
         let (sleeper, woken) = oneshot::channel();
         let until = *self.time.now.lock() + time;
-        self.time.sleepers.lock().push((until, sleeper));
+        let order = self.time.begun.fetch_add(1, Ordering::Relaxed);
+        self.time.sleepers.lock().insert((until, order), sleeper);
         woken.map(drop).boxed()
     }
 

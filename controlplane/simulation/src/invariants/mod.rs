@@ -19,7 +19,7 @@ use crate::observed::{Change, Observed};
 /// The longest delay of a request or a watch that the invariants allow for.
 pub const LATE_MAX: Duration = Duration::from_secs(30);
 /// The maximum staleness of a decision: a late watch, a late request, and some time between the two.
-const OLD: Duration = Duration::from_secs(2 * LATE_MAX.as_secs() + 30);
+pub const OLD: Duration = Duration::from_secs(2 * LATE_MAX.as_secs() + 30);
 
 /// A property of the cluster that no revision may break.
 pub trait Invariant: Send {
@@ -46,7 +46,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
 
 /// The values that something had lately.
 #[derive(Debug)]
-struct Recent<T>(VecDeque<(Duration, T)>);
+pub struct Recent<T>(VecDeque<(Duration, T)>);
 
 impl<T> Default for Recent<T> {
     fn default() -> Recent<T> {
@@ -55,7 +55,8 @@ impl<T> Default for Recent<T> {
 }
 
 impl<T: PartialEq> Recent<T> {
-    fn set(&mut self, at: Duration, value: T) {
+    /// Notes the value at a moment.
+    pub fn set(&mut self, at: Duration, value: T) {
         if self.0.back().is_none_or(|(_, last)| *last != value) {
             self.0.push_back((at, value));
         }
@@ -65,7 +66,8 @@ impl<T: PartialEq> Recent<T> {
         }
     }
 
-    fn values(&self, now: Duration) -> impl Iterator<Item = &T> {
+    /// The values that a controller may still believe in.
+    pub fn values(&self, now: Duration) -> impl Iterator<Item = &T> {
         let old = self.0.iter().skip(1).take_while(|(since, _)| *since + OLD < now).count();
         self.0.iter().skip(old).map(|(_, value)| value)
     }

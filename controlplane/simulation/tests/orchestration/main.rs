@@ -1,8 +1,9 @@
-//! API server, controllers, scheduler and a hundred nodes in one process, from one seed.
+//! API server, controllers, scheduler and up to a thousand nodes in one process, from one seed.
 //!
 //! A user makes random changes while requests are lost, watches break, and processes and nodes die (`network.rs`, `processes.rs`,
 //! `user.rs`). The library's invariants and `lead.rs` are checked at every revision of the store, `settled.rs` at the end. For each
-//! check there is a planted bug that breaks it (`planted.rs`). A failing seed is printed with the command that replays it.
+//! check there is a planted bug that breaks it (`planted.rs`). Further controllers bring their own actions, checks and bugs
+//! (`subjects/`). A failing seed is printed with the command that replays it.
 
 mod lead;
 mod network;
@@ -11,20 +12,29 @@ mod processes;
 mod random;
 mod run;
 mod settled;
+mod subjects;
 mod user;
 
 use keelson_simulation::{invariants, observed};
 use planted::Bug;
-use run::{ACTIONS, Planted, run};
+use run::{ACTIONS, Planted, Setup, run};
+use subjects::NewSubject;
 
 /// Which seeds: one, or the first and the last with a `-` between them.
 const SEEDS: &str = "KEELSON_ORCHESTRATION_SEEDS";
 
+/// The number of nodes in every test, in place of its own.
+const NODES: &str = "KEELSON_ORCHESTRATION_NODES";
+
 /// Within so many seeds a bug shows.
 const SEEDS_PLANTED: u64 = 20;
 
-fn seeds() -> Vec<u64> {
-    let text = std::env::var(SEEDS).unwrap_or_else(|_| "1-3".to_owned());
+fn nodes(default: u32) -> u32 {
+    std::env::var(NODES).map_or(default, |text| text.parse().expect("a number of nodes"))
+}
+
+fn seeds(default: &str) -> Vec<u64> {
+    let text = std::env::var(SEEDS).unwrap_or_else(|_| default.to_owned());
     let (first, last) = text.split_once('-').unwrap_or((&text, &text));
     let number = |text: &str| text.parse::<u64>().expect("a seed is a number");
     (number(first)..=number(last)).collect()
@@ -32,17 +42,27 @@ fn seeds() -> Vec<u64> {
 
 #[test]
 fn whatever_fails_the_cluster_becomes_what_was_asked_for() {
+    holds(nodes(100), &seeds("1-3"));
+}
+
+#[test]
+fn so_does_a_cluster_of_a_thousand_nodes() {
+    holds(nodes(1000), &seeds("1"));
+}
+
+/// Runs every controller with every subject, once for each seed.
+fn holds(nodes: u32, seeds: &[u64]) {
     if std::env::var_os("KEELSON_LOG").is_some() {
         let filter = tracing_subscriber::EnvFilter::from_env("KEELSON_LOG");
-        tracing_subscriber::fmt().with_env_filter(filter).without_time().init();
+        tracing_subscriber::fmt().with_env_filter(filter).without_time().try_init().ok();
     }
     let mut failed = Vec::new();
-    for seed in seeds() {
-        match run(seed, None) {
+    for &seed in seeds {
+        match run(seed, Setup { nodes, subjects: subjects::ALL, planted: None }) {
             Ok(()) => println!("seed {seed} holds"),
             Err(why) => {
                 let again = format!(
-                    "{SEEDS}={seed} cargo test --workspace --profile checked --test orchestration whatever"
+                    "{NODES}={nodes} {SEEDS}={seed} cargo test --workspace --profile checked --test orchestration whatever"
                 );
                 println!("seed {seed}: {why}\n{again}");
                 failed.push(format!("seed {seed}: {why}\n{again}"));
@@ -55,10 +75,16 @@ fn whatever_fails_the_cluster_becomes_what_was_asked_for() {
 /// A bug is found, and by the invariant that it breaks. Not every seed has what it takes, such as a ReplicaSet that goes before
 /// its pods.
 fn finds(bug: Bug, invariant: &'static str) {
+    finds_among(&[], bug, invariant);
+}
+
+/// The same in a cluster with some subjects.
+fn finds_among(subjects: &[NewSubject], bug: Bug, invariant: &'static str) {
     // Bugs that show only after the faults end need few actions.
     let actions = if ["settles", "is quiet"].contains(&invariant) { 6 } else { ACTIONS };
+    let setup = Setup { nodes: nodes(20), subjects, planted: Some(Planted { bug, invariant, actions }) };
     let found: Vec<_> = (1..=SEEDS_PLANTED)
-        .map(|seed| run(seed, Some(Planted { bug, invariant, actions })))
+        .map(|seed| run(seed, setup))
         .take_while(|found| !matches!(found, Err(why) if why.contains(&format!(": {invariant}: "))))
         .collect();
     assert!(found.len() < SEEDS_PLANTED as usize, "{bug:?} is not found: {found:?}");

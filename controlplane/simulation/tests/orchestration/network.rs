@@ -116,7 +116,7 @@ impl Faults {
         if self.are_over() {
             return Fate::Arrives;
         }
-        if is_write && self.bug == Some(Bug::NoFence) && self.random.permille(200) {
+        if is_write && matches!(self.bug, Some(Bug::NoFence)) && self.random.permille(200) {
             return Fate::Late(self.random.seconds(15, LATE_MAX.as_secs()));
         }
         match self.random.below(1000) {

@@ -15,7 +15,7 @@ use keelson_schema::{Schema, proto};
 use keelson_simulation::Cluster;
 use serde_json::{Value, json};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Bug {
     /// A pod moves to another node.
     Moves,
@@ -43,6 +43,12 @@ pub(crate) enum Bug {
     NoEndpoints,
     /// Somebody writes the same object for ever.
     Restless,
+    /// A function changes every request of controllers, scheduler and nodes.
+    OnRequest(fn(&mut Request<Bytes>)),
+    /// The requests that a function selects are sent twice.
+    Doubles(fn(&Request<Bytes>) -> bool),
+    /// A function changes the stored objects of a resource in turn; the first for which it returns true is written back.
+    OnStore(&'static str, fn(&mut Value) -> bool),
 }
 
 impl Bug {
@@ -53,6 +59,7 @@ impl Bug {
         let by =
             |name: &str| request.extensions().get::<User>().is_some_and(|user| user.name.ends_with(name));
         match self {
+            Bug::OnRequest(change) => change(request),
             Bug::NoFence => drop(request.extensions_mut().remove::<Fence>()),
             Bug::OnePort if request.method() == Method::POST && path.ends_with("/pods") => {
                 change(request, |pod| {
@@ -92,7 +99,7 @@ impl Bug {
     pub(crate) async fn run(self, cluster: Cluster) {
         for count in 0.. {
             cluster.world.sleep(Duration::from_secs(20)).await;
-            if self == Bug::Restless {
+            if matches!(self, Bug::Restless) {
                 let annotations = json!({ "count": count.to_string() });
                 let path = "/api/v1/namespaces/default";
                 cluster.patch(path, json!({ "metadata": { "annotations": annotations } })).await;
@@ -102,7 +109,11 @@ impl Bug {
 
     /// Whether a request is sent once more.
     pub(crate) fn doubles(self, request: &Request<Bytes>) -> bool {
-        self == Bug::Twice && request.method() == Method::POST && request.uri().path().ends_with("/pods")
+        match self {
+            Bug::Twice => request.method() == Method::POST && request.uri().path().ends_with("/pods"),
+            Bug::Doubles(is_doubled) => is_doubled(request),
+            _ => false,
+        }
     }
 
     /// Changes what is stored; returns whether there was something to change.
@@ -147,12 +158,14 @@ impl Bug {
                 })
                 .await
             }
+            Bug::OnStore(resource, change) => rewrite(cluster, resource, change).await,
             _ => true,
         }
     }
 }
 
-fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
+/// Changes the JSON body of a request.
+pub(crate) fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
     if let Ok(mut body) = serde_json::from_slice::<Value>(request.body()) {
         change(&mut body);
         *request.body_mut() = body.to_string().into();
@@ -161,7 +174,7 @@ fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
 
 /// Puts a changed object in the place of the first that `change` accepts.
 async fn rewrite(cluster: &Cluster, kind: &str, mut change: impl FnMut(&mut Value) -> bool) -> bool {
-    let all = Range::of(Keys::Prefix(format!("/registry/{kind}/default/")));
+    let all = Range::of(Keys::Prefix(format!("/registry/{kind}/")));
     for kept in cluster.store.list(all).await.expect("it is in memory").found.items {
         let mut object = crate::observed::json(&kept.value);
         if !change(&mut object) {

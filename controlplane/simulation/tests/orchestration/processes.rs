@@ -24,9 +24,13 @@ use crate::network::{Faults, Network};
 
 /// What each node has: few cores, so that capacity matters.
 const CPU: u32 = 4;
-/// Controllers that have nothing to do with what the user does, or need keys.
-const LEFT_OUT: [&str; 5] =
-    ["-csrsigning", "-serviceaccount-token", "-root-ca-cert-publisher", "-clusterrole-aggregation", "*"];
+/// All controllers, those that are off by default included.
+pub(crate) const EVERY_CONTROLLER: &[&str] = &["*", "bootstrapsigner", "tokencleaner"];
+/// Without those that have nothing to do with the user's actions, or need keys.
+pub(crate) const FEWER_CONTROLLERS: &[&str] =
+    &["-csrsigning", "-serviceaccount-token", "-root-ca-cert-publisher", "-clusterrole-aggregation", "*"];
+/// Room for 4,096 nodes.
+const CLUSTER_CIDR: &str = "10.240.0.0/12";
 
 /// Nobody signs anything here.
 struct NoSigner;
@@ -64,6 +68,7 @@ pub(crate) fn run_server(
     cluster: Cluster,
     faults: Arc<Faults>,
     name: &'static str,
+    enabled: &'static [&'static str],
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {
@@ -78,8 +83,8 @@ pub(crate) fn run_server(
             let options = ControllerOptions {
                 identity: name.to_owned(),
                 signer: Arc::new(NoSigner),
-                enabled: LEFT_OUT.map(str::to_owned).into(),
-                cluster_cidrs: vec!["10.244.0.0/16".to_owned()],
+                enabled: enabled.iter().map(|name| (*name).to_owned()).collect(),
+                cluster_cidrs: vec![CLUSTER_CIDR.to_owned()],
             };
             let controllers = Controllers::new(client, Arc::clone(&informers), Arc::clone(&clock), options);
             let options = SchedulerOptions { informers: Some(informers), ..SchedulerOptions::new(name) };

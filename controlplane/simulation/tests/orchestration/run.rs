@@ -12,18 +12,17 @@ use keelson_simulation::{Cluster, World, object};
 use parking_lot::Mutex;
 use serde_json::json;
 
-use crate::invariants;
+use crate::invariants::{self, Invariant};
 use crate::lead::OneLeads;
 use crate::network::Faults;
 use crate::observed::Observed;
 use crate::planted::Bug;
-use crate::processes::{run_nodes, run_server};
+use crate::processes::{EVERY_CONTROLLER, FEWER_CONTROLLERS, run_nodes, run_server};
 use crate::random::Random;
 use crate::settled::unsettled;
+use crate::subjects::{NewSubject, Subject};
 use crate::user::{DesiredState, User};
 
-/// How many nodes there are, and how many where a bug is to be found.
-const NODES: [u32; 2] = [100, 20];
 /// How much the user does.
 pub(crate) const ACTIONS: u32 = 30;
 /// By then all is as it was asked for: nodes that were silent are back, pods that were thrown off them are elsewhere.
@@ -35,8 +34,17 @@ const QUIET: Duration = Duration::from_secs(60);
 fn requests_max(nodes: u32) -> u64 {
     u64::from(nodes) * (6 + 2) + 4 * 12 * 2
 }
-/// So much never happens at one moment.
+/// So much never happens at one moment, in a cluster of 100 nodes.
 const AT_ONCE_MAX: u32 = 20_000;
+
+/// The cluster of a run.
+#[derive(Clone, Copy)]
+pub(crate) struct Setup<'a> {
+    pub(crate) nodes: u32,
+    /// The user's concerns beside Deployments, ReplicaSets, Services and nodes.
+    pub(crate) subjects: &'a [NewSubject],
+    pub(crate) planted: Option<Planted>,
+}
 
 /// What is to be found.
 #[derive(Clone, Copy, Debug)]
@@ -52,37 +60,45 @@ pub(crate) struct Planted {
 ///
 /// # Errors
 /// What was wrong, and when.
-pub(crate) fn run(seed: u64, planted: Option<Planted>) -> Result<(), String> {
+pub(crate) fn run(seed: u64, setup: Setup<'_>) -> Result<(), String> {
     let result = Arc::new(Mutex::new(Ok(())));
     let told = Arc::clone(&result);
     Cluster::run_in(World::with_seed(seed), |cluster| async move {
         let world = Arc::clone(&cluster.world);
-        let done = story(cluster, seed, planted).await;
+        let done = story(cluster, seed, setup).await;
         *told.lock() = done.map_err(|error| format!("after {:?}: {error}", world.uptime()));
     });
     result.lock().clone()
 }
 
-async fn story(cluster: Cluster, seed: u64, planted: Option<Planted>) -> Result<(), String> {
+async fn story(cluster: Cluster, seed: u64, setup: Setup<'_>) -> Result<(), String> {
+    let Setup { nodes, subjects, planted } = setup;
+    let subjects: Vec<Box<dyn Subject>> = subjects.iter().map(|new| new()).collect();
     cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
     let mut range = object("networking.k8s.io/v1", "ServiceCIDR", "kubernetes");
     range["spec"] = json!({ "cidrs": ["10.96.0.0/24"] });
     cluster.create("/apis/networking.k8s.io/v1/servicecidrs", range).await;
     let (faults, wire) = Faults::new(&cluster.world, Random::new(seed), planted.map(|planted| planted.bug));
     let observed = Arc::new(Mutex::new(Observed::default()));
-    let judge = check_invariants(cluster.clone(), Arc::clone(&faults), Arc::clone(&observed), planted);
+    let mut invariants = invariants::all();
+    invariants.push(Box::new(OneLeads::new(Arc::clone(&faults))));
+    invariants.extend(subjects.iter().flat_map(|subject| subject.invariants()));
+    invariants.retain(|one| planted.is_none_or(|planted| planted.invariant == one.name()));
+    let judge =
+        check_invariants(cluster.clone(), Arc::clone(&faults), Arc::clone(&observed), invariants, nodes);
     let processes: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     processes.push(wire);
+    let enabled = if planted.is_some() { FEWER_CONTROLLERS } else { EVERY_CONTROLLER };
     for name in ["one", "two"] {
-        processes.push(run_server(cluster.clone(), Arc::clone(&faults), name));
+        processes.push(run_server(cluster.clone(), Arc::clone(&faults), name, enabled));
     }
     if let Some(Planted { bug, .. }) = planted {
         processes.push(Box::pin(bug.run(cluster.clone())));
     }
-    let nodes = NODES[usize::from(planted.is_some())];
     processes.push(run_nodes(cluster.clone(), Arc::clone(&faults), nodes));
     let user = User { cluster, faults, observed, desired: DesiredState { nodes, ..DesiredState::default() } };
-    let asked = future::select(Box::pin(drive_user(user, planted)), Box::pin(processes.collect::<()>()));
+    let asked =
+        future::select(Box::pin(drive_user(user, subjects, planted)), Box::pin(processes.collect::<()>()));
     match future::select(Box::pin(judge), Box::pin(asked)).await {
         Either::Left((found, _)) => Err(found),
         Either::Right((Either::Left((done, _)), _)) => done,
@@ -95,11 +111,9 @@ async fn check_invariants(
     cluster: Cluster,
     faults: Arc<Faults>,
     observed: Arc<Mutex<Observed>>,
-    planted: Option<Planted>,
+    mut invariants: Vec<Box<dyn Invariant>>,
+    nodes: u32,
 ) -> String {
-    let mut invariants = invariants::all();
-    invariants.push(Box::new(OneLeads::new(Arc::clone(&faults))));
-    invariants.retain(|one| planted.is_none_or(|planted| planted.invariant == one.name()));
     let mut watch =
         cluster.store.watch(Keys::Prefix("/registry/".to_owned()), 0).await.expect("all is there");
     let (mut moment, mut count) = (Duration::ZERO, 0);
@@ -110,7 +124,7 @@ async fn check_invariants(
             (moment, count) = (cluster.world.uptime(), 0);
         }
         count += 1;
-        if count > AT_ONCE_MAX {
+        if count > AT_ONCE_MAX * nodes.div_ceil(100) {
             return format!("is quiet: {count} writes at once, the last of {:?}", change.key());
         }
         let mut observed = observed.lock();
@@ -126,13 +140,25 @@ async fn check_invariants(
 }
 
 /// Performs the user's actions, then stops.
-async fn drive_user(mut user: User, planted: Option<Planted>) -> Result<(), String> {
+async fn drive_user(
+    mut user: User,
+    mut subjects: Vec<Box<dyn Subject>>,
+    planted: Option<Planted>,
+) -> Result<(), String> {
     let world = Arc::clone(&user.cluster.world);
     world.sleep(Duration::from_secs(5)).await;
     user.begin().await;
+    for subject in &mut subjects {
+        subject.begin(&user).await;
+    }
     world.sleep(Duration::from_secs(10)).await;
     let mut is_planted = planted.is_none();
     for _ in 0..planted.map_or(ACTIONS, |planted| planted.actions) {
+        for subject in &mut subjects {
+            if user.faults.random.permille(500) {
+                subject.act(&user).await;
+            }
+        }
         user.act().await;
         if let Some(Planted { bug, .. }) = planted.filter(|_| !is_planted) {
             is_planted = bug.on_store(&user.cluster).await;
@@ -140,18 +166,29 @@ async fn drive_user(mut user: User, planted: Option<Planted>) -> Result<(), Stri
     }
     user.faults.end();
     user.relent().await;
-    let until = world.uptime() + if planted.is_some() { SETTLED_BY / 20 } else { SETTLED_BY };
-    while let Some(why) = { unsettled(&user.observed.lock(), &user.desired) } {
+    for subject in &mut subjects {
+        subject.relent(&user).await;
+    }
+    // The back-offs and windows of the subjects' controllers take minutes.
+    let is_brief = planted.is_some() && subjects.is_empty();
+    let until = world.uptime() + if is_brief { SETTLED_BY / 20 } else { SETTLED_BY };
+    while let Some(why) = any_unsettled(&user, &subjects) {
         if world.uptime() > until {
             return Err(format!("settles: {why}"));
         }
         world.sleep(Duration::from_secs(5)).await;
     }
-    quiet(&user).await
+    quiet(&user, &subjects).await
+}
+
+/// The first thing that is not as the user asked.
+fn any_unsettled(user: &User, subjects: &[Box<dyn Subject>]) -> Option<String> {
+    let observed = user.observed.lock();
+    unsettled(&observed, &user.desired).or_else(|| subjects.iter().find_map(|one| one.unsettled(&observed)))
 }
 
 /// Nothing moves any more.
-async fn quiet(user: &User) -> Result<(), String> {
+async fn quiet(user: &User, subjects: &[Box<dyn Subject>]) -> Result<(), String> {
     // The last Events and statuses are written.
     user.cluster.world.sleep(Duration::from_secs(30)).await;
     let before = user.observed.lock().writes;
@@ -166,11 +203,13 @@ async fn quiet(user: &User) -> Result<(), String> {
             observed.last
         ));
     }
-    let most = requests_max(user.desired.nodes);
+    let most =
+        requests_max(user.desired.nodes) + subjects.iter().map(|one| one.idle_requests_max()).sum::<u64>();
     if asked.values().sum::<u64>() > most {
         return Err(format!("is quiet: more than {most} requests: {asked:?}"));
     }
-    match unsettled(&observed, &user.desired) {
+    drop(observed);
+    match any_unsettled(user, subjects) {
         Some(why) => Err(format!("is quiet: {why}")),
         None => Ok(()),
     }

@@ -34,8 +34,8 @@ fn nodes(observed: &Observed, count: u32) -> Option<String> {
 
 /// No owner reference dangles.
 fn owners(observed: &Observed) -> Option<String> {
-    let is_gone =
-        |pod: &&Pod| pod.owner.as_ref().is_some_and(|(_, owner)| !observed.sets.contains_key(owner));
+    let exists = |owner: &String| observed.sets.contains_key(owner) || observed.others.contains_key(owner);
+    let is_gone = |pod: &&Pod| pod.owner.as_ref().is_some_and(|(_, owner)| !exists(owner));
     if let Some(pod) = observed.pods.values().find(is_gone) {
         return Some(format!("the owner of {} is gone", pod.name));
     }

@@ -1,0 +1,42 @@
+//! Families of controllers, each with the user's actions on its objects, its invariants, and the tests of its planted bugs.
+//!
+//! # Invariants
+//! - A subject touches only its own objects, and draws all its choices from the run's seed.
+
+use async_trait::async_trait;
+
+use crate::invariants::Invariant;
+use crate::observed::Observed;
+use crate::user::User;
+
+/// The constructor of a subject.
+pub(crate) type NewSubject = fn() -> Box<dyn Subject>;
+
+/// The subjects of a run without planted bugs.
+#[rustfmt::skip]
+pub(crate) const ALL: &[NewSubject] = &[
+];
+
+/// A family of controllers in the simulation.
+#[async_trait(?Send)]
+pub(crate) trait Subject {
+    /// The checks at every revision of the store.
+    fn invariants(&self) -> Vec<Box<dyn Invariant>>;
+
+    /// Creates the objects that every run has.
+    async fn begin(&mut self, user: &User);
+
+    /// Makes one random change.
+    async fn act(&mut self, user: &User);
+
+    /// Takes back whatever keeps the cluster from settling or from being quiet. The faults have ended by then.
+    async fn relent(&mut self, _: &User) {}
+
+    /// The first thing that is not as the user asked; none if the subject has settled.
+    fn unsettled(&self, observed: &Observed) -> Option<String>;
+
+    /// The requests of its controllers in a minute without changes.
+    fn idle_requests_max(&self) -> u64 {
+        0
+    }
+}
