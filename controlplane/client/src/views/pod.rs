@@ -49,6 +49,12 @@ pub struct PodStatus {
     pub nominated_node_name: Option<Arc<str>>,
     /// The highest restart count among the regular containers, and among the sidecars.
     pub restarts: [u32; 2],
+    /// The sum of the restart counts of all containers, init containers included.
+    pub restarts_total: u32,
+    /// The containers that have ended with a code other than 0; init containers last.
+    pub failed_containers: Arc<Vec<FailedContainer>>,
+    /// When the last of its regular containers and sidecars ended; none while one has not.
+    pub finished_at: Option<Timestamp>,
     /// Allocated and actual resources; they differ from the spec during a resize.
     pub container_resources: Arc<Vec<ContainerResources>>,
 }
@@ -155,6 +161,13 @@ pub struct ContainerResources {
     pub resources: Option<ResourceRequirements>,
 }
 
+/// A container in the state `terminated`, with an exit code other than 0.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct FailedContainer {
+    pub name: Arc<str>,
+    pub exit_code: i32,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 pub struct SchedulingGate {
     #[serde(deserialize_with = "name")]
@@ -224,7 +237,7 @@ impl Pod {
     }
 }
 
-interned!(PodSpec, Affinity, Vec<Claim>, Vec<ContainerResources>);
+interned!(PodSpec, Affinity, Vec<Claim>, Vec<ContainerResources>, Vec<FailedContainer>);
 
 #[derive(Deserialize)]
 struct RawPod {
@@ -310,8 +323,29 @@ struct ContainerStatus {
     #[serde(deserialize_with = "name")]
     name: Arc<str>,
     restart_count: i64,
+    state: ContainerState,
     allocated_resources: Option<ResourceList>,
     resources: Option<ResourceRequirements>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ContainerState {
+    terminated: Option<Terminated>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Terminated {
+    exit_code: i32,
+    finished_at: Option<Timestamp>,
+}
+
+impl ContainerStatus {
+    fn failure(&self) -> Option<FailedContainer> {
+        let exit_code = self.state.terminated?.exit_code;
+        (exit_code != 0).then(|| FailedContainer { name: Arc::clone(&self.name), exit_code })
+    }
 }
 
 impl<'de> Deserialize<'de> for Spec {
@@ -390,6 +424,13 @@ impl From<RawPod> for Pod {
         };
         let restarts =
             [most(&status.container_statuses, &|_| true), most(&status.init_container_statuses, &is_sidecar)];
+        let all = || status.container_statuses.iter().chain(&status.init_container_statuses);
+        let restarts_total = all().fold(0_i64, |sum, status| sum.saturating_add(status.restart_count));
+        let failed_containers: Vec<_> = all().filter_map(ContainerStatus::failure).collect();
+        let sidecars = status.init_container_statuses.iter().filter(|status| is_sidecar(&status.name));
+        let mut ends =
+            status.container_statuses.iter().chain(sidecars).map(|one| one.state.terminated?.finished_at);
+        let finished_at = ends.try_fold(None::<Timestamp>, |last, end| Some(last.max(Some(end?)))).flatten();
         let given = status.container_statuses.into_iter().chain(status.init_container_statuses);
         let given = given.filter(|status| status.allocated_resources.is_some() || status.resources.is_some());
         let given = given.map(|ContainerStatus { name, allocated_resources, resources, .. }| {
@@ -404,6 +445,9 @@ impl From<RawPod> for Pod {
                 start_time: status.start_time,
                 nominated_node_name: status.nominated_node_name.some(),
                 restarts,
+                restarts_total: u32::try_from(restarts_total).unwrap_or(u32::MAX),
+                failed_containers: intern(failed_containers),
+                finished_at,
                 container_resources: intern(given.collect::<Vec<_>>()),
             },
             affinity: own.affinity.map(intern),
@@ -451,5 +495,28 @@ mod tests {
         assert_eq!(claims, [("data-b", false), ("b-scratch", true)]);
         assert!(one.is_ready() && one.is_active());
         assert_eq!(one.available_at(10).unwrap().to_string(), "2026-01-02T03:04:15Z");
+    }
+
+    #[test]
+    fn a_pod_has_finished_when_its_containers_and_sidecars_have() {
+        let ended = |name: &str, code: i32, at: i64| {
+            let terminated = json!({ "exitCode": code, "finishedAt": Timestamp::from_seconds(at) });
+            json!({ "name": name, "restartCount": 2, "state": { "terminated": terminated } })
+        };
+        let status = |sidecar: serde_json::Value| {
+            let object = json!({
+                "spec": { "initContainers": [{ "name": "init" }, { "name": "side", "restartPolicy": "Always" }] },
+                "status": {
+                    "containerStatuses": [ended("main", 3, 10)],
+                    "initContainerStatuses": [ended("init", 0, 99), sidecar],
+                },
+            });
+            serde_json::from_str::<Pod>(&object.to_string()).unwrap().status
+        };
+        let all = status(ended("side", 137, 20));
+        let codes: Vec<_> = all.failed_containers.iter().map(|one| (&*one.name, one.exit_code)).collect();
+        assert_eq!(codes, [("main", 3), ("side", 137)]);
+        assert_eq!((all.finished_at, all.restarts_total), (Some(Timestamp::from_seconds(20)), 6));
+        assert_eq!(status(json!({ "name": "side", "state": { "running": {} } })).finished_at, None);
     }
 }

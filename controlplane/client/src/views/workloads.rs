@@ -175,6 +175,8 @@ pub struct JobSpec {
     /// How long it stays once it has finished; none for ever.
     pub ttl_seconds_after_finished: Option<u32>,
     pub suspend: bool,
+    /// The controller that is responsible for it; none for the built-in one.
+    pub managed_by: Option<Box<str>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -187,10 +189,14 @@ pub struct JobStatus {
 }
 
 impl Job {
+    /// Its condition `Complete` or `Failed`; none while it runs.
+    pub fn finished(&self) -> Option<&Condition> {
+        self.status.conditions.iter().find(|one| matches!(one.kind(), "Complete" | "Failed") && one.is_true())
+    }
+
     /// When it finished, well or not; none while it runs.
     pub fn finished_at(&self) -> Option<Timestamp> {
-        let is_end = |one: &&Condition| matches!(one.kind(), "Complete" | "Failed") && one.is_true();
-        self.status.conditions.iter().find(is_end)?.last_transition_time
+        self.finished()?.last_transition_time
     }
 }
 
