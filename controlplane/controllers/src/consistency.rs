@@ -14,6 +14,9 @@ use std::time::Duration;
 use keelson_client::views::{Metadata, Uid, View};
 use keelson_client::{ApiError, Cache, Client, Clock, Selector};
 use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::pod_control::may_have_succeeded;
 
 /// After this time pending writes are rechecked against the API server.
 pub(crate) const RECHECKED_AFTER: Duration = Duration::from_secs(10);
@@ -89,6 +92,19 @@ impl<T: View> ConsistencyStore<T> {
             expectations.since = self.clock.uptime();
         }
         expectations.writes.push(write);
+    }
+
+    /// Notes the outcome of a creation or update for an owner.
+    pub(crate) fn applied(&self, owner: &Uid, response: &Result<Value, ApiError>) {
+        match response {
+            Ok(stored) => {
+                let text = |field: &str| stored["metadata"][field].as_str().unwrap_or_default();
+                let version = text("resourceVersion").parse().unwrap_or_default();
+                self.wrote(owner, Write::Applied(text("name").into(), version));
+            }
+            Err(error) if may_have_succeeded(error) => self.invalidate(owner),
+            Err(_) => {}
+        }
     }
 
     /// Forces a live list before the next action, since a write's response was lost.

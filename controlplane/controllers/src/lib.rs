@@ -28,6 +28,7 @@ mod namespace;
 mod nodeipam;
 mod nodelifecycle;
 mod per_namespace;
+mod pod_control;
 mod pod_status;
 mod podgc;
 pub mod registry;

@@ -1,9 +1,18 @@
-//! Patches of pod conditions.
+//! Availability of pods, and patches of their conditions.
 //!
-//! Source: k8s.io/kubernetes `pkg/util/pod` (`PatchPodStatus`).
+//! Source: k8s.io/kubernetes `pkg/util/pod` (`PatchPodStatus`), `pkg/api/v1/pod` (`IsPodAvailable`).
 
+use keelson_client::Timestamp;
 use keelson_client::views::Pod;
 use serde_json::{Value, json};
+
+/// Whether a pod has been ready for so long.
+pub(crate) fn is_available(pod: &Pod, min_ready_seconds: u32, now: Timestamp) -> bool {
+    match min_ready_seconds {
+        0 => pod.is_ready(),
+        seconds => pod.available_at(seconds).is_some_and(|at| at <= now),
+    }
+}
 
 /// A strategic merge patch of a status that sets one condition. It names the order of all: without that the server puts what a
 /// patch has before what is there.

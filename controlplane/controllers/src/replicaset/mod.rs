@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - It never creates more active pods than desired: it acts only on a cache that has its own writes and those of the previous
-//!   leader ([`ConsistencyStore`]).
+//!   leader ([`crate::consistency`]).
 //! - Slow start: pods are created in batches that double, so that a general failure costs few requests.
 //! - Pods that nodes reject are replaced with backoff.
 //!
@@ -22,14 +22,14 @@ use keelson_client::views::{
     ReplicationController, View,
 };
 use keelson_client::{
-    ApiError, Cache, Client, Clock, Controller, DeleteOptions, Event, EventRecorder, EventType, Resource,
-    Selector, WorkQueue,
+    ApiError, Cache, Client, Clock, Controller, Event, EventType, Resource, Selector, WorkQueue,
 };
 use serde_json::{Value, json};
 
 use crate::Context;
-use crate::consistency::{ConsistencyStore, RECHECKED_AFTER, Write};
+use crate::consistency::RECHECKED_AFTER;
 use crate::controller_ref::{Orphans, claim, reference};
+use crate::pod_control::{PodControl, current, pod_from_template, slow_start};
 use status::Status;
 
 const WORKERS: usize = 5;
@@ -37,8 +37,6 @@ const WORKERS: usize = 5;
 const BURST_REPLICAS: usize = 500;
 /// A sync scans all pods of a set, so pod events are batched the longer, the more pods there are.
 const DEBOUNCE_PER_POD: Duration = Duration::from_micros(50);
-/// The longest name that an object can have.
-const NAME_MAX: usize = 253;
 
 /// A ReplicaSet or a ReplicationController.
 pub(crate) trait Replicated: View {
@@ -91,11 +89,10 @@ replicated!(ReplicationController, "replication-controller", false);
 pub(crate) struct ReplicaSetController<T> {
     client: Client,
     clock: Arc<dyn Clock>,
-    events: EventRecorder,
+    control: PodControl,
     sets: Cache<T>,
     pods: Cache<Pod>,
     orphans: Orphans,
-    consistency: ConsistencyStore<Pod>,
     queue: WorkQueue<NamespacedName>,
 }
 
@@ -122,12 +119,11 @@ impl<T: Replicated> ReplicaSetController<T> {
     pub(crate) fn new(context: &Context) -> ReplicaSetController<T> {
         let pods = context.informers.cache();
         ReplicaSetController {
-            events: EventRecorder::new(&context.client, &context.clock, T::COMPONENT),
+            control: PodControl::new(context, T::COMPONENT, &pods),
             client: context.client.clone(),
             clock: Arc::clone(&context.clock),
             sets: context.informers.cache(),
             orphans: Orphans::default(),
-            consistency: ConsistencyStore::new(&context.client, &context.clock, &pods),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
             pods,
         }
@@ -179,12 +175,12 @@ impl<T: Replicated> ReplicaSetController<T> {
             return Ok(Some(Ok(())));
         }
         if let (Step::Create(_), Some(next)) = (step, rejected::next_attempt(pods, ended, now)) {
-            self.record_event(set, EventType::Warning, "BackOff", "Back-off creating pods that nodes reject")
-                .await;
+            let message = "Back-off creating pods that nodes reject";
+            self.control.events.event(&**set, EventType::Warning, "BackOff", message).await;
             self.queue.add_after(set.metadata().key(), next.since(now));
             return Ok(Some(Ok(())));
         }
-        if !self.consistency.ensure_ready(set.metadata(), selector).await? {
+        if !self.control.consistency.ensure_ready(set.metadata(), selector).await? {
             return Ok(None);
         }
         match step {
@@ -193,103 +189,16 @@ impl<T: Replicated> ReplicaSetController<T> {
             Step::Delete(count) => {
                 let related = self.related(set);
                 let pods = ranking::pods_to_delete(pods.to_vec(), &related, count, now);
-                let deleted = future::join_all(pods.iter().map(|pod| self.delete_pod(set, pod))).await;
+                let deleted = future::join_all(pods.iter().map(|pod| self.control.delete(&**set, pod))).await;
                 Ok(Some(deleted.into_iter().collect()))
             }
         }
     }
 
     async fn create(&self, set: &Arc<T>, count: usize) -> Result<Option<Result<(), ApiError>>, ApiError> {
-        let Metadata { namespace, name, uid, generation, .. } = set.metadata();
-        let Some(whole) = self.client.find::<Value>(&T::path(namespace, name)).await? else {
-            return Ok(None);
-        };
-        if whole["metadata"]["uid"] != uid.to_string() || whole["metadata"]["generation"] != *generation {
-            // Its next event is on the way.
-            return Ok(None);
-        }
-        let pod = pod(&whole["spec"]["template"], name, &reference(&**set));
-        Ok(Some(slow_start(count, || self.create_pod(set, &pod)).await))
-    }
-
-    async fn create_pod(&self, set: &Arc<T>, pod: &Value) -> Result<(), ApiError> {
-        let Metadata { namespace, uid, .. } = set.metadata();
-        if pod["metadata"]["labels"].as_object().is_none_or(serde_json::Map::is_empty) {
-            return Err(ApiError::new("unable to create pods, no labels"));
-        }
-        match self.client.create(&Pod::path(namespace, ""), pod).await {
-            Ok(created) => {
-                let name = created["metadata"]["name"].as_str().unwrap_or_default();
-                let version =
-                    created["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
-                self.consistency.wrote(uid, Write::Applied(name.into(), version.unwrap_or_default()));
-                self.record_event(
-                    set,
-                    EventType::Normal,
-                    "SuccessfulCreate",
-                    &format!("Created pod: {name}"),
-                )
-                .await;
-                Ok(())
-            }
-            Err(error) if error.is_namespace_terminating() => Ok(()),
-            Err(error) => {
-                if may_have_succeeded(&error) {
-                    self.consistency.invalidate(uid);
-                }
-                self.record_event(
-                    set,
-                    EventType::Warning,
-                    "FailedCreate",
-                    &format!("Error creating: {error}"),
-                )
-                .await;
-                Err(error)
-            }
-        }
-    }
-
-    async fn delete_pod(&self, set: &Arc<T>, pod: &Pod) -> Result<(), ApiError> {
-        let Metadata { namespace, name, uid, .. } = &pod.metadata;
-        let options = DeleteOptions { uid: Some(uid.clone()), ..Default::default() };
-        let done = self.client.delete(&Pod::path(namespace, name), &options).await;
-        let gone =
-            || self.consistency.wrote(&set.metadata().uid, Write::Deleted(Arc::clone(name), uid.clone()));
-        match done {
-            Ok(()) => {
-                gone();
-                self.record_event(
-                    set,
-                    EventType::Normal,
-                    "SuccessfulDelete",
-                    &format!("Deleted pod: {name}"),
-                )
-                .await;
-                Ok(())
-            }
-            // Deleted already, and perhaps recreated.
-            Err(error) if error.is_not_found() || error.is_conflict() => {
-                gone();
-                Ok(())
-            }
-            Err(error) => {
-                if may_have_succeeded(&error) {
-                    self.consistency.invalidate(&set.metadata().uid);
-                }
-                self.record_event(
-                    set,
-                    EventType::Warning,
-                    "FailedDelete",
-                    &format!("Error deleting: {error}"),
-                )
-                .await;
-                Err(ApiError { message: format!("unable to delete pods: {error}"), ..error })
-            }
-        }
-    }
-
-    async fn record_event(&self, set: &Arc<T>, kind: EventType, reason: &str, message: &str) {
-        self.events.event(&**set, kind, reason, message).await;
+        let Some(whole) = current(&self.client, &**set).await? else { return Ok(None) };
+        let pod = pod_from_template(&whole["spec"]["template"], &set.metadata().name, &reference(&**set));
+        Ok(Some(slow_start(0..count, |_| self.control.create(&**set, &pod)).await))
     }
 
     async fn update_status(&self, set: &Arc<T>, status: &Status) -> Result<(), ApiError> {
@@ -353,39 +262,6 @@ impl<T: Replicated> ReplicaSetController<T> {
     }
 }
 
-/// Whether a request may have been done although it failed.
-fn may_have_succeeded(error: &ApiError) -> bool {
-    error.code == 0 || error.code >= 500
-}
-
-/// Calls `create` `count` times in batches of 1, 2, 4, ..., and stops after the first batch with a failure.
-async fn slow_start<F>(count: usize, create: impl Fn() -> F) -> Result<(), ApiError>
-where
-    F: Future<Output = Result<(), ApiError>>,
-{
-    let (mut left, mut batch) = (count, 1);
-    while left > 0 {
-        let size = batch.min(left);
-        let created: Vec<_> = future::join_all((0..size).map(|_| create())).await;
-        created.into_iter().collect::<Result<(), ApiError>>()?;
-        left -= size;
-        batch *= 2;
-    }
-    Ok(())
-}
-
-/// A pod of a template, for the owner of a name.
-fn pod(template: &Value, name: &str, owner: &OwnerReference) -> Value {
-    let prefix = if name.len() < NAME_MAX { format!("{name}-") } else { name.to_owned() };
-    let mut metadata = json!({ "generateName": prefix, "ownerReferences": [owner] });
-    for field in ["labels", "annotations", "finalizers"] {
-        if let Some(value) = template["metadata"].get(field) {
-            metadata[field] = value.clone();
-        }
-    }
-    json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"] })
-}
-
 impl<T: Replicated> Controller for ReplicaSetController<T> {
     fn watches(&self, resource: &Resource) -> bool {
         let [group, _, name, _] = T::RESOURCE;
@@ -404,7 +280,7 @@ impl<T: Replicated> Controller for ReplicaSetController<T> {
                 }
             }
             Event::Applied { new, .. } => self.queue.add(new.metadata().key()),
-            Event::Deleted(set) => self.consistency.clear(&set.metadata().uid),
+            Event::Deleted(set) => self.control.consistency.clear(&set.metadata().uid),
             Event::Synced => {}
         }
     }
@@ -416,10 +292,6 @@ impl<T: Replicated> Controller for ReplicaSetController<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
-    use futures::FutureExt;
-
     use super::*;
 
     #[test]
@@ -428,35 +300,5 @@ mod tests {
             .map(|(active, wanted)| Step::new(active, wanted));
         let (create, delete) = (Step::Create, Step::Delete);
         assert_eq!(steps, [Step::Nothing, create(2), delete(2), create(500), delete(500), Step::Nothing]);
-    }
-
-    #[test]
-    fn what_fails_for_all_is_tried_by_few() {
-        let (tried, allowed) = (Cell::new(0), Cell::new(usize::MAX));
-        let create = || {
-            tried.set(tried.get() + 1);
-            future::ready(if tried.get() > allowed.get() { Err(ApiError::new("full")) } else { Ok(()) })
-        };
-        assert_eq!(slow_start(100, create).now_or_never(), Some(Ok(())));
-        assert_eq!(tried.replace(0), 100);
-        allowed.set(4);
-        assert!(slow_start(100, create).now_or_never().unwrap().is_err());
-        assert_eq!(tried.get(), 1 + 2 + 4, "the batch in which one failed is the last");
-    }
-
-    #[test]
-    fn a_pod_has_what_its_template_says() {
-        let template = json!({ "metadata": { "name": "no", "labels": { "a": "b" } }, "spec": { "x": 1 } });
-        let created = pod(&template, "web", &OwnerReference::default());
-        assert_eq!(
-            (&created["metadata"]["generateName"], &created["spec"]["x"]),
-            (&json!("web-"), &json!(1))
-        );
-        assert_eq!(
-            (&created["metadata"]["labels"]["a"], &created["metadata"]["name"]),
-            (&json!("b"), &Value::Null)
-        );
-        let long = "x".repeat(NAME_MAX);
-        assert_eq!(pod(&template, &long, &OwnerReference::default())["metadata"]["generateName"], long);
     }
 }

@@ -14,6 +14,7 @@ use keelson_client::{ApiError, Timestamp};
 use serde_json::{Value, json};
 
 use super::Replicated;
+use crate::pod_status::is_available;
 
 const FAILURE: &str = "ReplicaFailure";
 
@@ -132,13 +133,5 @@ impl Status {
         if !all.is_empty() {
             fields.insert("conditions".to_owned(), conditions.into());
         }
-    }
-}
-
-/// Whether a pod has been ready for so long.
-fn is_available(pod: &Pod, min_ready_seconds: u32, now: Timestamp) -> bool {
-    match min_ready_seconds {
-        0 => pod.is_ready(),
-        seconds => pod.available_at(seconds).is_some_and(|at| at <= now),
     }
 }
