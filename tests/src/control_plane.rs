@@ -112,9 +112,14 @@ impl ControlPlane {
     /// # Panics
     /// As [`Self::start`].
     pub fn start_with(beside: Beside) -> Option<Self> {
+        Self::start_beside(beside, &[])
+    }
+
+    /// As [`Self::start_with`], with more flags.
+    pub fn start_beside(beside: Beside, flags: &[String]) -> Option<Self> {
         let program = Program::Keelson.require()?;
         beside.prepare()?;
-        Some(Self::start_on(program, beside, |_| {}))
+        Some(Self::launch(program, [&beside.flags(), flags].concat(), |_| {}))
     }
 
     /// As [`Self::start`], with more flags.

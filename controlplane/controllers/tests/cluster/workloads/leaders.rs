@@ -2,43 +2,14 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures::future;
-use http::{Method, Request, Response};
-use keelson_client::{Api, ApiError, Body};
 use parking_lot::Mutex;
 use serde_json::json;
 
 use super::stage::{beside, image, stage, workload};
+use crate::faulty::Mortal;
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const WEB: &str = "/apis/apps/v1/namespaces/default/deployments/web";
-
-/// The API to a process that dies after some writes of workloads.
-struct Mortal {
-    api: Arc<dyn Api>,
-    writes_left: Mutex<usize>,
-}
-
-#[async_trait]
-impl Api for Mortal {
-    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
-        let path = request.uri().path();
-        let is_counted = request.method() != Method::GET
-            && ["/pods", "/replicasets", "/deployments"].iter().any(|name| path.contains(name));
-        let is_dead = {
-            let mut left = self.writes_left.lock();
-            let is_dead = *left == 0;
-            *left = left.saturating_sub(usize::from(is_counted));
-            is_dead
-        };
-        if is_dead {
-            return future::pending().await;
-        }
-        self.api.round_trip(request).await
-    }
-}
 
 #[test]
 fn a_new_leader_between_any_two_writes_doubles_no_pod() {

@@ -2,15 +2,11 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures::StreamExt;
-use http::{Request, Response};
-use keelson_client::{Api, ApiError, Body};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::stage::{BROKEN, Stage, beside, play, stage, workload};
+use crate::faulty::Held;
 
 const SETS: &str = "/apis/apps/v1/namespaces/default/replicasets";
 const CONTROLLERS: &str = "/api/v1/namespaces/default/replicationcontrollers";
@@ -175,34 +171,6 @@ fn a_set_says_why_it_cannot_make_pods_and_goes_on_when_it_can() {
             (5, &Value::Null)
         );
     });
-}
-
-/// The API to somebody who is told nothing of pods while it is closed.
-struct Held {
-    api: Arc<dyn Api>,
-    is_open: watch::Receiver<bool>,
-}
-
-#[async_trait]
-impl Api for Held {
-    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
-        let is_held = request.uri().path() == "/api/v1/pods";
-        let answer = self.api.round_trip(request).await?;
-        let is_open = self.is_open.clone();
-        Ok(answer.map(|body| match body {
-            Body::Stream(pieces) if is_held => {
-                let wait = move |piece| {
-                    let mut is_open = is_open.clone();
-                    async move {
-                        is_open.wait_for(|is_open| *is_open).await.expect("the story goes on");
-                        piece
-                    }
-                };
-                Body::Stream(pieces.then(wait).boxed())
-            }
-            body => body,
-        }))
-    }
 }
 
 /// k/k#129795: upstream's expectations end after five minutes, and then all pods are made again.
