@@ -119,7 +119,7 @@ pub(crate) async fn claim<O: View, T: View>(
 }
 
 /// Rechecks with a live read that the owner is not being deleted: the garbage collector may be about to orphan its dependents.
-async fn can_adopt<O: View>(client: &Client, owner: &O) -> Result<(), ApiError> {
+pub(crate) async fn can_adopt<O: View>(client: &Client, owner: &O) -> Result<(), ApiError> {
     let known = owner.metadata();
     let fresh = client.get_metadata(&O::path(&known.namespace, &known.name)).await?;
     let (namespace, name, kind) = (&known.namespace, &known.name, O::RESOURCE[3]);

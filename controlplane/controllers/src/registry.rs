@@ -14,12 +14,14 @@ use crate::Context;
 use crate::bootstrap::{BootstrapSigner, TokenCleaner};
 use crate::certificates::{CsrApproving, CsrCleaner, CsrSigning};
 use crate::clusterrole_aggregation::ClusterRoleAggregation;
+use crate::cronjob::CronJobController;
 use crate::deployment::DeploymentController;
 use crate::disruption::Disruption;
 use crate::endpoint::EndpointsController;
 use crate::endpointslice::EndpointSliceController;
 use crate::endpointslicemirroring::EndpointSliceMirroringController;
 use crate::garbage_collector::GarbageCollector;
+use crate::job::JobController;
 use crate::namespace::NamespaceController;
 use crate::nodeipam::NodeIpam;
 use crate::nodelifecycle::NodeLifecycle;
@@ -93,6 +95,8 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(CsrSigning::new(context))),
     entry("clusterrole-aggregation-controller", "clusterrole-aggregation", true, "clusterrole-aggregation-controller",
         |context| Arc::new(ClusterRoleAggregation::new(context))),
+    yielding("cronjob-controller", "cronjob", "cronjob-controller",
+        |context| Arc::new(CronJobController::new(context))),
     yielding("deployment-controller", "deployment", "deployment-controller",
         |context| Arc::new(DeploymentController::new(context))),
     dynamic("disruption-controller", "disruption", "disruption-controller",
@@ -105,6 +109,8 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(EndpointSliceMirroringController::new(context))),
     dynamic("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
         |context| Arc::new(GarbageCollector::new(context))),
+    yielding("job-controller", "job", "job-controller",
+        |context| Arc::new(JobController::new(context))),
     entry("legacy-serviceaccount-token-cleaner-controller", "legacy-service-account-token-cleaner", true,
         "legacy-service-account-token-cleaner", |context| Arc::new(LegacyTokenCleaner::new(context))),
     dynamic("namespace-controller", "namespace", "namespace-controller",

@@ -56,6 +56,7 @@ pub static TARGETS: &[Target] = &[
     targets::ctl_lines::TARGET,
     targets::redaction::TARGET,
     targets::patterns::TARGET,
+    targets::schedules::TARGET,
     targets::container_logs::TARGET,
 ];
 

@@ -16,6 +16,7 @@ pub mod peer_messages;
 pub mod proxy_settings;
 pub mod redaction;
 pub mod requests;
+pub mod schedules;
 pub mod settings;
 pub mod tokens;
 pub mod transactions;
