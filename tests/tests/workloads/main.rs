@@ -6,6 +6,7 @@
 
 mod counterparts;
 mod deployments;
+mod jobs;
 mod leaders;
 mod observed;
 mod scheduling;

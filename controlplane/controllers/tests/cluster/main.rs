@@ -1,5 +1,6 @@
 //! Controllers at work in a cluster in memory, whose time passes only when nothing else is left to do.
 
+mod batch;
 mod faulty;
 mod garbage;
 mod leader;

@@ -11,6 +11,7 @@ macro_rules! stories {
     };
 }
 
+mod jobs;
 mod settled;
 
 use std::collections::BTreeSet;
@@ -85,7 +86,7 @@ const OTHERS: [Other; 3] = [
 ];
 
 /// Controllers that did not run when the first stories were recorded: these make the pods of workloads themselves.
-const WORKLOADS: [&str; 3] = ["deployment", "replicaset", "replicationcontroller"];
+const WORKLOADS: [&str; 4] = ["deployment", "job", "replicaset", "replicationcontroller"];
 
 pub(crate) const STORIES: &str = stories!("controllers.json");
 

@@ -54,11 +54,36 @@ pub(super) fn all() -> Vec<Need> {
         of_services_and_nodes(),
         of_namespaces(),
         of_workloads(),
+        of_batch(),
         of_storage_and_network(),
         of_access(),
         of_tokens(),
     ];
     needs.into_iter().flatten().collect()
+}
+
+/// Jobs and CronJobs.
+fn of_batch() -> Vec<Need> {
+    let batch = "/apis/batch/v1/namespaces/default";
+    let containers = json!([{ "name": "c", "image": "i" }]);
+    let job = json!({ "template": { "spec": { "restartPolicy": "Never", "containers": containers } } });
+    let cron_job = json!({ "schedule": "* * * * *", "jobTemplate": { "spec": job } });
+    vec![
+        need(
+            ("job-controller", "clusterroles/system:controller:job-controller"),
+            ("pods", "create"),
+            [post(format!("{batch}/jobs"), with(object("batch/v1", "Job", "j"), "spec", job))],
+            format!("{batch}/jobs/j"),
+            |job| job["status"]["active"] == 1,
+        ),
+        need(
+            ("cronjob-controller", "clusterroles/system:controller:cronjob-controller"),
+            ("jobs", "create"),
+            [post(format!("{batch}/cronjobs"), with(object("batch/v1", "CronJob", "c"), "spec", cron_job))],
+            format!("{batch}/cronjobs/c"),
+            |cron_job| cron_job["status"]["lastScheduleTime"].is_string(),
+        ),
+    ]
 }
 
 /// Where services lead, and what nodes are given and told.
