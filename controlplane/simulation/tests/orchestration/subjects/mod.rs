@@ -3,6 +3,8 @@
 //! # Invariants
 //! - A subject touches only its own objects, and draws all its choices from the run's seed.
 
+mod jobs;
+
 use async_trait::async_trait;
 
 use crate::invariants::Invariant;
@@ -15,6 +17,7 @@ pub(crate) type NewSubject = fn() -> Box<dyn Subject>;
 /// The subjects of a run without planted bugs.
 #[rustfmt::skip]
 pub(crate) const ALL: &[NewSubject] = &[
+    || Box::new(jobs::Jobs::default()),
 ];
 
 /// A family of controllers in the simulation.
