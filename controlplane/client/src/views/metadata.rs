@@ -1,8 +1,8 @@
 //! Object metadata, owner references, labels and object keys.
 //!
 //! # Invariants
-//! - Only `kubernetes.io` annotations are cached, without `last-applied-configuration`: no controller reads others, and they can
-//!   be larger than the object.
+//! - Only `kubernetes.io` and `network.keelson.dev` annotations are cached, without `last-applied-configuration`: no controller
+//!   reads others, and they can be larger than the object.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1`.
 
@@ -35,7 +35,7 @@ pub struct Metadata {
     pub deletion_grace_period_seconds: Option<u64>,
     #[serde(deserialize_with = "shared")]
     pub labels: Arc<Labels>,
-    /// Only those under `kubernetes.io`.
+    /// Only those under `kubernetes.io` and `network.keelson.dev`.
     #[serde(deserialize_with = "annotations")]
     pub annotations: Arc<Labels>,
     #[serde(deserialize_with = "shared")]
@@ -240,13 +240,14 @@ impl<'de> Deserialize<'de> for Labels {
 }
 
 fn annotations<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Labels>, D::Error> {
-    from.deserialize_any(Entries(is_of_kubernetes)).map(intern)
+    from.deserialize_any(Entries(is_cached)).map(intern)
 }
 
 /// Whether a controller may decide by an annotation.
-fn is_of_kubernetes(key: &str) -> bool {
+fn is_cached(key: &str) -> bool {
     let (domain, name) = key.split_once('/').unwrap_or_default();
-    (domain == "kubernetes.io" || domain.ends_with(".kubernetes.io")) && name != "last-applied-configuration"
+    let is_known = matches!(domain, "kubernetes.io" | "network.keelson.dev");
+    (is_known || domain.ends_with(".kubernetes.io")) && name != "last-applied-configuration"
 }
 
 /// Reads those entries of a map whose names are wanted.
