@@ -11,7 +11,7 @@
 #   tests/peers/build.sh etcd ...   only the named ones: etcd etcdctl etcdutl go-client rust-client promql promtool python
 #                                   kube-codec kube-testdata kube-apiserver kube-controller-manager kube-scheduler kubectl
 #                                   kubectl-1.25 kubectl-1.29 kube-peer kube-go-client kube-rust-client kube-agent kube-envtest
-#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy node-tools
+#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy coredns node-tools
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -204,6 +204,25 @@ END
   echo "$folder"
 }
 
+# CoreDNS as conda-forge has built it. Only the recorder of the DNS comparison needs it.
+fetch_coredns() {
+  local version=1.8.4 folder new
+  folder=$cache/coredns-$version
+  if [[ ! -x $folder/coredns ]]; then
+    echo "fetching coredns $version" >&2
+    new=$(mktemp -d "$folder.XXXXXX")
+    if ! micromamba create -q -y --no-deps -p "$new/conda" -c conda-forge "coredns==$version" >&2; then
+      rm -rf "$new"
+      echo "coredns could not be fetched: install micromamba, or set KEELSON_TEST_COREDNS to the program" >&2
+      exit 1
+    fi
+    mkdir -p "$folder"
+    mv "$new/conda/bin/coredns" "$folder/"
+    rm -rf "$new"
+  fi
+  echo "$folder/coredns"
+}
+
 # A virtual environment that holds the Python clients, keyed by the content of the requirements file.
 build_python() {
   local requirements=$tests/clients/python/requirements.txt key folder
@@ -242,6 +261,7 @@ build() {
     kube-testdata) build_kube_testdata ;;
     python) build_python ;;
     node-tools) build_node_tools ;;
+    coredns) fetch_coredns ;;
     *) echo "unknown peer: $1" >&2; exit 2 ;;
   esac
 }

@@ -8,6 +8,8 @@
 //! Source: Kubernetes DNS-Based Service Discovery, schema 1.1.0; CoreDNS's plugins `kubernetes`, `forward` and `cache`.
 
 mod cache;
+#[cfg(test)]
+mod coredns_test;
 mod forward;
 mod index;
 mod listen;
@@ -16,7 +18,7 @@ mod responder;
 mod testing;
 mod zone;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use futures::future;
@@ -60,6 +62,21 @@ impl Server {
             future::join_all(self.subscriptions.iter().map(Subscription::synced)).await;
             self.responder.zone.write().is_synced = true;
         };
-        future::join3(synced, listen::udp(&self.responder, udp), listen::tcp(&self.responder, tcp)).await;
+        future::join(synced, self.serve_only(udp, tcp, &|_| true)).await;
+    }
+
+    /// Answers the clients that `is_allowed` accepts on further sockets, beside [`Server::serve`]; never returns. Others get no
+    /// response, so that an address which strangers can reach is no open resolver.
+    pub async fn serve_only(
+        &self,
+        udp: UdpSocket,
+        tcp: TcpListener,
+        is_allowed: &(dyn Fn(IpAddr) -> bool + Sync),
+    ) {
+        future::join(
+            listen::udp(&self.responder, udp, is_allowed),
+            listen::tcp(&self.responder, tcp, is_allowed),
+        )
+        .await;
     }
 }

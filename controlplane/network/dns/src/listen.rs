@@ -5,6 +5,7 @@
 //! - Connections and waiting questions are bounded, and so are the descriptors that pods can make the agent hold.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +29,11 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The pause after a failed socket call; without descriptors the next one would fail at once.
 const RETRY: Duration = Duration::from_millis(100);
 
-pub(crate) async fn udp(responder: &Arc<Responder>, socket: UdpSocket) {
+pub(crate) async fn udp(
+    responder: &Arc<Responder>,
+    socket: UdpSocket,
+    is_allowed: &(dyn Fn(IpAddr) -> bool + Sync),
+) {
     let (socket, slots) = (Arc::new(socket), Arc::new(Semaphore::new(PENDING_MAX)));
     let mut buffer = vec![0; 4096];
     loop {
@@ -36,6 +41,9 @@ pub(crate) async fn udp(responder: &Arc<Responder>, socket: UdpSocket) {
             responder.clock.sleep(RETRY).await;
             continue;
         };
+        if !is_allowed(client.ip()) {
+            continue;
+        }
         let response = match responder.begin(&buffer[..size], Transport::Udp) {
             Outcome::Ignored => continue,
             Outcome::Response(response) => response,
@@ -56,13 +64,20 @@ pub(crate) async fn udp(responder: &Arc<Responder>, socket: UdpSocket) {
     }
 }
 
-pub(crate) async fn tcp(responder: &Arc<Responder>, listener: TcpListener) {
+pub(crate) async fn tcp(
+    responder: &Arc<Responder>,
+    listener: TcpListener,
+    is_allowed: &(dyn Fn(IpAddr) -> bool + Sync),
+) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, client)) = listener.accept().await else {
             responder.clock.sleep(RETRY).await;
             continue;
         };
+        if !is_allowed(client.ip()) {
+            continue;
+        }
         let responder = Arc::clone(responder);
         tokio::spawn(async move {
             connection(&responder, stream).await;
@@ -118,7 +133,7 @@ pub(crate) async fn write_frame(stream: &mut (impl AsyncWrite + Unpin), message:
 
 #[cfg(test)]
 mod tests {
-    use std::net::{IpAddr, SocketAddr};
+    use std::net::SocketAddr;
 
     use hickory_proto::op::{Message, ResponseCode};
     use hickory_proto::rr::{Record, RecordType};
@@ -137,9 +152,13 @@ mod tests {
         }
     }
 
+    /// A server for clients at 127.0.0.1.
     async fn start(upstreams: &[SocketAddr]) -> SocketAddr {
         let ((socket, listener, address), responder) = (sockets().await, Arc::new(responder(upstreams)));
-        tokio::spawn(async move { tokio::join!(udp(&responder, socket), tcp(&responder, listener)) });
+        let is_allowed = |client: IpAddr| client == IpAddr::from([127, 0, 0, 1]);
+        tokio::spawn(async move {
+            tokio::join!(udp(&responder, socket, &is_allowed), tcp(&responder, listener, &is_allowed))
+        });
         address
     }
 
@@ -219,6 +238,22 @@ mod tests {
         }
         let response = Message::from_vec(&read_frame(&mut stream).await.unwrap()).unwrap();
         assert_eq!(response.answers.len(), 100);
+    }
+
+    #[tokio::test]
+    async fn a_stranger_gets_no_response() {
+        let (server, name) = (start(&[]).await, "web.shop.svc.cluster.local.");
+        let question = request(name, RecordType::A).to_vec().unwrap();
+        let stranger = std::net::UdpSocket::bind("127.0.0.2:0").unwrap();
+        stranger.set_nonblocking(true).and(stranger.send_to(&question, server)).unwrap();
+        // Questions are answered in order.
+        assert_eq!(answer_at(send(server, name).await).await, "NoError 10.96.0.20");
+        assert!(stranger.recv(&mut [0; 512]).is_err());
+
+        let stranger = tokio::net::TcpSocket::new_v4().unwrap();
+        stranger.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        let mut stream = stranger.connect(server).await.unwrap();
+        assert!(write_frame(&mut stream, &question).await.and(read_frame(&mut stream).await).is_err());
     }
 
     #[tokio::test]
