@@ -24,10 +24,11 @@ use super::{ConfigError, DEBUG_VERBOSITY};
 /// The tenth address of the default Service range, as with kubeadm.
 const CLUSTER_DNS: [u8; 4] = [10, 96, 0, 10];
 /// The flags that have no meaning with another runtime.
-const OF_OWN_RUNTIME: [&str; 7] = [
+const OF_OWN_RUNTIME: [&str; 8] = [
     "state-dir",
     "pod-network",
     "service-proxy",
+    "host-routes",
     "containerd-bin-dir",
     "cluster-cidr",
     "local-image-engines",
@@ -133,7 +134,7 @@ pub(crate) fn command() -> Command {
         ])
         .after_help(
             "Needs root. Without --container-runtime-endpoint the agent runs a containerd of its own, with the built-in pod \
-             network, service proxy and DNS for a cluster of one node. With it, those are the cluster's, as for a kubelet.\n\n\
+             network, service proxy and DNS. With it, those are the cluster's, as for a kubelet.\n\n\
              Stopping the agent stops no container.\n\nExample:\n  keelson agent --kubeconfig=/etc/kubernetes/kubelet.conf \
              --cluster-dns=10.96.0.10 \\\n    --container-runtime-endpoint=unix:///run/containerd/containerd.sock",
         )
@@ -168,7 +169,7 @@ fn node() -> [Arg; 6] {
     ]
 }
 
-fn runtime() -> [Arg; 12] {
+fn runtime() -> [Arg; 13] {
     [
         flag(
             "container-runtime-endpoint",
@@ -211,6 +212,10 @@ fn runtime() -> [Arg; 12] {
             "The built-in CNI plugin; auto yields to another configuration in cni/net.d of --root-dir",
         ),
         switch("service-proxy", "The built-in service proxy; auto yields to a kube-proxy on this machine"),
+        switch(
+            "host-routes",
+            "Plain routes to the pods of nodes in the same subnet, instead of VXLAN; auto tests whether the link carries them",
+        ),
         list(
             flag(
                 "cluster-cidr",
@@ -382,6 +387,7 @@ fn read_runtime(matches: &ArgMatches) -> Result<RuntimeOptions, ConfigError> {
             bin_dir: one(matches, "containerd-bin-dir"),
             pod_network: value(matches, "pod-network"),
             service_proxy: value(matches, "service-proxy"),
+            host_routes: value(matches, "host-routes"),
             cluster_cidrs: all(matches, "cluster-cidr"),
             local_image_engines: all(matches, "local-image-engines"),
             local_image_user: one(matches, "local-image-user"),

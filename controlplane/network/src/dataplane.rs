@@ -12,13 +12,16 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use keelson_client::Event;
 use keelson_client::views::{Node, Object, Service};
+use serde_json::Value;
 
 use crate::error::{Context, Error};
 use crate::host::{self, Changes, firewall, sysctl};
 use crate::ip::{Family, parse_ranges};
 use crate::netlink::conntrack;
-use crate::netlink::route::{LOOPBACK, Route, Routing};
+use crate::netlink::route::{self, LOOPBACK, Route, Routing};
 use crate::nftables::{Nftables, TableId};
+use crate::nodes::probe::Finding;
+use crate::nodes::{Kernel, Nodes, Peer};
 use crate::options::{Options, Switch};
 use crate::pods::{Pods, ROUTE_METRIC, Settings, conflist};
 use crate::proxy::health::HealthCheck;
@@ -31,7 +34,7 @@ const MTU_DEFAULT: u32 = 1500;
 pub(crate) enum Depth {
     /// The changed Services.
     Services,
-    /// Addresses, routes, settings, foreign rules and the pod network.
+    /// Addresses, routes, settings, foreign rules, the pod network and the other nodes.
     Machine,
     /// Each element of the proxy's tables.
     Everything,
@@ -53,6 +56,9 @@ pub(crate) struct Dataplane {
     objects: Objects,
     /// Its last known state, which outlives a deletion.
     node: Option<Arc<Node>>,
+    nodes: Nodes,
+    /// This node as the others shall see it; none before the first sync.
+    own: Option<Peer>,
     service_ranges: Vec<IpNet>,
     /// The depth that the next sync needs.
     depth: Depth,
@@ -71,6 +77,7 @@ pub(crate) struct Dataplane {
 /// The result of looking at the machine.
 struct Survey {
     host: Host,
+    own: Peer,
     /// Whether our CNI configuration is wanted.
     has_pod_network: bool,
 }
@@ -85,6 +92,8 @@ impl Dataplane {
             options,
             objects: Objects::default(),
             node: None,
+            nodes: Nodes::default(),
+            own: None,
             service_ranges: Vec::new(),
             depth: Depth::Everything,
             addresses: BTreeMap::new(),
@@ -104,11 +113,44 @@ impl Dataplane {
     /// Takes a change of a Service, an EndpointSlice or the own Node.
     pub(crate) fn observe(&mut self, event: &Event) {
         self.objects.observe(event);
-        if let Event::Applied { new: Object::Node(node), .. } = event
-            && self.node.replace(Arc::clone(node)).is_none_or(|old| facts(&old) != facts(node))
-        {
+        let Event::Applied { new: Object::Node(node), .. } = event else { return };
+        let old = self.node.replace(Arc::clone(node));
+        let is_same = |old: &Node| facts(old) == facts(node) && old.spec.provider_id == node.spec.provider_id;
+        if self.nodes.observe_own(old.as_deref(), node) || !old.as_deref().is_some_and(is_same) {
             self.require(Depth::Machine);
         }
+    }
+
+    /// Takes an event of the watch of all Nodes.
+    pub(crate) fn observe_nodes(&mut self, event: &Event) {
+        if self.nodes.observe(event) {
+            self.require(Depth::Machine);
+        }
+    }
+
+    /// Takes a failed probe.
+    pub(crate) fn learn(&mut self, finding: &Finding) {
+        let warning = self.nodes.learn(finding, self.options.host_routes).zip(self.node.clone());
+        self.warnings.extend(warning.map(|((reason, message), node)| Warning {
+            about: Object::Node(node),
+            reason,
+            message,
+        }));
+        self.require(Depth::Machine);
+    }
+
+    pub(crate) fn nodes(&self) -> &Nodes {
+        &self.nodes
+    }
+
+    /// Whether the built-in service proxy is on.
+    pub(crate) fn has_proxy(&self) -> bool {
+        self.proxy.as_ref().is_some_and(|proxy| !proxy.host().families.is_empty())
+    }
+
+    /// The merge patch that the annotations of the own Node need.
+    pub(crate) fn annotations(&self) -> Option<Value> {
+        self.own.as_ref()?.patch(&self.options, self.node.as_ref()?)
     }
 
     pub(crate) fn service_ranges(&self) -> &[IpNet] {
@@ -131,10 +173,11 @@ impl Dataplane {
         std::mem::take(&mut self.warnings)
     }
 
-    /// The health check node ports, and the addresses to serve them on.
+    /// The ports of health checks, and the addresses to serve them on.
     pub(crate) fn health_checks(&self) -> (Vec<HealthCheck>, Vec<IpAddr>) {
         let of = |proxy: &Proxy| {
-            (proxy.health_checks().cloned().collect(), proxy.host().node_port_addresses.clone())
+            let own = self.node.clone().filter(|_| proxy.has_balancers()).map(HealthCheck::Proxy);
+            (proxy.health_checks().cloned().chain(own).collect(), proxy.host().node_port_addresses.clone())
         };
         self.proxy.as_ref().map(of).unwrap_or_default()
     }
@@ -149,7 +192,7 @@ impl Dataplane {
             self.sync_services(&node, false)?;
             return Ok(self.missing_pod_cidr());
         }
-        let Survey { host, has_pod_network } = self.survey(&node)?;
+        let Survey { host, own, has_pod_network } = self.survey(&node)?;
         let forwarded = [&host.families[..], &families(&self.settings.pod_cidrs)].concat();
         forwarded.iter().try_for_each(|family| self.changes.enable_forwarding(*family, &self.routing))?;
         let dns: Vec<IpAddr> = self.options.dns.iter().map(SocketAddr::ip).collect();
@@ -166,6 +209,7 @@ impl Dataplane {
             });
         }
         self.sync_services(&node, !is_new && self.depth == Depth::Everything)?;
+        self.sync_nodes(&node, own)?;
         let has_pods = self.sync_pods(&host)?;
 
         let paths = &self.options.paths;
@@ -200,11 +244,14 @@ impl Dataplane {
 
     /// Reads the machine's addresses and foreign parts, and decides which of ours are on.
     fn survey(&mut self, node: &Arc<Node>) -> Result<Survey, Error> {
-        self.addresses = self.routing.addresses().context("list addresses")?.into_iter().collect();
+        let subnets = self.routing.subnets().context("list addresses")?;
+        self.addresses = subnets.iter().map(|(subnet, link)| (subnet.addr(), *link)).collect();
         let chains = self.nftables.chains().context("list nftables chains")?;
         let has_pod_network = self.wants_pod_network();
         let has_proxy = match self.options.service_proxy {
-            Switch::Auto => !firewall::has_kube_proxy(&chains),
+            Switch::Auto => {
+                !firewall::has_kube_proxy(&chains, self.proxy.as_ref().is_some_and(Proxy::has_balancers))
+            }
             switch => switch == Switch::On,
         };
 
@@ -222,6 +269,17 @@ impl Dataplane {
             non_masquerade_cidrs: cluster_cidrs.clone(),
             node_ips: node_ips.clone(),
             mtu: links.iter().find(|link| Some(link.index) == uplink).map_or(MTU_DEFAULT, |link| link.mtu),
+        };
+
+        let subnet = |address: &IpAddr| {
+            subnets.iter().map(|(subnet, _)| *subnet).find(|subnet| subnet.addr() == *address)
+        };
+        let own = Peer {
+            name: Arc::clone(&node.metadata.name),
+            addresses: node_ips.iter().filter(|_| has_pod_network || has_proxy).filter_map(subnet).collect(),
+            mtu: self.settings.mtu,
+            pod_cidrs: self.settings.pod_cidrs.clone(),
+            host_routes: self.nodes.host_routes(self.options.host_routes, node),
         };
 
         let is_served = |family: &Family| {
@@ -253,6 +311,7 @@ impl Dataplane {
                 .collect(),
             node_ips,
             pod_ranges: IpNet::aggregate(&[&self.settings.pod_cidrs[..], cluster_cidrs].concat()),
+            own_pod_ranges: if own.pod_cidrs.is_empty() { cluster_cidrs } else { &own.pod_cidrs }.clone(),
             service_ranges: self.service_ranges.clone(),
             dns,
         };
@@ -284,7 +343,7 @@ impl Dataplane {
             self.warnings.push(Warning { about: Object::Node(Arc::clone(node)), reason, message });
         }
         self.notices = aside.into_iter().chain(obstacles.into_iter().map(|(_, message)| message)).collect();
-        Ok(Survey { host, has_pod_network })
+        Ok(Survey { host, own, has_pod_network })
     }
 
     /// With `verify`, the kernel's tables are read and repaired as well.
@@ -341,7 +400,22 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Writes the pod network's rules and all routes; true if any sandbox is attached.
+    /// Writes the routes to other nodes, and gives new pods the smallest MTU of them.
+    fn sync_nodes(&mut self, node: &Arc<Node>, own: Peer) -> Result<(), Error> {
+        let kernel = Kernel { routing: &self.routing, nftables: &self.nftables };
+        for message in self.nodes.sync(&own, &|address| self.addresses.contains_key(&address), &kernel)? {
+            self.warnings.push(Warning {
+                about: Object::Node(Arc::clone(node)),
+                reason: "RouteFailed",
+                message,
+            });
+        }
+        self.settings.mtu = self.settings.mtu.min(self.nodes.mtu().unwrap_or(u32::MAX));
+        self.own = Some(own);
+        Ok(())
+    }
+
+    /// Writes the pod network's rules and the routes within this node; true if any sandbox is attached.
     fn sync_pods(&self, host: &Host) -> Result<bool, Error> {
         let pods = Pods { settings: &self.settings, routing: &self.routing, nftables: &self.nftables };
         // The lock keeps the plug-in from adding a route between the listing and the deletions.
@@ -350,12 +424,20 @@ impl Dataplane {
         let mut ranges = self.settings.pod_cidrs.clone();
         ranges.extend(allocations.addresses().map(|(address, _)| IpNet::from(address)));
         let chains = self.nftables.chains().context("list nftables chains")?;
-        firewall::admit(&self.nftables, &chains, &IpNet::aggregate(&ranges))?;
+        let routes = self.routing.routes().context("list routes")?;
+        let (remote, local): (Vec<Route>, _) = routes.into_iter().partition(|route| route.gateway.is_some());
+        let remote = remote.iter().filter(|route| route.table != route::TABLE).map(|route| route.destination);
+        firewall::admit(
+            &self.nftables,
+            &chains,
+            &IpNet::aggregate(&ranges),
+            &IpNet::aggregate(&remote.collect()),
+        )?;
 
         let mut wanted: BTreeSet<Route> =
             allocations.addresses().map(|(address, link)| pods.route(address, link)).collect();
         wanted.extend(self.service_routes(host));
-        for route in self.routing.routes().context("list routes")? {
+        for route in local {
             let is_replaced = wanted.iter().any(|other| other.destination == route.destination);
             if !wanted.remove(&route) && !is_replaced {
                 self.routing
@@ -381,11 +463,9 @@ impl Dataplane {
             // The kernel takes an IPv6 route to `lo` for an unreachable one.
             let link = family.choose(Some(LOOPBACK), source.map(|source| self.addresses[&source]))?;
             host.families.contains(&family).then_some(Route {
-                destination,
-                link,
-                gateway: None,
                 source,
                 metric: ROUTE_METRIC,
+                ..Route::new(destination, link)
             })
         };
         host.service_ranges.iter().copied().filter_map(route).collect()

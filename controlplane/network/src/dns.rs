@@ -42,6 +42,14 @@ pub fn bind_dns(address: IpAddr) -> io::Result<DnsSockets> {
     result
 }
 
+/// Binds the port of the node's own address to which the service proxies of other nodes send questions for the Service `kube-dns`.
+///
+/// # Errors
+/// The port is in use.
+pub fn bind_dns_endpoint(node_ip: IpAddr) -> io::Result<DnsSockets> {
+    bind(SocketAddr::new(node_ip, FALLBACK_PORTS.start))
+}
+
 fn bind(address: SocketAddr) -> io::Result<DnsSockets> {
     let bound = |kind: Type| {
         let socket = Socket::new(Domain::for_address(address), kind.nonblocking(), None)?;

@@ -2,6 +2,7 @@
 //!
 //! - [`cni`] is the plug-in that the container runtime executes for each sandbox: a routed veth pair, an address, host ports.
 //! - [`Network`] watches the API and keeps the node's rules, routes and CNI configuration as the objects demand.
+//!   That includes the routes to the pods of other nodes. Its [`Cluster`] tells when an endpoint has left every node's rules.
 //! - [`bind_dns`] gives the sockets of the cluster DNS, and [`teardown`] removes everything.
 //!
 //! # Invariants
@@ -11,6 +12,7 @@
 //!
 //! Source: the CNI specification 1.1.0; Kubernetes `pkg/proxy`.
 
+mod cluster;
 pub mod cni;
 mod dataplane;
 mod dns;
@@ -21,6 +23,7 @@ mod ip;
 mod netlink;
 mod network;
 mod nftables;
+mod nodes;
 mod options;
 mod pods;
 mod proxy;
@@ -29,7 +32,8 @@ mod teardown;
 #[cfg(test)]
 mod lab;
 
-pub use dns::{DnsSockets, bind_dns};
+pub use cluster::Cluster;
+pub use dns::{DnsSockets, bind_dns, bind_dns_endpoint};
 pub use error::Error;
 pub use ipnet::IpNet;
 pub use network::Network;

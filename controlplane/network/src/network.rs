@@ -2,6 +2,7 @@
 //!
 //! # Invariants
 //! - Nothing is written before Services, EndpointSlices and the Node are all listed: half of the data would cut off traffic.
+//! - The list of all Nodes is not waited for longer than a request: a node alone works without the right to it.
 //! - Changes that arrive during a sync go into the next one together.
 //! - When idle it wakes once a minute. The kernel notifies it of foreign changes to rules, addresses and the CNI configuration.
 
@@ -9,18 +10,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use keelson_client::views::{EndpointSlice, Node, Object, Service};
-use keelson_client::{Client, Clock, Event, EventRecorder, EventType, Informers, Selection};
-use serde_json::Value;
+use keelson_client::views::{EndpointSlice, Node, Object, Service, View};
+use keelson_client::{
+    Cache, Client, Clock, Event, EventRecorder, EventType, Informers, Selection, Subscription,
+};
+use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
+use crate::cluster::Cluster;
 use crate::dataplane::{Dataplane, Depth, Warning};
 use crate::error::Error;
 use crate::host::{Changes, Monitor};
+use crate::nodes::echo::Echo;
+use crate::nodes::probe::{self, Finding};
 use crate::options::{Options, Switch};
 use crate::pods::conflist;
 use crate::proxy::cluster_ips;
-use crate::proxy::health::HealthServer;
+use crate::proxy::health::{HealthCheck, HealthServer};
 
 /// For changes without a notification: kernel settings, routes, legacy iptables, the end of a kube-proxy.
 const MACHINE_PERIOD: Duration = Duration::from_secs(60);
@@ -36,13 +42,28 @@ const WARNINGS_QUEUED_MAX: usize = 64;
 
 /// The pod network and the service proxy of a node.
 ///
-/// Its user must be allowed to list and watch Services, EndpointSlices and its Node, to list ServiceCIDRs, and to create Events.
+/// Its user must be allowed to list and watch Services, EndpointSlices and Nodes, to list ServiceCIDRs, to patch its Node, and to
+/// create Events.
 pub struct Network {
     client: Client,
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
     options: Options,
     readiness: watch::Sender<Result<(), String>>,
+    cluster: Cluster,
+    /// The merge patch that the annotations of the own Node need.
+    annotations: watch::Sender<Option<Value>>,
+}
+
+/// A cause of a sync.
+enum Input {
+    /// Of a Service or the own Node.
+    Object(Event),
+    /// With the revision of the EndpointSlices after it.
+    Slice(Event, u64),
+    /// Of the watch of all Nodes.
+    Nodes(Event),
+    Probe(Finding),
 }
 
 impl Network {
@@ -59,7 +80,21 @@ impl Network {
             drop(conflist::withdraw(&options.paths));
         }
         let readiness = watch::Sender::new(Err("Services and EndpointSlices are not listed yet".to_owned()));
-        Network { client: client.clone(), informers: Arc::clone(informers), clock, options, readiness }
+        let has_services = options.service_proxy != Switch::Off || options.dns.is_some();
+        let cluster = Cluster {
+            echo: Arc::new(Echo::new()),
+            clock: Arc::clone(&clock),
+            nodes: informers.cache(),
+            slices: has_services.then(|| informers.cache()),
+        };
+        let (client, informers, annotations) =
+            (client.clone(), Arc::clone(informers), watch::Sender::default());
+        Network { client, informers, clock, options, readiness, cluster, annotations }
+    }
+
+    /// A handle for the other parts of the agent, which works while this runs.
+    pub fn cluster(&self) -> Cluster {
+        self.cluster.clone()
     }
 
     /// The reason why pods cannot start yet, until the first complete sync; `Ok` from then on.
@@ -73,31 +108,75 @@ impl Network {
     /// All rules stay in place. A sync that is under way ends on its own thread.
     pub fn run(self) -> impl Future<Output = ()> + Send {
         let (warnings, queued) = mpsc::channel(WARNINGS_QUEUED_MAX);
+        // Bounded by the objects' own rate of change: each sync takes all of them.
+        let (sender, inputs) = mpsc::unbounded_channel();
         async move {
-            tokio::join!(self.informers.run(), self.keep(warnings), self.record(queued));
+            let Cluster { echo, nodes, .. } = &self.cluster;
+            let report = |finding: Finding| {
+                // A node that is not Ready says nothing about its link.
+                let (Finding::Silent(peer) | Finding::Dropped(peer)) = &finding;
+                if nodes.get("", &peer.name).is_some_and(|node| node.is_ready()) {
+                    drop(sender.send(Input::Probe(finding)));
+                }
+            };
+            tokio::join!(
+                self.informers.run(),
+                self.keep(&sender, inputs, warnings),
+                self.record(queued),
+                self.annotate(),
+                echo.serve(&*self.clock),
+                probe::run(echo, &*self.clock, &report),
+            );
         }
     }
 
-    async fn keep(&self, warnings: mpsc::Sender<Warning>) {
-        // Bounded by the objects' own rate of change: each sync takes all of them.
-        let (sender, mut receiver) = mpsc::unbounded_channel();
-        let forward = move |event: &Event| drop(sender.send(event.clone()));
+    /// Sends the events of all watches, and returns when their first lists are complete.
+    async fn subscribe(&self, sender: &mpsc::UnboundedSender<Input>) -> Vec<Subscription> {
+        let forward = |wrap: fn(Event) -> Input| {
+            let sender = sender.clone();
+            move |event: &Event| drop(sender.send(wrap(event.clone())))
+        };
         let own = Selection::one("", &self.options.node_name);
-        let mut subscriptions = vec![self.informers.cache_of::<Node>(own).subscribe(forward.clone())];
-        if self.options.service_proxy != Switch::Off || self.options.dns.is_some() {
-            subscriptions.push(self.informers.cache::<Service>().subscribe(forward.clone()));
-            subscriptions.push(self.informers.cache::<EndpointSlice>().subscribe(forward));
+        let mut subscriptions = vec![self.informers.cache_of::<Node>(own).subscribe(forward(Input::Object))];
+        if let Some(slices) = &self.cluster.slices {
+            subscriptions.push(self.informers.cache::<Service>().subscribe(forward(Input::Object)));
+            let (sender, cache): (_, Cache<EndpointSlice>) = (sender.clone(), slices.clone());
+            let forward =
+                move |event: &Event| drop(sender.send(Input::Slice(event.clone(), cache.revision())));
+            subscriptions.push(slices.subscribe(forward));
         }
-        let (mut dataplane, monitor) = self.open().await;
+        let nodes = self.cluster.nodes.subscribe(forward(Input::Nodes));
         for subscription in &subscriptions {
             subscription.synced().await;
         }
+        // So that the first pods get the MTU of the paths to other nodes.
+        tokio::select! {
+            () = nodes.synced() => {}
+            () = self.clock.sleep(REQUEST_TIME_MAX) => {}
+        }
+        subscriptions.push(nodes);
+        subscriptions
+    }
+
+    async fn keep(
+        &self,
+        sender: &mpsc::UnboundedSender<Input>,
+        mut receiver: mpsc::UnboundedReceiver<Input>,
+        warnings: mpsc::Sender<Warning>,
+    ) {
+        let ((mut dataplane, monitor), _subscriptions) = tokio::join!(self.open(), self.subscribe(sender));
 
         let mut health = HealthServer::new(Arc::clone(&self.clock));
         let (mut period, mut periods) = (self.clock.sleep(MACHINE_PERIOD), 0_u64);
         let (mut events, mut lists_ranges, mut last_error) = (Vec::new(), true, String::new());
+        let mut revision = 0;
         loop {
             events.extend(std::iter::from_fn(|| receiver.try_recv().ok()));
+            for input in &events {
+                if let Input::Slice(_, reached) = input {
+                    revision = *reached;
+                }
+            }
             let ranges = dataplane.service_ranges();
             if lists_ranges || !ranges.is_empty() && events.iter().any(|event| is_outside(event, ranges)) {
                 let listed = self.list_service_ranges().await;
@@ -108,10 +187,14 @@ impl Network {
 
             let (checks, addresses) = dataplane.health_checks();
             let failures = health.update(&checks, &addresses, result.is_ok());
-            let failures = failures.into_iter().map(|(service, why)| Warning {
-                about: Object::Service(service),
-                reason: "FailedToStartServiceHealthcheck",
-                message: format!("node {}: {why}", self.options.node_name),
+            let failures = failures.into_iter().map(|(check, why)| {
+                let (about, reason) = match check {
+                    HealthCheck::Service { service, .. } => {
+                        (Object::Service(service), "FailedToStartServiceHealthcheck")
+                    }
+                    HealthCheck::Proxy(node) => (Object::Node(node), "FailedToStartProxierHealthcheck"),
+                };
+                Warning { about, reason, message: format!("node {}: {why}", self.options.node_name) }
             });
             for warning in dataplane.take_warnings().into_iter().chain(failures) {
                 tracing::warn!(object = %warning.about.metadata().key(), "{}", warning.message);
@@ -119,7 +202,10 @@ impl Network {
             }
 
             match result {
-                Ok(obstacle) => self.report(obstacle),
+                Ok(obstacle) => {
+                    self.publish(&dataplane, revision);
+                    self.report(obstacle);
+                }
                 Err(error) => {
                     self.fail(&error, &mut last_error).await;
                     dataplane.require(Depth::Everything);
@@ -140,8 +226,51 @@ impl Network {
                     let verifies = periods.is_multiple_of(PERIODS_PER_VERIFICATION);
                     dataplane.require(if verifies { Depth::Everything } else { Depth::Machine });
                     lists_ranges = verifies || dataplane.service_ranges().is_empty();
+                    if periods % PERIODS_PER_VERIFICATION == 1 && !dataplane.nodes().is_listed() {
+                        tracing::warn!("cannot list Nodes, so pods of other nodes have no routes; allow this node to list and watch them");
+                    }
                 }
             }
+        }
+    }
+
+    /// Shows the result of a sync to the other nodes. The rules have reached `revision` of the EndpointSlices.
+    fn publish(&self, dataplane: &Dataplane, revision: u64) {
+        let (echo, topology) = (&self.cluster.echo, dataplane.nodes().topology());
+        echo.applied.send_replace(dataplane.has_proxy().then_some(revision));
+        echo.topology.send_if_modified(|known| {
+            !Arc::ptr_eq(&std::mem::replace(known, Arc::clone(topology)), topology)
+        });
+        self.annotations.send_replace(dataplane.annotations());
+    }
+
+    /// Writes the annotations of the own Node; never returns.
+    async fn annotate(&self) {
+        let (mut wanted, mut last_error) = (self.annotations.subscribe(), String::new());
+        let path = Node::path("", &self.options.node_name);
+        loop {
+            let patch = wanted.borrow_and_update().clone();
+            if let Some(annotations) = patch {
+                let result = tokio::select! {
+                    result = self.client.patch_metadata(&path, json!({ "annotations": annotations })) => result.map_err(|error| error.message),
+                    () = self.clock.sleep(REQUEST_TIME_MAX) => Err("the API server did not answer in time".to_owned()),
+                };
+                if let Err(error) = result {
+                    if error != last_error {
+                        tracing::warn!(
+                            error,
+                            "cannot annotate the Node for other nodes to route to it; retrying"
+                        );
+                    }
+                    last_error = error;
+                    self.clock.sleep(RETRY_TIME).await;
+                    continue;
+                }
+                last_error.clear();
+                // The watch brings the patched Node meanwhile.
+                self.clock.sleep(SETTLE_TIME).await;
+            }
+            _ = wanted.changed().await;
         }
     }
 
@@ -213,14 +342,20 @@ impl Network {
 }
 
 /// Whether an event shows that a ServiceCIDR was added.
-fn is_outside(event: &Event, ranges: &[IpNet]) -> bool {
-    let Event::Applied { new: Object::Service(service), .. } = event else { return false };
+fn is_outside(input: &Input, ranges: &[IpNet]) -> bool {
+    let Input::Object(Event::Applied { new: Object::Service(service), .. }) = input else { return false };
     cluster_ips(service).any(|address| !ranges.iter().any(|range| range.contains(&address)))
 }
 
-async fn sync(mut dataplane: Dataplane, events: Vec<Event>) -> (Dataplane, Result<Option<String>, Error>) {
+async fn sync(mut dataplane: Dataplane, inputs: Vec<Input>) -> (Dataplane, Result<Option<String>, Error>) {
     let task = tokio::task::spawn_blocking(move || {
-        events.iter().for_each(|event| dataplane.observe(event));
+        for input in &inputs {
+            match input {
+                Input::Object(event) | Input::Slice(event, _) => dataplane.observe(event),
+                Input::Nodes(event) => dataplane.observe_nodes(event),
+                Input::Probe(finding) => dataplane.learn(finding),
+            }
+        }
         let result = dataplane.sync();
         (dataplane, result)
     });

@@ -20,12 +20,18 @@ pub struct Options {
     pub pod_network: Switch,
     /// `Auto` steps aside while a kube-proxy runs on this machine.
     pub service_proxy: Switch,
+    /// Host routes to nodes on the same link. `Auto` takes VXLAN instead on a cloud's node, and once a probe has failed.
+    pub host_routes: Switch,
     /// Pod ranges beside the Node's own. Traffic between them keeps its source address.
     pub cluster_cidrs: Vec<IpNet>,
     /// Node ports are served on the local addresses in these ranges; if empty, on the Node's first InternalIP of each family.
     pub node_port_addresses: Vec<IpNet>,
     /// The address of the built-in cluster DNS, from [`bind_dns`](crate::bind_dns).
     pub dns: Option<SocketAddr>,
+    /// The address at which it answers other nodes, from [`bind_dns_endpoint`](crate::bind_dns_endpoint).
+    pub dns_endpoint: Option<SocketAddr>,
+    /// The port at which the agent connects API servers to this node's pods.
+    pub dial_port: Option<u16>,
 }
 
 /// The folders of a node's network.

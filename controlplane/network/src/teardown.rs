@@ -13,7 +13,7 @@ use crate::netlink::route::Routing;
 use crate::nftables::{Nftables, TableId};
 use crate::options::Paths;
 use crate::pods::{self, Allocations, conflist};
-use crate::proxy;
+use crate::{nodes, proxy};
 
 /// Removes the links, routes, addresses, rules and files of the network that used `paths`, and restores the kernel's settings. It
 /// blocks, and the agent must have stopped. Without a record in the state folder it does nothing.
@@ -45,11 +45,15 @@ fn restore_kernel(paths: &Paths) -> Result<(), Error> {
 }
 
 fn remove_links_and_routes(routing: &Routing) -> Result<(), Error> {
-    for link in routing.links().context("list links")?.iter().filter(|link| link.group == pods::LINK_GROUP) {
+    let groups = [pods::LINK_GROUP, nodes::TUNNEL_GROUP];
+    for link in routing.links().context("list links")?.iter().filter(|link| groups.contains(&link.group)) {
         routing.delete_link(link.index).context(format!("delete the link {}", link.name))?;
     }
     for route in routing.routes().context("list routes")? {
         routing.delete_route(&route).context(format!("delete the route to {}", route.destination))?;
+    }
+    for sources in routing.rules().context("list routing rules")? {
+        routing.delete_rule(sources).context(format!("delete the routing rule of {sources}"))?;
     }
     Ok(())
 }
@@ -57,11 +61,11 @@ fn remove_links_and_routes(routing: &Routing) -> Result<(), Error> {
 fn remove_rules() -> Result<(), Error> {
     let nftables = Nftables::open().context("open a netfilter socket")?;
     for family in Family::ALL {
-        for name in [proxy::TABLE, pods::TABLE] {
+        for name in [proxy::TABLE, pods::TABLE, nodes::TABLE] {
             nftables
                 .delete_table(TableId { family, name })
                 .context(format!("delete the nftables table {name}"))?;
         }
     }
-    firewall::admit(&nftables, &nftables.chains().context("list nftables chains")?, &[])
+    firewall::admit(&nftables, &nftables.chains().context("list nftables chains")?, &[], &[])
 }

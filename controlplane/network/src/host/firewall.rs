@@ -15,19 +15,28 @@ use crate::error::{Context, Error};
 use crate::ip::{Family, Protocol};
 use crate::nftables::{ListedChain, Nftables, Point, Rule, Side, TableId, Verdict};
 use crate::pods::LINK_PREFIX;
+use crate::proxy::health::PROXY_PORT;
 
-const KUBE_PROXY_HEALTH_PORT: u16 = 10256;
+const KUBE_PROXY_METRICS_PORT: u16 = 10_249;
 const FAMILY_INET: u8 = 1;
 
-/// Whether a kube-proxy runs: its rules exist, and its health port is open. Rules alone may be left over from one that is gone.
-pub(crate) fn has_kube_proxy(chains: &[ListedChain]) -> bool {
+/// Whether a kube-proxy runs: its rules exist, and one of its ports is open. Rules alone may be left over from one that is gone.
+/// While we hold the health port, a kube-proxy runs without it and tries again.
+pub(crate) fn has_kube_proxy(chains: &[ListedChain], holds_health_port: bool) -> bool {
+    let is_open = |port| is_listening(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), Protocol::Tcp);
     let has_rules = chains.iter().any(|chain| chain.table == "kube-proxy" || chain.name == "KUBE-SERVICES");
     (has_rules || legacy::has_table(Family::V4, "nat"))
-        && is_listening(SocketAddr::from((Ipv4Addr::UNSPECIFIED, KUBE_PROXY_HEALTH_PORT)), Protocol::Tcp)
+        && (is_open(KUBE_PROXY_METRICS_PORT) || !holds_health_port && is_open(PROXY_PORT))
 }
 
-/// Lets the traffic of `pod_ranges` pass iptables' `FORWARD` if its policy is drop, and removes all other rules of ours from it.
-pub(crate) fn admit(nftables: &Nftables, chains: &[ListedChain], pod_ranges: &[IpNet]) -> Result<(), Error> {
+/// Lets the traffic of pods pass iptables' `FORWARD` if its policy is drop, and removes all other rules of ours from it. Pods in
+/// `remote_ranges` are on other nodes, to which the clients of a node port pass through.
+pub(crate) fn admit(
+    nftables: &Nftables,
+    chains: &[ListedChain],
+    pod_ranges: &[IpNet],
+    remote_ranges: &[IpNet],
+) -> Result<(), Error> {
     for family in Family::ALL {
         let Some(chain) = chains.iter().find(|chain| is_iptables_forward(chain, family)) else { continue };
         let accept = |range| {
@@ -35,7 +44,13 @@ pub(crate) fn admit(nftables: &Nftables, chains: &[ListedChain], pod_ranges: &[I
                 Rule::new(family).link_prefix(side, LINK_PREFIX).within(side, range).then(Verdict::Accept)
             })
         };
-        let rules: Vec<Rule> = family.ranges(pod_ranges).filter(|_| chain.drops).flat_map(accept).collect();
+        let pass = |range| {
+            [Side::Source, Side::Destination]
+                .map(|side| Rule::new(family).within(side, range).then(Verdict::Accept))
+        };
+        let rules =
+            family.ranges(pod_ranges).flat_map(accept).chain(family.ranges(remote_ranges).flat_map(pass));
+        let rules: Vec<Rule> = rules.filter(|_| chain.drops).collect();
         nftables
             .sync_guest_rules(TableId { family, name: &chain.table }, &chain.name, &rules)
             .context("change the chain FORWARD of iptables")?;

@@ -3,14 +3,13 @@
 use super::objects::{service, slice};
 use super::*;
 use crate::dataplane::Depth;
-use crate::ip::Family;
 use crate::nftables::{Item, Nftables, Point, Table, TableId};
 use crate::teardown;
 
-const FILTER: TableId<'static> = TableId { family: Family::V4, name: "filter" };
+pub(super) const FILTER: TableId<'static> = TableId { family: Family::V4, name: "filter" };
 
 /// Creates a foreign table whose only chain has the policy drop.
-fn add_firewall(id: TableId<'_>, chain: &'static str, point: Point) {
+pub(super) fn add_firewall(id: TableId<'_>, chain: &'static str, point: Point) {
     let nftables = Nftables::open().unwrap();
     nftables.sync(id, &mut Table::from_iter([Item::filter(chain, point, 0, Vec::new())])).unwrap();
     nftables.drop_by_default(id, chain);

@@ -1,14 +1,18 @@
 //! A node, its pods and an outside machine as network namespaces, for tests with real packets.
 //!
 //! # Invariants
-//! - The test's thread is the node. All namespaces are new, and no link leaves them.
+//! - The test's thread is the node, except in a [`site`] of several. All namespaces are new, and no link leaves them.
 //! - `ip` builds and lists what is not the product's work, so that a fault in our netlink code cannot hide itself.
 
+mod api;
+mod kube_proxy_test;
 mod machine_test;
 mod network_test;
+mod nodes_test;
 pub(crate) mod objects;
 mod pods_test;
 mod services_test;
+mod site;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +33,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::dataplane::Dataplane;
+use crate::ip::Family;
 use crate::nftables::digest;
 use crate::{Options, Paths, Switch, cni};
 
@@ -67,6 +72,15 @@ fn killed_after(steps: usize, work: impl FnOnce()) -> bool {
 fn unshare() -> io::Result<()> {
     // SAFETY: an integer, no memory; this thread gets another network namespace.
     if unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Moves the calling thread into a namespace of its own; false if the test must be skipped.
+fn is_possible() -> bool {
+    let Err(error) = unshare().and_then(|()| Command::new("ip").arg("-V").output()) else { return true };
+    let message = format!("this test needs root and the program ip ({error})");
+    assert!(std::env::var("KEELSON_REQUIRE_PEERS").as_deref() != Ok("1"), "{message}");
+    println!("SKIPPED: {message}");
+    false
 }
 
 /// Runs lines of `ip` in the calling thread's namespace.
@@ -207,10 +221,7 @@ impl Lab {
     }
 
     fn new() -> Option<Lab> {
-        if let Err(error) = unshare().and_then(|()| Command::new("ip").arg("-V").output()) {
-            let message = format!("this test needs root and the program ip ({error})");
-            assert!(std::env::var("KEELSON_REQUIRE_PEERS").as_deref() != Ok("1"), "{message}");
-            println!("SKIPPED: {message}");
+        if !is_possible() {
             return None;
         }
         // A new namespace inherits these from the machine.
@@ -230,24 +241,30 @@ impl Lab {
         outside.enter(|| ip(&(configure(OUTSIDE_IP, "2001:db8::1") + &routes)));
         ip("link show wire");
 
+        let mut lab = Lab::of("here", Namespace::current(), outside);
+        lab.apply([objects::node(&["10.244.0.0/24"], &[NODE_IP])]);
+        Some(lab)
+    }
+
+    /// Without objects, in namespaces that are wired already.
+    fn of(name: &str, node: Namespace, outside: Namespace) -> Lab {
         let folder = TempDir::new().unwrap();
         let [state_dir, cni_conf_dir, cni_bin_dir] =
             ["state", "net.d", "bin"].map(|name| folder.path().join(name));
         let options = Options {
-            node_name: "here".to_owned(),
+            node_name: name.to_owned(),
             paths: Paths { state_dir, cni_conf_dir, cni_bin_dir },
             program: folder.path().join("keelson"),
             pod_network: Switch::Auto,
             service_proxy: Switch::Auto,
+            host_routes: Switch::Auto,
             cluster_cidrs: Vec::new(),
             node_port_addresses: Vec::new(),
             dns: None,
+            dns_endpoint: None,
+            dial_port: None,
         };
-        let node = Namespace::current();
-        let mut lab =
-            Lab { node, outside, options, dataplane: None, objects: BTreeMap::new(), _folder: folder };
-        lab.apply([objects::node(&["10.244.0.0/24"], &[NODE_IP])]);
-        Some(lab)
+        Lab { node, outside, options, dataplane: None, objects: BTreeMap::new(), _folder: folder }
     }
 
     /// Starts the agent, or starts it again; gives the reason why it is not ready.

@@ -5,9 +5,9 @@ use std::sync::mpsc as queue;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::channel::mpsc;
 use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
 use http::{Request, Response};
 use keelson_client::{Api, ApiError, Body, Client, Clock, Informers, Timestamp, User};
 use parking_lot::Mutex;
@@ -16,7 +16,6 @@ use tokio::sync::watch;
 
 use super::objects::{node, service, slice};
 use super::*;
-use crate::ip::Family;
 use crate::nftables::{Nftables, TableId};
 use crate::{Network, pods, proxy};
 
@@ -39,6 +38,14 @@ impl Api for Server {
                 let event: Value = serde_json::from_slice(request.body()).unwrap();
                 drop(self.reasons.send(event["reason"].as_str().unwrap().to_owned()));
                 event
+            }
+            // The watch of all Nodes.
+            "nodes" if !request.uri().query().unwrap().contains("fieldSelector") => {
+                let metadata =
+                    json!({ "resourceVersion": "1", "annotations": { "k8s.io/initial-events-end": "true" } });
+                let end = format!("{}\n", json!({ "type": "BOOKMARK", "object": { "metadata": metadata } }));
+                let lines = stream::iter([Bytes::from(end)]).chain(stream::pending());
+                return Ok(Response::new(Body::Stream(lines.boxed())));
             }
             resource => match self.watches.lock().remove(resource) {
                 Some(lines) => return Ok(Response::new(Body::Stream(lines.boxed()))),

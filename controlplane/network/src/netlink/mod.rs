@@ -5,6 +5,7 @@
 pub(crate) mod conntrack;
 mod message;
 pub(crate) mod route;
+pub(crate) mod tunnel;
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};

@@ -12,13 +12,14 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use ipnet::IpNet;
 use libc::{
     IFA_ADDRESS, IFA_LOCAL, IFLA_ADDRESS, IFLA_EXT_MASK, IFLA_GROUP, IFLA_IFNAME, IFLA_INFO_DATA,
-    IFLA_INFO_KIND, IFLA_LINKINFO, IFLA_MTU, IFLA_NET_NS_FD, IFLA_NUM_RX_QUEUES, IFLA_NUM_TX_QUEUES, NDA_DST,
-    NDA_LLADDR, RT_SCOPE_HOST, RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RT_SCOPE_UNIVERSE, RT_TABLE_MAIN, RTA_DST,
-    RTA_GATEWAY, RTA_OIF, RTA_PREFSRC, RTA_PRIORITY, RTM_DELADDR, RTM_DELLINK, RTM_DELROUTE, RTM_GETADDR,
-    RTM_GETLINK, RTM_GETROUTE, RTM_NEWADDR, RTM_NEWLINK, RTM_NEWNEIGH, RTM_NEWROUTE, RTN_UNICAST,
+    IFLA_INFO_KIND, IFLA_LINKINFO, IFLA_MTU, IFLA_NET_NS_FD, IFLA_NUM_RX_QUEUES, IFLA_NUM_TX_QUEUES,
+    RT_SCOPE_HOST, RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RT_SCOPE_UNIVERSE, RT_TABLE_MAIN, RTA_DST, RTA_GATEWAY,
+    RTA_METRICS, RTA_OIF, RTA_PREFSRC, RTA_PRIORITY, RTA_TABLE, RTM_DELADDR, RTM_DELLINK, RTM_DELROUTE,
+    RTM_GETADDR, RTM_GETLINK, RTM_GETROUTE, RTM_NEWADDR, RTM_NEWLINK, RTM_NEWROUTE, RTN_UNICAST,
 };
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use super::tunnel::{self, Entry};
 use super::{ACK, Attributes, CREATE, DUMP, EXCLUSIVE, REPLACE, Socket, Writer};
 use crate::error::unless_gone;
 use crate::ip::{Family, from_octets, octets};
@@ -28,7 +29,14 @@ pub(crate) const LOOPBACK: u32 = 1;
 /// The multicast groups of IPv4 and IPv6 address changes.
 pub(crate) const ADDRESS_GROUPS: u32 = 0x10 | 0x100;
 /// The origin of our routes: `k`, which no routing daemon has registered.
-const PROTOCOL: u8 = 107;
+pub(super) const PROTOCOL: u8 = 107;
+/// Our routing table for packets from pods, and the priority of the rules that lead to it.
+pub(crate) const TABLE: u32 = 0x6b6c;
+const MAIN_TABLE: u32 = RT_TABLE_MAIN as u32;
+const ON_LINK: u32 = 0x4;
+/// The flag of a route that the kernel has derived from another, as for a path MTU.
+const CLONED: u32 = 0x200;
+const METRIC_MTU: u16 = 2;
 const UP: u32 = libc::IFF_UP as u32;
 const VETH_INFO_PEER: u16 = 1;
 const SKIP_STATISTICS: u32 = 1 << 3;
@@ -50,6 +58,16 @@ pub(crate) struct Link {
     pub(crate) group: u32,
     pub(crate) is_up: bool,
     pub(crate) is_bridge: bool,
+    /// The outer source address of a VXLAN device.
+    pub(crate) tunnel_source: Option<IpAddr>,
+}
+
+/// The machine's way to an address.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Uplink {
+    pub(crate) link: u32,
+    /// That of the link, or the route's if that is lower.
+    pub(crate) mtu: u32,
 }
 
 /// A veth pair whose second end is in another namespace.
@@ -62,7 +80,7 @@ pub(crate) struct Veth<'a> {
     pub(crate) peer_namespace: BorrowedFd<'a>,
 }
 
-/// A route of the main table.
+/// A route of the main table or of [`TABLE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Route {
     pub(crate) destination: IpNet,
@@ -70,10 +88,22 @@ pub(crate) struct Route {
     pub(crate) gateway: Option<IpAddr>,
     pub(crate) source: Option<IpAddr>,
     pub(crate) metric: u32,
+    pub(crate) mtu: Option<u32>,
+    /// Whether the gateway counts as a neighbour without a route to it.
+    pub(crate) is_on_link: bool,
+    pub(crate) table: u32,
+}
+
+impl Route {
+    /// A route of the main table without a gateway.
+    pub(crate) fn new(destination: IpNet, link: u32) -> Route {
+        let (gateway, source, metric, mtu, is_on_link) = Default::default();
+        Route { destination, link, gateway, source, metric, mtu, is_on_link, table: MAIN_TABLE }
+    }
 }
 
 /// An rtnetlink connection.
-pub(crate) struct Routing(Socket);
+pub(crate) struct Routing(pub(super) Socket);
 
 impl Routing {
     /// Connects to the calling thread's network namespace.
@@ -144,10 +174,15 @@ impl Routing {
 
     /// All addresses, each with the index of its link.
     pub(crate) fn addresses(&self) -> io::Result<Vec<(IpAddr, u32)>> {
+        Ok(self.subnets()?.into_iter().map(|(subnet, link)| (subnet.addr(), link)).collect())
+    }
+
+    /// The same with the length of each one's subnet.
+    pub(crate) fn subnets(&self) -> io::Result<Vec<(IpNet, u32)>> {
         self.0.dump(&Writer::request(RTM_GETADDR, DUMP, &[0; 8], |_| ()), |payload| {
             let attributes = Attributes::after(8, payload);
             let address = from_octets(attributes.get(IFA_LOCAL).or(attributes.get(IFA_ADDRESS))?)?;
-            Some((address, word(payload, 4)?))
+            Some((IpNet::new(address, *payload.get(1)?).ok()?, word(payload, 4)?))
         })
     }
 
@@ -163,12 +198,13 @@ impl Routing {
     /// Our routes.
     pub(crate) fn routes(&self) -> io::Result<Vec<Route>> {
         self.0.dump(&Writer::request(RTM_GETROUTE, DUMP, &[0; 12], |_| ()), |payload| {
-            let [family, prefix, _, _, table, protocol] = *payload.first_chunk()?;
+            let [family, prefix, _, _, _, protocol] = *payload.first_chunk()?;
             let family = Family::ALL.into_iter().find(|known| known.number() == family)?;
-            if (table, protocol) != (RT_TABLE_MAIN, PROTOCOL) {
+            let attributes = Attributes::after(12, payload);
+            let (table, flags) = (attributes.native(RTA_TABLE)?, word(payload, 8)?);
+            if protocol != PROTOCOL || ![MAIN_TABLE, TABLE].contains(&table) || flags & CLONED != 0 {
                 return None;
             }
-            let attributes = Attributes::after(12, payload);
             let address = |kind| attributes.get(kind).and_then(from_octets);
             Some(Route {
                 destination: IpNet::new(address(RTA_DST).unwrap_or(family.everything().addr()), prefix)
@@ -177,8 +213,27 @@ impl Routing {
                 gateway: address(RTA_GATEWAY),
                 source: address(RTA_PREFSRC),
                 metric: attributes.native(RTA_PRIORITY).unwrap_or(0),
+                mtu: route_mtu(attributes),
+                is_on_link: flags & ON_LINK != 0,
+                table,
             })
         })
+    }
+
+    /// None if the machine has no route to the address.
+    pub(crate) fn uplink(&self, address: IpAddr, links: &[Link]) -> Option<Uplink> {
+        let family = Family::of(address);
+        let header = [[family.number(), family.choose(32, 128), 0, 0], [0; 4], [0; 4]].concat();
+        let request = Writer::request(RTM_GETROUTE, 0, &header, |message| {
+            message.put(RTA_DST, &octets(address));
+        });
+        let found = self.0.dump(&request, |payload| {
+            let attributes = Attributes::after(12, payload);
+            let index = attributes.native(RTA_OIF)?;
+            let link = links.iter().find(|link| link.index == index)?;
+            Some(Uplink { link: index, mtu: link.mtu.min(route_mtu(attributes).unwrap_or(u32::MAX)) })
+        });
+        found.ok()?.pop()
     }
 
     /// Adds a route, in place of one with the same destination and metric.
@@ -207,21 +262,19 @@ impl Routing {
 
     /// Adds a permanent neighbour entry.
     pub(crate) fn add_neighbour(&self, link: u32, address: IpAddr, mac: Mac) -> io::Result<()> {
-        let family = [Family::of(address).number(), 0, 0, 0];
-        let header = [&family[..], &link.to_ne_bytes(), &libc::NUD_PERMANENT.to_ne_bytes(), &[0, 0]].concat();
-        self.0.execute(&Writer::request(RTM_NEWNEIGH, ACK | CREATE | REPLACE, &header, |message| {
-            message.put(NDA_DST, &octets(address)).put(NDA_LLADDR, &mac);
-        }))
+        self.add_entry(link, Entry::Neighbour(mac, address))
     }
 }
 
 /// `struct ifinfomsg`, which turns `flags` on.
-fn link_header(index: u32, flags: u32) -> Vec<u8> {
+pub(super) fn link_header(index: u32, flags: u32) -> Vec<u8> {
     [0, index, flags, flags].map(u32::to_ne_bytes).concat()
 }
 
 fn read_link(payload: &[u8]) -> Option<Link> {
     let attributes = Attributes::after(16, payload);
+    let info = attributes.nested(IFLA_LINKINFO).unwrap_or(Attributes(&[]));
+    let kind = info.text(IFLA_INFO_KIND);
     Some(Link {
         index: word(payload, 4)?,
         name: attributes.text(IFLA_IFNAME)?.to_owned(),
@@ -229,12 +282,19 @@ fn read_link(payload: &[u8]) -> Option<Link> {
         mtu: attributes.native(IFLA_MTU)?,
         group: attributes.native(IFLA_GROUP)?,
         is_up: word(payload, 8)? & UP != 0,
-        is_bridge: attributes.nested(IFLA_LINKINFO).and_then(|info| info.text(IFLA_INFO_KIND))
-            == Some("bridge"),
+        is_bridge: kind == Some("bridge"),
+        tunnel_source: info
+            .nested(IFLA_INFO_DATA)
+            .filter(|_| kind == Some("vxlan"))
+            .and_then(tunnel::read_source),
     })
 }
 
-fn word(payload: &[u8], at: usize) -> Option<u32> {
+fn route_mtu(route: Attributes<'_>) -> Option<u32> {
+    route.nested(RTA_METRICS)?.native(METRIC_MTU)
+}
+
+pub(super) fn word(payload: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(*payload.get(at..)?.first_chunk()?))
 }
 
@@ -249,10 +309,15 @@ fn address_request(kind: u16, flags: u16, link: u32, address: IpAddr) -> Writer 
 
 fn route_request(kind: u16, flags: u16, scope: u8, route: &Route) -> Writer {
     let (family, prefix) = (Family::of(route.destination.addr()).number(), route.destination.prefix_len());
-    let header = [family, prefix, 0, 0, RT_TABLE_MAIN, PROTOCOL, scope, RTN_UNICAST, 0, 0, 0, 0];
+    let hop_flags = if route.is_on_link { ON_LINK } else { 0 };
+    let header =
+        [[family, prefix, 0, 0], [0, PROTOCOL, scope, RTN_UNICAST], hop_flags.to_ne_bytes()].concat();
     Writer::request(kind, flags, &header, |message| {
         message.put(RTA_DST, &octets(route.destination.addr()));
-        message.native(RTA_OIF, route.link).native(RTA_PRIORITY, route.metric);
+        message.native(RTA_OIF, route.link).native(RTA_PRIORITY, route.metric).native(RTA_TABLE, route.table);
+        if let Some(mtu) = route.mtu {
+            message.nest(RTA_METRICS, |metrics| metrics.native(METRIC_MTU, mtu));
+        }
         for (kind, address) in [(RTA_GATEWAY, route.gateway), (RTA_PREFSRC, route.source)] {
             if let Some(address) = address {
                 message.put(kind, &octets(address));

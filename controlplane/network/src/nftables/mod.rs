@@ -26,6 +26,7 @@ pub(crate) type Name = Cow<'static, str>;
 /// Hook priorities, under nft's names.
 pub(crate) mod priority {
     pub(crate) const RAW: i32 = -300;
+    pub(crate) const MANGLE: i32 = -150;
     pub(crate) const DSTNAT: i32 = -100;
     pub(crate) const FILTER: i32 = 0;
     pub(crate) const SRCNAT: i32 = 100;
@@ -210,7 +211,7 @@ impl Item {
         Item::Chain(Chain { name: name.into(), hook: Some(Hook { is_nat: true, point, priority }), rules })
     }
 
-    pub(crate) fn element(set: &'static str, key: Tuple, data: Data) -> Item {
+    pub(crate) fn element(set: impl Into<Name>, key: Tuple, data: Data) -> Item {
         Item::Element(Element { set: set.into(), key, data })
     }
 }

@@ -34,6 +34,9 @@ const FIB_RESULT_OIF: u32 = 1;
 const FIB_RESULT_ADDRESS_TYPE: u32 = 3;
 const FIB_IIF: u32 = 1 << 3;
 const FULLY_RANDOM: u32 = 1 << 4;
+const ROUTE_TCP_MSS: u32 = 3;
+const TCP_SYN: u8 = 0x2;
+const TCP_OPTION_MSS: u8 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rule {
@@ -105,6 +108,11 @@ impl Rule {
         self.payload(2, side.choose(0, 2), 2, REGISTER).compare(true, &port.to_be_bytes())
     }
 
+    /// `tcp flags syn`, after the protocol.
+    pub(crate) fn syn(self) -> Rule {
+        self.payload(2, 13, 1, REGISTER).bitwise(&[TCP_SYN], &[0]).compare(false, &[0])
+    }
+
     /// `iifgroup GROUP`
     pub(crate) fn link_group(self, side: Side, group: u32) -> Rule {
         self.meta(side.choose(META_IIFGROUP, META_OIFGROUP), REGISTER).compare(true, &group.to_ne_bytes())
@@ -155,6 +163,12 @@ impl Rule {
     pub(crate) fn member(self, key: &[Field], set: &str) -> Rule {
         self.load(key).expression("lookup", |data| data.text(1, set).big(2, REGISTER))
     }
+
+    /// `ip saddr & MASK @SET`, for a set of ranges with one prefix length.
+    pub(crate) fn prefix_member(self, side: Side, length: u8, set: &str) -> Rule {
+        let range = IpNet::new_assert(self.family.everything().addr(), length);
+        self.masked(side, range).expression("lookup", |data| data.text(1, set).big(2, REGISTER))
+    }
 }
 
 /// Statements.
@@ -199,6 +213,24 @@ impl Rule {
     /// `masquerade fully-random`
     pub(crate) fn masquerade(self) -> Rule {
         self.expression("masq", |data| data.big(1, FULLY_RANDOM))
+    }
+
+    /// `snat to ip saddr`. Unlike an accept, it also ends the NAT chains of other tables.
+    pub(crate) fn keep_source(self) -> Rule {
+        let family = self.family.number().into();
+        self.load(&[Field::Address(Side::Source)])
+            .expression("nat", |data| data.big(1, 0).big(2, family).big(3, REGISTER))
+    }
+
+    /// `tcp option maxseg size set rt mtu`, which only ever lowers it.
+    pub(crate) fn clamp_mss(self) -> Rule {
+        self.expression("rt", |data| data.big(1, REGISTER).big(2, ROUTE_TCP_MSS))
+            .expression("byteorder", |data| {
+                data.big(1, REGISTER).big(2, REGISTER).big(3, 1).big(4, 2).big(5, 2)
+            })
+            .expression("exthdr", |data| {
+                data.big(7, REGISTER).put(2, &[TCP_OPTION_MSS]).big(3, 2).big(4, 2).big(6, 1)
+            })
     }
 
     /// `notrack`
@@ -293,12 +325,17 @@ impl Rule {
 
     fn range(self, side: Side, range: IpNet, is_inside: bool) -> Rule {
         debug_assert_eq!(Family::of(range.addr()), self.family);
+        self.masked(side, range).compare(is_inside, &octets(range.network()))
+    }
+
+    /// Loads as many bits of an address as the prefix of `range` has.
+    fn masked(self, side: Side, range: IpNet) -> Rule {
         let mut rule = self.load(&[Field::Address(side)]);
         if range.prefix_len() < range.max_prefix_len() {
             let mask = octets(range.netmask());
             rule = rule.bitwise(&mask, &vec![0; mask.len()]);
         }
-        rule.compare(is_inside, &octets(range.network()))
+        rule
     }
 
     fn map(self, key: &[Field], map: &str, register: u32) -> Rule {

@@ -220,7 +220,7 @@ impl Pods<'_> {
     /// The node's route to a pod.
     pub(crate) fn route(&self, address: IpAddr, link: u32) -> Route {
         let source = Family::of(address).first(&self.settings.node_ips);
-        Route { destination: address.into(), link, gateway: None, source, metric: ROUTE_METRIC }
+        Route { source, metric: ROUTE_METRIC, ..Route::new(address.into(), link) }
     }
 
     /// Gives the pod end's MAC address.
@@ -327,8 +327,7 @@ fn configure_host_end(attachment: &Attachment) -> Result<(), Error> {
 
 fn configure_pod_end(inside: &Routing, link: &Link, address: IpAddr) -> std::io::Result<()> {
     let family = Family::of(address);
-    let route =
-        |destination, gateway| Route { destination, link: link.index, gateway, source: None, metric: 0 };
+    let route = |destination, gateway| Route { gateway, ..Route::new(destination, link.index) };
     inside.add_address(link.index, address)?;
     inside.add_neighbour(link.index, gateway(family), HOST_MAC)?;
     if family == Family::V4 {

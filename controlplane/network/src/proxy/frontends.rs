@@ -224,7 +224,8 @@ fn slices_of(slices: &[Arc<EndpointSlice>], family: Family) -> impl Iterator<Ite
     })
 }
 
-fn is_excluded(metadata: &Metadata) -> bool {
+/// Whether a Service or an EndpointSlice is left to another proxy, or to none.
+pub(crate) fn is_excluded(metadata: &Metadata) -> bool {
     EXCLUDING_LABELS.iter().any(|label| metadata.labels.get(label).is_some())
 }
 

@@ -14,12 +14,12 @@ mod rules;
 #[cfg(test)]
 mod proxy_test;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use frontends::{Frontend, Kind};
-pub(crate) use frontends::{Key, cluster_ips};
+pub(crate) use frontends::{Key, cluster_ips, is_excluded};
 use health::HealthCheck;
 use ipnet::IpNet;
 use keelson_client::views::{EndpointSlice, NamespacedName, Service};
@@ -43,6 +43,8 @@ pub(crate) struct Host {
     pub(crate) node_port_addresses: Vec<IpAddr>,
     /// The addresses of pods; if a family has none, no client of a ClusterIP is masqueraded.
     pub(crate) pod_ranges: Vec<IpNet>,
+    /// Those of this node's pods, as far as they are known apart.
+    pub(crate) own_pod_ranges: Vec<IpNet>,
     pub(crate) service_ranges: Vec<IpNet>,
     /// The local cluster DNS server.
     pub(crate) dns: Option<SocketAddr>,
@@ -61,6 +63,8 @@ pub(crate) struct Proxy {
     /// UDP frontends that have changed, with the servers whose flows may go on.
     changed_udp: BTreeMap<SocketAddr, Vec<SocketAddr>>,
     health_checks: BTreeMap<NamespacedName, HealthCheck>,
+    /// The served Services of the type LoadBalancer.
+    balancers: BTreeSet<NamespacedName>,
 }
 
 impl Proxy {
@@ -76,6 +80,7 @@ impl Proxy {
             foreign_dns: None,
             changed_udp: BTreeMap::new(),
             health_checks: BTreeMap::new(),
+            balancers: BTreeSet::new(),
         };
         if let Some(server) = proxy.host.dns {
             proxy.table(Family::of(server.ip())).add(dns::chains(server));
@@ -93,6 +98,11 @@ impl Proxy {
 
     pub(crate) fn health_checks(&self) -> impl Iterator<Item = &HealthCheck> {
         self.health_checks.values()
+    }
+
+    /// Whether a load balancer may ask for the proxy's health. Without one the port is left to the machine.
+    pub(crate) fn has_balancers(&self) -> bool {
+        !self.balancers.is_empty()
     }
 
     /// The UDP frontends that have changed since the last call, each with the servers whose flows may go on.
@@ -139,12 +149,21 @@ impl Proxy {
         }
         claims.into_iter().for_each(|(key, frontend)| self.claim(key, name, frontend));
 
+        if service.is_some_and(|service| &*service.spec.kind == "LoadBalancer")
+            && self.keys.contains_key(name)
+        {
+            self.balancers.insert(name.clone());
+        } else {
+            self.balancers.remove(name);
+        }
         let checked = service.filter(|service| service.spec.health_check_node_port != 0);
         match checked.filter(|_| self.keys.contains_key(name)) {
             Some(service) => {
                 let local_endpoints = frontends::ready_addresses(slices, Some(&self.host.name));
-                self.health_checks
-                    .insert(name.clone(), HealthCheck { service: Arc::clone(service), local_endpoints })
+                self.health_checks.insert(
+                    name.clone(),
+                    HealthCheck::Service { service: Arc::clone(service), local_endpoints },
+                )
             }
             None => self.health_checks.remove(name),
         };

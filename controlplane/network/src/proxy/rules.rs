@@ -74,9 +74,10 @@ fn translation(family: Family, host: &Host) -> [Item; 6] {
     }
     services.push(rule().dispatch(KEY, "services"));
 
-    // Clients inside the cluster are not subject to the external traffic policy.
+    // This node's clients are not subject to the external traffic policy. A pod of another node is: an endpoint on a third one
+    // would answer it directly.
     let from_pod = |range| rule().within(Source, range).dispatch(KEY, "cluster-picks");
-    let mut external_local: Vec<Rule> = pods().map(from_pod).collect();
+    let mut external_local: Vec<Rule> = family.ranges(&host.own_pod_ranges).map(from_pod).collect();
     external_local.push(rule().local(true, Source).then(Verdict::Goto("external".into())));
     external_local.push(rule().dispatch(KEY, "local-picks"));
 

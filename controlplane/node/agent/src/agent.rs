@@ -19,8 +19,8 @@ use keelson_balancer::Balancer;
 use keelson_cgroups::{Cgroups, Driver, Limits, Version};
 use keelson_client::{Client, Clock, Informers, User};
 use keelson_cri::v1;
-use keelson_kuberuntime::{ImageGc, KubeRuntime, LocalImages};
-use keelson_network::Network;
+use keelson_kuberuntime::{Endpoints, ImageGc, KubeRuntime, LocalImages};
+use keelson_network::{Cluster, DnsSockets, Network};
 use keelson_node::{Kubelet, NodeDescription};
 use keelson_node_server::{Rotation, Server, StartError};
 use keelson_podconfig::ResolvConf;
@@ -143,6 +143,7 @@ struct Context<'a> {
 struct ReadyRuntime {
     cri: keelson_cri::Client,
     local_images: Option<Arc<dyn LocalImages>>,
+    endpoints: Option<Arc<dyn Endpoints>>,
     parts: Vec<Part>,
     _locks: Vec<Lock>,
 }
@@ -159,7 +160,7 @@ impl Context<'_> {
         let program = installation.own_program()?;
         // Not the root directory itself: `keelson down` could not tell that mount from an operator's.
         share(&options.root_dir.join("pods"))?;
-        let mut parts = self.network(own, &installation, program)?;
+        let (mut parts, cluster) = self.network(own, &installation, program)?;
         let containerd = Containerd::start(&installation, Arc::clone(clock)).await?;
         let cri = keelson_cri::Client::new(installation.socket());
         let images = Images::new(installation, Arc::clone(clock));
@@ -168,7 +169,13 @@ impl Context<'_> {
         let programs = own.local_image_engines.clone();
         let engines = Engines { images, programs, user: own.local_image_user.and_then(Account::find) };
         let local_images = (!engines.programs.is_empty()).then(|| Arc::new(engines) as Arc<dyn LocalImages>);
-        Ok(ReadyRuntime { cri, local_images, parts, _locks: locks })
+        Ok(ReadyRuntime {
+            cri,
+            local_images,
+            endpoints: Some(Arc::new(Proxies(cluster))),
+            parts,
+            _locks: locks,
+        })
     }
 
     async fn external_runtime(&self, socket: &Path) -> Result<ReadyRuntime, Error> {
@@ -185,7 +192,7 @@ impl Context<'_> {
             attempts += 1;
             self.clock.sleep(RETRY_INTERVAL).await;
         }
-        Ok(ReadyRuntime { cri, local_images: None, parts: Vec::new(), _locks: vec![lock] })
+        Ok(ReadyRuntime { cri, local_images: None, endpoints: None, parts: Vec::new(), _locks: vec![lock] })
     }
 
     /// The built-in pod network, service proxy and DNS. `program` becomes the CNI plug-in.
@@ -194,28 +201,31 @@ impl Context<'_> {
         own: &OwnRuntime,
         installation: &Installation,
         program: PathBuf,
-    ) -> Result<Vec<Part>, Error> {
+    ) -> Result<(Vec<Part>, Cluster), Error> {
         let Context { options, clock, client, informers } = self;
         let mut parts = Vec::new();
-        let mut dns = None;
+        let (mut dns, mut endpoint) = (None, None);
         if let Some(address) = options.cluster_dns.first() {
-            let bind = || {
-                let bound = keelson_network::bind_dns(*address)?;
-                let udp = tokio::net::UdpSocket::from_std(bound.udp)?;
-                Ok((udp, tokio::net::TcpListener::from_std(bound.tcp)?, bound.address))
-            };
-            let (udp, tcp, bound) = bind().map_err(|error: io::Error| {
-                let problem = format!("cannot listen for DNS at {address}: {error}");
-                Error::new(problem, "give another address of the Service range as --cluster-dns")
-            })?;
+            let (udp, tcp, bound) =
+                keelson_network::bind_dns(*address).and_then(register).map_err(|error| {
+                    let problem = format!("cannot listen for DNS at {address}: {error}");
+                    Error::new(problem, "give another address of the Service range as --cluster-dns")
+                })?;
             dns = Some(bound);
             let settings = keelson_dns::Options {
                 domain: options.cluster_domain.clone(),
                 upstreams: upstreams(options),
             };
-            parts.push(
-                keelson_dns::Server::new(informers, Arc::clone(clock), settings).serve(udp, tcp).boxed(),
-            );
+            let server = keelson_dns::Server::new(informers, Arc::clone(clock), settings);
+            parts.push(Arc::clone(&server).serve(udp, tcp).boxed());
+            let node_ip = options.node_ips.iter().find(|own| own.is_ipv4() == address.is_ipv4());
+            match node_ip.map(|own| keelson_network::bind_dns_endpoint(*own).and_then(register)) {
+                Some(Ok(sockets)) => endpoint = Some((server, sockets)),
+                Some(Err(error)) => {
+                    tracing::warn!(%error, "cannot answer DNS for nodes with a kube-proxy; check that port 10053 is free")
+                }
+                None => {}
+            }
         }
         let settings = keelson_network::Options {
             node_name: options.node_name.clone(),
@@ -223,12 +233,23 @@ impl Context<'_> {
             program,
             pod_network: own.pod_network,
             service_proxy: own.service_proxy,
+            host_routes: own.host_routes,
             cluster_cidrs: own.cluster_cidrs.clone(),
             node_port_addresses: Vec::new(),
             dns,
+            dns_endpoint: endpoint.as_ref().map(|(_, (_, _, address))| *address),
+            dial_port: Some(options.port),
         };
-        parts.push(Network::new(client, informers, Arc::clone(clock), settings).run().boxed());
-        Ok(parts)
+        let network = Network::new(client, informers, Arc::clone(clock), settings);
+        if let Some((server, (udp, tcp, _))) = endpoint {
+            let cluster = network.cluster();
+            parts.push(
+                async move { server.serve_only(udp, tcp, &|client| cluster.is_member(client)).await }.boxed(),
+            );
+        }
+        let cluster = network.cluster();
+        parts.push(network.run().boxed());
+        Ok((parts, cluster))
     }
 
     /// Creates the cgroups above the pods', with the runtime's driver.
@@ -302,6 +323,7 @@ impl Context<'_> {
             cgroups: cgroups.clone(),
             volumes: Volumes::new(client.clone(), Arc::clone(clock), volumes),
             local_images: runtime.local_images.clone(),
+            endpoints: runtime.endpoints.clone(),
         };
         KubeRuntime::new(settings, ports)
     }
@@ -380,6 +402,25 @@ impl keelson_node_server::Node for ServedNode {
             balancer.suggest(&address.to_string());
         }
     }
+}
+
+/// The service proxies of all nodes, for the stop of a pod.
+struct Proxies(Cluster);
+
+impl Endpoints for Proxies {
+    fn withdrawn(&self, namespace: &str, name: &str, uid: &str) -> BoxFuture<'static, ()> {
+        let (cluster, [namespace, name, uid]) = (self.0.clone(), [namespace, name, uid].map(str::to_owned));
+        async move { _ = cluster.await_withdrawal(&namespace, &name, &uid).await }.boxed()
+    }
+}
+
+/// Hands the sockets of the DNS server to the runtime.
+fn register(bound: DnsSockets) -> io::Result<(tokio::net::UdpSocket, tokio::net::TcpListener, SocketAddr)> {
+    Ok((
+        tokio::net::UdpSocket::from_std(bound.udp)?,
+        tokio::net::TcpListener::from_std(bound.tcp)?,
+        bound.address,
+    ))
 }
 
 /// Creates a folder on a shared mount, through which mounts reach containers.

@@ -93,6 +93,8 @@ pub struct OwnRuntime {
     pub pod_network: keelson_network::Switch,
     /// `--service-proxy`.
     pub service_proxy: keelson_network::Switch,
+    /// `--host-routes`.
+    pub host_routes: keelson_network::Switch,
     /// `--cluster-cidr`.
     pub cluster_cidrs: Vec<keelson_network::IpNet>,
     /// `--local-image-engines`.

@@ -327,15 +327,19 @@ impl Manager {
 
     /// Stops the container; this is dropped when it has ended.
     async fn stop(&self, pod: &Pod, instance: &Instance) -> Infallible {
-        if !instance.pre_stop.is_null() {
+        let hook = async {
+            if instance.pre_stop.is_null() {
+                return;
+            }
             tokio::select! {
                 biased;
                 result = self.run_hook(pod, instance, &instance.pre_stop) => if result.is_err() {
                     pod.warn(instance.at, "FailedPreStopHook", "PreStopHook failed".to_owned());
                 },
-                () = self.await_deadline(instance) => {}
+                () = self.await_deadline(instance, Duration::ZERO) => {}
             }
-        }
+        };
+        futures::future::join(hook, self.await_withdrawal(pod, instance)).await;
         instance.reached(Stage::Signal).await;
         let earliest = self.after(GRACE_MIN);
         let mut order = instance.order.subscribe();
@@ -377,12 +381,13 @@ impl Manager {
         found(self.within(grace.saturating_add(KILL_TIMEOUT), call).await).map(drop)
     }
 
-    async fn await_deadline(&self, instance: &Instance) {
+    /// Waits until no more than `rest` is left of the grace period.
+    pub(crate) async fn await_deadline(&self, instance: &Instance, rest: Duration) {
         let mut order = instance.order.subscribe();
         loop {
             let deadline = order.borrow_and_update().deadline;
             tokio::select! {
-                () = self.clock.sleep(self.until(deadline)) => return,
+                () = self.clock.sleep(self.until(deadline.saturating_sub(rest))) => return,
                 _ = order.changed() => {}
             }
         }

@@ -15,6 +15,7 @@ mod cgroups;
 mod cleanup;
 mod container;
 mod container_config;
+mod endpoints;
 mod files;
 mod image_gc;
 mod images;
@@ -41,6 +42,7 @@ use keelson_node::runtime::{
 use keelson_volumes::Volumes;
 
 pub use cgroups::PodCgroups;
+pub use endpoints::Endpoints;
 pub use image_gc::ImageGc;
 pub use images::LocalImages;
 use manager::Manager;
@@ -78,6 +80,8 @@ pub struct Ports {
     pub volumes: Volumes,
     /// Images of other container engines on this machine.
     pub local_images: Option<Arc<dyn LocalImages>>,
+    /// The built-in service proxies; without them a deleted pod gets its stop signal at once.
+    pub endpoints: Option<Arc<dyn Endpoints>>,
 }
 
 /// A [`RealRuntime`] on a CRI socket. Dropping it ends its tasks and touches no container.

@@ -20,7 +20,7 @@ use crate::images::Images;
 use crate::instance::Stage;
 use crate::pleg::Pleg;
 use crate::pod::{Pod, Step};
-use crate::{Options, PodCgroups, Ports};
+use crate::{Endpoints, Options, PodCgroups, Ports};
 
 /// The longest wait for the runtime's version and conditions.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,6 +33,7 @@ pub(crate) struct Manager {
     pub(crate) cgroups: Arc<dyn PodCgroups>,
     pub(crate) volumes: Volumes,
     pub(crate) services: Cache<Service>,
+    pub(crate) endpoints: Option<Arc<dyn Endpoints>>,
     pub(crate) prober: Prober,
     pub(crate) images: Images,
     pub(crate) pleg: Pleg,
@@ -48,7 +49,7 @@ pub(crate) struct Manager {
 
 impl Manager {
     pub(crate) fn new(options: Options, ports: Ports) -> Manager {
-        let Ports { cri, client, informers, clock, cgroups, volumes, local_images } = ports;
+        let Ports { cri, client, informers, clock, cgroups, volumes, local_images, endpoints } = ports;
         Manager {
             prober: Prober::new(
                 Arc::clone(&clock),
@@ -62,6 +63,7 @@ impl Manager {
             clock,
             cgroups,
             volumes,
+            endpoints,
             pleg: Pleg::default(),
             pods: Mutex::default(),
             removed: Mutex::default(),

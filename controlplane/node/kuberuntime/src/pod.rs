@@ -6,9 +6,10 @@
 //! - A cancelled step ends at its next wait, but never within a call that creates or starts something.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::{BoxFuture, Shared};
 use keelson_node::runtime::{ContainerId, PodEvent, PodRef, Report, Reports};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -26,6 +27,8 @@ pub(crate) struct Pod {
     pub(crate) volumes_turn: tokio::sync::Mutex<()>,
     /// True once the pod's processes were killed through its cgroup, since the runtime did not end them.
     pub(crate) is_killed: watch::Sender<bool>,
+    /// The wait for the removal of its endpoints, once its deletion has begun.
+    pub(crate) withdrawal: OnceLock<Shared<BoxFuture<'static, ()>>>,
     /// The number of cancellations.
     epoch: watch::Sender<u64>,
 }
@@ -114,6 +117,7 @@ impl Pod {
             turn: tokio::sync::Mutex::default(),
             volumes_turn: tokio::sync::Mutex::default(),
             is_killed: watch::Sender::new(false),
+            withdrawal: OnceLock::new(),
             epoch: watch::Sender::new(0),
         }
     }

@@ -129,6 +129,32 @@ async fn a_shorter_grace_period_ends_the_hook_and_the_wait() {
 }
 
 #[tokio::test]
+async fn the_signal_of_a_deleted_pod_waits_for_its_endpoint_within_the_grace_period() {
+    let node = Node::new().await;
+    let hook = json!({ "preStop": { "exec": { "command": ["true"] } } });
+    let mut pods =
+        ["confirmed", "late", "unhealthy"].map(|name| TestPod::new(name).with("lifecycle", hook.clone()));
+    node.parts.endpoints.send_replace(["confirmed", "late", "unhealthy"].map(str::to_owned).into());
+    let runs = [node.run(&pods[0]).await, node.run(&pods[1]).await, node.run(&pods[2]).await];
+    for pod in &mut pods[..2] {
+        pod.object["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    }
+    let now = node.parts.clock.uptime();
+    *node.parts.clock.limit.lock() = now;
+    pods.iter().zip(&runs).for_each(|(pod, run)| node.begin(pod, stop(run, 5)));
+    exited(&node, &pods[2]).await;
+    node.until(|| (node.calls("ExecSync confirmed") + node.calls("ExecSync late") == 2).then_some(())).await;
+    assert_eq!(node.machine().grace_periods, [5]);
+
+    node.parts.endpoints.send_modify(|names| _ = names.remove("confirmed"));
+    exited(&node, &pods[0]).await;
+    assert_eq!(node.machine().grace_periods, [5, 5]);
+    *node.parts.clock.limit.lock() = now + Duration::from_secs(3);
+    exited(&node, &pods[1]).await;
+    assert_eq!(node.machine().grace_periods, [5, 5, 2]);
+}
+
+#[tokio::test]
 async fn an_orphan_is_stopped_by_its_annotations_and_a_static_pod_is_left_alone() {
     let node = Node::new().await;
     let pod = TestPod::new("a").with("lifecycle", json!({ "preStop": { "exec": { "command": ["true"] } } }));

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio_stream::wrappers::UnixListenerStream;
 
 use super::mock::{Fault, Machine, Mock};
-use crate::{ImageGc, KubeRuntime, LocalImages, Options, PodCgroups, Ports};
+use crate::{Endpoints, ImageGc, KubeRuntime, LocalImages, Options, PodCgroups, Ports};
 
 /// The clock's step for each millisecond that a test waits.
 const STEP: Duration = Duration::from_millis(100);
@@ -40,6 +40,8 @@ pub(super) struct Parts {
     mock: Mock,
     pub(super) clock: Arc<ManualClock>,
     pub(super) cgroups: Arc<Cgroups>,
+    /// The names of the pods that Services still send connections to.
+    pub(super) endpoints: watch::Sender<BTreeSet<String>>,
     directory: tempfile::TempDir,
 }
 
@@ -75,8 +77,13 @@ impl Node {
     pub(super) async fn with(prepare: impl FnOnce(&mut Machine)) -> Node {
         let clock = ManualClock { now: watch::Sender::new(Duration::ZERO), limit: Mutex::new(Duration::MAX) };
         let directory = tempfile::tempdir().unwrap();
-        let parts =
-            Parts { mock: Mock::default(), clock: Arc::new(clock), cgroups: Arc::default(), directory };
+        let parts = Parts {
+            mock: Mock::default(),
+            clock: Arc::new(clock),
+            cgroups: Arc::default(),
+            endpoints: watch::Sender::default(),
+            directory,
+        };
         parts.mock.0.lock().add_image("app:1");
         prepare(&mut parts.mock.0.lock());
         let listener = tokio::net::UnixListener::bind(parts.path("cri.sock")).unwrap();
@@ -211,12 +218,20 @@ impl Parts {
             volumes: Volumes::new(client.clone(), Arc::clone(&clock), volumes),
             cgroups: self.cgroups.clone(),
             local_images: Some(Arc::new(Engine(self.mock.clone()))),
+            endpoints: Some(Arc::new(self.endpoints.clone())),
             client,
             clock,
         };
         let runtime = KubeRuntime::new(options, ports);
         assert_eq!(runtime.status().await.unwrap().version, "containerd://2.2.0");
         Node { runtime, parts: self }
+    }
+}
+
+impl Endpoints for watch::Sender<BTreeSet<String>> {
+    fn withdrawn(&self, _: &str, name: &str, _: &str) -> BoxFuture<'static, ()> {
+        let (mut endpoints, name) = (self.subscribe(), name.to_owned());
+        Box::pin(async move { drop(endpoints.wait_for(|names| !names.contains(&name)).await) })
     }
 }
 
