@@ -5,6 +5,7 @@
 //! - In-process, each acts as its own user, with the permissions it would have outside.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -18,6 +19,7 @@ use keelson_scheduler::Scheduler;
 use serde_json::json;
 
 use crate::ambient::SystemClock;
+use crate::cluster_dns::ClusterDns;
 use crate::serve::ControlPlane;
 
 /// The source of the nodes' pod CIDRs: room for 256 nodes, clear of the default Service CIDR.
@@ -68,6 +70,19 @@ impl Components {
         Scheduler::new(Arc::clone(&self.api), Arc::clone(&self.clock), options)
     }
 
+    /// The server's share of the agents' built-in network: it reaches pods through their agents while the component runs, which
+    /// keeps the Service `kube-dns` at `dns_address`.
+    pub fn cluster_network(&self, control_plane: &ControlPlane, dns_address: IpAddr) -> ClusterDns {
+        control_plane.dialer().reach_pods_of(self.informers.cache());
+        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
+        ClusterDns {
+            client: Client::new(Arc::clone(&self.api), user, "keelson"),
+            clock: Arc::clone(&self.clock),
+            informers: Arc::clone(&self.informers),
+            address: dns_address,
+        }
+    }
+
     /// The simulated nodes.
     pub fn nodes(&self, identity: &str, count: u32) -> Nodes {
         let client = keelson_controllers::client(Arc::clone(&self.api));
@@ -89,6 +104,7 @@ impl Components {
             "kind": "ClusterRole",
             "rules": [
                 rule("", "namespaces"),
+                rule("", "nodes"),
                 rule("discovery.k8s.io", "endpointslices"),
                 rule("networking.k8s.io", "servicecidrs"),
             ],

@@ -6,21 +6,24 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`MakeTransport`); Go, `net` (`OpError`), `crypto/x509`.
 
-use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use std::{fmt, io};
 
 use futures::future::BoxFuture;
 use keelson_apiserver::streams::{Network, Peer, Stream, Trust};
+use keelson_client::Cache;
+use keelson_client::views::Node;
 use keelson_edge::clock;
 use keelson_edge::tls::settings::Flags;
 use keelson_edge::tls::{ClientTls, TlsError, TlsRole, TlsSettings};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 
 use crate::certificates::CertKeyPaths;
 use crate::network::{DialError, dial};
+use crate::pod_tunnel;
 
 /// Flag names for TLS errors. Only the client side exists towards kubelets.
 const TLS_FLAGS: Flags = Flags {
@@ -40,11 +43,13 @@ const TLS_FLAGS: Flags = Flags {
 const CONNECT_TIME: Duration = Duration::from_secs(30);
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ClusterDialer {
     unverified: Arc<ClientTls>,
     kubelet: Arc<ClientTls>,
     unchecked_kubelet: Arc<ClientTls>,
+    /// Unset on a server without the in-process components, which dials every pod directly.
+    nodes: Arc<OnceLock<Cache<Node>>>,
 }
 
 impl ClusterDialer {
@@ -68,7 +73,53 @@ impl ClusterDialer {
             unverified: load(None, false)?,
             kubelet: load(authority, true)?,
             unchecked_kubelet: load(None, true)?,
+            nodes: Arc::default(),
         })
+    }
+
+    /// Lets this dialer and its clones reach the pods of these Nodes through their agents.
+    pub(crate) fn reach_pods_of(&self, nodes: Cache<Node>) {
+        self.nodes.get_or_init(|| nodes);
+    }
+
+    /// A connection to a pod through the agent of its node; none if `host` is dialled directly.
+    pub(crate) async fn through_agent(
+        &self,
+        host: &str,
+        port: u16,
+    ) -> Option<Result<Box<dyn Stream>, String>> {
+        let (nodes, pod) = (self.nodes.get()?, SocketAddr::new(host.parse().ok()?, port));
+        nodes.synced().await;
+        let agent = pod_tunnel::agent(&nodes.list(), pod.ip(), || pod_tunnel::source_towards(pod))?;
+        let peer =
+            Peer { host: agent.ip().to_string(), port: agent.port(), resolved: None, trust: Trust::Kubelet };
+        let opened = match self.connect(&peer).await {
+            Ok(mut stream) => {
+                let opened = pod_tunnel::open(&mut stream, agent, pod).await;
+                opened.map(|()| stream).map_err(|error| reason(&error))
+            }
+            Err(why) => Err(why),
+        };
+        Some(opened.map_err(|why| format!("{why} (through the node agent at {agent})")))
+    }
+
+    async fn connected(&self, peer: &Peer) -> Result<Box<dyn Stream>, String> {
+        let host = peer.resolved.map_or_else(|| peer.host.clone(), |found| found.to_string());
+        let is_kubelet = matches!(peer.trust, Trust::Kubelet | Trust::UnverifiedKubelet);
+        if !is_kubelet && let Some(tunnelled) = self.through_agent(&host, peer.port).await {
+            return tunnelled.map_err(|why| format!("dial tcp {}: connect: {why}", peer.address()));
+        }
+        let stream = dial(&host, peer.port).await.map_err(|DialError { address, source }| match address {
+            Some(address) => format!("dial tcp {address}: connect: {}", reason(&source)),
+            None => format!("dial tcp: lookup {}: no such host", peer.host),
+        })?;
+        Ok(Box::new(stream))
+    }
+}
+
+impl fmt::Debug for ClusterDialer {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("ClusterDialer").finish_non_exhaustive()
     }
 }
 
@@ -80,15 +131,15 @@ impl Network for ClusterDialer {
             Trust::Kubelet => Some(Arc::clone(&self.kubelet)),
             Trust::UnverifiedKubelet => Some(Arc::clone(&self.unchecked_kubelet)),
         };
-        let peer = peer.clone();
+        let (dialer, peer) = (self.clone(), peer.clone());
         Box::pin(async move {
-            let dialled = clock::within(CONNECT_TIME, connected(&peer)).await;
+            let dialled = clock::within(CONNECT_TIME, dialer.connected(&peer)).await;
             let stream =
                 dialled.unwrap_or_else(|| Err(format!("dial tcp {}: i/o timeout", peer.address())))?;
-            let Some(tls) = tls else { return Ok(Box::new(stream) as Box<dyn Stream>) };
+            let Some(tls) = tls else { return Ok(stream) };
             let shaken = clock::within(HANDSHAKE_TIME, tls.connect_http1(&peer.host, stream)).await;
             match shaken.ok_or("net/http: TLS handshake timeout")? {
-                Ok(stream) => Ok(Box::new(stream)),
+                Ok(stream) => Ok(Box::new(stream) as Box<dyn Stream>),
                 Err(error) => Err(handshake_error(&error)),
             }
         })
@@ -103,14 +154,6 @@ async fn addresses(host: String) -> Result<Vec<IpAddr>, String> {
     let found = lookup_host((host.as_str(), 0)).await;
     let found: Vec<_> = found.map(|found| found.map(|address| address.ip()).collect()).unwrap_or_default();
     if found.is_empty() { Err(format!("lookup {host}: no such host")) } else { Ok(found) }
-}
-
-async fn connected(peer: &Peer) -> Result<TcpStream, String> {
-    let host = peer.resolved.map_or_else(|| peer.host.clone(), |found| found.to_string());
-    dial(&host, peer.port).await.map_err(|DialError { address, source }| match address {
-        Some(address) => format!("dial tcp {address}: connect: {}", reason(&source)),
-        None => format!("dial tcp: lookup {}: no such host", peer.host),
-    })
 }
 
 /// The system's word for an error, without Rust's number behind it.

@@ -2,7 +2,8 @@
 //!
 //! - Serving: the API server on its port ([`serve`]), client certificates ([`client_cert`]), in-process [`components`].
 //! - Keys: the PKI ([`certificates`], with the names of [`machine`]), the [`signer`], encryption at rest ([`keys`]).
-//! - The server's own objects: [`bootstrap`], its endpoints and Lease ([`registration`]), background loops (`post_start`).
+//! - The server's own objects: [`bootstrap`], its endpoints and Lease ([`registration`]), background loops (`post_start`),
+//!   the Service of the agents' DNS ([`cluster_dns`]).
 //! - Outgoing connections: nodes and pods ([`dialer`]), webhooks ([`network`]), an external store ([`remote`], [`prefixed`]).
 //!
 //! # Invariants
@@ -14,12 +15,14 @@ pub mod authentication_trust;
 pub mod bootstrap;
 pub mod certificates;
 mod client_cert;
+pub mod cluster_dns;
 pub mod components;
 pub mod dialer;
 pub mod keys;
 mod loopback;
 pub mod machine;
 pub mod network;
+mod pod_tunnel;
 mod post_start;
 pub mod prefixed;
 mod recall;

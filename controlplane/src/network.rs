@@ -14,6 +14,8 @@ use keelson_apiserver::outgoing::{Network, Proxies, Stream};
 use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpStream, lookup_host};
 
+use crate::dialer::ClusterDialer;
+
 /// A failure to connect to any address of a host.
 pub(crate) struct DialError {
     /// The last address that was tried; none where the name has none.
@@ -64,5 +66,28 @@ impl Network for SystemNetwork {
 
     fn proxies(&self) -> Proxies {
         Proxies::from_environment(|name| std::env::var(name).ok())
+    }
+}
+
+/// The system's network, and the pods that this machine has no route to.
+pub(crate) struct ClusterNetwork(pub(crate) ClusterDialer);
+
+impl Network for ClusterNetwork {
+    fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
+        let (dialer, host) = (self.0.clone(), host.to_owned());
+        Box::pin(async move {
+            match dialer.through_agent(&host, port).await {
+                Some(tunnelled) => tunnelled.map_err(io::Error::other),
+                None => SystemNetwork.connect(&host, port).await,
+            }
+        })
+    }
+
+    fn system_roots(&self) -> Vec<CertificateDer<'static>> {
+        SystemNetwork.system_roots()
+    }
+
+    fn proxies(&self) -> Proxies {
+        SystemNetwork.proxies()
     }
 }

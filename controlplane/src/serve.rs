@@ -35,7 +35,7 @@ use crate::bootstrap::Bootstrap;
 use crate::client_cert;
 use crate::dialer::ClusterDialer;
 use crate::loopback::LoopbackError;
-use crate::network::SystemNetwork;
+use crate::network::ClusterNetwork;
 use crate::post_start;
 use crate::recall;
 use crate::registration::{Registration, RegistrationError};
@@ -99,7 +99,7 @@ impl ControlPlane {
         let server = Server::new(Schema::current(), Arc::clone(&store), Arc::new(SystemClock), options)
             .with_authentication(settings.authentication.clone())
             .with_authorization(settings.authorizers.clone())
-            .with_network(Arc::new(SystemNetwork))
+            .with_network(Arc::new(ClusterNetwork(settings.dialer.clone())))
             .with_simulated_nodes(keelson_node::is_simulated)
             .with_streams(streams)
             .with_store_checks(settings.store_checks)
@@ -124,6 +124,11 @@ impl ControlPlane {
     /// The API server, e.g. to hand it reloaded configuration.
     pub fn server(&self) -> Arc<Server> {
         Arc::clone(&self.server)
+    }
+
+    /// The dialer of the API server's connections to nodes and pods.
+    pub(crate) fn dialer(&self) -> &ClusterDialer {
+        &self.settings.dialer
     }
 
     /// Creates missing bootstrap objects and loads the APIServices; returns the number of objects created.

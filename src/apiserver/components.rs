@@ -42,6 +42,7 @@ impl Running {
         let machine = machine::names().into_iter().next().unwrap_or_default();
         let identity = format!("{machine}_{address}");
         let mut running = Running::default();
+        running.spawn(clients.cluster_network(control_plane, config.services.dns()));
         if !config.controllers.is_empty() {
             let trusted = std::fs::read_to_string(trusted).map_err(|error| {
                 StartError::new(

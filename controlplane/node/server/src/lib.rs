@@ -4,6 +4,7 @@
 //! port 10250 ── access ── routes ──> logs      the runtime's log files
 //!                                ──> streams   the runtime's streaming server
 //!                                ──> stats     cgroups, /proc and the runtime
+//!                                ──> dial      a port of a pod
 //!                                ──> pods, health
 //! port 10248 ──────────────────────> health
 //! ```
@@ -16,6 +17,7 @@
 //! Source: k8s.io/kubernetes `pkg/kubelet/server`.
 
 mod access;
+mod dial;
 mod health;
 pub mod logs;
 mod node;

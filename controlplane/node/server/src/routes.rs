@@ -13,7 +13,7 @@ use crate::request::Request;
 use crate::response::{self, Refusal, Response};
 use crate::server::{Options, Ports};
 use crate::stats::Stats;
-use crate::{health, logs, pods, streams};
+use crate::{dial, health, logs, pods, streams};
 
 /// A handler, with the arguments that the path gives it.
 enum Route<'a> {
@@ -26,6 +26,7 @@ enum Route<'a> {
     Attach(Target<'a>),
     Run(Target<'a>),
     PortForward(Target<'a>),
+    Dial { address: &'a str, port: &'a str },
     Summary,
     Metrics,
     ResourceMetrics,
@@ -44,6 +45,7 @@ impl<'a> Route<'a> {
             ["attach", rest @ ..] => Route::Attach(Target::container(rest)?),
             ["run", rest @ ..] => Route::Run(Target::container(rest)?),
             ["portForward", rest @ ..] => Route::PortForward(Target::pod(rest)?),
+            ["dial", address, port] => Route::Dial { address, port },
             ["stats", "summary"] => Route::Summary,
             ["metrics"] => Route::Metrics,
             ["metrics", "resource"] => Route::ResourceMetrics,
@@ -55,7 +57,7 @@ impl<'a> Route<'a> {
     /// The value of the header `Allow`.
     fn methods(&self) -> &'static str {
         match self {
-            Route::Run(_) => "POST",
+            Route::Run(_) | Route::Dial { .. } => "POST",
             Route::Exec(_) | Route::Attach(_) | Route::PortForward(_) | Route::Summary => "GET, POST",
             Route::Health(_) => "GET, HEAD",
             _ => "GET",
@@ -123,6 +125,7 @@ impl Routes {
             Route::Attach(target) => streams::attach(ports, target, request).await,
             Route::Run(target) => streams::run(ports, target, request).await,
             Route::PortForward(target) => streams::port_forward(ports, target, request).await,
+            Route::Dial { address, port } => dial::serve(ports, address, port, request).await,
             Route::Summary => self.stats.summary(ports, request).await,
             Route::Metrics => Ok(self.stats.kubelet_metrics(ports).await),
             Route::ResourceMetrics => Ok(self.stats.resource_metrics(ports).await),

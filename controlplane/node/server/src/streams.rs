@@ -158,7 +158,7 @@ fn no_container(target: Target<'_>) -> Refusal {
 }
 
 /// The client's connection, available once the response is sent.
-fn client_connection(request: &Request) -> Result<OnUpgrade, Refusal> {
+pub(crate) fn client_connection(request: &Request) -> Result<OnUpgrade, Refusal> {
     let connection =
         request.parts.extensions.get::<OnUpgrade>().filter(|_| upgrade::is_requested(&request.parts.headers));
     connection.cloned().ok_or_else(|| Refusal::internal("Upgrade request required\n"))

@@ -1,0 +1,150 @@
+//! The way to a pod from a machine that is no node: through the agent of the pod's node.
+//!
+//! Such a server has no privileges and no routes to pods, and the pod's answers would find no way back.
+//!
+//! # Invariants
+//! - Only addresses in the pod range of a node that announces its port take this way; a machine that is a node dials directly.
+//! - TLS to a webhook or an extension server passes the agent unread.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+
+use ipnet::IpNet;
+use keelson_client::views::Node;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+/// The annotation of a Node with the built-in pod network: the port of its agent's `/dial`.
+const DIAL_PORT: &str = "network.keelson.dev/dial-port";
+/// The limit of the head of the agent's response, and of the text of its refusal.
+const RESPONSE_BYTES_MAX: usize = 4096;
+
+/// The agent through which a pod is reached; none if it is dialled directly. `source` gives the machine's own address towards it.
+pub(crate) fn agent(
+    nodes: &[Arc<Node>],
+    pod: IpAddr,
+    source: impl FnOnce() -> Option<IpAddr>,
+) -> Option<SocketAddr> {
+    let announced =
+        || nodes.iter().filter_map(|node| Some((node, node.metadata.annotations.get(DIAL_PORT)?)));
+    let (node, port) = announced().find(|(node, _)| is_in_pod_range(node, pod))?;
+    let is_own =
+        |node: &Node, source| is_in_pod_range(node, source) || internal_ips(node).any(|own| own == source);
+    if source().is_some_and(|source| announced().any(|(node, _)| is_own(node, source))) {
+        return None;
+    }
+    Some(SocketAddr::new(internal_ips(node).next()?, port.parse().ok()?))
+}
+
+/// The source address of this machine's packets to an address; none without a route.
+pub(crate) fn source_towards(address: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    // Connecting a datagram socket sends nothing.
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(address).and_then(|()| socket.local_addr()).ok().map(|own| own.ip())
+}
+
+/// Turns a connection to an agent into one to a pod.
+///
+/// # Errors
+/// The connection has failed, or the agent has refused; then with its words.
+pub(crate) async fn open(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    agent: SocketAddr,
+    pod: SocketAddr,
+) -> io::Result<()> {
+    let (address, port) = (pod.ip(), pod.port());
+    let headers = format!("Host: {agent}\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: 0");
+    stream.write_all(format!("POST /dial/{address}/{port} HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes()).await?;
+    stream.flush().await?;
+    // Byte by byte: the pod's may follow at once.
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        if head.len() == RESPONSE_BYTES_MAX {
+            return Err(io::Error::other("the response is not HTTP"));
+        }
+        head.push(stream.read_u8().await?);
+    }
+    let head = String::from_utf8_lossy(&head).to_ascii_lowercase();
+    if head.starts_with("http/1.1 101 ") {
+        return Ok(());
+    }
+    let length =
+        head.lines().find_map(|line| line.strip_prefix("content-length:")?.trim().parse::<usize>().ok());
+    let mut text = vec![0; length.unwrap_or(0).min(RESPONSE_BYTES_MAX)];
+    stream.read_exact(&mut text).await?;
+    let text = String::from_utf8_lossy(&text);
+    let why = if text.is_empty() { head.lines().next().unwrap_or_default() } else { text.trim() };
+    Err(io::Error::other(why.to_owned()))
+}
+
+fn is_in_pod_range(node: &Node, address: IpAddr) -> bool {
+    node.spec.pod_cidrs.iter().any(|range| range.parse::<IpNet>().is_ok_and(|range| range.contains(&address)))
+}
+
+fn internal_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
+    let internal = node.status.addresses.iter().filter(|address| &*address.kind == "InternalIP");
+    internal.filter_map(|address| address.address.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_machine_that_is_no_node_goes_through_the_agent() {
+        let node = |number: u8, annotations| {
+            let addresses = json!([{ "type": "InternalIP", "address": format!("192.0.2.{number}") }]);
+            let node = json!({
+                "metadata": { "annotations": annotations },
+                "spec": { "podCIDRs": [format!("10.244.{number}.0/24")] },
+                "status": { "addresses": addresses },
+            });
+            Arc::new(serde_json::from_value::<Node>(node).unwrap())
+        };
+        let nodes = [
+            node(1, json!({ DIAL_PORT: "10251" })),
+            node(2, json!({ DIAL_PORT: "10250" })),
+            node(3, json!({})),
+        ];
+        for (pod, source, expected) in [
+            ("10.244.1.5", "192.0.2.99", "192.0.2.1:10251"),
+            ("10.244.1.5", "no route", "192.0.2.1:10251"),
+            ("10.244.1.5", "192.0.2.2", "directly"),
+            ("10.244.1.5", "10.244.2.0", "directly"),
+            ("10.244.3.5", "192.0.2.99", "directly"),
+            ("192.0.2.1", "192.0.2.99", "directly"),
+        ] {
+            assert_eq!(
+                agent(&nodes, pod.parse().unwrap(), || source.parse().ok()),
+                expected.parse().ok(),
+                "{pod} {source}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn the_pods_first_bytes_are_left_and_a_refusal_has_the_agents_words() {
+        let outcome = async |response: &str| {
+            let (mut stream, mut agent) = tokio::io::duplex(2 * RESPONSE_BYTES_MAX);
+            agent.write_all(response.as_bytes()).await.unwrap();
+            agent.shutdown().await.unwrap();
+            let address = ([127, 0, 0, 1], 80).into();
+            let mut rest = String::new();
+            match open(&mut stream, address, address).await {
+                Ok(()) => stream.read_to_string(&mut rest).await.map(|_| rest).unwrap(),
+                Err(error) => format!("error: {error}"),
+            }
+        };
+        assert_eq!(outcome("HTTP/1.1 101 Switching Protocols\r\nupgrade: tcp\r\n\r\nhello").await, "hello");
+        assert_eq!(
+            outcome("HTTP/1.1 404 Not Found\r\nContent-Length: 7\r\n\r\nno pod\n").await,
+            "error: no pod"
+        );
+        assert_eq!(outcome("HTTP/1.1 403 Forbidden\r\n\r\n").await, "error: http/1.1 403 forbidden");
+        assert_eq!(outcome(&"x".repeat(RESPONSE_BYTES_MAX + 1)).await, "error: the response is not HTTP");
+    }
+}
