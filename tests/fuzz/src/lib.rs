@@ -50,6 +50,7 @@ pub static TARGETS: &[Target] = &[
     targets::certificates::TARGET,
     targets::handshakes::TARGET,
     targets::tokens::TARGET,
+    targets::join_tokens::TARGET,
     targets::settings::TARGET,
     targets::yaml::TARGET,
     targets::proxy_settings::TARGET,

@@ -1,0 +1,300 @@
+//! The credentials of a worker: its first client certificate, and the renewal of that and of its serving certificate.
+//!
+//! | in `pki/worker` of the agent's root directory | content |
+//! |---|---|
+//! | `client.pem`, `serving.pem` | a certificate and its key each; the second is self-signed until the cluster has signed one |
+//! | `ca.crt`, `kubeconfig` | the cluster's CA, and the agent's kubeconfig, which names the files |
+//! | `cluster.json` | [`WorkerRecord`] |
+//! | `join.key` | the key of a join that is under way |
+//!
+//! # Invariants
+//! - A certificate and its key are one file, so they are replaced together. `client.pem` is written last, and completes a join.
+//! - Each renewal has a new key, and the old certificate stays in use until the new one is stored.
+//!
+//! Source: k8s.io/client-go `util/certificate`; k8s.io/kubernetes `pkg/kubelet/certificate`.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use keelson_client::{Client, Clock, Timestamp};
+use keelson_kubeconfig::Connection;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::approver::is_reserved;
+use crate::csr::{self, NODE_CLIENT, NODE_SERVING, Signer};
+use crate::discovery::new_token;
+use crate::transport::{SERVER_NAME, connect};
+use crate::x509::{Certificate, Subject};
+use crate::{ClusterInfo, Error, Found, Key, Role, Token, files, nodes};
+
+const CLIENT: &str = "client.pem";
+const SERVING: &str = "serving.pem";
+const CA: &str = "ca.crt";
+const KUBECONFIG: &str = "kubeconfig";
+const RECORD: &str = "cluster.json";
+const JOIN_KEY: &str = "join.key";
+
+/// The longest sleep: the machine may be suspended, or its clock be set.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+/// The time between looks at a Node that the agent has not registered yet.
+const REGISTRATION_POLL: Duration = Duration::from_secs(1);
+/// The time that a renewal waits for its certificate.
+const RENEWAL_TIME: Duration = Duration::from_secs(60);
+const RETRY_FIRST: Duration = Duration::from_secs(2);
+
+/// The facts that a worker keeps from its join.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WorkerRecord {
+    /// The node's name, which its certificate has.
+    pub node: String,
+    /// The servers of the token, as `host:port`.
+    pub servers: Vec<String>,
+    /// The default of `--cluster-dns`.
+    pub cluster_dns: String,
+    /// The default of `--cluster-cidr`.
+    pub cluster_cidr: String,
+}
+
+/// The state of a worker's folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// No join was completed.
+    New,
+    /// The client certificate is valid.
+    Joined(WorkerRecord),
+    /// The client certificate has ended, at this time; only a token gives a new one.
+    Expired(WorkerRecord, Timestamp),
+}
+
+/// The folder of a worker's credentials.
+#[derive(Clone, Debug)]
+pub struct Worker {
+    folder: PathBuf,
+    /// The lifetime that certificates are requested for; none for the signer's longest.
+    pub lifetime: Option<Duration>,
+}
+
+impl Worker {
+    /// The worker whose agent has this root directory.
+    pub fn new(root_dir: &Path) -> Worker {
+        Worker { folder: root_dir.join("pki/worker"), lifetime: None }
+    }
+
+    /// The agent's `--kubeconfig`.
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.file(KUBECONFIG)
+    }
+
+    /// The agent's `--client-ca-file`.
+    pub fn ca_file(&self) -> PathBuf {
+        self.file(CA)
+    }
+
+    /// The agent's `--tls-cert-file` and `--tls-private-key-file`.
+    pub fn serving_file(&self) -> PathBuf {
+        self.file(SERVING)
+    }
+
+    /// Reads the folder.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub fn standing(&self, now: Timestamp) -> Result<Standing, Error> {
+        Ok(match (files::read_json(&self.file(RECORD))?, self.certificate(CLIENT)?) {
+            (Some(record), Some(client)) if client.not_after > now => Standing::Joined(record),
+            (Some(record), Some(client)) => Standing::Expired(record, client.not_after),
+            _ => Standing::New,
+        })
+    }
+
+    /// Checks that a token is of the cluster that this worker has joined.
+    ///
+    /// # Errors
+    /// It is of another one.
+    pub fn check_cluster(&self, token: &Token) -> Result<(), Error> {
+        match token.pin.select(&files::read(&self.ca_file())?.unwrap_or_default()) {
+            Some(_) => Ok(()),
+            None => Err(Error::new(
+                format!("{} is of a cluster that is not the cluster of the token", self.folder.display()),
+                "run keelson leave first, or keelson down if that cluster is gone",
+            )),
+        }
+    }
+
+    /// Gets the node's first client certificate. `deadline` is in the clock's uptime.
+    ///
+    /// # Errors
+    /// The request is denied or stays pending, or a file cannot be written.
+    pub async fn join(
+        &self,
+        found: &Found,
+        node: &str,
+        deadline: Duration,
+        clock: &dyn Clock,
+    ) -> Result<WorkerRecord, Error> {
+        let key = Key::load_or_create(&self.file(JOIN_KEY))?;
+        let request = key.request(&subject(node, Vec::new()))?;
+        let issued =
+            csr::submit(&found.client, (NODE_CLIENT, &request), self.lifetime, deadline, clock).await?;
+        let ClusterInfo { ca, cluster_dns, cluster_cidr, .. } = found.info.clone();
+        let record =
+            WorkerRecord { node: node.to_owned(), servers: found.servers.clone(), cluster_dns, cluster_cidr };
+        files::write(&self.ca_file(), &ca)?;
+        files::write_json(&self.file(RECORD), &record)?;
+        files::write(&self.file(CLIENT), &(issued.certificate + key.pem()))?;
+        files::remove(&self.file(JOIN_KEY))?;
+        Ok(record)
+    }
+
+    /// Writes the files that the agent starts with: a kubeconfig for the server at `host:port`, and a self-signed serving
+    /// certificate if there is none.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn prepare(&self, record: &WorkerRecord, server: &str) -> Result<(), Error> {
+        if self.certificate(SERVING)?.is_none() {
+            let key = Key::generate()?;
+            let certificate = key.self_signed(&subject(&record.node, vec![record.node.clone()]))?;
+            files::write(&self.serving_file(), &(certificate + key.pem()))?;
+        }
+        let cluster = json!({ "server": format!("https://{server}"), "tls-server-name": SERVER_NAME, "certificate-authority": CA });
+        let kubeconfig = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "node",
+            "contexts": [{ "name": "node", "context": { "cluster": "keelson", "user": "node" } }],
+            "clusters": [{ "name": "keelson", "cluster": cluster }],
+            "users": [{ "name": "node", "user": { "client-certificate": CLIENT, "client-key": CLIENT } }],
+        });
+        files::write_json(&self.kubeconfig(), &kubeconfig)
+    }
+
+    /// A client as the node, for the kubeconfig's server and those of the token.
+    ///
+    /// # Errors
+    /// The credentials cannot be read.
+    pub fn client(&self, record: &WorkerRecord, clock: Arc<dyn Clock>) -> Result<Client, Error> {
+        let connection = Connection::read(&self.kubeconfig(), None)
+            .map_err(|error| Error::new(crate::error::chain(&error), "run keelson join again"))?;
+        let mut servers = vec![connection.server.trim_start_matches("https://").to_owned()];
+        servers.extend_from_slice(&record.servers);
+        connect(&servers, &connection, clock)
+    }
+
+    /// Removes the credentials.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn forget(&self) -> Result<(), Error> {
+        files::remove(&self.file(CLIENT))?;
+        files::remove(&self.folder)
+    }
+
+    /// Renews the certificates whenever they are due; never returns. `addresses` are those of the serving certificate, and none
+    /// if the operator supplies that.
+    pub async fn keep_renewing(
+        &self,
+        record: &WorkerRecord,
+        addresses: Option<&[IpAddr]>,
+        clock: &Arc<dyn Clock>,
+    ) {
+        let mut retry = RETRY_FIRST;
+        loop {
+            let renewed = async {
+                let client = self.client(record, Arc::clone(clock))?;
+                self.renew(&client, &record.node, addresses, &**clock).await
+            };
+            let pause = match renewed.await {
+                Ok(next) => {
+                    retry = RETRY_FIRST;
+                    next
+                }
+                Err(error) => {
+                    tracing::warn!(%error, remedy = error.remedy(), ?retry, "cannot renew the node's certificates");
+                    let pause = retry;
+                    retry = CHECK_INTERVAL.min(retry * 2);
+                    pause
+                }
+            };
+            clock.sleep(pause).await;
+        }
+    }
+
+    /// Renews the certificates that are due; returns the time until the next look.
+    pub(crate) async fn renew(
+        &self,
+        client: &Client,
+        node: &str,
+        addresses: Option<&[IpAddr]>,
+        clock: &dyn Clock,
+    ) -> Result<Duration, Error> {
+        let now = clock.now();
+        let gone = || Error::new(format!("{} is gone", self.file(CLIENT).display()), new_token(Role::Worker));
+        let current = self.certificate(CLIENT)?.ok_or_else(gone)?;
+        if current.not_after <= now {
+            let problem = format!("the client certificate expired at {}", current.not_after);
+            return Err(Error::new(problem, new_token(Role::Worker)));
+        }
+        if current.renewal <= now {
+            // The CA's certificate is renewed years before its end, so following it here is early enough.
+            let info = ClusterInfo::read(client).await.map_err(Error::api("read the cluster's settings"))?;
+            if crate::Pin::of_first(&info.ca).is_some() {
+                files::write(&self.ca_file(), &info.ca)?;
+            }
+            self.replace(client, (CLIENT, NODE_CLIENT), &subject(node, Vec::new()), clock).await?;
+            return Ok(REGISTRATION_POLL);
+        }
+        let until = |renewal: Timestamp| renewal.since(now).clamp(REGISTRATION_POLL, CHECK_INTERVAL);
+        let Some(addresses) = addresses else { return Ok(until(current.renewal)) };
+        let is_fit = |serving: &Certificate| {
+            !serving.is_self_signed && serving.renewal > now && serving.addresses == addresses
+        };
+        if let Some(serving) = self.certificate(SERVING)?.filter(is_fit) {
+            return Ok(until(serving.renewal.min(current.renewal)));
+        }
+        let registered = nodes::find(client, node).await.map_err(Error::api("read the Node"))?;
+        let registered = nodes::addresses(&registered.unwrap_or_default());
+        if addresses.iter().all(|address| registered.contains(address)) {
+            let host = Some(node.to_owned()).filter(|node| !is_reserved(node));
+            let names = addresses.iter().map(IpAddr::to_string).chain(host).collect();
+            self.replace(client, (SERVING, NODE_SERVING), &subject(node, names), clock).await?;
+        }
+        Ok(REGISTRATION_POLL)
+    }
+
+    async fn replace(
+        &self,
+        client: &Client,
+        (file, signer): (&str, Signer),
+        subject: &Subject,
+        clock: &dyn Clock,
+    ) -> Result<(), Error> {
+        let key = Key::generate()?;
+        let (request, deadline) = (key.request(subject)?, clock.uptime() + RENEWAL_TIME);
+        let issued = csr::submit(client, (signer, &request), self.lifetime, deadline, clock).await?;
+        // Storing one that is due already would start a flood of requests.
+        let Some(new) = Certificate::read(&issued.certificate).filter(|new| new.renewal > clock.now()) else {
+            let remedy = "check the clocks of this machine and of the servers";
+            return Err(Error::new("the new certificate is unreadable or nearly expired", remedy));
+        };
+        files::write(&self.file(file), &(issued.certificate + key.pem()))?;
+        tracing::info!(file, expires = %new.not_after, "stored a new certificate of the node");
+        Ok(())
+    }
+
+    fn certificate(&self, name: &str) -> Result<Option<Certificate>, Error> {
+        Ok(files::read(&self.file(name))?.and_then(|text| Certificate::read(&text)))
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+}
+
+fn subject(node: &str, names: Vec<String>) -> Subject {
+    Subject { user: format!("system:node:{node}"), group: Some("system:nodes"), names, uri: None }
+}
