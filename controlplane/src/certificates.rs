@@ -1,11 +1,13 @@
 //! The control plane's PKI: cluster CA, serving and admin certificates, and the front-proxy CA with its one client certificate.
 //!
-//! The folder holds `ca`, `apiserver`, `admin`, `front-proxy-ca` and `front-proxy-client`, each as `.crt` and `.key`.
+//! The folder holds `ca`, `apiserver`, `admin`, `front-proxy-ca` and `front-proxy-client`, each as `.crt` and `.key`. In a cluster that
+//! machines join it also holds `peer-ca` and `peer`, for the store's peer port.
 //!
 //! # Invariants
 //! - Files are readable by their owner alone and replaced as a whole, keys before certificates.
 //! - A certificate is reissued only if it is unusable, nears expiry or lacks one of this machine's current names.
 //! - A new CA is prepended to the old one in `ca.crt`, so that certificates of the old one stay valid.
+//! - Beside a `peer-ca`, a renewed CA keeps its key. Every server renews its own copy, and all must stay one CA.
 //!
 //! Source: the names and lifetimes of kubeadm (`cmd/kubeadm/app/phases/certs`).
 
@@ -28,7 +30,8 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 const CA_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// Longer than a certificate it signs lives, so that none outlives it.
 const CA_RENEWED_BEFORE: Duration = Duration::from_secs(730 * 24 * 3600);
-const LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The lifetime of every certificate but those of the CAs.
+pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A third of the lifetime: a machine that is started once a quarter never sees a certificate expire.
 const RENEWED_BEFORE: Duration = Duration::from_secs(122 * 24 * 3600);
 /// Clocks of machines differ; a new certificate must be valid on all of them.
@@ -44,6 +47,13 @@ struct CaProfile {
 const CLUSTER_CA: CaProfile = CaProfile { name: "ca", subject: "keelson" };
 /// A separate CA that signs for no user: its certificates can impersonate anyone at extension API servers.
 const FRONT_PROXY_CA: CaProfile = CaProfile { name: "front-proxy-ca", subject: "front-proxy-ca" };
+/// A separate CA that signs only for servers: its certificates give full access to the store.
+const PEER_CA: CaProfile = CaProfile { name: "peer-ca", subject: "keelson-peer-ca" };
+const PEER: &str = "peer";
+
+/// The files that all servers of a cluster share, each key before its certificate.
+pub const AUTHORITY_FILES: [&str; 6] =
+    ["peer-ca.key", "peer-ca.crt", "front-proxy-ca.key", "front-proxy-ca.crt", "ca.key", "ca.crt"];
 
 /// The common name of the client certificate for extension API servers.
 pub const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
@@ -109,8 +119,7 @@ pub enum CertificateError {
 /// # Errors
 /// See [`CertificateError`]; what is in the folder stays usable.
 pub fn ensure(folder: &Path, names: &[String], now: Duration) -> Result<Certificates, CertificateError> {
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
-    made.map_err(|source| CertificateError::Io { doing: "create", path: folder.to_owned(), source })?;
+    create(folder)?;
     let mut new = Vec::new();
     let authority = Ca::ensure(CLUSTER_CA, folder, now, &mut new)?;
     let proxies = Ca::ensure(FRONT_PROXY_CA, folder, now, &mut new)?;
@@ -145,6 +154,41 @@ pub fn ensure(folder: &Path, names: &[String], now: Duration) -> Result<Certific
         front_proxy_client: proxy,
         renewed,
     })
+}
+
+/// The paths of the certificates for the store's peer port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerCertificates {
+    /// The certificate of the peers' CA.
+    pub ca: PathBuf,
+    /// This server's certificate, for both ends of a connection.
+    pub own: CertKeyPaths,
+}
+
+/// Like [`ensure`], for the peers' CA and this server's peer certificate.
+///
+/// # Errors
+/// See [`CertificateError`].
+pub fn ensure_peer(
+    folder: &Path,
+    names: &[String],
+    now: Duration,
+) -> Result<PeerCertificates, CertificateError> {
+    create(folder)?;
+    let mut new = Vec::new();
+    let authority = Ca::ensure(PEER_CA, folder, now, &mut new)?;
+    let leaf = Leaf { name: PEER, user: "keelson:server", group: None, names };
+    if authority.is_new || !leaf.is_current(folder, now) {
+        leaf.issue(folder, &authority, now, &mut new)?;
+    }
+    write(folder, new)?;
+    let ([ca, _], [certificate, key]) = (files(folder, PEER_CA.name), files(folder, PEER));
+    Ok(PeerCertificates { ca, own: CertKeyPaths { certificate, key } })
+}
+
+fn create(folder: &Path) -> Result<(), CertificateError> {
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    made.map_err(|source| CertificateError::Io { doing: "create", path: folder.to_owned(), source })
 }
 
 /// A node's certificates, each with its key, as PEM.
@@ -203,6 +247,7 @@ impl Ca {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(source) => return Err(CertificateError::Io { doing: "read", path: certificate, source }),
         };
+        let mut kept = None;
         if !existing.is_empty() {
             let wrong = |problem| CertificateError::InvalidCa { path: certificate.clone(), problem };
             let pair = key_of(&key).ok_or_else(|| wrong("its key cannot be read"))?;
@@ -217,13 +262,18 @@ impl Ca {
             if seen.not_after > now + CA_RENEWED_BEFORE {
                 return Ok(Ca { issuer: Issuer::new(params(subject), pair), is_new: false });
             }
-            tracing::warn!(file = %certificate.display(), "CA certificate expires soon; generating a new CA");
+            kept = Some(pair).filter(|_| files(folder, PEER_CA.name)[0].exists());
+            let action = if kept.is_some() { "renewing it" } else { "generating a new CA" };
+            tracing::warn!(file = %certificate.display(), "CA certificate expires soon; {action}");
         }
-        let pair = new_key(name)?;
+        let is_kept = kept.is_some();
+        let pair = kept.map_or_else(|| new_key(name), Ok)?;
         let mut params = params(subject);
         validity(&mut params, now, CA_LIFETIME);
         let made = params.self_signed(&pair).map_err(|source| CertificateError::Generate { name, source })?;
-        new.push((key, key_pem(&pair)));
+        if !is_kept {
+            new.push((key, key_pem(&pair)));
+        }
         new.push((certificate, made.pem() + &existing));
         Ok(Ca { issuer: Issuer::new(params, pair), is_new: true })
     }
@@ -240,7 +290,7 @@ fn params(subject: &str) -> CertificateParams {
     params
 }
 
-/// A leaf certificate: a serving certificate if it has names, else a client certificate.
+/// A leaf certificate: a serving certificate if it has names, else a client certificate. The peer certificate is both.
 struct Leaf<'a> {
     name: &'static str,
     user: &'a str,
@@ -285,6 +335,9 @@ impl Leaf<'_> {
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match self.names {
+            _ if self.name == PEER => {
+                vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]
+            }
             [] => vec![ExtendedKeyUsagePurpose::ClientAuth],
             _ => vec![ExtendedKeyUsagePurpose::ServerAuth],
         };
@@ -494,6 +547,33 @@ mod tests {
             }
             let known = fs::read_to_string(&found.ca).unwrap();
             assert!(known.ends_with(&first), "who the first authority signed is known no longer");
+        }
+    }
+
+    #[test]
+    fn servers_that_renew_their_cas_apart_still_trust_each_other() {
+        let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let wanted = names(&["localhost"]);
+        let start = |folder: &Path, now| {
+            let peer = ensure_peer(folder, &wanted, now).unwrap();
+            let made = ensure(folder, &wanted, now).unwrap();
+            [(peer.own.certificate, peer.ca), (made.server.certificate, made.ca)]
+        };
+        let is_signed = |leaf: &Path, authority: &Path| {
+            let [leaf, authority] =
+                [leaf, authority].map(|path| CertificateDer::from_pem_file(path).unwrap());
+            let [leaf, authority] = [&leaf, &authority].map(|der| X509Certificate::from_der(der).unwrap().1);
+            leaf.verify_signature(Some(authority.public_key())).is_ok()
+        };
+        let old = start(first.path(), NOW);
+        assert!(!is_signed(&old[1].0, &old[0].1), "the peers have a CA of their own");
+        for name in AUTHORITY_FILES {
+            fs::copy(first.path().join(name), second.path().join(name)).unwrap();
+        }
+        let later = NOW + DAY * 3000;
+        for ((leaf, renewed), (_, authority)) in start(second.path(), later).iter().zip(&old) {
+            assert!(seen(renewed).not_after > later + CA_RENEWED_BEFORE);
+            assert!(is_signed(leaf, authority), "{}", leaf.display());
         }
     }
 

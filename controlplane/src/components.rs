@@ -27,6 +27,8 @@ pub const CLUSTER_CIDR: &str = "10.244.0.0/16";
 
 /// The ClusterRole of a node agent's service proxy and DNS, and its binding.
 const NODE_NETWORK_ROLE: &str = "keelson:node-network";
+/// The binding of that role in a cluster of several machines.
+const ALL_NODES_BINDING: &str = "keelson:node-network:all";
 
 /// The leader election Lease of the simulated nodes.
 const NODES_LEASE: &str = "keelson-simulated-nodes";
@@ -98,6 +100,27 @@ impl Components {
     /// # Errors
     /// The role or its binding is refused.
     pub async fn grant_node_network(&self, node: &str) -> Result<(), ApiError> {
+        self.grant_network(NODE_NETWORK_ROLE, ["User", &format!("system:node:{node}")]).await
+    }
+
+    /// The same for every node, by a binding of its own.
+    ///
+    /// # Errors
+    /// As [`Components::grant_node_network`].
+    pub async fn grant_network_to_all_nodes(&self) -> Result<(), ApiError> {
+        self.grant_network(ALL_NODES_BINDING, ["Group", "system:nodes"]).await
+    }
+
+    /// A client with all rights, as the API server itself.
+    pub fn admin_client(&self) -> Client {
+        Client::new(
+            Arc::clone(&self.api),
+            User::new("system:apiserver", ["system:masters".to_owned()]),
+            "keelson",
+        )
+    }
+
+    async fn grant_network(&self, binding_name: &str, [kind, subject]: [&str; 2]) -> Result<(), ApiError> {
         const GROUP: &str = "rbac.authorization.k8s.io";
         let rule = |group, resource| json!({ "apiGroups": [group], "resources": [resource], "verbs": ["list", "watch"] });
         let role = json!({
@@ -112,14 +135,15 @@ impl Components {
         let binding = json!({
             "kind": "ClusterRoleBinding",
             "roleRef": { "apiGroup": GROUP, "kind": "ClusterRole", "name": NODE_NETWORK_ROLE },
-            "subjects": [{ "apiGroup": GROUP, "kind": "User", "name": format!("system:node:{node}") }],
+            "subjects": [{ "apiGroup": GROUP, "kind": kind, "name": subject }],
         });
-        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
-        let client = Client::new(Arc::clone(&self.api), user, "keelson");
-        for (resource, mut object) in [("clusterroles", role), ("clusterrolebindings", binding)] {
+        let client = self.admin_client();
+        let objects =
+            [("clusterroles", NODE_NETWORK_ROLE, role), ("clusterrolebindings", binding_name, binding)];
+        for (resource, name, mut object) in objects {
             object["apiVersion"] = format!("{GROUP}/v1").into();
-            object["metadata"] = json!({ "name": NODE_NETWORK_ROLE });
-            let path = format!("/apis/{GROUP}/v1/{resource}/{NODE_NETWORK_ROLE}");
+            object["metadata"] = json!({ "name": name });
+            let path = format!("/apis/{GROUP}/v1/{resource}/{name}");
             client.apply(&path, "keelson", object.to_string().into()).await?;
         }
         Ok(())

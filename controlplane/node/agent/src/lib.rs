@@ -11,6 +11,7 @@
 mod account;
 mod agent;
 mod balancer;
+mod claim;
 mod containerd;
 mod credentials;
 mod error;
@@ -28,6 +29,7 @@ use installation::Installation;
 
 pub use account::Account;
 pub use agent::run;
+pub use claim::{Claim, claim, has_own_runtime};
 pub use error::Error;
 pub use images::load_images;
 pub use keelson_cgroups::Driver as CgroupDriver;
