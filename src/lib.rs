@@ -9,6 +9,7 @@ pub mod cli;
 pub mod config;
 pub mod discovery;
 pub mod doctor;
+mod join;
 pub mod lifecycle;
 pub mod logging;
 pub mod offline;

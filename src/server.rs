@@ -20,7 +20,7 @@ mod no_sync;
 mod node;
 mod observe;
 mod peer_traffic;
-mod peers;
+pub(crate) mod peers;
 mod ports;
 mod profile_proto;
 mod profiles;
@@ -28,7 +28,7 @@ mod tls;
 mod traces;
 mod work;
 
-pub(crate) use folder_lock::wait_for_folder;
+pub(crate) use folder_lock::{is_folder_in_use, wait_for_folder};
 pub(crate) use node::make_private;
 
 use std::error::Error;
@@ -192,7 +192,8 @@ async fn serve(config: EffectiveConfig) -> Result<(), StartError> {
     let mut served = None;
     let open_api = async {
         if let Some(port) = api {
-            served = Some(port.serve(Arc::new(LocalStore::new(state.clone()))).await?);
+            let api = served.insert(port.serve(Arc::new(LocalStore::new(state.clone()))).await?);
+            api.take_joins(&config, &state).await?;
         }
         phases::log();
         lifecycle::ready();

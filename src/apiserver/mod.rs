@@ -9,6 +9,7 @@ mod audit;
 mod auth;
 mod components;
 mod encryption;
+mod join;
 mod moved;
 mod real_node;
 mod welcome;
@@ -86,8 +87,10 @@ pub(crate) struct Port {
 pub(crate) struct Api {
     control_plane: ControlPlane,
     server: Server,
-    /// The task that runs registration and the post-start loops.
-    background: JoinHandle<()>,
+    /// The advertise address, with the port as bound.
+    advertised: SocketAddr,
+    /// The tasks that run registration, the post-start loops and joining.
+    tasks: Vec<JoinHandle<()>>,
     audit: Option<Arc<Audit>>,
     components: Option<components::Running>,
     /// `--shutdown-delay-duration`.
@@ -206,8 +209,8 @@ impl Port {
             }
             tokio::spawn(renew(self.config, kubeconfig));
         }
-        let presence = tokio::spawn(control_plane.run_background());
-        Ok(Api { control_plane, server, background: presence, audit, components: clients, shutdown_delay })
+        let tasks = vec![tokio::spawn(control_plane.run_background())];
+        Ok(Api { control_plane, server, advertised, tasks, audit, components: clients, shutdown_delay })
     }
 
     /// Creates the bootstrap objects.
@@ -272,7 +275,7 @@ impl Api {
         if let Some(clients) = self.components.take() {
             clients.stop().await;
         }
-        self.background.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
         let result = tokio::time::timeout(SHUTDOWN_STEP_TIMEOUT, self.control_plane.deregister()).await;
         if let Ok(Err(error)) = result {
             tracing::info!(%error, "could not deregister this API server; its leases will expire");
@@ -379,6 +382,9 @@ fn limits(config: &ApiServer) -> Limits {
 }
 
 fn certificates(config: &ApiServer) -> Result<Certificates, StartError> {
+    if config.join.member.is_some() {
+        crate::join::start::peer_certificates(config)?;
+    }
     certificates::ensure(&config.certificates, &names(config), clock::unix_now()).map_err(|error| {
         let folder = config.certificates.display();
         let remedy = format!("check the permissions of {folder}, or give another --data-dir or --cert-dir");
@@ -452,12 +458,20 @@ async fn reload_at_hangup(tls: Arc<ServerTls>) {
     }
 }
 
-/// Renews certificates that are due, checking daily. The listener reloads changed files by itself.
-async fn renew(config: ApiServer, kubeconfig: welcome::Kubeconfig) {
+/// Renews certificates that are due, checking daily, and follows a move of the machine with the kubeconfig and the node's
+/// certificates. The listener reloads changed files by itself.
+async fn renew(mut config: ApiServer, mut kubeconfig: welcome::Kubeconfig) {
+    let mut moves = crate::quorum::address::subscribe();
     loop {
-        clock::sleep(CERTIFICATES_CHECKED_EVERY).await;
+        let has_moved = clock::within(CERTIFICATES_CHECKED_EVERY, moves.changed()).await.is_some();
+        if let Some(address) = moves.borrow_and_update().filter(|_| has_moved) {
+            kubeconfig.move_to(address);
+            if let Some(node) = config.node.real.as_mut().filter(|node| !node.addresses.contains(&address)) {
+                node.addresses = vec![address];
+            }
+        }
         match certificates(&config) {
-            Ok(found) if found.renewed => {
+            Ok(found) if found.renewed || has_moved => {
                 tracing::info!(folder = %config.certificates.display(), "renewed the certificates of the cluster");
                 kubeconfig.renew();
                 let sent = config

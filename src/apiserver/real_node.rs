@@ -1,4 +1,4 @@
-//! The credentials and rights of the node agent that `keelson up` runs.
+//! The credentials and rights of the node agent that `keelson up` or `keelson server` runs.
 
 use std::path::Path;
 
@@ -20,7 +20,13 @@ pub(super) async fn start(
     node: &RealNode,
     kubeconfig: &Kubeconfig,
 ) -> Result<(), StartError> {
-    Components::in_process(control_plane).grant_node_network(&node.name).await.map_err(|error| {
+    let components = Components::in_process(control_plane);
+    // Several servers would take turns in a binding for one node.
+    let granted = match config.up {
+        Some(_) => components.grant_node_network(&node.name).await,
+        None => components.grant_network_to_all_nodes().await,
+    };
+    granted.map_err(|error| {
         let remedy = "check the admission plugins, webhooks and policies that apply to ClusterRoles";
         StartError::new("grant the node the rights of its service proxy and DNS", remedy).caused_by(error)
     })?;
@@ -45,13 +51,15 @@ pub(super) fn send_credentials(
         std::fs::read_to_string(path).map_err(|error| failed.caused_by(error))
     };
     let credentials = NodeCredentials {
-        server: kubeconfig.server().to_owned(),
+        server: node
+            .balancer_port
+            .map_or_else(|| kubeconfig.server().to_owned(), |port| format!("https://127.0.0.1:{port}")),
         server_ca: read(kubeconfig.authority())?,
         client_ca: read(&config.certificates.join("ca.crt"))?,
         client: issued.client,
         serving: issued.serving,
     };
     up::send(&credentials).map_err(|error| {
-        StartError::new("hand the certificates to the node agent", "start keelson up again").caused_by(error)
+        StartError::new("hand the certificates to the node agent", "start the program again").caused_by(error)
     })
 }

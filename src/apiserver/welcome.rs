@@ -6,7 +6,7 @@
 //! - Nothing is printed unless stdout is a terminal.
 
 use std::io::{IsTerminal, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use keelson_controlplane::certificates::Certificates;
@@ -114,6 +114,14 @@ impl Kubeconfig {
         }
         // A terminal that is gone reads nothing, and the API is there all the same.
         let _ = std::io::stdout().lock().write_all(out.as_bytes());
+    }
+
+    /// Takes the machine's new address for the next write, unless the entry has a loopback address.
+    pub(super) fn move_to(&mut self, address: IpAddr) {
+        let before = self.server.trim_start_matches("https://").parse::<SocketAddr>().ok();
+        if let Some(before) = before.filter(|before| !before.ip().is_loopback()) {
+            self.server = format!("https://{}", SocketAddr::new(address, before.port()));
+        }
     }
 
     /// Rewrites the entry with renewed certificates.

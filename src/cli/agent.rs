@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
-use keelson_agent::{DEFAULT_ROOT_DIR, Error, Removed};
+use keelson_agent::{DEFAULT_ROOT_DIR, Error, Options, Removed};
 use keelson_controlplane::ambient::SystemClock;
 
 use super::report;
@@ -62,25 +62,24 @@ pub(super) fn trees() -> [Command; 3] {
 
 /// Runs the node agent until it is asked to stop.
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
-    let follows_address = !["node-ip", "address"].iter().any(|name| agent::is_given(matches, name));
-    serve(matches, async |flags| {
-        let started = || {
-            tracing::info!(
-                version = version::KEELSON_VERSION,
-                node = flags.options.node_name,
-                "node agent started"
-            );
-            lifecycle::notify_ready();
-        };
-        tokio::select! {
-            failed = keelson_agent::run(&flags.options, Arc::new(SystemClock), started) => Err(failed),
-            () = lifecycle::stop_requested() => {
-                tracing::info!("node agent stopped; containers keep running");
-                Ok(())
-            }
-            () = restart_after_move(flags.options.node_ips[0]), if follows_address => Ok(()),
+    serve(matches, async |flags| run_until_stopped(&flags.options, matches).await)
+}
+
+/// The agent's work, with the flags that the operator has `given`.
+pub(super) async fn run_until_stopped(options: &Options, given: &ArgMatches) -> Result<(), Error> {
+    let follows_address = !["node-ip", "address"].iter().any(|name| agent::is_given(given, name));
+    let started = || {
+        tracing::info!(version = version::KEELSON_VERSION, node = options.node_name, "node agent started");
+        lifecycle::notify_ready();
+    };
+    tokio::select! {
+        failed = keelson_agent::run(options, Arc::new(SystemClock), started) => Err(failed),
+        () = lifecycle::stop_requested() => {
+            tracing::info!("node agent stopped; containers keep running");
+            Ok(())
         }
-    })
+        () = restart_after_move(options.node_ips[0]), if follows_address => Ok(()),
+    }
 }
 
 /// Starts this program anew, in place, once the node's address has been replaced by another; never returns.
@@ -154,13 +153,31 @@ fn root_dir(matches: &ArgMatches) -> &Path {
 }
 
 /// The log of a command that a person waits for.
-fn warnings() -> Logging {
+pub(super) fn warnings() -> Logging {
     Logging { level: "warn".to_owned(), json: false, outputs: vec!["default".to_owned()], rotation: None }
 }
 
-fn block_on<T>(
+/// An error that says what to do about it.
+pub(super) trait Advised: ToString {
+    fn remedy(&self) -> &str;
+}
+
+impl Advised for Error {
+    fn remedy(&self) -> &str {
+        Error::remedy(self)
+    }
+}
+
+impl Advised for keelson_join::Error {
+    fn remedy(&self) -> &str {
+        keelson_join::Error::remedy(self)
+    }
+}
+
+/// Runs a command's work with its log, and reports a failure.
+pub(super) fn block_on<T, E: Advised>(
     logging: &Logging,
-    work: impl Future<Output = Result<T, Error>>,
+    work: impl Future<Output = Result<T, E>>,
     done: impl FnOnce(T) -> ExitCode,
 ) -> ExitCode {
     if let Err(error) = logging::install(logging) {

@@ -24,6 +24,9 @@ pub(super) fn tree() -> Command {
             down,
             image,
             server(),
+            super::join::tree(),
+            super::token::tree(),
+            super::leave::tree(),
             agent,
             store(),
             Command::new("version").about("Print the version").arg(output(&["text", "json"])).after_help(

@@ -14,6 +14,8 @@ mod config;
 mod ctl;
 mod doctor;
 mod install;
+mod join;
+mod leave;
 mod member;
 mod place;
 mod recover;
@@ -23,6 +25,7 @@ mod shell;
 mod snapshot;
 mod status;
 mod store;
+mod token;
 mod upgrade;
 
 use std::ffi::OsString;
@@ -76,6 +79,7 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
         ["bench", ..] => return keelson_bench::cli::run(rest),
         ["agent", "supervise", ..] => return agent::supervise(&rest[2..]),
         ["ctl", ..] => return ctl::run("keelson ctl", &rest[1..]),
+        ["join", ..] => return join::run(&rest[1..]),
         ["doctor", ..] => return look(&rest[1..], doctor::run),
         ["upgrade", "check", ..] => return look(&rest[2..], upgrade::check),
         ["upgrade", "finish", ..] => return look(&rest[2..], upgrade::finish),
@@ -123,6 +127,8 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
             None => report::usage("keelson image needs a command", "there is: keelson image load", 2),
         },
         Some(("down", matches)) => agent::down(matches),
+        Some(("token", matches)) => token::run(matches),
+        Some(("leave", matches)) => leave::run(matches),
         Some(("man", matches)) => shell::man(matches),
         Some(("snapshot", matches)) => snapshot::run(matches),
         Some(("recover", matches)) => recover::run(matches),

@@ -7,12 +7,18 @@ use std::process::ExitCode;
 
 use super::{environment, report};
 use crate::config::{self, ConfigError, EffectiveConfig, Flavor, Request, Resolved, data_dir, help};
+use crate::join::{self, Joining};
 use crate::offline::OfflineError;
 use crate::offline::recover::{self, Folders};
 use crate::{apiserver, discovery, lifecycle, logging, phases, server, up, version};
 
 /// Runs the store with etcd's flags, and with what else the flavor knows.
 pub(super) fn run(arguments: &[String], flavor: Flavor) -> ExitCode {
+    run_joining(arguments, flavor, None)
+}
+
+/// The same for a server that first joins a cluster, if it has not yet.
+pub(super) fn run_joining(arguments: &[String], flavor: Flavor, joining: Option<&Joining>) -> ExitCode {
     phases::begin();
     let mut resolved = match config::resolve(arguments, &environment(), flavor) {
         Ok(Request::Help) => return report::print(&help::text(flavor)),
@@ -39,7 +45,7 @@ pub(super) fn run(arguments: &[String], flavor: Flavor) -> ExitCode {
     }
     let logging = &resolved.config.logging;
     let fault = Fault { for_people: !logging.json && logging.outputs == ["default"] };
-    start(resolved, fault).unwrap_or_else(|error| {
+    start(resolved, joining, fault).unwrap_or_else(|error| {
         fault.tell(&error, &error.remedy());
         ExitCode::from(error.exit_code())
     })
@@ -82,7 +88,7 @@ impl Fault {
     }
 }
 
-fn start(resolved: Resolved, fault: Fault) -> Result<ExitCode, ConfigError> {
+fn start(resolved: Resolved, joining: Option<&Joining>, fault: Fault) -> Result<ExitCode, ConfigError> {
     let Resolved { mut config, remarks, file, .. } = resolved;
     tracing::info!(
         version = version::KEELSON_VERSION,
@@ -103,7 +109,7 @@ fn start(resolved: Resolved, fault: Fault) -> Result<ExitCode, ConfigError> {
         return Ok(ExitCode::FAILURE);
     }
     if let Some(api) = &config.api_server {
-        if let Some(elsewhere) = &api.external_store {
+        if let Some(elsewhere) = api.external_store.as_ref().filter(|_| joining.is_none()) {
             return Ok(ended(apiserver::run(api, elsewhere), fault));
         }
         if api.up.is_some() {
@@ -112,7 +118,10 @@ fn start(resolved: Resolved, fault: Fault) -> Result<ExitCode, ConfigError> {
     }
     data_dir::check_not_etcd(&config.member.data_dir)?;
     server::wait_for_folder(&config);
-    if lifecycle::is_stop_requested() {
+    if let Err(error) = join::start::prepare(&mut config, joining) {
+        return Ok(fault.end(&error));
+    }
+    if lifecycle::is_stop_requested() || joining.is_some_and(|joining| !joining.starts) {
         return Ok(ended(Ok(()), fault));
     }
     if !server::is_initialised(&config) {

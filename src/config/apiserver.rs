@@ -26,6 +26,7 @@ use super::behavior::{self, KubernetesService};
 use super::effective::{EffectiveConfig, Reader};
 use super::error::ConfigError;
 use super::given::{Given, Source};
+use super::join::{self, Join};
 use super::kubernetes_gates::KubernetesGates;
 use super::protection::{self, Protection};
 use super::quorum::{self, Quorum};
@@ -75,7 +76,7 @@ pub struct ApiServer {
     pub schedules: bool,
     /// How many simulated nodes there are.
     pub nodes: u32,
-    /// The node of `keelson up` that runs real containers.
+    /// The node on this machine that runs real containers.
     pub node: Node,
     /// Encryption at rest, audit, and limits on requests in flight.
     pub protection: Protection,
@@ -85,6 +86,8 @@ pub struct ApiServer {
     pub behavior: Behavior,
     /// The settings of the `kubernetes` Service.
     pub kubernetes_service: KubernetesService,
+    /// Joining, and being joined by other machines.
+    pub join: Join,
     /// The external store, if the embedded one is not used.
     pub external_store: Option<ExternalStore>,
     /// The health checks of either store.
@@ -131,7 +134,7 @@ pub struct UpOptions {
     pub servers: u64,
 }
 
-/// The settings of the real node of `keelson up`.
+/// The settings of the real node of `keelson up` or `keelson server`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     /// `--runtime`.
@@ -145,7 +148,7 @@ pub struct Node {
 /// The values of `--runtime`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Runtime {
-    /// containerd under sudo and without `--nodes`, else simulated.
+    /// For `keelson up`: containerd under sudo and without `--nodes`, else simulated.
     Auto,
     /// A node agent with its own containerd.
     Containerd,
@@ -162,6 +165,8 @@ pub struct RealNode {
     pub addresses: Vec<IpAddr>,
     /// A further address to listen on, for its pods.
     pub listen: Option<IpAddr>,
+    /// The port of its loopback balancer on 127.0.0.1, if it has one.
+    pub balancer_port: Option<u16>,
     /// Whether its serving certificate is of the cluster's CA.
     pub is_verified: bool,
 }
@@ -302,6 +307,7 @@ pub(super) fn read(
         serving: serving::read(given, &gates, remarks)?,
         behavior: behavior::read(given)?,
         kubernetes_service: behavior::service(given, node_ports, remarks)?,
+        join: join::read(given, flavor)?,
         external_store: match read.urls("etcd-servers") {
             servers if servers.is_empty() && as_upstream => {
                 return Err(ConfigError::contradiction(

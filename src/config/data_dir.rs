@@ -21,8 +21,16 @@ pub fn check_not_etcd(data_dir: &Path) -> Result<(), ConfigError> {
 }
 
 /// What a start that failed can leave, and what every file system has: nobody's data.
-const HARMLESS: &[&str] =
-    &["certificates", "fixtures", "store.sock", "peers.sock", "identity.json.tmp", "lost+found"];
+const HARMLESS: &[&str] = &[
+    "certificates",
+    "fixtures",
+    "store.sock",
+    "peers.sock",
+    "identity.json.tmp",
+    "cluster.json",
+    "cluster.json.new",
+    "lost+found",
+];
 
 /// Whether there are no data in a folder, or no folder.
 pub fn is_empty(data_dir: &Path) -> bool {

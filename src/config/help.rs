@@ -77,6 +77,8 @@ variable, --secure-port as KEELSON_SECURE_PORT, --data-dir as ETCD_DATA_DIR, and
 
 The store holds every Secret of the cluster: without --listen-client-urls it answers on a socket in the data folder.
 
+The first start prints the commands that add further servers and workers: see `keelson join` and `keelson token`.
+
 Example:
   keelson server --name=m1 --data-dir=/var/lib/keelson --advertise-address=10.0.0.1
   keelson server --etcd-servers=http://10.0.0.9:2379 --cert-dir=/var/lib/keelson";

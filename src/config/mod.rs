@@ -29,6 +29,7 @@ mod file;
 mod flags;
 mod given;
 pub mod help;
+pub mod join;
 mod kubernetes_gates;
 pub mod log_rotation;
 pub mod print;

@@ -7,6 +7,7 @@
 
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::Duration;
 
 use keelson_edge::clock;
@@ -44,7 +45,12 @@ pub(crate) fn wait_for_folder(config: &EffectiveConfig) {
 fn is_in_use(config: &EffectiveConfig) -> bool {
     let data_dir = &config.member.data_dir;
     let wal_dir = config.member.wal_dir.clone().unwrap_or_else(|| data_dir.join("wal"));
-    let locked = RealDisk.lock_dir(&wal_dir).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+    is_folder_in_use(data_dir, &wal_dir)
+}
+
+/// Whether a process has a data folder, with its log in `wal_dir`.
+pub(crate) fn is_folder_in_use(data_dir: &Path, wal_dir: &Path) -> bool {
+    let locked = RealDisk.lock_dir(wal_dir).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
     // A cluster binds this socket before it locks the log.
     locked || UnixStream::connect(data_dir.join(CLIENT_SOCKET)).is_ok()
 }

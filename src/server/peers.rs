@@ -1,10 +1,12 @@
 //! `GET /members` on the peer port and its client: how a member learns the membership before it shares a log.
+//! `keelson leave` uses the same client.
 //!
 //! Source: etcd `server/etcdserver/api/etcdhttp/peer.go` (path, header and JSON names).
 
 use std::time::Duration;
 
-use axum::http::{HeaderName, HeaderValue, Request, Uri};
+use axum::http::response::Parts;
+use axum::http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
@@ -20,31 +22,33 @@ static CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-etcd-cluster-id")
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// A member on the same network answers in milliseconds; one that does not is asked again later.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// Longer than a server tries to move a member's vote and to remove it.
+const REMOVED_WITHIN: Duration = Duration::from_secs(90);
 
 /// A member in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Peer {
-    pub(super) id: u64,
+pub(crate) struct Peer {
+    pub(crate) id: u64,
     #[serde(rename = "peerURLs", default)]
-    pub(super) peer_urls: Vec<String>,
+    pub(crate) peer_urls: Vec<String>,
     #[serde(default)]
-    pub(super) name: String,
+    pub(crate) name: String,
     #[serde(rename = "clientURLs", default)]
-    pub(super) client_urls: Vec<String>,
+    pub(crate) client_urls: Vec<String>,
     #[serde(rename = "isLearner", default)]
-    pub(super) is_learner: bool,
+    pub(crate) is_learner: bool,
 }
 
 /// What a running member answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Answer {
-    pub(super) cluster: u64,
-    pub(super) members: Vec<Peer>,
+pub(crate) struct Answer {
+    pub(crate) cluster: u64,
+    pub(crate) members: Vec<Peer>,
 }
 
-/// Why a member gave no list.
+/// Why a member gave no list, or removed nobody.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AskError {
+pub(crate) enum AskError {
     #[error("{0} is not an address")]
     Address(String),
     #[error(transparent)]
@@ -57,8 +61,12 @@ pub(super) enum AskError {
     Malformed(#[from] serde_json::Error),
     #[error("no cluster id in the answer (status {0})")]
     NoCluster(u16),
-    #[error("no answer within {ANSWER_WITHIN:?}")]
-    Slow,
+    #[error("{0}")]
+    Refused(String),
+    #[error("the answer has the status {0}")]
+    Status(StatusCode),
+    #[error("no answer within {0:?}")]
+    Slow(Duration),
 }
 
 /// The route, answered from this member's applied state.
@@ -82,31 +90,54 @@ fn list(state: &AppState) -> Response {
 }
 
 /// Asks the member at a peer URL.
-pub(super) async fn ask(connector: &PeerConnector, peer_url: &str) -> Result<Answer, AskError> {
-    let uri: Uri = format!("{}/members", peer_url.trim_end_matches('/'))
-        .parse()
-        .map_err(|_| AskError::Address(peer_url.to_owned()))?;
-    keelson_edge::clock::within(ANSWER_WITHIN, exchange(connector, &uri)).await.unwrap_or(Err(AskError::Slow))
+pub(crate) async fn ask(connector: &PeerConnector, peer_url: &str) -> Result<Answer, AskError> {
+    let (head, body) =
+        send(connector, Method::GET, &format!("{}/members", peer_url.trim_end_matches('/')), ANSWER_WITHIN)
+            .await?;
+    let cluster = head
+        .headers
+        .get(&CLUSTER_HEADER)
+        .and_then(|value| u64::from_str_radix(value.to_str().ok()?, 16).ok())
+        .ok_or(AskError::NoCluster(head.status.as_u16()))?;
+    Ok(Answer { cluster, members: serde_json::from_slice(&body)? })
 }
 
-async fn exchange(connector: &PeerConnector, uri: &Uri) -> Result<Answer, AskError> {
+/// Has the server at a peer URL remove a member, by the route of [`crate::join::members::peer_routes`].
+pub(crate) async fn remove(connector: &PeerConnector, peer_url: &str, id: u64) -> Result<(), AskError> {
+    let (head, body) =
+        send(connector, Method::DELETE, &format!("{peer_url}/members/{id:x}"), REMOVED_WITHIN).await?;
+    match head.status {
+        StatusCode::OK => Ok(()),
+        StatusCode::CONFLICT => Err(AskError::Refused(String::from_utf8_lossy(&body).into_owned())),
+        other => Err(AskError::Status(other)),
+    }
+}
+
+async fn send(
+    connector: &PeerConnector,
+    method: Method,
+    url: &str,
+    limit: Duration,
+) -> Result<(Parts, Bytes), AskError> {
+    let uri: Uri = url.parse().map_err(|_| AskError::Address(url.to_owned()))?;
+    keelson_edge::clock::within(limit, exchange(connector, method, &uri))
+        .await
+        .unwrap_or(Err(AskError::Slow(limit)))
+}
+
+async fn exchange(connector: &PeerConnector, method: Method, uri: &Uri) -> Result<(Parts, Bytes), AskError> {
     let stream = connector.connect(uri).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let driver = tokio::spawn(connection);
     let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let request = Request::get(uri.path())
+    let request = Request::builder()
+        .method(method)
+        .uri(uri.path())
         .header(axum::http::header::HOST, authority)
         .body(Empty::<Bytes>::new())
         .map_err(|_| AskError::Address(uri.to_string()))?;
-    let response = sender.send_request(request).await?;
-    let status = response.status().as_u16();
-    let cluster = response
-        .headers()
-        .get(&CLUSTER_HEADER)
-        .and_then(|value| u64::from_str_radix(value.to_str().ok()?, 16).ok())
-        .ok_or(AskError::NoCluster(status))?;
-    let body =
-        Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(AskError::Body)?;
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(AskError::Body)?;
     driver.abort();
-    Ok(Answer { cluster, members: serde_json::from_slice(&body.to_bytes())? })
+    Ok((head, body.to_bytes()))
 }

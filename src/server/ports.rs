@@ -40,6 +40,8 @@ pub(super) struct Ports {
     peers: Vec<Listener>,
     metrics: Vec<Listener>,
     tls: tls::Material,
+    /// Whether the peer port has the route of `keelson leave`.
+    removes_members: bool,
 }
 
 /// Ports that serve.
@@ -54,7 +56,9 @@ impl Ports {
     /// Binds every address of the configuration.
     pub(super) fn bind(config: &EffectiveConfig, tls: tls::Material) -> Result<Self, StartError> {
         let options = BindOptions { reuse_port: config.listen.reuse_port, ..BindOptions::default() };
+        let is_joined = config.api_server.as_ref().is_some_and(|api| api.join.member.is_some());
         let bind = |urls: &[Url], tls: &Option<Arc<ServerTls>>| {
+            let are_generated = is_joined && urls == config.listen.peer_urls;
             let urls: Vec<ListenUrl> = urls
                 .iter()
                 .map(|url| url.to_string().parse())
@@ -62,6 +66,10 @@ impl Ports {
                 .map_err(listen_error)?;
             Listener::bind_all(&urls, tls.as_ref(), &options).map_err(|error| match error {
                 ListenError::SocketInUse { .. } if config.api_server.is_some() => in_use(config),
+                error @ ListenError::InUse { .. } if are_generated => {
+                    let remedy = "stop the other program, or choose another --peer-port";
+                    StartError::new("open the peer port", remedy).caused_by(error)
+                }
                 error => listen_error(error),
             })
         };
@@ -77,6 +85,7 @@ impl Ports {
             peers,
             metrics: bind(&config.listen.metrics_urls, &tls.client)?,
             tls,
+            removes_members: is_joined,
         })
     }
 
@@ -90,12 +99,15 @@ impl Ports {
     ) -> Result<Serving, StartError> {
         let listeners = std::mem::take(&mut self.peers);
         let service: Arc<dyn PeerService> = Arc::new(CountedPeers { inner: node.peer_service(), traffic });
-        let (state, quorum) = (state.clone(), monitor.peer_routes());
+        let (state, mut routes) = (state.clone(), monitor.peer_routes());
+        if self.removes_members {
+            routes = routes.merge(crate::join::members::peer_routes(state.clone()));
+        }
         // Members look for signs of life far more often than clients may, also where nothing else is said.
         let keepalive = Keepalive { min_time: Duration::ZERO, ..Keepalive::default() };
         let options = ServerOptions { runtimes: 0, keepalive, ..default_server_options() };
         let server = Server::start(listeners, options, move |_| {
-            Dispatch::new(PeerGrpc::new(service.clone()), peers::router(state.clone()).merge(quorum.clone()))
+            Dispatch::new(PeerGrpc::new(service.clone()), peers::router(state.clone()).merge(routes.clone()))
         })
         .map_err(listen_error)?;
         Ok(Serving { ports: self, peers: Some(server), others: Vec::new(), monitor })

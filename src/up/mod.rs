@@ -1,4 +1,4 @@
-//! The real node of `keelson up`: the choice of the runtime, the agent's supervisor, and giving up root.
+//! The real node of `keelson up` and `keelson server`: the choice of the runtime, the agent's supervisor, and giving up root.
 //!
 //! ```text
 //! sudo keelson up        the server, as the calling user
@@ -7,6 +7,8 @@
 //!     └ containerd       root; in a session of its own, and outlives the three
 //! ```
 //!
+//! `keelson server --runtime=containerd` has the same processes. It becomes the owner of its data folder instead of the calling user.
+//!
 //! # Invariants
 //! - Root is given up before the server opens a log, a data folder or a kubeconfig, and before it has a thread.
 //! - The agent's flags are fixed before that. Afterwards the supervisor takes only certificates from the server.
@@ -14,7 +16,7 @@
 pub(crate) mod servers;
 mod supervisor;
 
-use std::net::{IpAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -30,6 +32,8 @@ pub(crate) use supervisor::{send, stop};
 
 /// The number of further ports that are tried if a kubelet has the default one.
 const PORTS_TRIED: u16 = 100;
+/// The loopback balancer's port beside a server, which has 6443 itself.
+const BALANCER_PORT: u16 = 6444;
 
 /// The reasons for which `keelson up` does not go on.
 #[derive(Debug)]
@@ -49,16 +53,19 @@ impl From<ConfigError> for Failure {
 /// The process must have no other thread.
 pub(crate) fn prepare(resolved: &mut Resolved) -> Result<(), Failure> {
     let Resolved { config, given, remarks, .. } = resolved;
-    let Some(api) = config.api_server.as_mut().filter(|api| api.up.is_some()) else { return Ok(()) };
+    let Some(api) = config.api_server.as_mut().filter(|api| api.up.is_some() || api.join.is_server) else {
+        return Ok(());
+    };
     let is_root = rustix::process::geteuid().is_root();
-    let caller = caller().filter(|_| is_root);
+    let data_dir = &config.member.data_dir;
+    let caller = if api.up.is_some() { caller() } else { owner(data_dir) }.filter(|_| is_root);
     match api.node.runtime {
         Runtime::Containerd if !is_root => {
             let problem = "--runtime=containerd needs root".to_owned();
-            return Err(ConfigError::contradiction(problem, "run keelson up with sudo").into());
+            return Err(ConfigError::contradiction(problem, "run the command with sudo").into());
         }
         Runtime::Containerd => {}
-        Runtime::Auto if caller.is_some() && !given.is_set("nodes") => {}
+        Runtime::Auto if api.up.is_some() && caller.is_some() && !given.is_set("nodes") => {}
         Runtime::Auto | Runtime::Simulated => {
             if !api.node.agent_args.is_empty() {
                 remarks.push("--agent-arg is ignored: the nodes are simulated (see --runtime)".to_owned());
@@ -67,7 +74,6 @@ pub(crate) fn prepare(resolved: &mut Resolved) -> Result<(), Failure> {
         }
     }
     let user = caller.filter(|caller| caller.uid != 0);
-    let data_dir = &config.member.data_dir;
     if let Some(user) = user.as_ref().filter(|user| is_of_another(data_dir, user)) {
         let problem = format!("{} belongs to another user than the one who ran sudo", data_dir.display());
         let remedy = format!("sudo chown -R {}:{} {}", user.uid, user.gid, data_dir.display());
@@ -77,13 +83,17 @@ pub(crate) fn prepare(resolved: &mut Resolved) -> Result<(), Failure> {
         remarks.push(format!("nodes are simulated, because {problem}; for real containers run {remedy}"));
         return Ok(());
     }
-    let (arguments, options) = agent_flags(api, &config.logging, user.as_ref())?;
-    fit(api, given, &options, remarks);
+    let balancer_port = balancer_port(api);
+    let (arguments, options) = agent_flags(api, &config.logging, user.as_ref(), balancer_port)?;
+    fit(api, given, &options, balancer_port, remarks);
     supervisor::start(&arguments)?;
     if let Some(user) = user {
         become_user(&user).map_err(|error| {
-            let problem = format!("cannot become the user {} of SUDO_UID: {error}", user.uid);
-            ConfigError::contradiction(problem, "unset SUDO_UID to run the server as root")
+            let problem = format!("cannot become the user {}: {error}", user.uid);
+            ConfigError::contradiction(
+                problem,
+                "to run the server as root, unset SUDO_UID and give a --data-dir of root's",
+            )
         })?;
     }
     Ok(())
@@ -97,6 +107,23 @@ fn caller() -> Option<Account> {
     let gid = number("SUDO_GID").or(known.as_ref().map(|known| known.gid)).unwrap_or(uid);
     let (groups, home) = known.map_or((vec![gid], None), |known| (known.groups, known.home));
     Some(Account { uid, gid, groups, home: std::env::var_os("SUDO_HOME").map(PathBuf::from).or(home) })
+}
+
+/// The owner of a folder, if there is such a folder.
+fn owner(folder: &Path) -> Option<Account> {
+    let found = std::fs::metadata(folder).ok()?;
+    let (uid, gid) = (found.uid(), found.gid());
+    Some(Account::find(uid).unwrap_or(Account { uid, gid, groups: vec![gid], home: None }))
+}
+
+/// The port for the loopback balancer of a server's node. There is none if the server's own port is not known yet, or if its
+/// certificate is the operator's and so may lack the loopback address.
+fn balancer_port(api: &ApiServer) -> Option<u16> {
+    if api.up.is_some() || api.port == 0 || api.serving_cert.is_some() {
+        return None;
+    }
+    let is_free = |port: &u16| *port != api.port && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+    (BALANCER_PORT..BALANCER_PORT + PORTS_TRIED).find(is_free)
 }
 
 fn is_of_another(folder: &Path, user: &Account) -> bool {
@@ -117,11 +144,12 @@ fn become_user(user: &Account) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The agent's flags, and their meaning: the defaults of `keelson up`, then those of `--agent-arg`.
+/// The agent's flags, and their meaning: the defaults of the command, then those of `--agent-arg`.
 fn agent_flags(
     api: &ApiServer,
     logging: &Logging,
     user: Option<&Account>,
+    balancer_port: Option<u16>,
 ) -> Result<(Vec<String>, Options), ConfigError> {
     let with_defaults = |defaults: &[String]| {
         let all = [defaults, &api.node.agent_args].concat();
@@ -147,34 +175,50 @@ fn agent_flags(
     let mut address = first.node_ips[0];
     if !agent::is_given(&given, "node-ip") {
         let is_own = |address: &IpAddr| machine::names().contains(&address.to_string());
-        address = api.advertised.into_iter().chain([api.address]).find(is_own).unwrap_or(address);
-        defaults.push(format!("--node-ip={address}"));
+        let chosen = api.advertised.into_iter().chain([api.address]).find(is_own);
+        address = chosen.unwrap_or(address);
+        // Without the flag, a server's node follows the machine's address.
+        defaults.extend((chosen.is_some() || api.up.is_some()).then(|| format!("--node-ip={address}")));
     }
     let is_free = |port: &u16| TcpListener::bind((address, *port)).is_ok();
     let port = (first.port..first.port.saturating_add(PORTS_TRIED)).find(is_free).unwrap_or(first.port);
     let level =
         if ["debug", "info", "warn"].contains(&logging.level.as_str()) { &logging.level } else { "error" };
     defaults.extend([
-        format!("--address={address}"),
         format!("--port={port}"),
         "--healthz-port=0".to_owned(),
-        // A kube-proxy on this machine serves another cluster.
-        "--service-proxy=on".to_owned(),
-        // On a workstation's full disk it would remove loaded images, which no registry has.
-        "--image-gc-high-threshold=100".to_owned(),
         format!("--cluster-dns={}", api.services.dns()),
         format!("--cluster-cidr={CLUSTER_CIDR}"),
-        "--local-image-engines=docker,podman".to_owned(),
         format!("--log-level={level}"),
         format!("--logging-format={}", if logging.json { "json" } else { "text" }),
     ]);
-    defaults.extend(user.map(|user| format!("--local-image-user={}", user.uid)));
+    if api.up.is_some() {
+        defaults.extend([
+            format!("--address={address}"),
+            // A kube-proxy on this machine serves another cluster.
+            "--service-proxy=on".to_owned(),
+            // On a workstation's full disk it would remove loaded images, which no registry has.
+            "--image-gc-high-threshold=100".to_owned(),
+            "--local-image-engines=docker,podman".to_owned(),
+        ]);
+        defaults.extend(user.map(|user| format!("--local-image-user={}", user.uid)));
+    }
+    if balancer_port.is_some() {
+        let local = if api.address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { api.address };
+        defaults.push(format!("--api-servers={}", SocketAddr::new(local, api.port)));
+    }
     let (all, matches) = with_defaults(&defaults)?;
     Ok((all, agent::read(&matches)?.options))
 }
 
 /// Changes the defaults of the server to those of a cluster with a real node.
-fn fit(api: &mut ApiServer, given: &Given, node: &Options, remarks: &mut Vec<String>) {
+fn fit(
+    api: &mut ApiServer,
+    given: &Given,
+    node: &Options,
+    balancer_port: Option<u16>,
+    remarks: &mut Vec<String>,
+) {
     let address = node.node_ips[0];
     if !given.is_set("nodes") {
         api.nodes = 0;
@@ -198,6 +242,7 @@ fn fit(api: &mut ApiServer, given: &Given, node: &Options, remarks: &mut Vec<Str
         name: node.node_name.clone(),
         addresses: node.node_ips.clone(),
         listen: (is_loopback && !given.is_set("bind-address")).then_some(address),
+        balancer_port,
         is_verified: !has_own_certificate,
     });
 }

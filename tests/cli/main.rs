@@ -2,6 +2,7 @@
 
 mod commands;
 mod day2;
+mod join;
 mod kube_apiserver;
 mod lifecycle;
 mod node;

@@ -21,7 +21,7 @@ const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// Waits until `look` gives no error; the last one is the failure's text.
 #[track_caller]
-fn eventually<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
+pub(crate) fn eventually<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     let deadline = clock::now() + PATIENCE;
     loop {
@@ -34,13 +34,13 @@ fn eventually<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
 }
 
 /// The JSON of `keelson status`; null if there is none.
-fn status(program: &Program, folder: &str) -> Value {
+pub(crate) fn status(program: &Program, folder: &str) -> Value {
     let outcome = program.keelson(&["status", "--data-dir", folder, "-o", "json"]);
     serde_json::from_str(&outcome.stdout).unwrap_or_default()
 }
 
 /// The servers of a status in short: `a=voter b=learner c=voter(unreachable)`. The leader is a voter like any other.
-fn roles(status: &Value) -> String {
+pub(crate) fn roles(status: &Value) -> String {
     let short = |server: &Value| {
         let text = |field: &str| server[field].as_str().unwrap_or_default().replace("leader", "voter");
         let state = if server["state"] == "ready" {

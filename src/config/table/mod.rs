@@ -13,6 +13,7 @@ mod apiserver;
 mod auth;
 mod cluster;
 mod compatible;
+mod join;
 mod member;
 mod monitoring;
 mod protection;
@@ -48,7 +49,7 @@ pub struct Table(&'static [&'static [Group]]);
 pub const STORE: Table = Table(&[GROUPS]);
 /// Of `keelson server`.
 pub const SERVER: Table = Table(&[
-    &[apiserver::GROUP, admission::GROUP],
+    &[join::GROUP, join::NODE, apiserver::GROUP, admission::GROUP],
     ACCESS,
     &[
         protection::GROUP,
@@ -64,7 +65,7 @@ pub const SERVER: Table = Table(&[
 ]);
 /// Of `keelson up`; it has every setting there is.
 pub const UP: Table = Table(&[
-    &[apiserver::UP, apiserver::GROUP, admission::GROUP],
+    &[apiserver::UP, apiserver::GROUP, join::GROUP, admission::GROUP],
     ACCESS,
     &[
         protection::GROUP,
@@ -175,9 +176,9 @@ mod tests {
 
     #[test]
     fn settings_of_the_api_server_have_its_names() {
-        let controllers = apiserver::CONTROLLERS.settings;
-        let of_controllers = |setting: &&Setting| controllers.iter().any(|own| own.name == setting.name);
-        let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !of_controllers(setting));
+        let ours = [apiserver::CONTROLLERS.settings, join::GROUP.settings, join::NODE.settings].concat();
+        let is_ours = |setting: &&Setting| ours.iter().any(|own| own.name == setting.name);
+        let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !is_ours(setting));
         let upstream: BTreeSet<&str> = include_str!("kube-apiserver-1.37-flags.txt").lines().collect();
         for setting in
             own.filter(|setting| servers::GROUP.settings.iter().all(|own| own.name != setting.name))

@@ -1,0 +1,153 @@
+//! A running server's part in joining: the published objects, the approver, and the cluster's first tokens.
+//!
+//! # Invariants
+//! - Only a cluster's first start waits for the objects. Later a webhook that is down must not keep a server from starting.
+//! - A token goes to a private file and to a terminal, never to the log.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future;
+use keelson_api::AppState;
+use keelson_client::Client;
+use keelson_controlplane::ambient::SystemClock;
+use keelson_controlplane::components::{CLUSTER_CIDR, Components};
+use keelson_edge::clock;
+use keelson_join::{Approver, ClusterInfo, Error, Role, Token, files, nodes, tokens};
+
+use super::Api;
+use crate::config::EffectiveConfig;
+use crate::config::apiserver::ApiServer;
+use crate::join::folder::{Folder, Record};
+use crate::join::members::Members;
+use crate::server::StartError;
+
+/// The CA's certificate is renewed years before its end.
+const PUBLISHED_EVERY: Duration = Duration::from_secs(24 * 3600);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The time between looks for the Node of this server's agent.
+const NODE_POLL: Duration = Duration::from_secs(1);
+/// The uses of the first server token: with two more servers a cluster survives the loss of one.
+const FIRST_SERVERS: u32 = 2;
+
+impl Api {
+    /// Lets machines join through this server, if it has generated peer settings.
+    pub(crate) async fn take_joins(
+        &mut self,
+        config: &EffectiveConfig,
+        state: &AppState,
+    ) -> Result<(), StartError> {
+        let Some(api) = &config.api_server else { return Ok(()) };
+        let Some(member) = &api.join.member else { return Ok(()) };
+        let components = Components::in_process(&self.control_plane);
+        let (client, address) = (components.admin_client(), self.advertised);
+        if let Some(node) = &api.node.real {
+            self.tasks.push(tokio::spawn(label_node(
+                client.clone(),
+                node.name.clone(),
+                state.options.member_id,
+            )));
+        }
+        let folder = Folder(config.member.data_dir.clone());
+        if member.is_new && !api.join.is_disabled {
+            publish(&components, api, address).await?;
+            welcome(&folder, api, &first_tokens(&client, &folder, address).await?);
+        }
+        if let Some(record) = folder.record()?.filter(|record| record.is_new) {
+            folder.save(&Record { is_new: false, ..record })?;
+        }
+        if api.join.is_disabled {
+            return Ok(());
+        }
+        let signer = self.control_plane.signer(String::new(), api.certificates.join("peer-ca.crt"));
+        let members = Members { state: state.clone(), certificates: api.certificates.clone(), signer };
+        let (approver, api) = (Approver::new(client, crate::join::clock(), Arc::new(members)), api.clone());
+        self.tasks.push(tokio::spawn(async move {
+            future::join(approver.run(), keep_published(&components, &api, address)).await;
+        }));
+        Ok(())
+    }
+}
+
+async fn keep_published(components: &Components, api: &ApiServer, mut address: SocketAddr) {
+    let mut moves = crate::quorum::address::subscribe();
+    loop {
+        address.set_ip(moves.borrow_and_update().unwrap_or(address.ip()));
+        let published = publish(components, api, address).await;
+        if let Err(error) = &published {
+            tracing::warn!(%error, remedy = error.remedy(), "cannot publish the objects for joining; retrying");
+        }
+        let pause = if published.is_ok() { PUBLISHED_EVERY } else { RETRY_DELAY };
+        clock::within(pause, moves.changed()).await;
+    }
+}
+
+async fn publish(components: &Components, api: &ApiServer, address: SocketAddr) -> Result<(), Error> {
+    let path = api.certificates.join("ca.crt");
+    let info = ClusterInfo {
+        ca: std::fs::read_to_string(&path).map_err(Error::io("read", &path))?,
+        service_range: api.services.to_string(),
+        cluster_dns: api.services.dns().to_string(),
+        cluster_cidr: CLUSTER_CIDR.to_owned(),
+    };
+    components.grant_network_to_all_nodes().await.map_err(Error::api("grant the nodes their rights"))?;
+    let published = info.publish(&components.admin_client(), &format!("https://{address}")).await;
+    published.map_err(Error::api("publish the cluster's settings"))
+}
+
+/// Creates a token for servers and one for workers, and stores them.
+async fn first_tokens(client: &Client, folder: &Folder, address: SocketAddr) -> Result<Vec<Token>, Error> {
+    let mut made = Vec::new();
+    for role in Role::ALL {
+        let mut options = tokens::Options {
+            description: "made at the first start".to_owned(),
+            ..tokens::Options::new(role)
+        };
+        if role == Role::Server {
+            options.uses = FIRST_SERVERS;
+        }
+        let token = tokens::create(client, &options, vec![address.to_string()], &SystemClock).await?;
+        let file = folder.token_file(role);
+        files::write(&file, &(token.reveal() + "\n"))?;
+        tracing::info!(file = %file.display(), "other machines join as {}s with: keelson join --token-file=FILE", role.name());
+        made.push(token);
+    }
+    Ok(made)
+}
+
+fn welcome(folder: &Folder, api: &ApiServer, tokens: &[Token]) {
+    if std::io::stdout().is_terminal() {
+        // A terminal that is gone reads nothing, and the tokens are in their files all the same.
+        let _ = std::io::stdout().lock().write_all(greeting(&folder.0, &api.certificates, tokens).as_bytes());
+    }
+}
+
+fn greeting(data_dir: &Path, certificates: &Path, tokens: &[Token]) -> String {
+    let mut text = format!(
+        "\nThe cluster is ready:\n\n  kubectl --kubeconfig={}/admin.conf get nodes\n",
+        certificates.display()
+    );
+    for token in tokens {
+        let until = token.expires.map(|end| format!(" until {end}")).unwrap_or_default();
+        let (purpose, sudo) = match token.role {
+            Role::Server => ("To survive the loss of a server, run this on two more machines", ""),
+            Role::Worker => ("To add a worker, run this on it", "sudo "),
+        };
+        text += &format!("\n{purpose}{until}:\n\n  {sudo}keelson join {}\n", token.reveal());
+    }
+    text + &format!("\nFurther tokens: keelson token create --data-dir={} [--server]\n\n", data_dir.display())
+}
+
+/// Labels this server's Node, once its agent has registered it.
+async fn label_node(client: Client, name: String, member: u64) {
+    while let Err(error) = nodes::label_server(&client, &name, member).await {
+        let is_awaited = error.is_not_found();
+        if !is_awaited {
+            tracing::warn!(%error, "cannot give this server's Node its role label; retrying");
+        }
+        clock::sleep(if is_awaited { NODE_POLL } else { RETRY_DELAY }).await;
+    }
+}

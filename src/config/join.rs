@@ -1,0 +1,80 @@
+//! The settings that decide whether a server is part of a cluster that machines join.
+//!
+//! The data folder decides too, so the start completes them (`crate::join::start`).
+
+use std::net::IpAddr;
+
+use super::Flavor;
+use super::effective::Reader;
+use super::error::ConfigError;
+use super::given::{Given, Source};
+
+/// The settings of joining.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Join {
+    /// Whether the command is `keelson server` or `keelson join`.
+    pub is_server: bool,
+    /// A flag by which the operator has taken over the store or its peers.
+    pub by_hand: Option<&'static str>,
+    /// A flag that keeps a new cluster closed, unless `--peer-port` is given.
+    pub closed_by: Option<&'static str>,
+    /// `--peer-port`, if it was given.
+    pub peer_port: Option<u16>,
+    /// `--disable-join`.
+    pub is_disabled: bool,
+    /// The settings that were given, of those that have other defaults in such a cluster.
+    pub given: Vec<&'static str>,
+    /// Set at the start, if this server has generated peer certificates.
+    pub member: Option<Member>,
+}
+
+/// A server of a cluster that machines join.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    /// Whether it has yet to make the cluster's first tokens.
+    pub is_new: bool,
+}
+
+/// The settings that have other defaults in a cluster that machines join.
+const ADJUSTED: [&str; 3] = ["name", "enable-bootstrap-token-auth", "kubelet-preferred-address-types"];
+
+/// Reads the settings.
+pub(super) fn read(given: &Given, flavor: Flavor) -> Result<Join, ConfigError> {
+    let read = Reader(given);
+    let is_given = |name: &&str| given.source(name) != Source::Default;
+    let peer_port = u16::try_from(read.unsigned("peer-port")).map_err(|_| {
+        let problem = format!("--peer-port={} is not a port", read.text("peer-port"));
+        ConfigError::contradiction(problem, "give a port from 0 to 65535")
+    })?;
+    let by_hand = given.names().filter(is_given).find(|name| is_of_peers(name));
+    let by_hand = by_hand.or(Some("etcd-servers").filter(|name| given.is_changed(name)));
+    if let Some(name) = by_hand.filter(|_| given.is_changed("peer-port")) {
+        return Err(ConfigError::contradiction(
+            format!("--peer-port is for generated peer settings, and --{name} is set"),
+            "drop one of the two",
+        ));
+    }
+    let is_local = read.text("bind-address").parse().is_ok_and(|bound: IpAddr| bound.is_loopback());
+    let closing = ["disable-join", "tls-cert-file", "client-ca-file"];
+    Ok(Join {
+        is_server: matches!(flavor, Flavor::Server { .. }),
+        by_hand,
+        closed_by: closing
+            .into_iter()
+            .find(|name| given.is_changed(name))
+            .or(is_local.then_some("bind-address")),
+        peer_port: given.is_set("peer-port").then_some(peer_port),
+        is_disabled: read.switch("disable-join"),
+        given: ADJUSTED.into_iter().filter(is_given).collect(),
+        member: None,
+    })
+}
+
+/// Whether a setting of the store says where its peers are, or how they are trusted.
+fn is_of_peers(name: &str) -> bool {
+    let places =
+        ["listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state"];
+    places.contains(&name)
+        || ["discovery-token", "discovery-srv"].contains(&name)
+        || (name.starts_with("peer-") && name != "peer-port")
+}

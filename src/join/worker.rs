@@ -1,0 +1,111 @@
+//! `keelson join` with a worker's token: the node agent, with credentials that are fetched and renewed beside it.
+//!
+//! # Invariants
+//! - The node keeps the name of its certificate, whatever becomes of the host name.
+//! - The operator's flags come last, and so override the cluster's defaults.
+
+use std::net::{Ipv4Addr, TcpListener};
+
+use clap::ArgMatches;
+use keelson_agent::{Options, RuntimeOptions};
+use keelson_join::{Error, Standing, Worker, WorkerRecord};
+
+use super::{Joining, of_agent};
+use crate::config::agent;
+
+/// The ports for the loopback balancer. The first is the one that pods in the host's network can be configured with; a server on
+/// the same machine has it.
+const BALANCER_PORTS: std::ops::Range<u16> = 6443..6543;
+
+/// A worker that has its credentials.
+pub(crate) struct Joined {
+    worker: Worker,
+    record: WorkerRecord,
+    /// The agent's settings.
+    pub(crate) options: Options,
+    /// Whether the serving certificate is the cluster's, and not the operator's.
+    has_generated_certificate: bool,
+}
+
+/// The operator's flags for the agent, parsed. They name no kubeconfig, so one stands in.
+pub(crate) fn parse(arguments: &[String]) -> Result<ArgMatches, clap::Error> {
+    agent::matches(&[["--kubeconfig=/".to_owned()].as_slice(), arguments].concat())
+}
+
+/// Joins unless that is done, and writes the agent's files. `given` is [`parse`] of `arguments`, and `options` are read from it.
+pub(crate) async fn join(
+    joining: &Joining,
+    worker: Worker,
+    (arguments, given, options): (&[String], &ArgMatches, &Options),
+) -> Result<Joined, Error> {
+    if options.kubeconfig.as_os_str() != "/" {
+        return Err(Error::new(
+            "--kubeconfig is set, but keelson join writes its own",
+            "drop it, or run keelson agent",
+        ));
+    }
+    let clock = super::clock();
+    let claim = keelson_agent::claim(options, &*clock).await.map_err(of_agent)?;
+    let standing = worker.standing(clock.now())?;
+    let mut node = options.node_name.clone();
+    if let Standing::Joined(record) | Standing::Expired(record, _) = &standing {
+        worker.check_cluster(&joining.token)?;
+        if agent::is_given(given, "hostname-override") && node != record.node {
+            let problem = format!("--hostname-override={node}: this machine has joined as {}", record.node);
+            return Err(Error::new(problem, "drop the flag, or run keelson leave first"));
+        }
+        node.clone_from(&record.node);
+    }
+    let request = async || {
+        let deadline = clock.uptime().saturating_add(joining.timeout);
+        let found = keelson_join::discover(&joining.token, deadline, &clock).await?;
+        let record = worker.join(&found, &node, deadline, &*clock).await?;
+        tracing::info!(node = record.node, "joined the cluster");
+        Ok::<_, Error>(record)
+    };
+    let record = match standing {
+        Standing::Joined(record) => record,
+        Standing::New => request().await?,
+        Standing::Expired(_, end) => request().await.map_err(|error| {
+            Error::new(format!("the node's certificate expired at {end}, and {error}"), error.remedy())
+        })?,
+    };
+    let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+    let port = BALANCER_PORTS.clone().find(is_free).unwrap_or(BALANCER_PORTS.start);
+    worker.prepare(&record, &format!("127.0.0.1:{port}"))?;
+    drop(claim);
+
+    let all = [agent_flags(&worker, &record, options).as_slice(), arguments].concat();
+    let wrong = |problem: String| {
+        Error::new(problem, "correct the ConfigMap kube-system/keelson-cluster, and join again")
+    };
+    let matches = agent::matches(&all).map_err(|error| wrong(error.to_string()))?;
+    let flags = agent::read(&matches).map_err(|error| Error::new(error.to_string(), error.remedy()))?;
+    let has_generated_certificate = options.serving_certificate.is_none();
+    Ok(Joined { worker, record, options: flags.options, has_generated_certificate })
+}
+
+impl Joined {
+    /// Renews the certificates; never returns.
+    pub(crate) async fn keep_renewing(&self) {
+        let addresses = self.has_generated_certificate.then_some(self.options.node_ips.as_slice());
+        self.worker.keep_renewing(&self.record, addresses, &super::clock()).await;
+    }
+}
+
+/// The agent's flags that follow from the join.
+fn agent_flags(worker: &Worker, record: &WorkerRecord, given: &Options) -> Vec<String> {
+    let mut flags = vec![
+        format!("--kubeconfig={}", worker.kubeconfig().display()),
+        format!("--client-ca-file={}", worker.ca_file().display()),
+        format!("--tls-cert-file={}", worker.serving_file().display()),
+        format!("--tls-private-key-file={}", worker.serving_file().display()),
+        format!("--hostname-override={}", record.node),
+        format!("--cluster-dns={}", record.cluster_dns),
+        format!("--api-servers={}", record.servers.join(",")),
+    ];
+    if matches!(given.runtime, RuntimeOptions::Own(_)) {
+        flags.push(format!("--cluster-cidr={}", record.cluster_cidr));
+    }
+    flags
+}

@@ -1,0 +1,265 @@
+//! `keelson server`, `join`, `token` and `leave` from outside, with all machines on the loopback address.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::program::{Program, free_port};
+use crate::quorum::{eventually, roles, status};
+use crate::running::{Api, Running};
+
+const READY: &str = "ready to serve client requests";
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+/// The failure of a command that might wait must come from the test's case, not from a busy machine.
+const PATIENT: &str = "--join-timeout=10m";
+
+/// Servers that each have the folder and the log of their name, and keep their ports.
+struct Machines {
+    running: BTreeMap<&'static str, Running>,
+    ports: BTreeMap<&'static str, [u16; 2]>,
+    program: Program,
+}
+
+impl Machines {
+    /// A cluster of the server `m1`.
+    fn new() -> Machines {
+        let mut machines =
+            Machines { running: BTreeMap::new(), ports: BTreeMap::new(), program: Program::new() };
+        machines.begin("m1", &["server"]);
+        machines.wait_until_ready("m1");
+        machines
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.program.folder().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    fn flags(&mut self, name: &'static str) -> String {
+        let [api, peer] = *self.ports.entry(name).or_insert_with(|| [free_port(), free_port()]);
+        format!(
+            "--name={name} --data-dir={name} --bind-address=127.0.0.1 --secure-port={api} --peer-port={peer}"
+        )
+    }
+
+    /// Starts a server, with an empty log.
+    fn begin(&mut self, name: &'static str, command: &[&str]) {
+        self.running.remove(name);
+        drop(fs::remove_file(self.path(&format!("{name}.log"))));
+        let flags = format!("{} --log-outputs={name}.log", self.flags(name));
+        let arguments: Vec<&str> = command.iter().copied().chain(flags.split(' ')).collect();
+        self.running.insert(name, Running::begin(self.program.folder(), self.program.folder(), &arguments));
+    }
+
+    #[track_caller]
+    fn wait_until_ready(&self, name: &str) {
+        eventually(|| {
+            let log = self.read(&format!("{name}.log"));
+            assert!(!log.contains("failed to start"), "{log}");
+            if log.contains(READY) { Ok(()) } else { Err(log) }
+        });
+    }
+
+    /// Waits until the server `asked` reports a quorum with these roles.
+    #[track_caller]
+    fn expect(&self, asked: &str, expected: &str) {
+        eventually(|| {
+            let status = status(&self.program, asked);
+            let is_so = status["quorum"] == true && roles(&status) == expected;
+            if is_so { Ok(()) } else { Err(format!("{status}\n{}", self.read(&format!("{asked}.log")))) }
+        });
+    }
+
+    /// The API of a server, with the administrator's certificate of another.
+    fn api(&self, name: &str, admin_of: &str) -> Api {
+        let url = format!("https://127.0.0.1:{}", self.ports[name][0]);
+        Api::connect(&url, &self.path(admin_of).join("certificates"), Some(("admin.crt", "admin.key")))
+    }
+
+    /// The output of a command that succeeds.
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        let outcome = self.program.keelson(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
+        outcome.stdout.trim().to_owned()
+    }
+
+    /// Checks that a command fails with these words and a remedy.
+    #[track_caller]
+    fn refuses(&self, line: &str, words: &str) {
+        let outcome = self.program.keelson(&line.split(' ').collect::<Vec<_>>());
+        let is_advised = outcome.stderr.contains("help: ") || outcome.stderr.contains("remedy");
+        assert!(outcome.code.is_some_and(|code| code != 0) && is_advised, "{line}: {outcome:?}");
+        assert!(outcome.stderr.contains(words), "{words:?} is missing from {}", outcome.stderr);
+    }
+
+    /// The command line that joins without starting.
+    fn join_only(&mut self, name: &'static str, token: &str) -> String {
+        format!("join {token} --no-start {PATIENT} {}", self.flags(name))
+    }
+}
+
+#[test]
+fn three_servers_are_formed_restarted_replaced_and_dissolved() {
+    let mut machines = Machines::new();
+    let token = machines.read("m1/server-token").trim().to_owned();
+    assert_eq!(fs::metadata(machines.path("m1/server-token")).unwrap().permissions().mode() & 0o777, 0o600);
+    let secret = json!({ "metadata": { "name": "kept" }, "stringData": { "a": "b" } }).to_string();
+    assert_eq!(machines.api("m1", "m1").send(Method::POST, SECRETS, &secret).0, 201);
+    machines.refuses("leave --data-dir=m1", "the only server");
+
+    machines.begin("m2", &["join", &token, PATIENT]);
+    machines.begin("m3", &["join", "--token-file=m1/server-token", PATIENT]);
+    ["m2", "m3"].iter().for_each(|name| machines.wait_until_ready(name));
+    machines.expect("m1", "m1=voter m2=voter m3=voter");
+    let is_kept = |machines: &Machines, name| {
+        machines.api(name, "m3").get(&format!("{SECRETS}/kept")).1["data"]["a"] == "Yg=="
+    };
+    assert!(is_kept(&machines, "m2"), "one CA, and the keys of Secrets");
+    let line = machines.join_only("m4", &token);
+    machines.refuses(&line, "has been used up");
+    for name in ["m1.log", "m2.log"] {
+        assert!(
+            !machines.read(name).contains(token.split('.').nth(3).unwrap()),
+            "{name} shows the token's secret"
+        );
+    }
+
+    // The same lines after a loss of power, with a spent token and without the first server.
+    machines.running.clear();
+    machines.begin("m2", &["join", &token]);
+    machines.begin("m3", &["server"]);
+    ["m2", "m3"].iter().for_each(|name| machines.wait_until_ready(name));
+
+    // The first server has lost its data, and comes back at its old address.
+    for lost in ["wal", "db"] {
+        fs::remove_dir_all(machines.path("m1").join(lost)).unwrap();
+    }
+    fs::remove_file(machines.path("m1/identity.json")).unwrap();
+    let flags = machines.flags("m1");
+    machines.refuses(&format!("server {flags}"), "none of its data");
+    let token = machines.run("token create --server --data-dir=m2");
+    machines.begin("m1", &["join", &token, PATIENT]);
+    machines.wait_until_ready("m1");
+    machines.expect("m2", "m1=voter m2=voter m3=voter");
+
+    machines.running.remove("m3");
+    machines.refuses("leave m9 --data-dir=m1", "no server and no node named m9");
+    assert!(machines.run("leave m3 --data-dir=m1").contains("removed the server m3"));
+    // Of two servers one votes, and either may leave.
+    assert!(machines.run("leave --data-dir=m2").contains("still holds the cluster's data"));
+    assert_eq!(machines.running.remove("m2").unwrap().end().0, None, "it ends by itself");
+    machines.expect("m1", "m1=voter");
+    assert!(is_kept(&machines, "m1"));
+    let flags = machines.flags("m2");
+    machines.refuses(&format!("server {flags}"), "has left its cluster");
+    machines.run("leave --data-dir=m2 --reset");
+    assert!(!machines.path("m2").exists());
+}
+
+/// Each state is one that a kill leaves: the files of a join are written in this order.
+#[test]
+fn a_join_that_was_interrupted_at_any_step_is_finished_with_the_same_token() {
+    let mut machines = Machines::new();
+    let token = machines.run("token create --server --data-dir=m1");
+    let line = machines.join_only("m2", &token);
+    // A folder in the place of a file stops the join there.
+    for file in
+        ["certificates/peer-ca.key", "certificates/ca.key", "certificates/peer.crt", "identity.json.tmp"]
+    {
+        let obstacle = machines.path("m2").join(file);
+        fs::create_dir_all(obstacle.join("x")).unwrap();
+        machines.refuses(&line, file);
+        fs::remove_dir_all(obstacle).unwrap();
+        let flags = machines.flags("m2");
+        machines.refuses(&format!("server {flags}"), "a join that was not completed");
+    }
+    machines.run(&line);
+    assert!(!machines.path("m2/certificates/join.key").exists());
+    machines.begin("m2", &["join", &token]);
+    machines.wait_until_ready("m2");
+    machines.expect("m1", "m1=voter m2=learner");
+
+    // The only voter leaves, by a command on the learner.
+    machines.run("leave m1 --data-dir=m2");
+    machines.expect("m2", "m2=voter");
+}
+
+#[test]
+fn tokens_are_managed_and_wrong_ones_say_why() {
+    let (mut machines, other) = (Machines::new(), Machines::new());
+    let token = machines.run("token create --server --uses=3 --ttl=0 --description=spare --data-dir=m1");
+    let (id, secret) = (token.split('.').nth(2).unwrap(), token.split('.').nth(3).unwrap());
+    let table = machines.run("token list --kubeconfig=m1/certificates/admin.conf");
+    let row = table.lines().find(|line| line.starts_with(id)).unwrap();
+    assert_eq!(row.split_whitespace().collect::<Vec<_>>(), [id, "server", "never", "0", "of", "3", "spare"]);
+    let listed: Value = serde_json::from_str(&machines.run("token list -o json --data-dir=m1")).unwrap();
+    assert_eq!(listed.as_array().unwrap().len(), 3, "two of the first start: {listed}");
+    assert!(!format!("{table}{listed}").contains(secret));
+
+    let line = machines.join_only("m2", &token);
+    machines
+        .refuses(&format!("{line} --service-cluster-ip-range=10.1.0.0/16"), "10.96.0.0/12 in the cluster");
+    machines.refuses(&format!("{line} --peer-port={}", machines.ports["m1"][1]), "is a member already");
+    machines.refuses(&format!("join {token} --initial-cluster-state=existing"), "generates the settings");
+    machines.refuses(&format!("join {}", &token[..token.len() - 3]), "incomplete");
+    machines.refuses(&format!("join --no-start {token}"), "not the first argument");
+    machines.refuses("join", "needs a token");
+    machines.refuses(
+        &format!("join {} --data-dir=m2", machines.read("m1/worker-token").trim()),
+        "a worker's token",
+    );
+
+    let elsewhere = format!("127.0.0.1:{}", other.ports["m1"][0]);
+    let misled = machines.run(&format!("token create --server --address={elsewhere} --data-dir=m1"));
+    machines.refuses(&line.replace(&token, &misled), "its CA has another key");
+    let lost =
+        machines.run(&format!("token create --server --address=127.0.0.1:{} --data-dir=m1", free_port()));
+    machines.refuses(&format!("{} --join-timeout=0", line.replace(&token, &lost)), "cannot reach 127.0.0.1");
+    let expired = machines.run("token create --server --ttl=1ms --data-dir=m1");
+    machines.refuses(&line.replace(&token, &expired), "expired at");
+    assert_eq!(machines.run(&format!("token revoke {id} --data-dir=m1")), format!("deleted the token {id}"));
+    machines.refuses(&line, "was deleted");
+
+    machines.running.clear();
+    let foreign = machines.join_only("m1", other.read("m1/server-token").trim());
+    machines.refuses(&foreign, "not the cluster of the token");
+    machines.refuses("token list --data-dir=m1", "cannot list the tokens");
+}
+
+/// With the real approvers and the real signer; no agent runs.
+#[test]
+fn a_worker_gets_the_rights_of_its_own_node_only() {
+    let machines = Machines::new();
+    let line = format!(
+        "join --token-file=m1/worker-token --no-start {PATIENT} --root-dir=w1 --hostname-override=w1 \
+         --container-runtime-endpoint=/none"
+    );
+    let outcome = machines.program.keelson(&line.split(' ').collect::<Vec<_>>());
+    if ["needs root", "no address but loopback"].iter().any(|reason| outcome.stderr.contains(reason)) {
+        return eprintln!("skipped: {}", outcome.stderr);
+    }
+    assert!(outcome.code == Some(0) && outcome.stderr.contains("joined the cluster"), "{outcome:?}");
+    let url = format!("https://127.0.0.1:{}", machines.ports["m1"][0]);
+    let mut node = Api::connect(&url, &machines.path("w1/pki/worker"), Some(("client.pem", "client.pem")));
+    let mut register = |name: &str| {
+        node.send(Method::POST, "/api/v1/nodes", &json!({ "metadata": { "name": name } }).to_string()).0
+    };
+    assert_eq!((register("w1"), register("w2")), (201, 403));
+    assert_eq!(node.get("/apis/discovery.k8s.io/v1/endpointslices").0, 200);
+    assert_eq!(node.get("/api/v1/namespaces/kube-system/secrets").0, 403);
+
+    machines.run(&format!("token delete {} --data-dir=m1", machines.read("m1/worker-token").trim()));
+    machines.run(&line);
+    machines.refuses(&line.replace("override=w1", "override=w2"), "has joined as w1");
+    assert!(machines.run("leave --root-dir=w1").contains("deleted the node w1"));
+    assert_eq!(machines.api("m1", "m1").get("/api/v1/nodes/w1").0, 404);
+    machines.refuses(&line, "was deleted");
+}
