@@ -123,12 +123,13 @@ impl Client {
 
     /// Creates an object in the collection at a path; returns the stored object.
     pub async fn create(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
-        let response = self.send(RequestParts {
-            method: Method::POST,
-            body: object.to_string().into(),
-            ..RequestParts::get(path)
-        });
-        decode(path, &response.await?)
+        self.create_encoded(path, object.to_string().into_bytes()).await
+    }
+
+    /// The same for an object in JSON, whose raw fields are stored as they are spelled.
+    pub async fn create_encoded(&self, path: &str, object: Vec<u8>) -> Result<Value, ApiError> {
+        let parts = RequestParts { method: Method::POST, body: object.into(), ..RequestParts::get(path) };
+        decode(path, &self.send(parts).await?)
     }
 
     /// Replaces an object; returns the stored object.

@@ -27,6 +27,7 @@ mod reflector;
 mod store;
 mod upstream_component;
 pub mod views;
+pub mod volume;
 mod workqueue;
 
 pub use api::{Api, Body, Fence, User};

@@ -1,8 +1,8 @@
 //! Object metadata, owner references, labels and object keys.
 //!
 //! # Invariants
-//! - Only `kubernetes.io` and `network.keelson.dev` annotations are cached, without `last-applied-configuration`: no controller
-//!   reads others, and they can be larger than the object.
+//! - Only the annotations of `kubernetes.io`, of the built-in network and of the local-path provisioner are cached, without
+//!   `last-applied-configuration`: no controller reads others, and they can be larger than the object.
 //!
 //! Source: k8s.io/apimachinery `apis/meta/v1`.
 
@@ -35,7 +35,7 @@ pub struct Metadata {
     pub deletion_grace_period_seconds: Option<u64>,
     #[serde(deserialize_with = "shared")]
     pub labels: Arc<Labels>,
-    /// Only those under `kubernetes.io` and `network.keelson.dev`.
+    /// Only those that a controller reads.
     #[serde(deserialize_with = "annotations")]
     pub annotations: Arc<Labels>,
     #[serde(deserialize_with = "shared")]
@@ -246,8 +246,10 @@ fn annotations<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Labels>, D::Err
 /// Whether a controller may decide by an annotation.
 fn is_cached(key: &str) -> bool {
     let (domain, name) = key.split_once('/').unwrap_or_default();
-    let is_known = matches!(domain, "kubernetes.io" | "network.keelson.dev");
-    (is_known || domain.ends_with(".kubernetes.io")) && name != "last-applied-configuration"
+    let is_below =
+        |parent: &str| domain.strip_suffix(parent).is_some_and(|own| own.is_empty() || own.ends_with('.'));
+    let parents = ["kubernetes.io", "network.keelson.dev", crate::volume::local_path::DOMAIN];
+    parents.into_iter().any(is_below) && name != "last-applied-configuration"
 }
 
 /// Reads those entries of a map whose names are wanted.

@@ -8,10 +8,12 @@
 //! Source: k8s.io/api.
 
 mod affinity;
+mod apps;
 mod common;
 mod metadata;
 mod network;
 mod node;
+mod node_selector;
 mod others;
 mod pod;
 mod storage;
@@ -23,10 +25,12 @@ use std::sync::Arc;
 use crate::discovery::path;
 use crate::reflector::{List, WatchEvent};
 pub use affinity::*;
+pub use apps::*;
 pub use common::{Condition, ResourceList, condition};
 pub use metadata::{Labels, Metadata, NamespacedName, OwnerReference, Uid};
 pub use network::*;
 pub use node::*;
+pub use node_selector::{NodeSelectorTerms, ParsedTerm};
 pub use others::*;
 pub use pod::*;
 pub use storage::*;
@@ -160,10 +164,15 @@ views! {
     Deployment ["apps", "v1", "deployments"] true,
     StatefulSet ["apps", "v1", "statefulsets"] true,
     DaemonSet ["apps", "v1", "daemonsets"] true,
+    ControllerRevision ["apps", "v1", "controllerrevisions"] true,
     Job ["batch", "v1", "jobs"] true,
     PodDisruptionBudget ["policy", "v1", "poddisruptionbudgets"] true,
     PersistentVolumeClaim ["", "v1", "persistentvolumeclaims"] true,
     PersistentVolume ["", "v1", "persistentvolumes"] false,
+    StorageClass ["storage.k8s.io", "v1", "storageclasses"] false,
+    CSIDriver ["storage.k8s.io", "v1", "csidrivers"] false,
+    CSIStorageCapacity ["storage.k8s.io", "v1", "csistoragecapacities"] true,
+    VolumeAttachment ["storage.k8s.io", "v1", "volumeattachments"] false,
     ResourceQuota ["", "v1", "resourcequotas"] true,
     Secret ["", "v1", "secrets"] true,
     Lease ["coordination.k8s.io", "v1", "leases"] true,

@@ -44,6 +44,18 @@ pub struct NodeStatus {
     pub addresses: Box<[NodeAddress]>,
     /// Interned, since many nodes have the same.
     pub images: Box<[Arc<ContainerImage>]>,
+    /// The unique names of the attachable volumes that the node has mounted, or is about to.
+    pub volumes_in_use: Box<[Box<str>]>,
+    pub volumes_attached: Box<[AttachedVolume]>,
+}
+
+/// A volume that the node may mount.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AttachedVolume {
+    /// Its unique name, such as `kubernetes.io/csi/DRIVER^HANDLE`.
+    pub name: Box<str>,
+    pub device_path: Box<str>,
 }
 
 #[derive(Default, Deserialize)]
@@ -57,11 +69,16 @@ struct RawNodeStatus {
     addresses: Box<[NodeAddress]>,
     #[serde(deserialize_with = "images")]
     images: Box<[Arc<ContainerImage>]>,
+    #[serde(rename = "volumesInUse")]
+    in_use: Box<[Box<str>]>,
+    #[serde(rename = "volumesAttached")]
+    attached: Box<[AttachedVolume]>,
 }
 
 impl From<RawNodeStatus> for NodeStatus {
     fn from(written: RawNodeStatus) -> NodeStatus {
-        let RawNodeStatus { allocatable, capacity, conditions, addresses, images } = written;
+        let RawNodeStatus { allocatable, capacity, conditions, addresses, images, in_use, attached } =
+            written;
         let is_extended =
             |(name, amount): (&Arc<str>, i64)| name.contains('/') && allocatable.get(name) != Some(amount);
         let ready = conditions.iter().find(|condition| &*condition.kind == "Ready");
@@ -72,6 +89,8 @@ impl From<RawNodeStatus> for NodeStatus {
             conditions: conditions.into_iter().map(Condition::from).collect(),
             addresses,
             images,
+            volumes_in_use: in_use,
+            volumes_attached: attached,
         }
     }
 }

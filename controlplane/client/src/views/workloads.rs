@@ -140,21 +140,6 @@ impl IntOrPercent {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct StatefulSet {
-    pub metadata: Metadata,
-    pub spec: ReplicaSetSpec,
-    pub status: Replicas,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct DaemonSet {
-    pub metadata: Metadata,
-    pub spec: ReplicaSetSpec,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
 pub struct Job {
     pub metadata: Metadata,
     pub spec: JobSpec,

@@ -5,11 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use keelson_client::Selector;
-use keelson_client::views::{
-    Affinity, Labels, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,
-};
-use keelson_kinds::selector::labels::{Operator, Requirement};
+pub(crate) use keelson_client::views::NodeSelectorTerms;
+use keelson_client::views::{Affinity, Labels, Node, NodeSelector, NodeSelectorTerm, ParsedTerm};
 
 /// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) didn't match Pod's node affinity/selector";
@@ -24,7 +21,7 @@ const NAME: &str = "metadata.name";
 pub(crate) struct NodeAffinity {
     selector: Labels,
     required: Option<NodeSelectorTerms>,
-    preferred: Vec<(Term, i64)>,
+    preferred: Vec<(ParsedTerm, i64)>,
     /// The only nodes that the required terms allow, if they name nodes.
     pub(crate) names: Option<BTreeSet<Arc<str>>>,
 }
@@ -40,7 +37,7 @@ impl NodeAffinity {
             selector: selector.clone(),
             required: required.map(NodeSelectorTerms::new),
             preferred: preferred
-                .filter_map(|term| Some((Term::new(&term.preference)?, term.weight.into())))
+                .filter_map(|term| Some((ParsedTerm::new(&term.preference)?, term.weight.into())))
                 .collect(),
             names: required.and_then(names),
         }
@@ -73,82 +70,6 @@ fn names(selector: &NodeSelector) -> Option<BTreeSet<Arc<str>>> {
     };
     let terms: Option<Vec<_>> = selector.node_selector_terms.iter().map(named).collect();
     terms.filter(|terms| !terms.is_empty()).map(|terms| terms.into_iter().flatten().collect())
-}
-
-/// Terms of which one must match. A term that cannot be read matches nothing.
-#[derive(Debug)]
-pub(crate) struct NodeSelectorTerms(Vec<Term>);
-
-impl NodeSelectorTerms {
-    /// The terms of a selector.
-    pub(crate) fn new(selector: &NodeSelector) -> NodeSelectorTerms {
-        NodeSelectorTerms(selector.node_selector_terms.iter().filter_map(Term::new).collect())
-    }
-
-    /// Whether one of them matches a node.
-    pub(crate) fn matches(&self, node: &Node) -> bool {
-        self.0.iter().any(|term| term.matches(node))
-    }
-}
-
-#[derive(Debug)]
-struct Term {
-    labels: Selector,
-    fields: Vec<Field>,
-}
-
-/// A condition on a field of the node.
-#[derive(Debug)]
-struct Field {
-    is_name: bool,
-    value: Box<str>,
-    is_negated: bool,
-}
-
-impl Term {
-    /// None for an empty term, and for one with an error.
-    fn new(term: &NodeSelectorTerm) -> Option<Term> {
-        if term.match_expressions.is_empty() && term.match_fields.is_empty() {
-            return None;
-        }
-        let labels: Option<Vec<_>> = term.match_expressions.iter().map(requirement).collect();
-        let fields: Option<Vec<_>> = term.match_fields.iter().map(field).collect();
-        Some(Term { labels: Selector::of(labels?), fields: fields? })
-    }
-
-    fn matches(&self, node: &Node) -> bool {
-        let field = |field: &Field| {
-            let held = if field.is_name { &*node.metadata.name } else { "" };
-            (*held == *field.value) != field.is_negated
-        };
-        self.labels.matches(|key| node.metadata.labels.get(key)) && self.fields.iter().all(field)
-    }
-}
-
-fn requirement(written: &NodeSelectorRequirement) -> Option<Requirement> {
-    let count = written.values.len();
-    let (operator, is_counted) = match &*written.operator {
-        "In" => (Operator::In, count > 0),
-        "NotIn" => (Operator::NotIn, count > 0),
-        "Exists" => (Operator::Exists, count == 0),
-        "DoesNotExist" => (Operator::DoesNotExist, count == 0),
-        "Gt" => (Operator::GreaterThan, count == 1),
-        "Lt" => (Operator::LessThan, count == 1),
-        _ => return None,
-    };
-    let mut values: Vec<String> = written.values.iter().map(|value| value.to_string()).collect();
-    values.sort();
-    Requirement::new(written.key.to_string(), operator, values).ok().filter(|_| is_counted)
-}
-
-fn field(written: &NodeSelectorRequirement) -> Option<Field> {
-    let is_negated = match &*written.operator {
-        "In" => false,
-        "NotIn" => true,
-        _ => return None,
-    };
-    let [value] = written.values.as_slice() else { return None };
-    Some(Field { is_name: &*written.key == NAME, value: value.clone(), is_negated })
 }
 
 #[cfg(test)]
