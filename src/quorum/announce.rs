@@ -28,6 +28,8 @@ use crate::config::url::Url;
 
 /// The route on the peer port.
 pub(super) const PATH: &str = "/keelson/v1/address";
+/// The end of the host that is stored for a member whose address another has taken. It never resolves (RFC 6761).
+pub(super) const UNKNOWN_DOMAIN: &str = ".invalid";
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// An address that was given up usually answers nothing at all.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -138,7 +140,7 @@ fn current_urls(configured: &[Url], moved_to: Option<IpAddr>) -> Vec<String> {
 fn is_outdated(stored: &[String], current: &[String]) -> bool {
     let reach = |urls: &[String]| {
         let one = |text: &String| match Url::parse(text) {
-            Ok(url) if url.socket_path().is_some() => Reach::Folder,
+            Ok(url) if url.socket_path().is_some() || url.host().ends_with(UNKNOWN_DOMAIN) => Reach::Folder,
             Ok(url)
                 if url.host() == "localhost"
                     || url.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) =>
@@ -195,7 +197,7 @@ async fn store(monitor: &Monitor, own: &Greeting) -> Result<(), MemberError> {
     // A member that is stored with this address is elsewhere now. Two that have swapped theirs would wait for each other.
     for other in consensus.members().members {
         if other.id != own.member && other.peer_urls.iter().any(|url| own.peer_urls.contains(url)) {
-            let unknown = vec![format!("https://member-{:x}.invalid:2380", other.id)];
+            let unknown = vec![format!("https://member-{:x}{UNKNOWN_DOMAIN}:2380", other.id)];
             consensus.update_member(other.id, unknown, UPDATE_TIMEOUT).await?;
         }
     }
@@ -253,7 +255,9 @@ mod tests {
             "https://192.0.2.2:2380",
         );
         assert!(outdated(first, second) && outdated(socket, local) && outdated(local, first));
-        assert!(outdated(local, "https://127.0.0.1:2381"));
+        assert!(
+            outdated(local, "https://127.0.0.1:2381") && outdated("https://member-2.invalid:2380", local)
+        );
         assert!(!outdated(first, first) && !outdated(first, local) && !outdated(first, "no URL"));
         assert!(!outdated(socket, "unix://moved/peers.sock"));
         assert!(!is_outdated(&[first.to_owned()], &[]));

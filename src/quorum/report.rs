@@ -9,6 +9,7 @@ use std::time::Duration;
 use keelson_raftstore::{Member, MemberId};
 use serde::{Deserialize, Serialize};
 
+use super::announce::UNKNOWN_DOMAIN;
 use super::policy::majority;
 use super::survey::{Absence, Health};
 use crate::config::quorum::Quorum;
@@ -156,8 +157,7 @@ impl Row {
     fn cells(&self) -> [String; 5] {
         let address = |text: &String| match Url::parse(text) {
             Ok(url) if url.socket_path().is_some() => "local".to_owned(),
-            // Another member has taken its address.
-            Ok(url) if url.host().ends_with(".invalid") => "<unknown>".to_owned(),
+            Ok(url) if url.host().ends_with(UNKNOWN_DOMAIN) => "<unknown>".to_owned(),
             Ok(url) => url.host().to_owned(),
             Err(_) => text.clone(),
         };
