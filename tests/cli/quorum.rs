@@ -257,7 +257,7 @@ fn the_copy_of_a_running_server_ends() {
     servers.start("b", &[]);
     servers.expect("b", "a=voter b=learner");
     servers.relocate("copy");
-    servers.start("copy", &[]);
+    servers.start("copy", &["--name=b"]);
     servers.running.remove("copy").unwrap().end();
     assert!(servers.log("copy").contains("is a copy of that of a running server"), "{}", servers.log("copy"));
     servers.peer_urls.remove("copy");
@@ -274,4 +274,41 @@ fn status_says_where_to_run_it() {
     );
     assert_eq!(program.keelson(&["status", "-o", "yaml"]).code, Some(2));
     assert!(program.keelson(&["status", "--help"]).stdout.contains("--output"));
+}
+
+#[test]
+fn up_plays_three_servers_and_two_nodes_and_outlives_the_loss_of_one() {
+    const ALL: &str = "server-1=voter server-2=voter server-3=voter";
+    let program = Program::new();
+    let (folder, own) = (program.folder(), program.folder().join("keelson.data/server-1/certificates"));
+    let api = || Api::of(&folder.join(".kube/config"), &own);
+    let mut running = Running::start(folder, folder, &["up", "--servers=3", "--nodes=2", "--secure-port=0"]);
+    assert_eq!(roles(&status(&program, "keelson.data")), ALL);
+    eventually(|| {
+        Some(api().names("/api/v1/nodes")).filter(|nodes| nodes.len() == 2).ok_or("too few nodes".to_owned())
+    });
+    create(&mut api(), "before");
+
+    let mut lines = running.said.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let first =
+        lines.find(|line| line["server"] == "server-1" && line["pid"].is_number()).expect("its process ID");
+    assert!(Command::new("kill").args(["-9", &first["pid"].to_string()]).status().unwrap().success());
+    running.wait_for("a server has ended");
+    create(&mut api(), "without-the-first");
+    running.wait_for("restarted a server");
+    eventually(|| {
+        Some(roles(&status(&program, "keelson.data")))
+            .filter(|roles| roles == ALL)
+            .ok_or("not back".to_owned())
+    });
+    running.stop();
+
+    // The folder remembers its servers.
+    let _running = Running::start(folder, folder, &["up", "--secure-port=0"]);
+    assert_eq!(roles(&status(&program, "keelson.data")), ALL);
+    let names = api().names(CONFIGMAPS);
+    assert!(
+        names.contains(&"before".to_owned()) && names.contains(&"without-the-first".to_owned()),
+        "{names:?}"
+    );
 }
