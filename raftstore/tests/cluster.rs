@@ -634,6 +634,7 @@ fn two_learners_become_voters_at_once_and_a_spare_takes_the_place_of_a_dead_one(
         let (three, replaced) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4]));
         cluster.node(1).change_voters([1].into(), three.clone(), TIMEOUT).await.expect("grown");
         assert_eq!(voters(cluster.node(1)), three);
+        SimRuntime::sleep(Duration::from_millis(200)).await;
         cluster.crash(3, Crash::Seeded);
         cluster.node(1).change_voters(three, replaced.clone(), TIMEOUT).await.expect("replaced");
 
@@ -672,6 +673,7 @@ fn a_change_of_voters_survives_the_death_of_its_leader_at_any_moment() {
             let mut cluster = with_spares(5).await;
             let (three, five) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 3, 4, 5]));
             cluster.node(1).change_voters([1].into(), three.clone(), TIMEOUT).await.expect("grown");
+            SimRuntime::sleep(Duration::from_millis(200)).await;
             let cut_short = Duration::from_millis(after_ms);
             drop(cluster.node(1).change_voters(three.clone(), five.clone(), cut_short).await);
             cluster.crash(1, Crash::Seeded);
