@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::apiserver::CLIENT_SOCKET;
 use crate::config::data_dir;
+use crate::join::folder::Folder;
 use crate::server::{StartError, make_private};
 
 const FILE: &str = "servers.json";
@@ -60,7 +61,12 @@ impl Server {
         self.folder.with_extension("token")
     }
 
-    /// Whether it is a member of the cluster already.
+    /// Whether `keelson leave` has taken it out, and its folder was not emptied since.
+    pub(super) fn has_left(&self) -> bool {
+        Folder(self.folder.clone()).has_left()
+    }
+
+    /// Whether it has been made a member of the cluster.
     pub(super) fn has_joined(&self) -> bool {
         self.folder.join("identity.json").exists()
     }

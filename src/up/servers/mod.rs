@@ -144,9 +144,11 @@ pub(crate) fn run(plan: &Plan) -> Result<(), StartError> {
 async fn serve(plan: &Plan, servers: &[Server], children: &mut Children) -> Result<(), StartError> {
     let (listener, address) = bind(&plan.api).await?;
     let url = format!("https://{address}");
-    // Members start together, because each needs the others for a quorum.
+    let founds = |server: &Server| server.name == servers[0].name && !servers.iter().any(Server::has_joined);
+    let staying = servers.iter().filter(|server| !server.has_left());
     let (members, new): (Vec<&Server>, Vec<&Server>) =
-        servers.iter().partition(|server| server.has_joined() || server.name == servers[0].name);
+        staying.partition(|server| server.has_joined() || founds(server));
+    // Members start together, because each needs the others for a quorum.
     members.iter().try_for_each(|server| children.start(server))?;
     let mut first = wait_until_ready(children, &url).await?;
     for server in new {
