@@ -33,10 +33,15 @@ pub(super) async fn follow(advertised: Option<IpAddr>) {
 }
 
 /// Waits until `address` has left the machine, and gives the main address that has taken its place.
+///
+/// An address beside the main one has no successor: it was chosen for a network that the main one does not reach.
 pub async fn successor(address: IpAddr) -> IpAddr {
+    let is_kept = || machine::names().contains(&address.to_string());
+    if machine::main_address().is_some_and(|main| main != address) && is_kept() {
+        return std::future::pending().await;
+    }
     loop {
         clock::sleep(CHECK_INTERVAL).await;
-        let is_kept = || machine::names().contains(&address.to_string());
         if let Some(new) = replacement(address, machine::main_address(), is_kept) {
             return new;
         }
