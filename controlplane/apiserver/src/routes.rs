@@ -79,6 +79,11 @@ pub(crate) async fn handle(
         }
         ["api", version] => resources(server, &server.catalog, method, headers, query, "", version),
         ["apis", group, version] => {
+            if let Some(extension) = server.aggregation.extension(group, version) {
+                only_get(method)?;
+                let resources = extension.resources(version);
+                return discovery_response(server, headers, query, "APIResourceList", &resources);
+            }
             let offered = server.current_catalog(Some(*group)).await?;
             resources(server, &offered, method, headers, query, group, version)
         }

@@ -26,7 +26,7 @@ use crate::access::authorize::{self, Authorizer, Roles};
 use crate::access::{Access, Identity};
 use crate::addresses::PortRange;
 use crate::admission::{self, Admission};
-use crate::aggregation::{self, Aggregation};
+use crate::aggregation::{self, Aggregation, ExtensionRequest};
 use crate::audit::{Audit, AuditContext};
 use crate::behavior::Behavior;
 use crate::cached_lists::ListCache;
@@ -398,6 +398,10 @@ impl Server {
         if !info.is_resource {
             return routes::handle(self, request.method(), path, request.headers(), head.query()).await;
         }
+        if let Some(extension) = self.aggregation.extension(&info.group, &info.version) {
+            let (query, headers) = (head.query(), request.headers());
+            return extension.handle(ExtensionRequest { server: self, info, query, headers }).await;
+        }
         let defined = match self.catalog.version(&info.group, &info.version) {
             Some(_) => None,
             None => self.crds.find(info).await?,
@@ -450,12 +454,20 @@ impl Server {
     /// The catalog with the groups of CRDs and extension servers. With `only`, the CRDs of other groups are left out.
     pub(crate) async fn current_catalog(&self, only: Option<&str>) -> Result<Cow<'_, Catalog>, StatusError> {
         let defined = self.crds.groups(only).await?;
-        // The catalog is large: it is copied only if there are CRDs or extension servers.
+        // The catalog is large: it is copied only if there are CRDs or extensions.
         let here = match defined.is_empty() {
             true => Cow::Borrowed(&self.catalog),
             false => Cow::Owned(self.catalog.with_crd_groups(defined)),
         };
-        Ok(if self.aggregation.is_used() { Cow::Owned(self.aggregation.merged_catalog(&here)) } else { here })
+        let merged = if self.aggregation.is_used() {
+            Cow::Owned(self.aggregation.merged_catalog(&here))
+        } else {
+            here
+        };
+        Ok(match self.aggregation.in_process(only) {
+            Some(found) => Cow::Owned(merged.with_crd_groups(vec![found.group.clone()])),
+            None => merged,
+        })
     }
 
     /// An error in the negotiated format.

@@ -195,18 +195,19 @@ impl Aggregation {
 
 impl Aggregation {
     /// Groups in the order of legacy discovery. Equal priorities are ordered by APIService name, which begins with the version:
-    /// `v1.b.example.com` comes before `v1beta1.a.example.com`.
+    /// `v1.b.example.com` comes before `v1beta1.a.example.com`. The group of the in-process extension is last.
     ///
     /// Source: k8s.io/kube-aggregator `pkg/apis/apiregistration/v1/helper` (`SortedByGroupAndVersion`).
     pub(crate) fn sorted_by_api_service<'a>(&self, groups: &'a [Group]) -> Vec<&'a Group> {
         let remotes = self.remotes();
         let mut all: Vec<&Group> = groups.iter().collect();
+        let in_process = self.in_process(None).map(|found| found.group.name);
         all.sort_by_cached_key(|group| {
             let service = |version: &Version| {
                 let (priority, _) = priorities(&remotes, group.name, version.name);
                 (Reverse(priority), format!("{}.{}", version.name, group.name))
             };
-            group.versions.iter().map(service).min()
+            (Some(group.name) == in_process, group.versions.iter().map(service).min())
         });
         all
     }

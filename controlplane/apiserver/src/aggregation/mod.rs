@@ -8,6 +8,7 @@
 //! | `proxy.rs` | request proxying |
 //! | `discovery.rs`, `legacy_discovery.rs` | merging of discovery documents |
 //! | `openapi_v2.rs` | download of OpenAPI v2 specs |
+//! | `in_process.rs` | a group that this process serves until an APIService takes it over |
 //!
 //! # Invariants
 //! - Without extension servers, a request costs one load of a flag.
@@ -20,6 +21,7 @@
 mod autoregister;
 mod availability;
 mod discovery;
+mod in_process;
 mod legacy_discovery;
 mod openapi_v2;
 mod proxy;
@@ -27,8 +29,8 @@ mod remote;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -47,6 +49,8 @@ use crate::server::Server;
 use crate::storage_codec;
 use crate::store::{Keys, StoreError, StoreEvent, StoredObject, Watch};
 use autoregister::AutoRegister;
+use in_process::InProcess;
+pub use in_process::{Extension, ExtensionRequest};
 pub(crate) use proxy::forward;
 use remote::ExtensionServer;
 
@@ -74,6 +78,7 @@ pub(crate) struct Aggregation {
     remotes: RwLock<Remotes>,
     /// The client certificate that this server presents to them.
     login: RwLock<Arc<Login>>,
+    in_process: OnceLock<InProcess>,
 }
 
 impl Aggregation {

@@ -9,10 +9,17 @@
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
+use http::{HeaderMap, Method, Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use super::StreamRequest;
 use super::network::{Kubelets, Network, Peer, Trust};
+use super::pods::Location;
+use super::{StreamRequest, call, proxied};
+use crate::request::{Query, RequestInfo};
+use crate::server::Server;
 use crate::{StatusError, outgoing};
 
 /// The declared feature of nodes whose kubelet supports the WebSocket protocols of current clients.
@@ -76,5 +83,28 @@ impl StreamRequest<'_> {
             return Err(StatusError::unavailable(outgoing::reason(node)));
         }
         Kubelet::of(&found, &self.server.streams.kubelets, self.network()).await
+    }
+}
+
+impl Server {
+    /// Reads a document from the kubelet of a node, with this server's own credentials and without a time limit.
+    ///
+    /// # Errors
+    /// The node is unknown, simulated or unreachable, or the response is not a 200 of at most `bytes_max`.
+    pub async fn get_from_kubelet(&self, node: &str, path: &str, bytes_max: usize) -> Result<Bytes, String> {
+        let info = RequestInfo { resource: "nodes".to_owned(), ..RequestInfo::default() };
+        let request = Request::default();
+        let stream = StreamRequest { server: self, info: &info, query: Query::default(), request: &request };
+        let kubelet = stream.kubelet(node).await.map_err(|error| error.message)?;
+        let location = Location::new(kubelet.peer, path, "");
+        let failed = |why: String| format!("Get {}: {why}", quoted(&location.url()));
+        let sent =
+            call::send(stream.network(), &location, Method::GET, HeaderMap::new(), proxied::empty_body());
+        let response = sent.await.map_err(|error| failed(error.to_string()))?;
+        if response.status() != StatusCode::OK {
+            return Err(failed(response.status().to_string()));
+        }
+        let body = Limited::new(response.into_body(), bytes_max).collect().await;
+        Ok(body.map_err(|error| failed(error.to_string()))?.to_bytes())
     }
 }
