@@ -58,6 +58,7 @@ pub static TARGETS: &[Target] = &[
     targets::redaction::TARGET,
     targets::patterns::TARGET,
     targets::schedules::TARGET,
+    targets::resource_metrics::TARGET,
     targets::container_logs::TARGET,
 ];
 

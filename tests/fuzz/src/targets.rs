@@ -17,6 +17,7 @@ pub mod peer_messages;
 pub mod proxy_settings;
 pub mod redaction;
 pub mod requests;
+pub mod resource_metrics;
 pub mod schedules;
 pub mod settings;
 pub mod tokens;
