@@ -33,6 +33,7 @@ mod nodelifecycle;
 mod per_namespace;
 mod pod_control;
 mod pod_status;
+mod podautoscaler;
 mod podgc;
 pub mod registry;
 mod replicaset;
@@ -57,6 +58,7 @@ use keelson_client::{
 use tokio::sync::Notify;
 
 use controller::Watched;
+pub use podautoscaler::AutoscalerOptions;
 use registry::Registration;
 use signing::ClusterSigner;
 
@@ -89,6 +91,7 @@ pub struct Controllers {
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
     options: Options,
+    autoscaler: AutoscalerOptions,
 }
 
 /// The dependencies of a controller.
@@ -100,6 +103,7 @@ struct Context {
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
     signer: Arc<dyn ClusterSigner>,
+    autoscaler: AutoscalerOptions,
     /// Everything that is served.
     resources: Arc<[Resource]>,
     /// See [`Options`].
@@ -120,7 +124,13 @@ impl Controllers {
     ) -> Controllers {
         let leader = LeaderElector::new(client, Arc::clone(&clock), LEASE, options.identity.clone());
         let upstream = UpstreamComponent::new(&informers, &clock, UPSTREAM_LEASE);
-        Controllers { leader, upstream, informers, clock, options }
+        Controllers { leader, upstream, informers, clock, options, autoscaler: AutoscalerOptions::default() }
+    }
+
+    /// Configures the horizontal pod autoscaler.
+    #[must_use]
+    pub fn with_autoscaler(self, autoscaler: AutoscalerOptions) -> Controllers {
+        Controllers { autoscaler, ..self }
     }
 
     /// Runs the controllers whenever this process is the leader; never returns.
@@ -243,6 +253,7 @@ impl Controllers {
                 informers: Arc::clone(&self.informers),
                 clock: Arc::clone(&self.clock),
                 signer: Arc::clone(&self.options.signer),
+                autoscaler: self.autoscaler,
                 resources: Arc::clone(resources),
                 cluster_cidrs: self.options.cluster_cidrs.clone(),
             })

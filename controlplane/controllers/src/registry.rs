@@ -26,6 +26,7 @@ use crate::namespace::NamespaceController;
 use crate::nodeipam::NodeIpam;
 use crate::nodelifecycle::NodeLifecycle;
 use crate::per_namespace::{root_ca_certificate_publisher, serviceaccount};
+use crate::podautoscaler::HorizontalController;
 use crate::podgc::PodGc;
 use crate::replicaset::ReplicaSetController;
 use crate::resource_quota::ResourceQuotaController;
@@ -109,6 +110,8 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(EndpointSliceMirroringController::new(context))),
     dynamic("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
         |context| Arc::new(GarbageCollector::new(context))),
+    yielding("horizontal-pod-autoscaler-controller", "horizontalpodautoscaling", "horizontal-pod-autoscaler",
+        |context| Arc::new(HorizontalController::new(context))),
     yielding("job-controller", "job", "job-controller",
         |context| Arc::new(JobController::new(context))),
     entry("legacy-serviceaccount-token-cleaner-controller", "legacy-service-account-token-cleaner", true,

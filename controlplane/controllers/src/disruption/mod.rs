@@ -23,6 +23,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::Context;
+pub(crate) use status::selector as selector_text;
 
 const WORKERS: usize = 5;
 /// How long an evicted pod may stay undeleted and count as disrupted; then its condition is cleared.

@@ -118,7 +118,7 @@ fn conditions(
 }
 
 /// A LabelSelector as Go prints one.
-pub(super) fn selector(selector: &Value) -> String {
+pub(crate) fn selector(selector: &Value) -> String {
     if selector.is_null() {
         return "nil".to_owned();
     }

@@ -55,6 +55,7 @@ pub(super) fn all() -> Vec<Need> {
         of_namespaces(),
         of_workloads(),
         of_batch(),
+        of_autoscaling(),
         of_storage_and_network(),
         of_access(),
         of_tokens(),
@@ -84,6 +85,29 @@ fn of_batch() -> Vec<Need> {
             |cron_job| cron_job["status"]["lastScheduleTime"].is_string(),
         ),
     ]
+}
+
+fn of_autoscaling() -> Vec<Need> {
+    let labels = json!({ "app": "x" });
+    let template = json!({ "metadata": { "labels": labels }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
+    let target = with(
+        object("v1", "ReplicationController", "r"),
+        "spec",
+        json!({ "replicas": 1, "template": template }),
+    );
+    let reference = json!({ "apiVersion": "v1", "kind": "ReplicationController", "name": "r" });
+    let spec = json!({ "scaleTargetRef": reference, "minReplicas": 2, "maxReplicas": 3 });
+    let autoscaler = with(object("autoscaling/v2", "HorizontalPodAutoscaler", "r"), "spec", spec);
+    vec![need(
+        ("horizontal-pod-autoscaler-controller", "clusterroles/system:controller:horizontal-pod-autoscaler"),
+        ("horizontalpodautoscalers/status", "update"),
+        [
+            post(format!("{DEFAULT}/replicationcontrollers"), target),
+            post("/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers", autoscaler),
+        ],
+        "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers/r",
+        |autoscaler| autoscaler["status"]["currentReplicas"] == 2,
+    )]
 }
 
 /// Where services lead, and what nodes are given and told.
