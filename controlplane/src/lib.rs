@@ -1,6 +1,7 @@
 //! Assembles the control plane from its crates.
 //!
-//! - Serving: the API server on its port ([`serve`]), client certificates ([`client_cert`]), in-process [`components`].
+//! - Serving: the API server on its port ([`serve`]), client certificates ([`client_cert`]), in-process [`components`],
+//!   [`metrics_api`].
 //! - Keys: the PKI ([`certificates`], with the names of [`machine`]), the [`signer`], encryption at rest ([`keys`]).
 //! - The server's own objects: [`bootstrap`], its endpoints and Lease ([`registration`]), background loops (`post_start`),
 //!   the Service of the agents' DNS ([`cluster_dns`]).
@@ -21,6 +22,7 @@ pub mod dialer;
 pub mod keys;
 mod loopback;
 pub mod machine;
+pub mod metrics_api;
 pub mod network;
 mod pod_tunnel;
 mod post_start;

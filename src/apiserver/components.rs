@@ -57,7 +57,7 @@ impl Running {
                 enabled: config.controllers.clone(),
                 cluster_cidrs: vec![CLUSTER_CIDR.to_owned()],
             };
-            running.spawn(clients.controllers(options));
+            running.spawn(clients.controllers(options).with_autoscaler(config.autoscaler));
         }
         if config.schedules {
             running.spawn(clients.scheduler(&identity));

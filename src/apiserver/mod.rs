@@ -32,7 +32,7 @@ use keelson_controlplane::certificates::{self, Certificates};
 use keelson_controlplane::dialer::ClusterDialer;
 use keelson_controlplane::registration::Registration;
 use keelson_controlplane::serve::{ControlPlane, Settings};
-use keelson_controlplane::{machine, remote};
+use keelson_controlplane::{machine, metrics_api, remote};
 use keelson_edge::clock;
 use keelson_edge::listener::{BindOptions, ListenError, Listener, Server, ServerOptions};
 use keelson_edge::tls::settings::Flags;
@@ -185,6 +185,9 @@ impl Port {
         phases::done("schema");
         let made = self.bootstrap(&control_plane).await?;
         phases::done("first objects");
+        if self.config.serves_metrics {
+            tokio::spawn(metrics_api::serve(&control_plane));
+        }
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let options = ServerOptions { runtimes: cores.saturating_sub(1).max(1), ..default_server_options() };
         let server = control_plane.serve(self.listeners, options).map_err(listen_error)?;

@@ -22,6 +22,8 @@ use serde_json::Value;
 use super::report;
 use crate::config::apiserver::check_controllers;
 use crate::config::effective::Logging;
+use crate::config::setting::Setting;
+use crate::config::{autoscaler, table};
 use crate::{lifecycle, logging};
 
 /// All controllers except those that need the cluster's signing keys, which only its servers have.
@@ -37,6 +39,13 @@ pub(super) fn trees() -> [Command; 3] {
             .required(true)
             .help("Kubeconfig with the API server's address and the credentials");
         Command::new(name).about(about).arg(kubeconfig).after_help(after)
+    };
+    let flag = |setting: &'static Setting| {
+        Arg::new(setting.name)
+            .long(setting.name)
+            .value_name("VALUE")
+            .default_value(setting.default)
+            .help(setting.help)
     };
     [
         command(
@@ -58,7 +67,8 @@ pub(super) fn trees() -> [Command; 3] {
                 .long("cluster-cidr")
                 .default_value("")
                 .help("CIDRs from which the nodes' pod CIDRs are allocated, one per IP family"),
-        ),
+        )
+        .args(table::AUTOSCALER.settings.iter().map(flag)),
         command(
             "scheduler",
             "Run the scheduler against an external API server",
@@ -119,12 +129,18 @@ pub(super) fn run(name: &str, matches: &ArgMatches) -> ExitCode {
                 if let Err(error) = check_controllers(&enabled) {
                     return report::config(&error);
                 }
-                Box::new(clients.controllers(Options {
+                let autoscaler = match autoscaler::from_flags(|name| matches.get_one::<String>(name).cloned())
+                {
+                    Ok(autoscaler) => autoscaler,
+                    Err(error) => return report::config(&error),
+                };
+                let controllers = clients.controllers(Options {
                     identity,
                     signer: Arc::new(Keyless { known_by }),
                     enabled,
                     cluster_cidrs: list("cluster-cidr"),
-                }))
+                });
+                Box::new(controllers.with_autoscaler(autoscaler))
             }
             "scheduler" => Box::new(clients.scheduler(&identity)),
             _ => Box::new(clients.nodes(&identity, matches.get_one("nodes").copied().unwrap_or(1))),

@@ -15,13 +15,14 @@ use keelson_apiserver::behavior::Behavior;
 use keelson_apiserver::health::StoreChecks;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::streams::Kubelets;
-use keelson_controllers::registry;
+use keelson_controllers::{AutoscalerOptions, registry};
 use keelson_controlplane::components::NODES_MAX;
 use keelson_controlplane::service_cidr::ServiceRange;
 
 use super::Flavor;
 use super::admission;
 use super::auth::{self, AuthConfig};
+use super::autoscaler;
 use super::behavior::{self, KubernetesService};
 use super::effective::{EffectiveConfig, Reader};
 use super::error::ConfigError;
@@ -72,6 +73,10 @@ pub struct ApiServer {
     pub kubelets: KubeletFlags,
     /// `--controllers`.
     pub controllers: Vec<String>,
+    /// The settings of the horizontal pod autoscaler.
+    pub autoscaler: AutoscalerOptions,
+    /// Whether `metrics.k8s.io` is served. A server without controllers has the API of a bare kube-apiserver.
+    pub serves_metrics: bool,
     /// Whether the scheduler runs.
     pub schedules: bool,
     /// How many simulated nodes there are.
@@ -292,6 +297,8 @@ pub(super) fn read(
             ca: read.path("kubelet-certificate-authority"),
             certificate: pair("kubelet-client-certificate", "kubelet-client-key")?,
         },
+        autoscaler: autoscaler::read(given)?,
+        serves_metrics: !controllers.is_empty() && !read.switch("disable-metrics-api"),
         controllers,
         schedules: !as_upstream && !read.switch("disable-scheduler"),
         nodes: match (as_upstream, first_steps && !given.is_set("nodes")) {

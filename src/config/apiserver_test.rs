@@ -64,6 +64,8 @@ fn the_first_cluster_stays_on_this_machine_and_finds_a_port() {
     assert_eq!((server.address.to_string().as_str(), server.port_may_differ), ("0.0.0.0", false));
     assert_eq!((server.up, server.nodes, server.schedules), (None, 0, true));
     assert!(!api(SERVER, &["--disable-scheduler"]).schedules);
+    let flags = ["--controllers=*", "--controllers=", "--disable-metrics-api"];
+    assert_eq!(flags.map(|flag| api(SERVER, &[flag]).serves_metrics), [true, false, false]);
     let error = config(UP, &["--nodes=20000"]).unwrap_err().to_string();
     assert!(error.contains("--nodes") && error.contains("16384"), "{error}");
 }

@@ -14,6 +14,7 @@ pub(crate) mod agent;
 pub mod apiserver;
 pub mod auditing;
 pub mod auth;
+pub(crate) mod autoscaler;
 pub mod behavior;
 mod checks;
 pub(crate) mod cluster;

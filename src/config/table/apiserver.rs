@@ -119,6 +119,13 @@ pub(super) const CONTROLLERS: Group = Group {
              Lease.",
         ),
         Setting::new(
+            "disable-metrics-api",
+            Kind::Switch,
+            "false",
+            "Do not serve metrics.k8s.io. Otherwise it is served from the nodes' own data, unless --controllers is empty or an \
+             APIService delegates the group, as metrics-server's does.",
+        ),
+        Setting::new(
             "nodes",
             Kind::Unsigned,
             "0",

@@ -11,6 +11,7 @@
 mod admission;
 mod apiserver;
 mod auth;
+mod autoscaler;
 mod cluster;
 mod compatible;
 mod join;
@@ -24,6 +25,7 @@ mod serving;
 mod tuning;
 
 use super::setting::{Group, Kind, Setting};
+pub use autoscaler::GROUP as AUTOSCALER;
 
 /// All groups in the order shown.
 pub const GROUPS: &[Group] = &[
@@ -58,6 +60,7 @@ pub const SERVER: Table = Table(&[
         compatible::GROUP,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
+        AUTOSCALER,
         apiserver::EXTERNAL_STORE,
         servers::GROUP,
     ],
@@ -74,6 +77,7 @@ pub const UP: Table = Table(&[
         compatible::GROUP,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
+        AUTOSCALER,
         apiserver::EXTERNAL_STORE,
         servers::GROUP,
     ],
@@ -176,7 +180,9 @@ mod tests {
 
     #[test]
     fn settings_of_the_api_server_have_its_names() {
-        let ours = [apiserver::CONTROLLERS.settings, join::GROUP.settings, join::NODE.settings].concat();
+        let ours =
+            [apiserver::CONTROLLERS.settings, AUTOSCALER.settings, join::GROUP.settings, join::NODE.settings]
+                .concat();
         let is_ours = |setting: &&Setting| ours.iter().any(|own| own.name == setting.name);
         let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !is_ours(setting));
         let upstream: BTreeSet<&str> = include_str!("kube-apiserver-1.37-flags.txt").lines().collect();
