@@ -280,6 +280,17 @@ fn metrics_show_the_usage_of_a_container() {
     assert!(numbers.iter().all(|at| stats.pointer(at).is_some_and(Value::is_u64)), "{stats}");
     assert!(summary["node"]["runtime"]["imageFs"]["capacityBytes"].is_u64(), "{}", summary["node"]);
     assert!(get("configz")["kubeletconfig"].is_object());
+
+    // Name, millicores and mebibytes; the loop uses its limit.
+    until("the usage in kubectl top", || {
+        let row = namespace.try_kubectl("top pod busy --no-headers")?;
+        let amount =
+            |at: usize, unit: &str| row.split_whitespace().nth(at)?.strip_suffix(unit)?.parse::<u64>().ok();
+        let fits = matches!((amount(1, "m"), amount(2, "Mi")), (Some(1..=100), Some(7..=64)));
+        if fits { Ok(()) } else { Err(row) }
+    });
+    let row = namespace.kubectl("top nodes --no-headers");
+    assert!(row.starts_with(NODE) && row.matches('%').count() == 2, "{row}");
 }
 
 #[test]

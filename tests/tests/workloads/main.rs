@@ -4,6 +4,7 @@
 //! them. What each controller does in which case is tested in `controlplane/controllers`, in simulated time; so are nodes that fall
 //! silent, whose times are minutes that no flag shortens, and a watch of pods that is held back.
 
+mod autoscaling;
 mod counterparts;
 mod deployments;
 mod jobs;
