@@ -11,6 +11,7 @@ macro_rules! stories {
     };
 }
 
+mod autoscaling;
 mod jobs;
 mod settled;
 

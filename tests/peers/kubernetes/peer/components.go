@@ -14,9 +14,9 @@ var unhurried = []string{"--kube-api-qps=5000", "--kube-api-burst=5000"}
 
 // manage starts a kube-controller-manager with some controllers, each with the rights of its own account. Nodes get the addresses of
 // their pods from the ranges.
-func (s *servers) manage(program, controllers, ranges string) error {
+func (s *servers) manage(program, controllers, ranges string, flags ...string) error {
 	in := func(name string) string { return filepath.Join(s.Folder, name) }
-	err := s.component(program, append(unhurried,
+	err := s.component(program, append(append(flags, unhurried...),
 		"--allocate-node-cidrs=true", "--cluster-cidr="+ranges, "--service-cluster-ip-range=10.96.0.0/12",
 		"--controllers="+controllers,
 		"--use-service-account-credentials=true", "--service-account-private-key-file="+in("accounts.key"),

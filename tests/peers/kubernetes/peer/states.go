@@ -64,7 +64,16 @@ func recordStates(with programs, port int, controllers, path string) error {
 	if err := settle(s); err != nil {
 		return err
 	}
-	if err := s.manage(with.manager, controllers, "10.244.0.0/22,fd00:10:244::/62"); err != nil {
+	var flags []string
+	if slices.Contains(strings.Split(controllers, ","), autoscaler) {
+		metrics, err := serveMetrics(s)
+		if err != nil {
+			return err
+		}
+		defer metrics.Close()
+		flags = append(flags, "--horizontal-pod-autoscaler-sync-period="+autoscalerPeriod)
+	}
+	if err := s.manage(with.manager, controllers, "10.244.0.0/22,fd00:10:244::/62", flags...); err != nil {
 		return err
 	}
 	admin, err := newClient(s, "admin")
