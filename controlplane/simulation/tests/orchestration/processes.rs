@@ -15,6 +15,7 @@ use keelson_controllers::signing::{ClusterSigner, SigningRequest};
 use keelson_controllers::{Controllers, Options as ControllerOptions};
 use keelson_inprocess::InProcess;
 use keelson_node::{Options as NodeOptions, SimulatedNodes};
+use keelson_resource_metrics::ResourceMetrics;
 use keelson_scheduler::{Options as SchedulerOptions, Scheduler};
 use keelson_schema::Schema;
 use keelson_simulation::Cluster;
@@ -60,6 +61,7 @@ fn server(cluster: &Cluster) -> Arc<Server> {
     };
     let store = Arc::new(cluster.store.clone());
     let server = Server::new(Schema::current(), store, cluster.world.clone(), options);
+    server.set_extension(Arc::new(ResourceMetrics::new(cluster.world.clone())));
     Arc::new(server.with_admission(&settings))
 }
 

@@ -3,6 +3,7 @@
 //! # Invariants
 //! - A subject touches only its own objects, and draws all its choices from the run's seed.
 
+mod autoscaling;
 mod jobs;
 
 use async_trait::async_trait;
@@ -18,6 +19,7 @@ pub(crate) type NewSubject = fn() -> Box<dyn Subject>;
 #[rustfmt::skip]
 pub(crate) const ALL: &[NewSubject] = &[
     || Box::new(jobs::Jobs::default()),
+    || Box::new(autoscaling::Autoscaling::default()),
 ];
 
 /// A family of controllers in the simulation.
