@@ -122,13 +122,6 @@ impl ControlPlane {
         Some(Self::launch(program, [&beside.flags(), flags].concat(), |_| {}))
     }
 
-    /// As [`Self::start_with`], with more flags.
-    pub fn start_beside(beside: Beside, flags: &[&str]) -> Option<Self> {
-        let program = Program::Keelson.require()?;
-        beside.prepare()?;
-        let flags = beside.flags().into_iter().chain(flags.iter().map(|flag| (*flag).to_owned()));
-        Some(Self::launch(program, flags.collect(), |_| {}))
-    }
 
     /// As [`Self::start`], with more flags.
     pub fn start_with_flags(flags: &[String]) -> Option<Self> {

@@ -16,6 +16,7 @@ const UTILIZATION: &str =
 fn cluster(more_flags: &[&str]) -> Option<(ControlPlane, Kubectl)> {
     let program = Program::Kubectl.require()?;
     let flags = [more_flags, &["--horizontal-pod-autoscaler-sync-period=1s"]].concat();
+    let flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
     let server = ControlPlane::start_beside(Beside::All(2), &flags)?;
     let kubectl = Kubectl::new(&program, &server.access());
     await_nodes(&kubectl, 2);
