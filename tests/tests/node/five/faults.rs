@@ -30,8 +30,6 @@ use crate::harness::{Api, Machines, block_on, items, text, until, weighted_world
 
 const SERVER_FLAGS: &[&str] = &[
     "--runtime=containerd",
-    // The machine's Docker or Podman is not the tests' to ask.
-    "--agent-arg=--local-image-engines=",
     // The workers compact, and never ahead of the watchers that record the history.
     "--auto-compaction-retention=0",
     "--election-timeout=2000",

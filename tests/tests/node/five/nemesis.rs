@@ -148,9 +148,13 @@ impl Nemesis<'_> {
     fn kill_agent(&mut self) {
         let node = *self.random.pick(&Machines::ALL);
         let pid = || self.machines.try_run(&format!("on {node} cat /var/lib/keelson-agent/agent.lock"));
-        // An earlier fault may have ended this agent, whose successor then has yet to start.
+        // After an earlier fault the file may still name the previous agent, whose number another process has now.
         let killed = until(&format!("an agent on {node}"), || {
             let pid = pid()?;
+            let open = self.machines.try_run(&format!("on {node} ls -l /proc/{pid}/fd"))?;
+            if !open.contains("agent.lock") {
+                return Err(format!("process {pid} does not have the lock"));
+            }
             self.machines.try_run(&format!("on {node} busybox kill -KILL {pid}")).map(|_| pid)
         });
         println!("  killed the agent of {node}");

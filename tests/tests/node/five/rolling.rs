@@ -6,7 +6,7 @@
 //!
 //! `KEELSON_TEST_UPDATES` is the number of updates.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsRawFd;
@@ -16,11 +16,13 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use keelson_cri::v1;
 use keelson_tests::clock::{now, pause_thread};
 use keelson_tests::environment::number;
+use serde_json::Value;
 
 use super::{DEPLOYMENTS, PODS, SERVICES, WEIGHT, await_rollout, deploy, to_version};
-use crate::harness::{Api, Machines, has_condition, pod, text, until, weighted_world};
+use crate::harness::{Api, Machines, block_on, has_condition, pod, text, until, weighted_world};
 
 /// Four clients at this pace make 200 requests a second.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -125,8 +127,14 @@ fn client_pod(machines: &Machines, api: &Api, node: &str) -> PathBuf {
         let found = api.get(&format!("{PODS}/client"));
         if has_condition(&found, "Ready") { Ok(()) } else { Err(found["status"].to_string()) }
     });
-    let mut namespaces = fs::read_dir(machines.process(node).join("root/run/netns")).expect("its folder");
-    namespaces.next().expect("the pod's namespace").expect("its name").path()
+    let sandboxes =
+        block_on(machines.cri(node).list_pod_sandbox(Default::default())).expect("sandboxes").items;
+    let ready = sandboxes.into_iter().find(|one| one.state() == v1::PodSandboxState::SandboxReady);
+    let request =
+        v1::PodSandboxStatusRequest { pod_sandbox_id: ready.expect("a ready sandbox").id, verbose: true };
+    let info = block_on(machines.cri(node).pod_sandbox_status(request)).expect("its status").info;
+    let pause = serde_json::from_str::<Value>(&info["info"]).expect("JSON")["pid"].to_string();
+    machines.process(node).join(format!("root/proc/{pause}/ns/net"))
 }
 
 #[test]
