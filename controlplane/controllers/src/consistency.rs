@@ -137,13 +137,21 @@ impl<T: View> ConsistencyStore<T> {
                 return Ok(false);
             }
         }
-        let written = selector.to_string().replace(' ', "%20");
-        let path = format!("{}?labelSelector={written}", T::path(&owner.namespace, ""));
-        let listed = self.client.list_metadata(&path).await?;
+        let listed = self.list_live(owner, selector).await?;
         let writes = self.missed(owner, selector, &listed);
         let is_ready = writes.is_empty();
         self.owners.lock().insert(owner.uid.clone(), Expectations { is_known: true, since: now, writes });
         Ok(is_ready)
+    }
+
+    /// The objects that a selector matches in an owner's namespace, from the API server.
+    pub(crate) async fn list_live(
+        &self,
+        owner: &Metadata,
+        selector: &Selector,
+    ) -> Result<Vec<Metadata>, ApiError> {
+        let written = selector.to_string().replace(' ', "%20");
+        self.client.list_metadata(&format!("{}?labelSelector={written}", T::path(&owner.namespace, ""))).await
     }
 
     /// Writes for an owner that the cache has not seen. `listed` has the objects that its selector matches, and is no older than

@@ -44,6 +44,38 @@ impl<T: View> Claims<T> {
         }
         claims
     }
+
+    /// Narrows the claims to the objects that pass a further test; owned ones that fail it are released.
+    pub(crate) fn only(mut self, owner: &Metadata, is_member: impl Fn(&T) -> bool) -> Claims<T> {
+        self.orphans.retain(|object| is_member(object));
+        let strangers = self.owned.extract_if(.., |object| !is_member(object));
+        self.released.extend(strangers.filter(|_| !owner.is_deleting()));
+        self
+    }
+
+    /// Adopts and releases objects, as [`claim`] does.
+    pub(crate) async fn apply<O: View>(self, client: &Client, owner: &O) -> Result<Vec<Arc<T>>, ApiError> {
+        let Claims { mut owned, orphans, released } = self;
+        let mut failed = None;
+        for object in released {
+            if let Err(error) = release(client, &owner.metadata().uid, &*object).await {
+                failed.get_or_insert(error);
+            }
+        }
+        if !orphans.is_empty() {
+            can_adopt(client, owner).await?;
+        }
+        for object in orphans {
+            match adopt(client, owner, &*object).await {
+                Ok(()) => owned.push(object),
+                Err(error) if error.is_not_found() => {}
+                Err(error) => {
+                    failed.get_or_insert(error);
+                }
+            }
+        }
+        failed.map_or(Ok(owned), Err)
+    }
 }
 
 /// An index of objects without a controller reference, which saves a scan of the cache.
@@ -96,26 +128,7 @@ pub(crate) async fn claim<O: View, T: View>(
     selector: &Selector,
     objects: Vec<Arc<T>>,
 ) -> Result<Vec<Arc<T>>, ApiError> {
-    let Claims { mut owned, orphans, released } = Claims::new(owner.metadata(), selector, objects);
-    let mut failed = None;
-    for object in released {
-        if let Err(error) = release(client, &owner.metadata().uid, &*object).await {
-            failed.get_or_insert(error);
-        }
-    }
-    if !orphans.is_empty() {
-        can_adopt(client, owner).await?;
-    }
-    for object in orphans {
-        match adopt(client, owner, &*object).await {
-            Ok(()) => owned.push(object),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => {
-                failed.get_or_insert(error);
-            }
-        }
-    }
-    failed.map_or(Ok(owned), Err)
+    Claims::new(owner.metadata(), selector, objects).apply(client, owner).await
 }
 
 /// Rechecks with a live read that the owner is not being deleted: the garbage collector may be about to orphan its dependents.

@@ -2,6 +2,8 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/util/pod` (`PatchPodStatus`), `pkg/api/v1/pod` (`IsPodAvailable`).
 
+use std::sync::Arc;
+
 use keelson_client::Timestamp;
 use keelson_client::views::Pod;
 use serde_json::{Value, json};
@@ -12,6 +14,12 @@ pub(crate) fn is_available(pod: &Pod, min_ready_seconds: u32, now: Timestamp) ->
         0 => pod.is_ready(),
         seconds => pod.available_at(seconds).is_some_and(|at| at <= now),
     }
+}
+
+/// The next moment at which a ready pod becomes available.
+pub(crate) fn next_available(pods: &[Arc<Pod>], min_ready_seconds: u32, now: Timestamp) -> Option<Timestamp> {
+    let waiting = pods.iter().filter(|pod| !is_available(pod, min_ready_seconds, now));
+    waiting.filter_map(|pod| pod.available_at(min_ready_seconds)).min()
 }
 
 /// A strategic merge patch of a status that sets one condition. It names the order of all: without that the server puts what a

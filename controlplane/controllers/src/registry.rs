@@ -15,6 +15,7 @@ use crate::bootstrap::{BootstrapSigner, TokenCleaner};
 use crate::certificates::{CsrApproving, CsrCleaner, CsrSigning};
 use crate::clusterrole_aggregation::ClusterRoleAggregation;
 use crate::cronjob::CronJobController;
+use crate::daemon::DaemonSetController;
 use crate::deployment::DeploymentController;
 use crate::disruption::Disruption;
 use crate::endpoint::EndpointsController;
@@ -32,6 +33,7 @@ use crate::replicaset::ReplicaSetController;
 use crate::resource_quota::ResourceQuotaController;
 use crate::service_cidr::ServiceCidrController;
 use crate::serviceaccount::{LegacyTokenCleaner, TokensController};
+use crate::statefulset::StatefulSetController;
 use crate::tainteviction::TaintEviction;
 use crate::ttl::Ttl;
 use crate::ttl_after_finished::TtlAfterFinished;
@@ -98,6 +100,8 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(ClusterRoleAggregation::new(context))),
     yielding("cronjob-controller", "cronjob", "cronjob-controller",
         |context| Arc::new(CronJobController::new(context))),
+    yielding("daemonset-controller", "daemonset", "daemon-set-controller",
+        |context| Arc::new(DaemonSetController::new(context))),
     yielding("deployment-controller", "deployment", "deployment-controller",
         |context| Arc::new(DeploymentController::new(context))),
     dynamic("disruption-controller", "disruption", "disruption-controller",
@@ -142,6 +146,8 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(serviceaccount(context))),
     entry("serviceaccount-token-controller", "serviceaccount-token", true, "",
         |context| Arc::new(TokensController::new(context))),
+    yielding("statefulset-controller", "statefulset", "statefulset-controller",
+        |context| Arc::new(StatefulSetController::new(context))),
     yielding("taint-eviction-controller", "", "node-controller",
         |context| Arc::new(TaintEviction::new(context))),
     entry("token-cleaner-controller", "tokencleaner", false, "token-cleaner",
