@@ -6,13 +6,16 @@
 
 mod autoscaling;
 mod counterparts;
+mod daemonsets;
 mod deployments;
+mod imported;
 mod jobs;
 mod leaders;
 mod observed;
 mod scheduling;
 mod services;
 mod sets;
+mod statefulsets;
 
 use std::time::Duration;
 

@@ -13,6 +13,7 @@ macro_rules! stories {
 
 mod autoscaling;
 mod jobs;
+mod sets;
 mod settled;
 
 use std::collections::BTreeSet;

@@ -56,6 +56,7 @@ pub(super) fn all() -> Vec<Need> {
         of_workloads(),
         of_batch(),
         of_autoscaling(),
+        of_sets(),
         of_storage_and_network(),
         of_access(),
         of_tokens(),
@@ -108,6 +109,33 @@ fn of_autoscaling() -> Vec<Need> {
         "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers/r",
         |autoscaler| autoscaler["status"]["currentReplicas"] == 2,
     )]
+}
+
+/// Workloads with ControllerRevisions.
+fn of_sets() -> Vec<Need> {
+    let labels = json!({ "app": "x" });
+    let pod = json!({ "containers": [{ "name": "c", "image": "i" }] });
+    let spec = json!({ "selector": { "matchLabels": labels }, "template": { "metadata": { "labels": labels }, "spec": pod } });
+    let apps = "/apis/apps/v1/namespaces/default";
+    let set = |all: &str, kind| {
+        post(format!("{apps}/{all}"), with(object("apps/v1", kind, "s"), "spec", spec.clone()))
+    };
+    vec![
+        need(
+            ("statefulset-controller", "clusterroles/system:controller:statefulset-controller"),
+            ("pods", "create"),
+            [set("statefulsets", "StatefulSet")],
+            format!("{DEFAULT}/pods/s-0"),
+            Value::is_object,
+        ),
+        need(
+            ("daemonset-controller", "clusterroles/system:controller:daemon-set-controller"),
+            ("controllerrevisions", "create"),
+            [set("daemonsets", "DaemonSet")],
+            format!("{apps}/daemonsets/s"),
+            |set| set["status"]["observedGeneration"] == 1,
+        ),
+    ]
 }
 
 /// Where services lead, and what nodes are given and told.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::stage::{beside, image, stage, workload};
+use super::{daemonsets, statefulsets};
 use crate::faulty::Mortal;
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
@@ -80,4 +81,49 @@ fn a_leader_that_comes_back_knows_what_another_did_meanwhile() {
         })
         .await;
     });
+}
+
+/// Creates a set of three pods and updates it under a leader that dies after each number of writes in turn.
+fn survives_every_death(all: &str, set: &Value) {
+    for writes in 1.. {
+        let is_over = Arc::new(Mutex::new(false));
+        stage(async |stage| {
+            let cluster = &stage.cluster;
+            daemonsets::add_nodes(cluster).await;
+            let (made, _subscription) = stage.count_created();
+            let mortal = Arc::new(Mortal { api: cluster.api(), writes_left: Mutex::new(usize::MAX) });
+            let one = stage.controllers(mortal.clone(), "one");
+            beside(one.run(), async {
+                cluster.advance(1).await;
+                cluster.create(all, set.clone()).await;
+                cluster.advance(10).await;
+                *mortal.writes_left.lock() = writes;
+                cluster.patch(&format!("{all}/web"), image("two")).await;
+                cluster.advance(30).await;
+            })
+            .await;
+            *is_over.lock() = *mortal.writes_left.lock() > 0;
+            let _checks =
+                stage.at_every_revision(move |stage| assert!(stage.ready() >= 2, "after {writes} writes"));
+            let two = stage.controllers(cluster.api(), "two");
+            beside(two.run(), cluster.advance(60)).await;
+            let found = (*made.lock(), stage.ready_images());
+            assert_eq!(found, (6, "two two two".to_owned()), "after {writes} writes");
+            assert_eq!(statefulsets::history(cluster).await, "1:one 2:two", "after {writes} writes");
+        });
+        if *is_over.lock() {
+            assert!(writes > 8, "the update took only {writes} writes");
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_new_leader_between_any_two_writes_finishes_the_update_of_a_statefulset() {
+    survives_every_death(statefulsets::ALL, &statefulsets::statefulset(3));
+}
+
+#[test]
+fn a_new_leader_between_any_two_writes_finishes_the_update_of_a_daemonset() {
+    survives_every_death(daemonsets::ALL, &daemonsets::daemonset());
 }

@@ -20,10 +20,13 @@ use crate::world::controllers_at;
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SETS: &str = "/apis/apps/v1/namespaces/default/replicasets";
 /// The controllers that workloads need.
-const ENABLED: [&str; 6] = [
+const ENABLED: [&str; 9] = [
     "replicaset",
     "replicationcontroller",
     "deployment",
+    "statefulset",
+    "daemonset",
+    "pvc-protection",
     "serviceaccount",
     "resourcequota",
     "garbagecollector",
@@ -130,6 +133,14 @@ impl Stage {
         self.active().iter().filter(|pod| pod.is_ready()).count()
     }
 
+    /// The images of the pods that are ready, sorted, with blanks between them.
+    pub(super) fn ready_images(&self) -> String {
+        let ready = self.active().into_iter().filter(|pod| pod.is_ready());
+        let mut images: Vec<_> = ready.map(|pod| Arc::clone(&pod.spec.containers[0].image)).collect();
+        images.sort();
+        images.join(" ")
+    }
+
     /// The ReplicaSet with a revision of its Deployment.
     pub(super) fn revision(&self, revision: &str) -> Option<Arc<ReplicaSet>> {
         let is_it = |set: &Arc<ReplicaSet>| {
@@ -165,9 +176,14 @@ impl Stage {
             return self.client.delete(&path, &options).await.ignore_not_found().map(drop);
         }
         if pod.node_name.is_none() {
+            // A daemon's pod names its node.
+            let required =
+                pod.affinity.as_ref().and_then(|affinity| affinity.node_affinity.required.as_ref());
+            let node = required
+                .map_or("node", |required| &required.node_selector_terms[0].match_fields[0].values[0]);
             let binding = json!({
                 "apiVersion": "v1", "kind": "Binding", "metadata": { "name": name, "namespace": namespace },
-                "target": { "kind": "Node", "name": "node" },
+                "target": { "kind": "Node", "name": node },
             });
             return self
                 .client

@@ -5,6 +5,7 @@
 
 mod autoscaling;
 mod jobs;
+mod sets;
 
 use async_trait::async_trait;
 
@@ -20,6 +21,7 @@ pub(crate) type NewSubject = fn() -> Box<dyn Subject>;
 pub(crate) const ALL: &[NewSubject] = &[
     || Box::new(jobs::Jobs::default()),
     || Box::new(autoscaling::Autoscaling::default()),
+    || Box::new(sets::Sets::default()),
 ];
 
 /// A family of controllers in the simulation.
