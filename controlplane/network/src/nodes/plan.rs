@@ -83,6 +83,9 @@ fn path<'a>(
             "it contains the node address {address}; the cluster CIDR must lie outside the nodes' network"
         ));
     }
+    if own.addresses.is_empty() {
+        return Err("this machine does not have the InternalIP of its Node; check --node-ip".to_owned());
+    }
     let family = Family::of(range.addr());
     let is_allowed = [own, peer].iter().all(|node| node.host_routes == HostRoutes::On);
     let (mode, remote) =
