@@ -122,7 +122,6 @@ impl ControlPlane {
         Some(Self::launch(program, [&beside.flags(), flags].concat(), |_| {}))
     }
 
-
     /// As [`Self::start`], with more flags.
     pub fn start_with_flags(flags: &[String]) -> Option<Self> {
         Some(Self::launch(Program::Keelson.require()?, [&Beside::Nobody.flags(), flags].concat(), |_| {}))
