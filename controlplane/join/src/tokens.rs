@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use keelson_client::{Client, Clock, DeleteOptions, Timestamp};
+use keelson_client::{ApiError, Client, Clock, DeleteOptions, Timestamp};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -24,6 +24,9 @@ const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 const USES: &str = "keelson-uses";
 const USED_BY: &str = "keelson-used-by";
+/// A cluster's first server answers `/readyz` just before it has published its settings.
+const PUBLICATION_TIME: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The settings of a new token.
 #[derive(Clone, Debug)]
@@ -74,7 +77,13 @@ pub async fn create(
     servers: Vec<String>,
     clock: &dyn Clock,
 ) -> Result<Token, Error> {
-    let info = ClusterInfo::read(client).await.map_err(|error| match error.is_not_found() {
+    let deadline = clock.uptime() + PUBLICATION_TIME;
+    let mut info = ClusterInfo::read(client).await;
+    while info.as_ref().is_err_and(ApiError::is_not_found) && clock.uptime() < deadline {
+        clock.sleep(POLL_INTERVAL).await;
+        info = ClusterInfo::read(client).await;
+    }
+    let info = info.map_err(|error| match error.is_not_found() {
         true => Error::new(
             "this cluster takes no joins",
             "restart it as keelson server --peer-port=2380, without --disable-join and flags for the store's peers",
