@@ -277,7 +277,8 @@ fn of_workloads() -> Vec<Need> {
     let job = with(
         object("batch/v1", "Job", "done"),
         "spec",
-        json!({ "template": template, "ttlSecondsAfterFinished": 5 }),
+        // The test writes its status, so the Job controller must not.
+        json!({ "template": template, "ttlSecondsAfterFinished": 5, "managedBy": "example.com/test" }),
     );
     let since = "2020-01-01T00:00:00Z";
     let reached = |kind: &str| json!({ "type": kind, "status": "True", "lastTransitionTime": since, "lastProbeTime": since });
