@@ -9,13 +9,14 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use keelson_client::views::{Affinity, Node, NodeSelector, Pod, PodSpec};
+use keelson_client::views::{Affinity, Node, Pod, PodSpec};
 use slab::Slab;
 
 use crate::nodes::{Nodes, Slot};
-use crate::plugins::node_affinity::{NodeAffinity, NodeSelectorTerms};
+use crate::plugins::node_affinity::NodeAffinity;
+use crate::plugins::volume_binding::{PodVolumes, VolumeBinding};
 use crate::plugins::{
-    Plugin, node_name, node_ports, node_resources_fit, node_unschedulable, taint_toleration, volume_binding,
+    Plugin, node_name, node_ports, node_resources_fit, node_unschedulable, taint_toleration,
 };
 use crate::requests::PodRequests;
 
@@ -29,27 +30,30 @@ pub(crate) type ClassId = usize;
 #[derive(Debug)]
 pub(crate) struct Class {
     pub(crate) spec: Arc<PodSpec>,
-    /// Held so that their addresses, by which the class is found, stay theirs.
-    _parts: (Option<Arc<Affinity>>, Vec<Arc<NodeSelector>>),
+    /// Held so that its address, by which the class is found, stays its own.
+    _affinity: Option<Arc<Affinity>>,
     /// The node that the pods name.
     pub(crate) node_name: Option<Arc<str>>,
     pub(crate) requests: PodRequests,
     pub(crate) node_affinity: NodeAffinity,
-    volumes: Vec<NodeSelectorTerms>,
+    pub(crate) volumes: VolumeBinding,
+    /// Whether another pod has one of their ReadWriteOncePod claims.
+    is_claim_taken: bool,
     /// Why the pods are unschedulable on any node.
     pub(crate) blocked: Option<Arc<str>>,
 }
 
 impl Class {
     /// The class of a pod with these [`demands`].
-    pub(crate) fn new(pod: &Pod, (selectors, blocked): Demands) -> Class {
+    pub(crate) fn new(pod: &Pod, (volumes, blocked): Demands) -> Class {
         Class {
             requests: PodRequests::of(&pod.spec),
             node_affinity: NodeAffinity::new(&pod.spec.node_selector, pod.affinity.as_deref()),
-            volumes: selectors.iter().map(|selector| NodeSelectorTerms::new(selector)).collect(),
+            volumes: VolumeBinding::new(&volumes),
+            is_claim_taken: volumes.is_taken,
             spec: Arc::clone(&pod.spec),
             node_name: pod.node_name.clone(),
-            _parts: (pod.affinity.clone(), selectors),
+            _affinity: pod.affinity.clone(),
             blocked,
         }
     }
@@ -65,7 +69,9 @@ impl Class {
             Some(Plugin::TaintToleration)
         } else if !self.node_affinity.fits(node) {
             Some(Plugin::NodeAffinity)
-        } else if !volume_binding::fits(&self.volumes, node) {
+        } else if self.is_claim_taken {
+            Some(Plugin::VolumeRestrictions)
+        } else if self.volumes.reasons(node).next().is_some() {
             Some(Plugin::VolumeBinding)
         } else {
             None
@@ -86,18 +92,17 @@ impl Class {
     }
 }
 
-/// Which nodes reach the volumes of a pod, and why it cannot be tried.
-pub(crate) type Demands = (Vec<Arc<NodeSelector>>, Option<Arc<str>>);
+/// The needs of a pod's claims, and the reason why it cannot be tried.
+pub(crate) type Demands = (PodVolumes, Option<Arc<str>>);
 
-/// What a pod demands besides its spec. `volumes` are the nodes that reach its volumes, or the reason why it has to wait for
-/// them.
-pub(crate) fn demands(pod: &Pod, volumes: Result<Vec<Arc<NodeSelector>>, String>) -> Demands {
+/// What a pod demands besides its spec. `volumes` are the needs of its claims, or the reason why it has to wait for them.
+pub(crate) fn demands(pod: &Pod, volumes: Result<PodVolumes, String>) -> Demands {
     let unsupported = unsupported(pod).map(|field| format!("{field} is not supported yet"));
-    let (selectors, blocked) = match volumes {
-        Ok(selectors) => (selectors, unsupported),
-        Err(reason) => (Vec::new(), unsupported.or(Some(reason))),
+    let (volumes, blocked) = match volumes {
+        Ok(volumes) => (volumes, unsupported),
+        Err(reason) => (PodVolumes::default(), unsupported.or(Some(reason))),
     };
-    (selectors, blocked.map(Arc::from))
+    (volumes, blocked.map(Arc::from))
 }
 
 /// The field of a pod that demands something that is not built yet.
@@ -135,6 +140,8 @@ pub(crate) struct Columns {
     pub(crate) affinity: Vec<i32>,
     /// Score of ImageLocality.
     pub(crate) image: Vec<i8>,
+    /// Score of VolumeBinding.
+    pub(crate) volumes: Vec<i8>,
 }
 
 impl Columns {
@@ -146,6 +153,7 @@ impl Columns {
             self.taints.resize(nodes.len(), 0);
             self.affinity.resize(nodes.len(), 0);
             self.image.resize(nodes.len(), 0);
+            self.volumes.resize(nodes.len(), 0);
             // Each pod of a DaemonSet names its node, and is a class of its own.
             let named = class.node_affinity.names.as_ref();
             let named =
@@ -173,23 +181,23 @@ impl Columns {
         self.rejected_by[slot] = class.rejected_by(node);
         self.taints[slot] = i32::try_from(taints).unwrap_or(i32::MAX);
         self.affinity[slot] = i32::try_from(class.node_affinity.score(node)).unwrap_or(i32::MAX);
+        self.volumes[slot] = i8::try_from(class.volumes.score(node)).unwrap_or(i8::MAX);
         self.checked[slot] = nodes.changed[slot];
     }
 }
 
-/// Addresses of what makes a class, and why it is blocked.
+/// The addresses of a class's spec and affinity, and its demands.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
-    parts: Vec<usize>,
-    blocked: Option<Arc<str>>,
+    parts: [usize; 2],
+    demands: Demands,
 }
 
 impl Key {
-    fn of(pod: &Pod, (selectors, blocked): &Demands) -> Key {
+    fn of(pod: &Pod, demands: &Demands) -> Key {
         let spec = Arc::as_ptr(&pod.spec).addr();
         let affinity = pod.affinity.as_ref().map_or(0, |affinity| Arc::as_ptr(affinity).addr());
-        let selectors = selectors.iter().map(|selector| Arc::as_ptr(selector).addr());
-        Key { parts: [spec, affinity].into_iter().chain(selectors).collect(), blocked: blocked.clone() }
+        Key { parts: [spec, affinity], demands: demands.clone() }
     }
 }
 
@@ -246,7 +254,6 @@ impl Classes {
         self.entries[id].pods -= 1;
     }
 
-    #[cfg(test)]
     pub(crate) fn get(&self, id: ClassId) -> &Class {
         &self.entries[id].class
     }

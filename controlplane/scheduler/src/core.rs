@@ -9,22 +9,23 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler` (`schedule_one.go`, `eventhandlers.go`).
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+mod claims;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use keelson_client::Event;
-use keelson_client::views::{
-    NamespacedName, Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, Uid,
-};
+use keelson_client::views::{NamespacedName, Node, Object, Pod, Uid};
 
 use crate::class::{Class, ClassId, Classes, Columns, FitError, demands};
 use crate::framework::{Explanation, Search};
 use crate::nodes::{Nodes, Slot};
 use crate::plugins::scheduling_gates::is_gated;
+use crate::prebind::Prebinds;
 use crate::queue::Queue;
 use crate::requests::Usage;
-use crate::volumes::Volumes;
+use crate::volumes::{ClaimBinding, Volumes};
 
 /// Pods with another `schedulerName` are none of ours.
 const SCHEDULER_NAME: &str = "default-scheduler";
@@ -40,6 +41,9 @@ pub struct Binding {
     pub pod: Arc<Pod>,
     /// Name of the node.
     pub node: Arc<str>,
+    /// The choices for claims that wait for their first consumer. If there are any, they are to be written instead of the
+    /// binding, which comes again without them once the claims are bound.
+    pub claims: Vec<ClaimBinding>,
 }
 
 /// Why a pod waits.
@@ -60,6 +64,8 @@ pub struct Report {
 struct Assigned {
     slot: Slot,
     usage: Arc<Usage>,
+    /// The claims that it mounts.
+    claims: Box<[NamespacedName]>,
     /// Its binding is on the way.
     is_assumed: bool,
 }
@@ -79,7 +85,12 @@ pub struct Core {
     usages: HashSet<Arc<Usage>>,
     usages_swept_at: usize,
     /// Queued pods by the claims that they mount.
-    claimants: HashMap<NamespacedName, BTreeSet<Uid>>,
+    claimants: BTreeMap<NamespacedName, BTreeSet<Uid>>,
+    /// Whether claims may have new choices since their pods were last looked at.
+    has_more_storage: bool,
+    prebinds: Prebinds,
+    /// Pods whose claims have been bound for their nodes.
+    prebound: VecDeque<Binding>,
     /// Pods with something to report.
     reports: VecDeque<Uid>,
     reported: HashMap<Uid, Reported>,
@@ -104,43 +115,45 @@ impl Core {
         Core { percentage: percentage_of_nodes_to_score, ..Core::default() }
     }
 
-    /// Takes an event of the resources that the scheduler watches: pods, nodes, claims and volumes.
+    /// Takes an event of the resources that the scheduler watches: pods, nodes, and those of storage.
     pub fn on_event(&mut self, event: &Event, now: Duration) {
         match event {
             Event::Applied { new: Object::Pod(pod), .. } => self.apply_pod(pod, now),
             Event::Applied { new: Object::Node(node), .. } => self.apply_node(node, now),
-            Event::Applied { new: Object::PersistentVolumeClaim(claim), .. } => self.apply_claim(claim, now),
-            Event::Applied { new: Object::PersistentVolume(volume), .. } => self.apply_volume(volume, now),
             Event::Deleted(Object::Pod(pod)) => self.delete_pod(&pod.metadata.uid, now),
-            Event::Deleted(Object::Node(node)) => self.nodes.delete(&node.metadata.name),
-            Event::Deleted(Object::PersistentVolumeClaim(claim)) => {
-                self.volumes.delete_claim(&claim.metadata.key());
-                self.retry_claimants(&claim.metadata.key(), now);
+            Event::Deleted(Object::Node(node)) => {
+                self.nodes.delete(&node.metadata.name);
+                self.prebinds
+                    .on_node(&node.metadata.name)
+                    .iter()
+                    .for_each(|pod| self.check_prebind(pod, now));
             }
-            Event::Deleted(Object::PersistentVolume(volume)) => {
-                self.volumes.delete_volume(&volume.metadata.name)
-            }
-            _ => {}
+            Event::Applied { new: object, .. } => self.apply_storage(object, true, now),
+            Event::Deleted(object) => self.apply_storage(object, false, now),
+            Event::Synced => {}
         }
     }
 
     /// Decides on pending pods until one finds a node, or many have found none. A binding must end with [`Self::bound`] or
-    /// [`Self::not_bound`].
+    /// [`Self::not_bound`]; one with claims with [`Self::claims_written`] or [`Self::claims_not_written`].
     pub fn next_binding(&mut self, now: Duration) -> Option<Binding> {
+        if let Some(binding) = self.next_prebound(now) {
+            return Some(binding);
+        }
         for _ in 0..FAILURES_PER_YIELD {
             let uid = self.queue.pop(now)?;
-            let queued = self.queue.get(&uid).expect("a pod that was popped is in flight");
-            let (pod, class) = (Arc::clone(&queued.pod), queued.class);
+            let (pod, class) = self.refresh_class(&uid, now);
             debug_assert!(!pod.metadata.is_deleting(), "a terminating pod is not queued");
             match self.decide(&pod, class) {
                 Ok(slot) => {
                     let usage = self.usage(&pod);
-                    let node = Arc::clone(&self.nodes.name[slot]);
-                    self.nodes.add_pod(&node, &usage);
-                    let assumed = Assigned { slot, usage, is_assumed: true };
+                    self.nodes.add_pod(&Arc::clone(&self.nodes.name[slot]), &usage);
+                    let assumed =
+                        Assigned { slot, usage, claims: pod.claim_keys().collect(), is_assumed: true };
+                    self.volumes.add_user(&assumed.claims);
                     assert!(self.assigned.insert(uid, assumed).is_none(), "a pod has one node");
                     self.relay(class, now);
-                    return Some(Binding { pod, node });
+                    return Some(self.with_claims(pod, class, slot));
                 }
                 Err(message) => {
                     self.queue.add_unschedulable(&uid, now);
@@ -158,12 +171,19 @@ impl Core {
 
     /// A binding was rejected or failed. The pod is tried again after its back-off, if it still has no node.
     pub fn not_bound(&mut self, pod: &Uid, error: &str, now: Duration) {
+        self.fail(pod, format!("running Bind plugin \"DefaultBinder\": {error}"), now);
+    }
+
+    /// Takes the node of a pod in flight back, and lets the pod back off.
+    fn fail(&mut self, pod: &Uid, message: String, now: Duration) {
+        self.end_prebind(pod, now);
         if self.assigned.get(pod).is_some_and(|assigned| assigned.is_assumed) {
             self.unassign(pod, now);
         }
         let Some(queued) = self.queue.get(pod).map(|queued| Arc::clone(&queued.pod)) else { return };
+        // A change of class afterwards would end its back-off.
+        self.refresh_class(pod, now);
         self.queue.failed(pod, now);
-        let message = format!("running Bind plugin \"DefaultBinder\": {error}");
         self.queue_report(pod.clone(), "SchedulerError", message.into(), now);
         // It may have changed while it was in flight.
         self.apply_pod(&queued, now);
@@ -218,12 +238,16 @@ impl Core {
 
     /// When [`Self::next_binding`] has something to do next, if no event comes before.
     pub fn next_wakeup(&self) -> Option<Duration> {
-        self.queue.next_wakeup()
+        if self.has_more_storage || !self.prebound.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        let deadline = self.prebinds.next_deadline().map(|(deadline, _)| *deadline);
+        self.queue.next_wakeup().into_iter().chain(deadline).min()
     }
 
     /// How a pod would be decided on now. Nothing changes.
     pub fn explain(&self, pod: &Pod) -> Explanation {
-        let class = Class::new(pod, demands(pod, self.volumes.selectors(pod)));
+        let class = Class::new(pod, demands(pod, self.volumes.of_pod(pod)));
         let mut columns = Columns::default();
         columns.refresh(&class, &self.nodes);
         let search =
@@ -294,34 +318,10 @@ impl Core {
         }
     }
 
-    fn apply_claim(&mut self, claim: &PersistentVolumeClaim, now: Duration) {
-        if self.volumes.apply_claim(claim) {
-            self.retry_claimants(&claim.metadata.key(), now);
-        }
-    }
-
-    fn apply_volume(&mut self, volume: &PersistentVolume, now: Duration) {
-        if self.volumes.apply_volume(volume)
-            && let Some(claim) = &volume.spec.claim_ref
-        {
-            self.retry_claimants(&NamespacedName::new(&claim.namespace, &claim.name), now);
-        }
-    }
-
-    /// Pods that mount a claim are of another class now.
-    fn retry_claimants(&mut self, claim: &NamespacedName, now: Duration) {
-        for uid in self.claimants.get(claim).cloned().unwrap_or_default() {
-            let pod = self.queue.get(&uid).map(|queued| Arc::clone(&queued.pod));
-            if let Some(pod) = pod.filter(|_| !self.assigned.contains_key(&uid)) {
-                self.enqueue(&pod, now);
-            }
-        }
-    }
-
     /// Adds a pending pod, or takes it as it is now. One whose demands have changed is tried again.
     fn enqueue(&mut self, pod: &Arc<Pod>, now: Duration) {
         let uid = &pod.metadata.uid;
-        let class = self.classes.join(pod, demands(pod, self.volumes.selectors(pod)));
+        let class = self.classes.join(pod, demands(pod, self.volumes.of_pod(pod)));
         if self.queue.get(uid).is_some_and(|queued| queued.class == class) {
             self.classes.leave(class);
             self.queue.update(Arc::clone(pod));
@@ -345,6 +345,7 @@ impl Core {
                 }
             }
         }
+        self.end_prebind(uid, now);
         self.reported.remove(uid);
         self.classes.leave(queued.class);
         self.relay(queued.class, now);
@@ -363,18 +364,25 @@ impl Core {
         }
         // The new share goes first: the node keeps its slot.
         let slot = self.nodes.add_pod(node, &usage);
-        let old = self.assigned.insert(uid.clone(), Assigned { slot, usage, is_assumed: false });
-        if let Some(Assigned { slot, usage, .. }) = old {
-            self.nodes.remove_pod(slot, &usage);
-            self.reopen(slot, now);
+        let new = Assigned { slot, usage, claims: pod.claim_keys().collect(), is_assumed: false };
+        self.volumes.add_user(&new.claims);
+        if let Some(old) = self.assigned.insert(uid.clone(), new) {
+            self.release(old, uid, now);
         }
     }
 
     fn unassign(&mut self, uid: &Uid, now: Duration) {
-        if let Some(Assigned { slot, usage, .. }) = self.assigned.remove(uid) {
-            self.nodes.remove_pod(slot, &usage);
-            self.reopen(slot, now);
+        if let Some(old) = self.assigned.remove(uid) {
+            self.release(old, uid, now);
         }
+    }
+
+    /// Gives other pods the share and the claims that a pod had.
+    fn release(&mut self, Assigned { slot, usage, claims, .. }: Assigned, pod: &Uid, now: Duration) {
+        self.nodes.remove_pod(slot, &usage);
+        self.reopen(slot, now);
+        self.volumes.remove_user(&claims);
+        claims.iter().for_each(|claim| self.retry_claimants(claim, Some(pod), now));
     }
 
     /// The usage of a pod, shared with equal ones.

@@ -119,7 +119,7 @@ impl World {
 
     /// The API answers a binding: it is rejected for a pod that has a node or is gone.
     fn end(&mut self, is_done: bool) {
-        let Some(Binding { pod, node }) = self.in_flight.pop_front() else { return };
+        let Some(Binding { pod, node, .. }) = self.in_flight.pop_front() else { return };
         let uid = pod.metadata.uid.to_string();
         let found = self.pods.iter_mut().find(|(_, pod)| pod["metadata"]["uid"] == *uid);
         let free = found.filter(|(_, pod)| pod["spec"]["nodeName"].is_null());

@@ -16,6 +16,7 @@ use crate::nodes::{Nodes, Slot};
 use crate::plugins::{
     Plugin, image_locality, node_affinity, node_name, node_ports, node_resources_balanced_allocation,
     node_resources_fit, node_unschedulable, normalized, taint_toleration, volume_binding,
+    volume_restrictions,
 };
 
 /// In clusters with fewer nodes all are searched.
@@ -24,12 +25,13 @@ const FEASIBLE_MIN: usize = 100;
 const PERCENTAGE_MIN: usize = 5;
 
 /// Plugins that score, with their weights.
-pub(crate) const SCORERS: [(Plugin, i64); 5] = [
+pub(crate) const SCORERS: [(Plugin, i64); 6] = [
     (Plugin::TaintToleration, taint_toleration::WEIGHT),
     (Plugin::NodeAffinity, node_affinity::WEIGHT),
     (Plugin::NodeResourcesFit, node_resources_fit::WEIGHT),
     (Plugin::NodeResourcesBalancedAllocation, node_resources_balanced_allocation::WEIGHT),
     (Plugin::ImageLocality, image_locality::WEIGHT),
+    (Plugin::VolumeBinding, volume_binding::WEIGHT),
 ];
 
 /// How a pod would be decided on, node by node.
@@ -176,7 +178,14 @@ impl Search<'_> {
         if !short.reasons.is_empty() {
             return Some((Plugin::NodeResourcesFit, short.reasons, !short.is_unresolvable));
         }
-        self.columns.rejected_by[slot].and_then(|plugin| fixed(plugin, volume_binding::REASON))
+        match (self.columns.rejected_by[slot]?, self.nodes.node[slot].as_ref()?) {
+            (plugin @ Plugin::VolumeRestrictions, _) => {
+                Some((plugin, vec![volume_restrictions::REASON.into()], true))
+            }
+            (plugin, node) => {
+                Some((plugin, self.class.volumes.reasons(node).map(Cow::from).collect(), false))
+            }
+        }
     }
 
     /// Why none of the searched nodes fits. Source: `FitError.Error`.
@@ -243,6 +252,7 @@ impl Search<'_> {
             node_resources_fit::score(wanted, self.nodes, slot),
             if is_balanced { node_resources_balanced_allocation::score(wanted, self.nodes, slot) } else { 0 },
             columns.image[slot].into(),
+            columns.volumes[slot].into(),
         ]
     }
 

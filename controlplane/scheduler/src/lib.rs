@@ -8,7 +8,7 @@
 //!   (`controlplane/scheduler/tests/upstream`).
 //! - A pod that requires an unsupported feature stays pending, and its condition names the feature.
 //!
-//! **Absent on purpose:** profiles, extenders, preemption, limits and zones of volumes, `ReadWriteOncePod`.
+//! **Absent on purpose:** profiles, extenders, preemption, limits and zone labels of volumes.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler`.
 
@@ -19,6 +19,7 @@ mod framework;
 mod node_tree;
 mod nodes;
 mod plugins;
+mod prebind;
 mod queue;
 mod requests;
 mod scheduler;
@@ -28,3 +29,4 @@ pub use crate::core::{Binding, Core, Report};
 pub use framework::{Explanation, NodeExplanation, Verdict};
 pub use plugins::Plugin;
 pub use scheduler::{Options, Scheduler};
+pub use volumes::ClaimBinding;

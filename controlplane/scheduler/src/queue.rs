@@ -112,6 +112,13 @@ impl Queue {
         }
     }
 
+    /// Moves a pod in flight to another class, and returns its previous one.
+    pub(crate) fn set_class(&mut self, uid: &Uid, class: ClassId) -> ClassId {
+        let queued = self.pods.get_mut(uid).expect("the pod is in the queue");
+        assert_eq!(queued.sub_queue, SubQueue::InFlight, "sub-queues count their pods by class");
+        std::mem::replace(&mut queued.class, class)
+    }
+
     /// Removes a pod.
     pub(crate) fn remove(&mut self, uid: &Uid) -> Option<Queued> {
         self.take(uid);

@@ -15,7 +15,10 @@ use std::time::Duration;
 use futures::future::{self, Either, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use keelson_client::backoff::Backoff;
-use keelson_client::views::{Metadata, Node, PersistentVolume, PersistentVolumeClaim, Pod, Uid, View};
+use keelson_client::views::{
+    CSIDriver, CSIStorageCapacity, Metadata, Node, PersistentVolume, PersistentVolumeClaim, Pod,
+    StorageClass, Uid, View,
+};
 use keelson_client::{
     Api, ApiError, Client, Clock, Informers, LeaderElector, Subscription, UpstreamComponent, User,
 };
@@ -25,6 +28,7 @@ use tokio::sync::Notify;
 
 use crate::core::{Binding, Core, Report};
 use crate::events::Events;
+use crate::prebind;
 
 const USER: &str = "system:kube-scheduler";
 const AGENT: &str = "kube-scheduler/v1.37.0";
@@ -158,7 +162,9 @@ impl Scheduler {
                 Some((binding, result)) = bindings.next() => {
                     let (uid, now) = (&binding.pod.metadata.uid, self.clock.uptime());
                     match result {
-                        Ok(()) => {
+                        Ok(versions) if !binding.claims.is_empty() => core.lock().claims_written(uid, versions, now),
+                        Err(error) if !binding.claims.is_empty() => core.lock().claims_not_written(uid, &error.message, now),
+                        Ok(_) => {
                             core.lock().bound(uid, now);
                             if scheduled.len() == SCHEDULED_MAX {
                                 scheduled.pop_front();
@@ -187,6 +193,9 @@ impl Scheduler {
         let mut subscriptions = Vec::new();
         // Nodes first: they are searched in the order of their events.
         self.subscribe_to::<Node>(core, changed, &mut subscriptions).await;
+        self.subscribe_to::<StorageClass>(core, changed, &mut subscriptions).await;
+        self.subscribe_to::<CSIDriver>(core, changed, &mut subscriptions).await;
+        self.subscribe_to::<CSIStorageCapacity>(core, changed, &mut subscriptions).await;
         self.subscribe_to::<PersistentVolume>(core, changed, &mut subscriptions).await;
         self.subscribe_to::<PersistentVolumeClaim>(core, changed, &mut subscriptions).await;
         self.subscribe_to::<Pod>(core, changed, &mut subscriptions).await;
@@ -235,8 +244,12 @@ impl Scheduler {
         subscriptions.push(subscription);
     }
 
-    /// Writes a binding.
-    async fn bind(&self, binding: Binding) -> (Binding, Result<(), ApiError>) {
+    /// Writes a binding, or the choices for its claims, of which it returns the resource versions.
+    async fn bind(&self, binding: Binding) -> (Binding, Result<Vec<u64>, ApiError>) {
+        if !binding.claims.is_empty() {
+            let versions = prebind::write(&self.client, &binding).await;
+            return (binding, versions);
+        }
         let Metadata { name, namespace, uid, .. } = &binding.pod.metadata;
         let object = json!({
             "apiVersion": "v1",
@@ -251,7 +264,7 @@ impl Scheduler {
             }
             result => result.map(drop),
         };
-        (binding, result)
+        (binding, result.map(|()| Vec::new()))
     }
 
     /// Finds out whether a binding whose response was lost was written. Until then the pod stays assumed, so that no other takes
@@ -270,7 +283,7 @@ impl Scheduler {
     }
 
     /// Records the `Scheduled` Event.
-    async fn scheduled(&self, Binding { pod, node }: Binding) -> Option<Unreported> {
+    async fn scheduled(&self, Binding { pod, node, .. }: Binding) -> Option<Unreported> {
         self.events.scheduled(&pod, &node).await;
         None
     }

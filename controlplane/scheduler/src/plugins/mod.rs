@@ -17,6 +17,7 @@ pub(crate) mod priority_sort;
 pub(crate) mod scheduling_gates;
 pub(crate) mod taint_toleration;
 pub(crate) mod volume_binding;
+pub(crate) mod volume_restrictions;
 
 use std::fmt;
 
@@ -38,7 +39,9 @@ pub enum Plugin {
     NodePorts,
     /// Room on the node; scores the least allocated one highest.
     NodeResourcesFit,
-    /// Nodes from which the pod's volumes can be reached.
+    /// Claims that serve one pod at a time.
+    VolumeRestrictions,
+    /// Nodes that reach the pod's volumes, or can get them; scores the most free space highest.
     VolumeBinding,
     /// Scores equal shares of cores and memory.
     NodeResourcesBalancedAllocation,
@@ -56,6 +59,7 @@ impl Plugin {
             Plugin::NodeAffinity => "NodeAffinity",
             Plugin::NodePorts => "NodePorts",
             Plugin::NodeResourcesFit => "NodeResourcesFit",
+            Plugin::VolumeRestrictions => "VolumeRestrictions",
             Plugin::VolumeBinding => "VolumeBinding",
             Plugin::NodeResourcesBalancedAllocation => "NodeResourcesBalancedAllocation",
             Plugin::ImageLocality => "ImageLocality",

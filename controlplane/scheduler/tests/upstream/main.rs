@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use keelson_client::Event;
 use keelson_client::views::{Node, Object, Pod};
-use keelson_scheduler::{Core, Explanation, Verdict};
+use keelson_scheduler::{Core, Explanation, Plugin, Verdict};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -158,7 +158,11 @@ fn text(verdict: &Verdict) -> String {
             reasons.sort();
             format!(" {plugin}: {}", reasons.join(", "))
         }
-        Verdict::Scored { scores, .. } => scores.iter().map(|(_, score)| format!(" {score}")).collect(),
+        Verdict::Scored { scores, .. } => {
+            // The generated clusters have no volumes, and the recording no score for them.
+            let recorded = scores.iter().filter(|(plugin, _)| *plugin != Plugin::VolumeBinding);
+            recorded.map(|(_, score)| format!(" {score}")).collect()
+        }
     }
 }
 
