@@ -66,6 +66,7 @@ use controller::Watched;
 pub use podautoscaler::AutoscalerOptions;
 use registry::Registration;
 use signing::ClusterSigner;
+pub use volume::local_path;
 
 /// The leader lease. It is not kube-controller-manager's: the real one must not wait for a leader that does less.
 const LEASE: &str = "keelson-controllers";

@@ -1,7 +1,7 @@
 //! The table of all controllers ([`REGISTRY`]), and their selection by name.
 //!
 //! # Invariants
-//! - Names, aliases, service accounts and defaults are upstream's.
+//! - Names, aliases, service accounts and defaults are upstream's. `local-path-provisioner` has no counterpart there.
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-controller-manager` (`names`, `app`), k8s.io/controller-manager `app/helper.go`.
 
@@ -37,7 +37,10 @@ use crate::statefulset::StatefulSetController;
 use crate::tainteviction::TaintEviction;
 use crate::ttl::Ttl;
 use crate::ttl_after_finished::TtlAfterFinished;
-use crate::volume::{PvProtection, PvcProtection, VacProtection};
+use crate::volume::{
+    AttachDetach, EphemeralVolume, Expander, LocalPathProvisioner, PersistentVolumeBinder, PvProtection,
+    PvcProtection, VacProtection, local_path,
+};
 
 /// A controller.
 pub struct Registration {
@@ -112,6 +115,8 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(EndpointSliceController::new(context))),
     yielding("endpointslice-mirroring-controller", "endpointslicemirroring", "endpointslicemirroring-controller",
         |context| Arc::new(EndpointSliceMirroringController::new(context))),
+    yielding("ephemeral-volume-controller", "ephemeral-volume", "ephemeral-volume-controller",
+        |context| Arc::new(EphemeralVolume::new(context))),
     dynamic("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
         |context| Arc::new(GarbageCollector::new(context))),
     yielding("horizontal-pod-autoscaler-controller", "horizontalpodautoscaling", "horizontal-pod-autoscaler",
@@ -120,12 +125,20 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(JobController::new(context))),
     entry("legacy-serviceaccount-token-cleaner-controller", "legacy-service-account-token-cleaner", true,
         "legacy-service-account-token-cleaner", |context| Arc::new(LegacyTokenCleaner::new(context))),
+    entry(local_path::NAME, "", true, local_path::NAME,
+        |context| Arc::new(LocalPathProvisioner::new(context))),
     dynamic("namespace-controller", "namespace", "namespace-controller",
         |context| Arc::new(NamespaceController::new(context))),
     yielding("node-ipam-controller", "nodeipam", "node-controller",
         |context| Arc::new(NodeIpam::new(context))),
     yielding("node-lifecycle-controller", "nodelifecycle", "node-controller",
         |context| Arc::new(NodeLifecycle::new(context))),
+    yielding("persistentvolume-attach-detach-controller", "attachdetach", "attachdetach-controller",
+        |context| Arc::new(AttachDetach::new(context))),
+    yielding("persistentvolume-binder-controller", "persistentvolume-binder", "persistent-volume-binder",
+        |context| Arc::new(PersistentVolumeBinder::new(context))),
+    yielding("persistentvolume-expander-controller", "persistentvolume-expander", "expand-controller",
+        |context| Arc::new(Expander::new(context))),
     entry("persistentvolume-protection-controller", "pv-protection", true, "pv-protection-controller",
         |context| Arc::new(PvProtection::new(context))),
     entry("persistentvolumeclaim-protection-controller", "pvc-protection", true, "pvc-protection-controller",

@@ -1,20 +1,46 @@
-//! Storage protection: finalizers that keep claims, volumes and attributes classes from deletion while they are in use.
+//! The controllers of persistent storage: binding, provisioning, growth, attachment, and the finalizers that keep claims, volumes
+//! and attributes classes from deletion while they are in use.
 //!
 //! # Invariants
-//! - A terminating object never gets the finalizer.
+//! - A terminating object never gets a protection finalizer.
 //!
-//! Source: k8s.io/kubernetes `pkg/controller/volume` (`protectionutil`, `pvcprotection`, `pvprotection`, `vacprotection`).
+//! Source: k8s.io/kubernetes `pkg/controller/volume`.
 
+mod attachdetach;
+mod ephemeral;
+mod expand;
+pub mod local_path;
+mod migration;
+mod persistentvolume;
 mod pv_protection;
 mod pvc_protection;
+mod stored;
 mod vac_protection;
+
+use std::time::Duration;
 
 use keelson_client::{ApiError, Client, IgnoreNotFound};
 use serde_json::Value;
 
+pub(crate) use attachdetach::AttachDetach;
+pub(crate) use ephemeral::EphemeralVolume;
+pub(crate) use expand::Expander;
+pub(crate) use local_path::LocalPathProvisioner;
+pub(crate) use persistentvolume::PersistentVolumeBinder;
 pub(crate) use pv_protection::PvProtection;
 pub(crate) use pvc_protection::PvcProtection;
 pub(crate) use vac_protection::VacProtection;
+
+/// The Event about a lasting obstacle is repeated after this time, since Events expire after an hour.
+const REPEATED_AFTER: Duration = Duration::from_secs(30 * 60);
+
+/// Whether a text can be an object's name in a path. The API server does not validate the references between claims, volumes and
+/// nodes.
+fn is_name(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.len() <= 253
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
+}
 
 struct ProtectionFinalizer {
     client: Client,

@@ -4,6 +4,7 @@ mod batch;
 mod faulty;
 mod garbage;
 mod leader;
+mod local_path;
 mod namespaces;
 mod nodes;
 mod recorded;

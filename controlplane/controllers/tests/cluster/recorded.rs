@@ -15,6 +15,7 @@ mod autoscaling;
 mod jobs;
 mod sets;
 mod settled;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -89,13 +90,15 @@ const OTHERS: [Other; 3] = [
 
 /// Controllers that did not run when the first stories were recorded: these make the pods of workloads themselves.
 const WORKLOADS: [&str; 4] = ["deployment", "job", "replicaset", "replicationcontroller"];
+/// Nor did this one, which would correct the phases that those stories give to claims and volumes.
+const BINDER: &str = "persistentvolume-binder";
 
 pub(crate) const STORIES: &str = stories!("controllers.json");
 
 #[test]
 fn objects_settle_as_with_upstreams_controllers() {
     // One cluster for all of them, as when they were recorded.
-    run_scenario_without(&WORKLOADS, async |cluster| {
+    run_scenario_without(&[&WORKLOADS[..], &[BINDER]].concat(), async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
         compare(&cluster, STORIES, &OTHERS).await;
     });

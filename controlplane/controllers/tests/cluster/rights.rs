@@ -4,10 +4,11 @@ mod needs;
 
 use std::collections::BTreeSet;
 
-use keelson_controllers::registry;
+use keelson_controllers::{local_path, registry};
 use keelson_simulation::Cluster;
 use serde_json::{Value, json};
 
+use crate::local_path::admin;
 use crate::world::run_scenario;
 use needs::{Need, with};
 
@@ -43,7 +44,7 @@ async fn take(cluster: &Cluster, role: &str, (resource, verb): (&str, &str)) -> 
 /// What the server tells the user of a role who lacks a right.
 fn is_about(refusal: &str, role: &str, (resource, verb): (&str, &str)) -> bool {
     let name = role.rsplit('/').next().unwrap();
-    let user = match name.strip_prefix("system:controller:") {
+    let user = match name.strip_prefix("system:controller:").or(name.strip_prefix("keelson:")) {
         Some(account) => format!("system:serviceaccount:kube-system:{account}"),
         None => name.to_owned(),
     };
@@ -58,6 +59,9 @@ fn check(need: &Need) {
             let (status, found) = cluster.send("GET", path, Value::Null).await;
             is_done(if status == 404 { &Value::Null } else { &found })
         };
+        if role.contains("local-path") {
+            local_path::install(&admin(&cluster), &[]).await.unwrap();
+        }
         let role = format!("{ROLES}/{role}");
         let before = take(&cluster, &role, *right).await;
         for (method, path, body) in work {

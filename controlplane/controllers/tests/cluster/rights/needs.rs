@@ -1,5 +1,7 @@
 //! For each controller: a permission, objects whose reconciliation needs it, and the expected result.
 
+mod volumes;
+
 use keelson_simulation::object;
 use serde_json::{Value, json};
 
@@ -60,6 +62,7 @@ pub(super) fn all() -> Vec<Need> {
         of_storage_and_network(),
         of_access(),
         of_tokens(),
+        volumes::all(),
     ];
     needs.into_iter().flatten().collect()
 }
@@ -372,7 +375,7 @@ fn of_storage_and_network() -> Vec<Need> {
                 "clusterroles/system:controller:pv-protection-controller",
             ),
             ("persistentvolumes", "update"),
-            [post("/api/v1/persistentvolumes", volume), delete("/api/v1/persistentvolumes/v")],
+            [post("/api/v1/persistentvolumes", volume.clone()), delete("/api/v1/persistentvolumes/v")],
             "/api/v1/persistentvolumes/v",
             Value::is_null,
         ),
@@ -383,12 +386,8 @@ fn of_storage_and_network() -> Vec<Need> {
             ),
             ("persistentvolumeclaims/status", "update"),
             [
+                post("/api/v1/persistentvolumes", volume),
                 post(format!("{DEFAULT}/persistentvolumeclaims"), claim),
-                (
-                    "PATCH",
-                    format!("{DEFAULT}/persistentvolumeclaims/c/status"),
-                    json!({ "status": { "phase": "Bound" } }),
-                ),
             ],
             format!("{DEFAULT}/persistentvolumeclaims/c"),
             |claim| claim["status"]["conditions"][0]["type"] == "Unused",
