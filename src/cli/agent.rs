@@ -48,7 +48,7 @@ pub(super) fn trees() -> [Command; 3] {
             Arg::new("purge")
                 .long("purge")
                 .action(ArgAction::SetTrue)
-                .help("Remove images and unpacked programs too: the whole root directory"),
+                .help("Remove images and unpacked programs too: the whole root directory, but for the data of persistent volumes"),
             root_dir,
         ])
         .after_help(
@@ -138,7 +138,13 @@ pub(super) fn down(matches: &ArgMatches) -> ExitCode {
         let folder = root_dir.display();
         report::print(&match removed {
             Removed::Nothing => format!("there is no node in {folder}\n"),
-            Removed::Node { pods } if purge => format!("removed the node (pods: {pods}) and {folder}\n"),
+            Removed::Node { pods } if purge => match keelson_agent::volumes_in(root_dir) {
+                Some(volumes) => format!(
+                    "removed the node (pods: {pods}) and its images; the data of its persistent volumes stays in {}\n",
+                    volumes.display()
+                ),
+                None => format!("removed the node (pods: {pods}) and {folder}\n"),
+            },
             Removed::Node { pods } => {
                 format!(
                     "removed the node (pods: {pods}); its images stay in {folder} (--purge removes them)\n"

@@ -101,6 +101,7 @@ async fn try_run(
     runtime.parts.extend([
         keelson_node_server::rotate_logs(cri.clone(), Arc::clone(clock), rotation).boxed(),
         announce_pod_cidrs(Arc::clone(&kubelet), cri, Arc::clone(clock)).boxed(),
+        context.local_path(),
         async move { credentials.follow(&*own_clock).await }.boxed(),
         async move { kubelet.run().await }.boxed(),
     ]);
@@ -326,6 +327,15 @@ impl Context<'_> {
             endpoints: runtime.endpoints.clone(),
         };
         KubeRuntime::new(settings, ports)
+    }
+
+    /// The node's half of the local-path provisioner.
+    fn local_path(&self) -> Part {
+        let Context { options, clock, client, informers } = self;
+        let settings =
+            keelson_volumes::Options { root: options.root_dir.clone(), node_name: options.node_name.clone() };
+        keelson_volumes::serve_local_path(client.clone(), Arc::clone(informers), Arc::clone(clock), settings)
+            .boxed()
     }
 
     /// `--client-ca-file`, or a file with the kubeconfig's CA; none if there is neither.

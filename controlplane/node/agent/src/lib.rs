@@ -36,4 +36,4 @@ pub use keelson_cgroups::Driver as CgroupDriver;
 pub use keelson_network::{Switch, cni};
 pub use options::{DEFAULT_ROOT_DIR, DEFAULT_STATE_DIR, Options, OwnRuntime, RuntimeOptions, parse};
 pub use supervisor::{NodeCredentials, PREPARED, supervise};
-pub use teardown::{Removed, down};
+pub use teardown::{Removed, down, volumes_in};

@@ -3,6 +3,7 @@
 //! # Invariants
 //! - Only a root directory that an agent has claimed is touched, and the places that its [`Installation`] names.
 //! - Every step works without the earlier ones, so a second run finishes an interrupted one.
+//! - The folders of persistent volumes are never removed: only the deletion of their claims does that.
 //! - Mounts are removed before folders, and no removal crosses a mount.
 
 use std::fs;
@@ -152,14 +153,43 @@ fn shim_sockets(installation: &Installation) -> Vec<PathBuf> {
     tasks.into_iter().flatten().flatten().map(socket).collect()
 }
 
-/// Removes a claimed folder. If it is itself a mount point or a link, it was the operator's and stays, empty.
+/// The directory of a root directory's persistent volumes, if it has any.
+pub fn volumes_in(root_dir: &Path) -> Option<PathBuf> {
+    let storage = root_dir.join(keelson_volumes::STORAGE);
+    fs::read_dir(&storage).is_ok_and(|mut entries| entries.next().is_some()).then_some(storage)
+}
+
+/// Removes a claimed folder, but for persistent volumes. If it is itself a mount point or a link, it was the operator's and stays, empty.
 fn remove_claimed(folder: &Path) -> Result<(), Error> {
     let entries = fs::read_dir(folder).map_err(Error::io("read", folder))?;
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| !path.ends_with("lost+found"));
+    if let Some(volumes) = volumes_in(folder) {
+        // With the mark the next agent accepts the folder.
+        paths.retain(|path| *path != volumes && !path.ends_with(files::MARK));
+    }
     // The folders first: the record and the mark locate them for another attempt.
     paths.sort_by_key(|path| (!path.is_dir(), path.ends_with(files::MARK)));
     paths.iter().try_for_each(|path| files::remove(path))?;
     drop(fs::remove_dir(folder));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_purge_keeps_the_folders_of_volumes_and_nothing_else() {
+        for has_volume in [true, false] {
+            let parent = tempfile::tempdir().unwrap();
+            let root = parent.path().join("root");
+            let volume = if has_volume { "storage/pvc-1_n_c" } else { "storage" };
+            ["containerd", volume].iter().for_each(|name| fs::create_dir_all(root.join(name)).unwrap());
+            fs::write(root.join(files::MARK), "").unwrap();
+            remove_claimed(&root).unwrap();
+            let left = ["", volume, files::MARK, "containerd"].map(|name| root.join(name).exists());
+            assert_eq!(left, [has_volume, has_volume, has_volume, false]);
+        }
+    }
 }

@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use keelson_client::views::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
+use keelson_client::volume::local_path;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use rustix::mount::{MountFlags, mount_bind, mount_remount};
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,8 @@ pub(crate) struct Bound {
     /// The annotation `pv.beta.kubernetes.io/gid`.
     pub(crate) group: Option<i64>,
     mount_options: Vec<String>,
+    /// Whether the local-path provisioner has made it for this node.
+    is_local_path: bool,
 }
 
 /// A pod's use of a claim.
@@ -91,8 +94,14 @@ impl Bound {
                 .as_str()
                 .and_then(|gid| gid.parse().ok()),
             mount_options: texts("mountOptions"),
+            is_local_path: volume["metadata"]["annotations"][local_path::NODE] == node,
             name,
         })
+    }
+
+    /// The folder that this node makes for the volume, if it is the local-path provisioner's.
+    pub(crate) fn local_path_folder(&self) -> Option<&Path> {
+        self.is_local_path.then_some(&*self.source.path)
     }
 
     /// The stored result of [`Self::resolve`], if there is a readable one.

@@ -14,6 +14,7 @@ mod container_mounts;
 mod empty_dir;
 mod errors;
 mod host_path;
+mod local_path;
 mod manifest;
 mod mount_table;
 mod objects;
@@ -32,6 +33,7 @@ mod walk;
 
 pub use container_mounts::{ImageVolume, Mount, Propagation, RecursiveReadOnly};
 pub use errors::SetUpError;
+pub use local_path::{STORAGE, serve_local_path};
 pub use mount_table::{MountInfo, make_shared, mount_table};
 pub use objects::Object;
 pub use removal::{remove_all, unmount_all};

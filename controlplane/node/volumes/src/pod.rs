@@ -294,6 +294,9 @@ impl Pod {
             if is_new && volume.is_exclusive && volume.is_used_beside(directory)? {
                 return Err(io::Error::other("its access mode is ReadWriteOncePod, and another pod uses it"));
             }
+            if let Some(folder) = volume.local_path_folder() {
+                node.folders.create(&volume.name, folder)?;
+            }
             let path = volume.set_up(directory, ownership, only_on_mismatch)?;
             if is_new {
                 volume.store(directory, &name)?;

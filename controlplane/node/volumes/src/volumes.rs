@@ -15,6 +15,7 @@ use tokio::task::{AbortHandle, spawn_blocking};
 
 use crate::container_mounts::{self, Mount};
 use crate::errors::{Context, SetUpError, if_exists};
+use crate::local_path::Folders;
 use crate::manifest::{Container, Manifest, is_name};
 use crate::objects::{Api, Kind, Object, Objects};
 use crate::pod::{Pod, Wanted};
@@ -60,6 +61,7 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) api: Api,
     pub(crate) objects: Objects,
+    pub(crate) folders: Folders,
     /// Locked while a pod takes a ReadWriteOncePod volume.
     pub(crate) exclusive_claims: Mutex<()>,
 }
@@ -73,8 +75,14 @@ impl Volumes {
         let api = Api { client, clock: Arc::clone(&clock) };
         let objects = Objects::new(api.clone());
         let informers = Arc::clone(&objects.informers);
-        let node =
-            Arc::new(Node { name: options.node_name, api, objects, exclusive_claims: Mutex::default() });
+        let folders = Folders::new(&options.root);
+        let node = Arc::new(Node {
+            name: options.node_name,
+            api,
+            objects,
+            folders,
+            exclusive_claims: Mutex::default(),
+        });
         Volumes(Arc::new_cyclic(|inner: &Weak<Inner>| {
             let inner = inner.clone();
             let background =
