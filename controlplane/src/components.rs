@@ -11,7 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::future;
 use keelson_client::{Api, ApiError, Client, Clock, Informers, LeaderElector, User};
-use keelson_controllers::Controllers;
+use keelson_controllers::{Controllers, local_path};
 use keelson_inprocess::InProcess;
 pub use keelson_node::NODES_MAX;
 use keelson_node::SimulatedNodes;
@@ -93,6 +93,19 @@ impl Components {
         let (api, clock, informers) =
             (Arc::clone(&self.api), Arc::clone(&self.clock), Arc::clone(&self.informers));
         Nodes { leader, api, clock, informers, options }
+    }
+
+    /// Creates the local-path provisioner's role and StorageClass, if the cluster never had them: at once if this process
+    /// `has_nodes`, or else with the first node that can hold volumes. `aliases` are further names of the class.
+    pub fn install_local_path(
+        &self,
+        has_nodes: bool,
+        aliases: &'static [&'static str],
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
+        let admin = Client::new(Arc::clone(&self.api), user, "keelson");
+        let (clock, informers) = (Arc::clone(&self.clock), (!has_nodes).then(|| Arc::clone(&self.informers)));
+        async move { local_path::ensure_installed(&admin, clock, informers.as_deref(), aliases).await }
     }
 
     /// Lets one node read what its built-in service proxy and DNS need beyond a node's rights.

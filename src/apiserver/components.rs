@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future;
-use keelson_controllers::Options;
+use keelson_controllers::{Options, local_path};
 use keelson_controlplane::components::{CLUSTER_CIDR, Component, Components};
 use keelson_controlplane::machine;
 use keelson_controlplane::serve::ControlPlane;
@@ -58,6 +58,12 @@ impl Running {
                 cluster_cidrs: vec![CLUSTER_CIDR.to_owned()],
             };
             running.spawn(clients.controllers(options).with_autoscaler(config.autoscaler));
+        }
+        if local_path::is_enabled(&config.controllers) {
+            // Charts written for kind and minikube name the class `standard`.
+            let aliases: &[&str] = if config.up.is_some() { &["standard"] } else { &[] };
+            let has_nodes = config.nodes > 0 || config.node.real.is_some();
+            running.tasks.push(tokio::spawn(clients.install_local_path(has_nodes, aliases)));
         }
         if config.schedules {
             running.spawn(clients.scheduler(&identity));
