@@ -306,3 +306,28 @@ fn trap_08_an_orphan_is_removed_without_its_mounted_data_and_its_neighbour_keeps
         assert_eq!(namespace.exec("neighbour", files), before);
     });
 }
+
+#[test]
+fn a_claim_of_the_default_class_is_a_folder_that_outlives_pods_and_goes_with_the_claim() {
+    let namespace = harness::shared().namespace();
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec});
+    let volume = format!("pvc-{}", text(&namespace.create(&claim)["metadata"]["uid"]));
+    let folder = namespace.cluster.root().join(format!("storage/{volume}_{}_data", namespace.name));
+    for (name, expected) in [("first", "first"), ("second", "first\nsecond")] {
+        let mut pod = pod(name, &format!("echo {name} >>/data/log; exec idle"));
+        pod["spec"]["securityContext"] = json!({"runAsUser": 1000, "runAsGroup": 1000});
+        add_volume(&mut pod, "data", json!({"persistentVolumeClaim": {"claimName": "data"}}), json!({}));
+        namespace.run(&pod);
+        namespace.exec_until(name, "cat /data/log", expected);
+        namespace.delete(&format!("pods/{name}"));
+        namespace.gone(&format!("pods/{name}"));
+    }
+    assert_eq!(fs::read_to_string(folder.join("log")).unwrap(), "first\nsecond\n");
+    namespace.delete("persistentvolumeclaims/data");
+    until("the deletion of the volume", || {
+        let left = namespace.cluster.api.find(&format!("/api/v1/persistentvolumes/{volume}"));
+        left.map_or(Ok(()), |volume| Err(volume.to_string()))
+    });
+    assert!(!folder.exists(), "the folder goes before the volume");
+}

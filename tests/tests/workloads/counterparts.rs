@@ -11,7 +11,7 @@ use keelson_tests::network;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::{await_nodes, await_that, cluster, deployment, items, text, workload};
+use crate::{await_nodes, await_that, cluster, deployment, items, text, volumes, workload};
 
 /// A real component ends when it could not renew its Lease for so long; by itself after ten seconds.
 const RENEWED_WITHIN: &str = "--leader-elect-renew-deadline=20s";
@@ -100,6 +100,36 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
         let pods = kubectl.json("get pods --selector=app=kubia");
         items(&pods).iter().map(crate::image).eq(["kubia:3"; 5])
     });
+}
+
+/// The stories of volumes hold with upstream's scheduler and controllers too, so their texts are upstream's. Only the
+/// provisioner is ours.
+#[test]
+fn the_real_components_bind_volumes_as_ours_do() {
+    let (Some(manager), Some(scheduler)) =
+        (Program::KubeControllerManager.require(), Program::KubeScheduler.require())
+    else {
+        return;
+    };
+    let Some((_server, kubectl)) = cluster(3) else { return };
+    let start = |program: &Path, name: &str, own: &[&str]| {
+        let port = format!("--secure-port={}", free_port());
+        let flags = [&["--bind-address=127.0.0.1", port.as_str(), RENEWED_WITHIN, LASTS], own].concat();
+        let component = Component::start(program, &kubectl, &format!("{name}.log"), &flags);
+        kubectl.comes_to_say(
+            &format!("get lease {name} -n kube-system -o jsonpath={{.spec}}"),
+            "holderIdentity",
+        );
+        component
+    };
+    let _real = [
+        start(&manager, "kube-controller-manager", &["--flex-volume-plugin-dir=flex"]),
+        start(&scheduler, "kube-scheduler", &[]),
+    ];
+    await_nodes(&kubectl, 3);
+    volumes::provisioned(&kubectl, || {});
+    volumes::made_by_hand(&kubectl);
+    volumes::refused(&kubectl);
 }
 
 #[test]

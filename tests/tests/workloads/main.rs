@@ -16,6 +16,7 @@ mod scheduling;
 mod services;
 mod sets;
 mod statefulsets;
+mod volumes;
 
 use std::time::Duration;
 
