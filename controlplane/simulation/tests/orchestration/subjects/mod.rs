@@ -6,6 +6,7 @@
 mod autoscaling;
 mod jobs;
 mod sets;
+mod volumes;
 
 use async_trait::async_trait;
 
@@ -22,6 +23,7 @@ pub(crate) const ALL: &[NewSubject] = &[
     || Box::new(jobs::Jobs::default()),
     || Box::new(autoscaling::Autoscaling::default()),
     || Box::new(sets::Sets::default()),
+    || Box::new(volumes::Volumes::default()),
 ];
 
 /// A family of controllers in the simulation.
