@@ -159,7 +159,8 @@ pub fn volumes_in(root_dir: &Path) -> Option<PathBuf> {
     fs::read_dir(&storage).is_ok_and(|mut entries| entries.next().is_some()).then_some(storage)
 }
 
-/// Removes a claimed folder, but for persistent volumes. If it is itself a mount point or a link, it was the operator's and stays, empty.
+/// Removes a claimed folder, but for persistent volumes. If it is itself a mount point or a link, it was the operator's
+/// and stays, empty.
 fn remove_claimed(folder: &Path) -> Result<(), Error> {
     let entries = fs::read_dir(folder).map_err(Error::io("read", folder))?;
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
