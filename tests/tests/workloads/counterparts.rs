@@ -73,6 +73,9 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
     rolls_out(&kubectl);
     let daemon = json!({ "selector": { "matchLabels": { "app": "daemon" } } });
     kubectl.create(&workload("DaemonSet", &json!({ "app": "daemon" }), daemon));
+    kubectl.becomes("get daemonset kubia -o jsonpath={.status.numberReady}", "3");
+    let daemons = || kubectl.run("get pods,controllerrevisions --selector=app=daemon -o name");
+    let ours = daemons();
     kubectl.create(&follower());
     kubectl.comes_to_say("describe pod follower", "FailedScheduling");
 
@@ -84,12 +87,15 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
         Component::start(program, &kubectl, name, &flags)
     };
     let real = [start(&manager, "manager.log"), start(&scheduler, "scheduler.log")];
-    kubectl.comes_to_say("get daemonset kubia -o jsonpath={.status.numberReady}", "3");
+    let lease = "lease.coordination.k8s.io/kube-controller-manager";
+    kubectl.becomes(&format!("get {lease} -n kube-system -o name"), lease);
     kubectl.becomes("get pod follower -o jsonpath={.status.phase}", "Running");
     kubectl.run("set image deployment/kubia main=kubia:2");
     rolls_out(&kubectl);
     kubectl.run("scale deployment/kubia --replicas=5");
     rolls_out(&kubectl);
+
+    assert_eq!(daemons(), ours, "the real controller recognises our revision by its bytes");
 
     // As with a lost machine, their Leases have to end first.
     drop(real);

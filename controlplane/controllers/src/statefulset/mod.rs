@@ -148,7 +148,7 @@ impl StatefulSetController {
             pods: &self.control,
             claims: &self.claims,
             set,
-            current: (&current.metadata.name, older.as_ref().unwrap_or(set.template())),
+            current: (&*current.metadata.name, older.as_ref().unwrap_or(set.template())),
             update,
         };
         for mut steps in plan {

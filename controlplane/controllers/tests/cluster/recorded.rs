@@ -89,7 +89,7 @@ const OTHERS: [Other; 3] = [
 ];
 
 /// Controllers that did not run when the first stories were recorded: these make the pods of workloads themselves.
-const WORKLOADS: [&str; 4] = ["deployment", "job", "replicaset", "replicationcontroller"];
+const WORKLOADS: [&str; 5] = ["deployment", "job", "replicaset", "replicationcontroller", "statefulset"];
 /// Nor did this one, which would correct the phases that those stories give to claims and volumes.
 const BINDER: &str = "persistentvolume-binder";
 
