@@ -3,6 +3,7 @@
 //! # Invariants
 //! - An object is watched once, by its name, while some pod holds its [`Entry`]; a node may not list them.
 //! - The watch announces versions, and a GET reads the data: one request per change, however many pods use it.
+//! - Every pod is told of a new version, whether the watch or another pod's GET finds it first.
 //! - An immutable object is not watched. It is read again for each new pod, as it may have been recreated.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/util/manager/watch_based_manager.go`.
@@ -203,9 +204,14 @@ impl Objects {
             *watch = Some(self.subscribe(entry));
         }
         let mut state = entry.state.lock();
-        state.read = Some(read?);
+        let read = read?;
+        let is_new = state.read.as_ref().is_some_and(|before| version(before) != version(&read));
+        state.read = Some(read);
         if watch.is_none() {
             state.announced = Some(immutable);
+        } else if is_new && !state.is_current() {
+            // This read is ahead of the watch, whose event will then look like no change.
+            state.notify();
         }
         Ok(state.object())
     }
@@ -240,9 +246,7 @@ impl State {
     }
 
     fn is_current(&self) -> bool {
-        self.read
-            .as_ref()
-            .is_some_and(|read| Some(read.as_ref().map(|(version, _)| *version)) == self.announced)
+        self.read.as_ref().is_some_and(|read| Some(version(read)) == self.announced)
     }
 
     fn announce(&mut self, event: &Event) {
@@ -252,12 +256,20 @@ impl State {
             Event::Synced => self.announced.flatten(),
         });
         if !self.is_current() {
-            for listener in self.listeners.iter().filter_map(Weak::upgrade) {
-                listener.refresh.notify_one();
-                listener.changed.notify_one();
-            }
+            self.notify();
         }
     }
+
+    fn notify(&self) {
+        for listener in self.listeners.iter().filter_map(Weak::upgrade) {
+            listener.refresh.notify_one();
+            listener.changed.notify_one();
+        }
+    }
+}
+
+fn version(read: &Read) -> Option<u64> {
+    read.as_ref().map(|(version, _)| *version)
 }
 
 fn decode(kind: Kind, object: &Value) -> Read {
@@ -277,4 +289,33 @@ fn decode(kind: Kind, object: &Value) -> Read {
         immutable: object["immutable"] == true,
     };
     Some((version, Arc::new(object)))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use keelson_client::User;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{Server, TestClock};
+
+    #[tokio::test]
+    async fn a_version_that_is_read_before_the_watch_announces_it_wakes_the_pods() {
+        let clock = TestClock::new();
+        let server = Server::new(&clock);
+        let client = Client::new(server.clone(), User::new("system:node:node-1", []), "kubelet");
+        // Its informers do not run, so the watch announces nothing.
+        let objects = Objects::new(Api { client, clock });
+        let listener = Arc::<Listener>::default();
+        let entry = objects.register(Kind::ConfigMap, "n", "c", &listener);
+        let woken = async || {
+            objects.current(&entry).await.unwrap();
+            [&listener.refresh, &listener.changed].map(|signal| signal.notified().now_or_never().is_some())
+        };
+        assert_eq!(woken().await, [false; 2]);
+        server.put("namespaces/n/configmaps/c", json!({ "data": { "a": "1" } }));
+        assert_eq!(woken().await, [true; 2]);
+        assert_eq!(woken().await, [false; 2]);
+    }
 }
