@@ -8,7 +8,7 @@
 #
 #   tests/peers/build.sh            all peers, except those of Kubernetes, which are minutes of compiling
 #   tests/peers/build.sh kubernetes those of Kubernetes
-#   tests/peers/build.sh etcd ...   only the named ones: etcd etcdctl etcdutl go-client rust-client promql promtool python
+#   tests/peers/build.sh etcd ...   only the named ones: etcd etcdctl etcdutl go-client rust-client promql promtool pprof python
 #                                   kube-codec kube-testdata kube-apiserver kube-controller-manager kube-scheduler kubectl
 #                                   kubectl-1.25 kubectl-1.29 kube-peer kube-go-client kube-rust-client kube-agent kube-envtest
 #                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy node-tools
@@ -21,7 +21,8 @@ mkdir -p "$cache"
 
 # Less work for Go's compiler, with the same machine code: it collects garbage seldom, and writes no debug information, which the
 # linker would drop.
-GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+plain_flags=$(go env GOFLAGS)
+GOFLAGS="$plain_flags -gcflags=all=-dwarf=false"
 export GOFLAGS GOGC=400 GOMEMLIMIT=3GiB
 
 etcd_version() {
@@ -154,6 +155,11 @@ build_promtool() {
   echo "$folder/promtool"
 }
 
+# Go compiles its reader of profiles on first use, into its own cache: minutes on a busy machine, which no test should wait for.
+build_pprof() {
+  (cd "$tests" && GOFLAGS=$plain_flags nice go tool -n pprof)
+}
+
 # One object of each kind in each form, as k8s.io/api keeps them beside its sources.
 build_kube_testdata() {
   local version module folder
@@ -238,6 +244,7 @@ build() {
     kube-rust-client) own "$1" "$tests/clients/kubernetes/rust" in_rust ;;
     promql) own promql "$here/promql" in_go ;;
     promtool) build_promtool ;;
+    pprof) build_pprof ;;
     kube-codec) own kube-codec "$here/codec" in_go ;;
     kube-testdata) build_kube_testdata ;;
     python) build_python ;;
@@ -247,7 +254,7 @@ build() {
 }
 
 if [[ $# -eq 0 ]]; then
-  set -- etcd etcdctl etcdutl go-client rust-client promql promtool python kube-codec kube-testdata
+  set -- etcd etcdctl etcdutl go-client rust-client promql promtool pprof python kube-codec kube-testdata
 fi
 if [[ $* == kubernetes ]]; then
   set -- etcd etcdctl python kube-apiserver kube-controller-manager kube-scheduler kube-peer kubectl kubectl-1.25 \

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
-use std::sync::mpsc::{self, Receiver};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use keelson_schema::special::time::{Precision, parse};
@@ -31,6 +31,8 @@ pub(crate) struct Promise {
 }
 
 pub(crate) struct Observed {
+    /// The command of the watch, until its first event. kubectl gives a TLS handshake ten seconds, which a busy machine can exceed.
+    unanswered: Option<Command>,
     watch: Child,
     events: Receiver<String>,
     /// By uid.
@@ -42,14 +44,31 @@ impl Observed {
     pub(crate) fn start(kubectl: &Kubectl) -> Observed {
         let mut command = kubectl.command("get --raw /api/v1/namespaces/default/pods?watch=true");
         // The last one counts.
-        let mut watch =
-            command.arg("--request-timeout=0").stdout(Stdio::piped()).spawn().expect("kubectl starts");
-        let output = watch.stdout.take().expect("a pipe");
-        let (send, events) = mpsc::channel();
-        std::thread::spawn(move || {
-            BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| send.send(line))
-        });
-        Observed { watch, events, pods: BTreeMap::new() }
+        command.arg("--request-timeout=0").stdout(Stdio::piped());
+        let (watch, events) = lines_of(&mut command);
+        Observed { unanswered: Some(command), watch, events, pods: BTreeMap::new() }
+    }
+
+    /// The next event; panics after the deadline, or if a watch that had begun has ended.
+    fn next_event(&mut self, deadline: Deadline) -> String {
+        loop {
+            match (self.events.recv_timeout(deadline.left()), &mut self.unanswered) {
+                (Ok(event), _) => {
+                    self.unanswered = None;
+                    return event;
+                }
+                (Err(RecvTimeoutError::Disconnected), Some(command)) if !deadline.left().is_zero() => {
+                    self.watch.wait().expect("kubectl has ended");
+                    (self.watch, self.events) = lines_of(command);
+                }
+                (Err(RecvTimeoutError::Disconnected), _) => {
+                    panic!("the watch has ended: {:#?}", self.summary())
+                }
+                (Err(RecvTimeoutError::Timeout), _) => {
+                    panic!("the pods stay as they are: {:#?}", self.summary())
+                }
+            }
+        }
     }
 
     /// Holds every revision to a promise until all is as wanted.
@@ -59,9 +78,7 @@ impl Observed {
     pub(crate) fn until(&mut self, promise: &Promise, is_wanted: impl Fn(&Observed) -> bool) {
         let deadline = Deadline::after(ROLLOUT_WAIT);
         while !is_wanted(self) {
-            let Ok(event) = self.events.recv_timeout(deadline.left()) else {
-                panic!("the pods stay as they are: {:#?}", self.summary())
-            };
+            let event = self.next_event(deadline);
             let deletion = self.take(&event);
             let count = self.active().count();
             assert!(count <= promise.pods_max, "broken promise: {count} pods\n{:#?}", self.summary());
@@ -136,6 +153,17 @@ impl Drop for Observed {
         let _ = self.watch.kill();
         let _ = self.watch.wait();
     }
+}
+
+/// Starts a command whose output is a pipe.
+fn lines_of(command: &mut Command) -> (Child, Receiver<String>) {
+    let mut child = command.spawn().expect("kubectl starts");
+    let output = child.stdout.take().expect("a pipe");
+    let (send, lines) = mpsc::channel();
+    std::thread::spawn(move || {
+        BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| send.send(line))
+    });
+    (child, lines)
 }
 
 fn is_active(pod: &Value) -> bool {
