@@ -369,8 +369,10 @@ async fn changes_are_equal_after_masking() {
             let cluster = Cluster::start(options(kind)).await.expect("the server starts");
             let mut shell = Shell::new(program.clone(), cluster.endpoints());
             changes(&mut shell, &cluster).await;
-            // Short ids are padded.
-            transcripts.push(shell.transcript().replace("  ", " "));
+            // Short ids are padded, with a space for each missing digit.
+            let mut transcript: Vec<char> = shell.transcript().chars().collect();
+            transcript.dedup_by(|next, last| *next == ' ' && *last == ' ');
+            transcripts.push(String::from_iter(transcript));
         }
         let different = transcripts[0]
             .split("\n\n")
