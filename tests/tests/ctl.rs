@@ -370,9 +370,11 @@ async fn changes_are_equal_after_masking() {
             let mut shell = Shell::new(program.clone(), cluster.endpoints());
             changes(&mut shell, &cluster).await;
             // Short ids are padded, with a space for each missing digit.
-            let mut transcript: Vec<char> = shell.transcript().chars().collect();
-            transcript.dedup_by(|next, last| *next == ' ' && *last == ' ');
-            transcripts.push(String::from_iter(transcript));
+            let mut transcript = shell.transcript();
+            while transcript.contains("  ID") {
+                transcript = transcript.replace("  ID", " ID");
+            }
+            transcripts.push(transcript.replace("  ", " "));
         }
         let different = transcripts[0]
             .split("\n\n")
