@@ -173,7 +173,7 @@ impl ResourceMetrics {
             match usage {
                 Ok(usage) => found.extend(usage.map(|usage| (node.name.clone(), usage))),
                 Err(why) => {
-                    drop(warnings.insert(format!("no metrics from node {}: {why}", quoted(&node.name))))
+                    warnings.insert(format!("no metrics from node {}: {why}", quoted(&node.name)));
                 }
             }
         }

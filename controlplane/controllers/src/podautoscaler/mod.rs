@@ -79,6 +79,9 @@ impl Default for AutoscalerOptions {
     }
 }
 
+/// The memory of each autoscaler, by namespace and name.
+type Memories = HashMap<Arc<str>, BTreeMap<Arc<str>, Memory>>;
+
 pub(crate) struct HorizontalController {
     client: Client,
     clock: Arc<dyn Clock>,
@@ -86,8 +89,7 @@ pub(crate) struct HorizontalController {
     options: AutoscalerOptions,
     mapper: Mapper,
     pods: Cache<Pod>,
-    /// By namespace and name.
-    memories: Mutex<HashMap<Arc<str>, BTreeMap<Arc<str>, Memory>>>,
+    memories: Mutex<Memories>,
     queue: WorkQueue<NamespacedName>,
 }
 
