@@ -14,18 +14,18 @@ use serde_json::{Value, json};
 use crate::{await_nodes, await_that, cluster, deployment, items, text, volumes, workload};
 
 /// A real component ends when it could not renew its Lease for so long; by itself after ten seconds.
-const RENEWED_WITHIN: &str = "--leader-elect-renew-deadline=20s";
+pub(crate) const RENEWED_WITHIN: &str = "--leader-elect-renew-deadline=20s";
 /// How long that Lease lasts.
-const LASTS: &str = "--leader-elect-lease-duration=30s";
+pub(crate) const LASTS: &str = "--leader-elect-lease-duration=30s";
 
 /// A program beside an API server. It is killed at its end.
-struct Component {
+pub(crate) struct Component {
     process: Child,
 }
 
 impl Component {
     /// Starts one that finds the API by the kubeconfig of `kubectl`, and keeps its log there.
-    fn start(program: &Path, kubectl: &Kubectl, name: &str, arguments: &[&str]) -> Component {
+    pub(crate) fn start(program: &Path, kubectl: &Kubectl, name: &str, arguments: &[&str]) -> Component {
         let log = File::create(kubectl.folder().join(name)).expect("a log");
         let mut command = Command::new(program);
         command.args(arguments).arg("--kubeconfig=config").current_dir(kubectl.folder());

@@ -1,21 +1,27 @@
 //! `kubectl top` and the horizontal pod autoscaler without an add-on, on simulated usage.
 
+mod adapters;
+
 use keelson_tests::control_plane::{Beside, ControlPlane};
 use keelson_tests::kubectl::Kubectl;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
+use crate::counterparts::{Component, LASTS, RENEWED_WITHIN};
 use crate::{await_nodes, await_that, deployment, items, text};
 
 const CPU_USAGE: &str = "simulation.keelson.dev/cpu-usage";
+const EVERY_SECOND: &str = "--horizontal-pod-autoscaler-sync-period=1s";
 const REPLICAS: &str = "get deployment kubia -o jsonpath={.spec.replicas}/{.status.readyReplicas}";
 const UTILIZATION: &str =
     "get hpa kubia -o jsonpath={.status.currentMetrics[0].resource.current.averageUtilization}";
+const FIRST_RESCALE: &str =
+    "New size: 4; reason: cpu resource utilization (percentage of request) above target";
 
 /// Two simulated nodes, and an autoscaler that syncs every second. `None` means "skip", with the reason printed.
 fn cluster(more_flags: &[&str]) -> Option<(ControlPlane, Kubectl)> {
     let program = Program::Kubectl.require()?;
-    let flags = [more_flags, &["--horizontal-pod-autoscaler-sync-period=1s"]].concat();
+    let flags = [more_flags, &[EVERY_SECOND]].concat();
     let flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
     let server = ControlPlane::start_beside(Beside::All(2), &flags)?;
     let kubectl = Kubectl::new(&program, &server.access());
@@ -44,6 +50,10 @@ fn rescales(kubectl: &Kubectl) -> Vec<String> {
     items(&events).iter().map(|event| text(event, "/message").to_owned()).collect()
 }
 
+fn await_rescale(kubectl: &Kubectl, message: &str) {
+    await_that(message, || rescales(kubectl).iter().any(|found| found == message));
+}
+
 fn words(output: &str) -> Vec<&str> {
     output.split_whitespace().collect()
 }
@@ -70,27 +80,10 @@ fn kubectl_of_three_generations_shows_the_usage() {
             ["NAME", "CPU", "MEMORY", "WINDOW", &pod, "2", "16Gi", "1s"]
         );
     }
+    assert!(!kubectl.run("get all -o name").contains("metrics"));
     assert!(kubectl.run("top pods --as=ann").contains("Forbidden"));
     kubectl.run("create rolebinding ann --clusterrole=view --user=ann");
     kubectl.comes_to_say("top pods --as=ann", "2000m");
-}
-
-#[test]
-fn metrics_server_takes_the_api_over_and_gives_it_back() {
-    let Some((_server, kubectl)) = cluster(&[]) else { return };
-    kubectl.comes_to_say("top nodes", "simulated-2");
-    let service = json!({
-        "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": { "name": "v1beta1.metrics.k8s.io" },
-        "spec": {
-            "group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100,
-            "insecureSkipTLSVerify": true, "service": { "namespace": "kube-system", "name": "metrics-server" },
-        },
-    });
-    assert!(kubectl.create(&service).ends_with("created"), "its name is free");
-    kubectl.comes_to_say("get apiservice v1beta1.metrics.k8s.io", "ServiceNotFound");
-    kubectl.comes_to_say("get --raw /apis/metrics.k8s.io/v1beta1/nodes", "ServiceUnavailable");
-    kubectl.run("delete apiservice v1beta1.metrics.k8s.io");
-    kubectl.comes_to_say("top nodes", "simulated-2");
 }
 
 #[test]
@@ -119,12 +112,8 @@ fn a_deployment_grows_to_its_maximum_under_load_and_shrinks_to_its_minimum() {
     kubectl.run(&format!("annotate pods --all --overwrite {CPU_USAGE}=5m"));
     kubectl.becomes(REPLICAS, "2/2");
     kubectl.comes_to_say("describe hpa kubia", "TooFewReplicas");
-    for message in [
-        "New size: 4; reason: cpu resource utilization (percentage of request) above target",
-        "New size: 2; reason: All metrics below target",
-    ] {
-        await_that(message, || rescales(&kubectl).iter().any(|found| found == message));
-    }
+    await_rescale(&kubectl, FIRST_RESCALE);
+    await_rescale(&kubectl, "New size: 2; reason: All metrics below target");
 }
 
 #[test]
@@ -145,4 +134,41 @@ fn a_rollout_of_pods_without_metrics_does_not_change_the_replicas() {
     kubectl.run("annotate pods --all --overwrite simulation.keelson.dev/usage-delay=0s");
     kubectl.becomes(UTILIZATION, "76");
     assert_eq!((kubectl.run(REPLICAS).as_str(), rescales(&kubectl)), ("4/4", Vec::new()));
+}
+
+/// The real garbage collector, quota and namespace controllers act on every resource in discovery.
+#[test]
+fn the_real_controller_manager_scales_by_the_api_and_is_not_disturbed_by_it() {
+    let Some(manager) = Program::KubeControllerManager.require() else { return };
+    let theirs = [
+        "horizontalpodautoscaling",
+        "garbagecollector",
+        "resourcequota",
+        "namespace",
+        "deployment",
+        "replicaset",
+    ];
+    let Some((_server, kubectl)) = cluster(&[&format!("--controllers=-{},*", theirs.join(",-"))]) else {
+        return;
+    };
+    let controllers = format!("--controllers={}", theirs.join(","));
+    let flags = [
+        controllers.as_str(),
+        "--secure-port=0",
+        "--use-service-account-credentials",
+        EVERY_SECOND,
+        RENEWED_WITHIN,
+        LASTS,
+    ];
+    let _real = Component::start(&manager, &kubectl, "manager.log", &flags);
+    kubectl.run("create namespace brief");
+    kubectl.run("create quota pods --hard=pods=9 -n brief");
+    deploy(&kubectl, 2, json!({ CPU_USAGE: "400m" }));
+    autoscale(&kubectl);
+    await_rescale(&kubectl, FIRST_RESCALE);
+    kubectl.becomes("get quota pods -n brief -o jsonpath={.status.used.pods}", "0");
+    kubectl.run("delete namespace brief --wait=false");
+    kubectl.run("delete deployment kubia");
+    kubectl.becomes("get pods -o name", "");
+    kubectl.comes_to_say("get namespace brief", "NotFound");
 }
