@@ -121,11 +121,11 @@ impl MembershipRow {
     }
 }
 
-/// The membership as clients see it.
+/// The membership as clients see it. A joint one shows its old voters: the change may yet be undone.
 pub(crate) fn members(row: &MembershipRow) -> Members {
-    let voters: Vec<_> = row.stored.voter_ids().collect();
+    let voters = row.stored.membership().get_joint_config().first();
     let members = row.stored.nodes().map(|(id, node)| {
-        let voter = voters.contains(id);
+        let voter = voters.is_some_and(|voters| voters.contains(id));
         let joining = node.joining && !voter;
         Member { id: *id, peer_urls: node.peer_urls.clone(), is_learner: !voter && !joining, joining }
     });

@@ -5,6 +5,7 @@
 //! the member is started, as clients of etcd expect. The checks count joining members as voters, as etcd does.
 //!
 //! Several voters change at once through a joint membership (Raft dissertation 4.3), which the leader of the moment settles.
+//! Until then no other change is planned, and clients see the old voters.
 //!
 //! Source: etcd server/etcdserver/server.go (`mayAddMember`, `mayPromoteMember`, `mayRemoveMember`) and
 //! server/etcdserver/api/membership/cluster.go (`IsReadyTo...`) for checks and numbers.
@@ -59,6 +60,11 @@ impl Scene<'_> {
         self.membership.voter_ids().any(|voter| voter == id)
     }
 
+    /// The voters are being changed.
+    pub(crate) fn is_joint(&self) -> bool {
+        self.membership.get_joint_config().len() > 1
+    }
+
     /// Voters and those on their way to it.
     pub(crate) fn voting(&self) -> Vec<MemberId> {
         let nodes = self.membership.nodes().filter(|(id, node)| node.joining || self.is_voter(**id));
@@ -109,7 +115,7 @@ impl Scene<'_> {
     }
 }
 
-/// Checks `change` and gives what to propose for it.
+/// Checks `change` and gives what to propose for it. The membership must not be joint.
 pub(crate) fn plan(
     scene: &Scene<'_>,
     connections: &Connections,
@@ -209,12 +215,12 @@ fn remove(
     })))
 }
 
-/// The joint membership that leads from the voters `from` to the voters `to`.
+/// The next entry on the way from the voters `from` to the voters `to`; the last one is their joint membership.
 pub(crate) fn joint(
     scene: &Scene<'_>,
     from: &BTreeSet<MemberId>,
     to: &BTreeSet<MemberId>,
-) -> Result<Membership, MemberError> {
+) -> Result<Plan, MemberError> {
     if !scene.membership.get_joint_config().iter().eq([from]) {
         return Err(MemberError::Refused("the voters have changed meanwhile".to_owned()));
     }
@@ -235,17 +241,22 @@ pub(crate) fn joint(
     if to.iter().filter(|id| scene.connected(**id)).count() < quorum(to.len()) {
         return Err(MemberError::Unhealthy);
     }
-    // A voter keeps the mark of its joining, which would promote it again once it is a learner.
-    let nodes = scene.membership.nodes().map(|(id, node)| {
-        (*id, MemberNode { peer_urls: node.peer_urls.clone(), joining: node.joining && !from.contains(id) })
-    });
-    let nodes: BTreeMap<_, _> = nodes.collect();
-    Ok(Membership::new(vec![from.clone(), to.clone()], nodes).expect("voters are nodes, and there is one"))
+    // A voter keeps the mark of its joining, which would promote it again once it is a learner. openraft changes the facts
+    // of a node only in an entry of their own.
+    for id in from.difference(to) {
+        let node = scene.node(*id)?;
+        if node.joining {
+            return Ok(Plan::SetNode(*id, MemberNode { joining: false, ..node.clone() }));
+        }
+    }
+    let nodes: BTreeMap<_, _> = scene.membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
+    let halves = vec![from.clone(), to.clone()];
+    Ok(Plan::Append(Membership::new(halves, nodes).expect("voters are nodes, and there is one")))
 }
 
 /// The membership that ends a joint one: its new voters, or the old ones if this leader is only among those.
 ///
-/// A leader without a vote would break the reads of a sole voter, which asks nobody.
+/// openraft would let a leader without a vote go on leading.
 pub(crate) fn settled(scene: &Scene<'_>) -> Option<Membership> {
     let [old, new] = scene.membership.get_joint_config().as_slice() else { return None };
     let kept = if new.contains(&scene.leader) { new } else { old };

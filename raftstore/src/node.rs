@@ -246,7 +246,9 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
                 .filter(|(id, _)| **id != self.member())
                 .for_each(|(id, node)| self.links.learn(*id, node));
             if effective.voter_ids().eq([self.member()]) {
-                self.log.begin_as_sole_voter();
+                if effective.nodes().count() == 1 {
+                    self.log.begin_as_sole_voter();
+                }
                 // Nobody else could lead, so there is nothing to wait for.
                 self.raft
                     .trigger()
@@ -379,10 +381,13 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
             };
             // The answers hold for the membership in which they were asked: the proposal depends on it.
             let planned = self.with_scene(|scene, _| {
-                membership::plan(scene, &connections, change, options).map(|plan| (plan, asked_at))
+                (!scene.is_joint()).then(|| membership::plan(scene, &connections, change, options))
             });
-            let (plan, at) = planned.ok_or(None)?.map_err(Some)?;
-            match self.propose_membership(plan, at).await? {
+            let proposed = match planned.ok_or(None)? {
+                Some(plan) => self.propose_membership(plan.map_err(Some)?, asked_at).await?,
+                None => None,
+            };
+            match proposed {
                 Some(log_id) => return Ok(log_id),
                 None if RT::Instant::now() >= deadline => {
                     return Err(Some(MemberError::Timeout(TimeoutCause::Plain)));
@@ -489,11 +494,12 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
         let not_leader = || MemberError::Timeout(TimeoutCause::LeaderFailed);
         let joint_at = loop {
             let planned =
-                self.with_scene(|scene, at| membership::joint(scene, from, to).map(|joint| (joint, at)));
-            let (joint, at) = planned.ok_or_else(not_leader)??;
-            match self.propose_membership(Plan::Append(joint), at).await {
-                Ok(Some(log_id)) => break log_id,
-                Ok(None) => RT::sleep(Duration::from_millis(20)).await,
+                self.with_scene(|scene, at| membership::joint(scene, from, to).map(|plan| (plan, at)));
+            let (plan, at) = planned.ok_or_else(not_leader)??;
+            let is_joint = matches!(plan, Plan::Append(_));
+            match self.propose_membership(plan, at).await {
+                Ok(Some(log_id)) if is_joint => break log_id,
+                Ok(_) => RT::sleep(Duration::from_millis(20)).await,
                 Err(error) => return Err(error.unwrap_or_else(not_leader)),
             }
         };

@@ -259,7 +259,7 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
         }
         if let Some(row) = memberships {
             self.around.addresses(&row);
-            if row.stored.voter_ids().eq([around.member])
+            if row.stored.nodes().map(|(id, _)| *id).eq([around.member])
                 && let Some(at) = row.stored.log_id()
             {
                 around.log.set_sole_voter(*at);

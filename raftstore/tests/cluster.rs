@@ -688,3 +688,78 @@ fn a_change_of_voters_survives_the_death_of_its_leader_at_any_moment() {
         }
     });
 }
+
+/// A learner may apply a write, and acknowledge it, before its leader has applied it.
+#[test]
+fn a_sole_voter_reads_at_once_only_without_learners() {
+    run(async || {
+        let mut cluster = with_spares(2).await;
+        let at_once = |cluster: &Simulated| cluster.node(1).read_index(TIMEOUT).now_or_never().is_some();
+        assert!(!at_once(&cluster));
+        cluster.crash(2, Crash::Seeded);
+        cluster.stop(1).await;
+        cluster.start(1, Begin::Join).await.expect("starts");
+        cluster.put(1, "k", "w").await.expect("applied");
+        SimRuntime::sleep(Duration::from_secs(10)).await;
+        assert!(!at_once(&cluster));
+        cluster.node(1).read_index(TIMEOUT).await.expect("it needs no learner");
+        cluster.node(1).remove_member(2, TIMEOUT).await.expect("removed");
+        assert!(at_once(&cluster));
+    });
+}
+
+/// Voters 1, 2, 3 whose joint membership with the leader alone is committed, and lasts for more than a second.
+async fn in_joint_membership() -> (Simulated, MemberId) {
+    const KEEPER: Duration = Duration::from_secs(2);
+    let mut cluster = Simulated::new();
+    cluster.tune = |options| options.timing.keeper_ms = KEEPER.as_millis() as u64;
+    for id in 1..=3 {
+        cluster.start(id, bootstrap(1..=3)).await.expect("starts");
+    }
+    SimRuntime::sleep(2 * KEEPER + KEEPER / 10).await;
+    let leader = cluster.leader().await;
+    let before = cluster.node(leader).status().applied_index;
+    let change = cluster.node(leader).change_voters([1, 2, 3].into(), [leader].into(), KEEPER / 10);
+    assert_eq!(change.await, Err(MemberError::Timeout(TimeoutCause::Plain)));
+    for node in cluster.nodes.values() {
+        assert_eq!(node.status().applied_index, before + 1);
+        assert_eq!(voters(node), [1, 2, 3].into());
+    }
+    (cluster, leader)
+}
+
+#[test]
+fn other_changes_wait_for_the_end_of_a_joint_membership() {
+    run(async || {
+        let (cluster, leader) = in_joint_membership().await;
+        let removed = cluster.node(leader).remove_member(leader, TIMEOUT).await;
+        assert_eq!(removed, Err(MemberError::NotEnoughStarted));
+        assert_eq!(voters(cluster.node(leader)), [leader].into());
+
+        // A leader among the old voters alone goes back to them, whatever it is asked first.
+        let (cluster, leader) = in_joint_membership().await;
+        let other = leader % 3 + 1;
+        cluster.node(leader).transfer_leader(other, TIMEOUT).await.expect("transferred");
+        cluster.node(other).update_member(other, urls(9), TIMEOUT).await.expect("updated");
+        assert_eq!(voters(cluster.node(other)), [1, 2, 3].into());
+    });
+}
+
+#[test]
+fn a_joint_membership_is_settled_after_all_members_have_lost_power() {
+    run(async || {
+        let (mut cluster, before) = in_joint_membership().await;
+        (1..=3).for_each(|id| cluster.crash(id, Crash::LoseAll));
+        cluster.start(before, Begin::Join).await.expect("starts");
+        SimRuntime::sleep(Duration::from_secs(5)).await;
+        assert_eq!(cluster.node(before).status().leader, None, "the new half alone elects nobody");
+        for id in (1..=3).filter(|id| *id != before) {
+            cluster.start(id, Begin::Join).await.expect("starts");
+        }
+        let leader = cluster.leader().await;
+        cluster.node(leader).update_member(leader, urls(9), TIMEOUT).await.expect("settled");
+        let expected = if leader == before { [before].into() } else { BTreeSet::from([1, 2, 3]) };
+        assert_eq!(voters(cluster.node(leader)), expected);
+        assert!(cluster.fatal.lock().is_empty(), "{:?}", cluster.fatal.lock());
+    });
+}

@@ -145,15 +145,15 @@ impl Log {
         self.state.lock().promised
     }
 
-    /// This member is the only voter, and was at the last membership in its log: nobody else can have acknowledged
-    /// anything that is not applied here.
+    /// This member is the only one, and was at the last membership in its log: nobody else can have acknowledged
+    /// anything that is not applied here. A learner could, because it may apply an entry before its leader does.
     ///
     /// Unset before a newer membership can leave this member, so whoever reads it set knows that no other leader exists.
     pub fn is_sole_voter(&self) -> bool {
         self.sole_voter.load(Ordering::Acquire)
     }
 
-    /// The membership at `at` is committed and names this member as the only voter.
+    /// The membership at `at` is committed and names no other member.
     pub fn set_sole_voter(&self, at: LogId) {
         // Under the lock, so that it does not overtake a membership that is being appended.
         let state = self.state.lock();
@@ -162,7 +162,7 @@ impl Log {
         }
     }
 
-    /// The last membership of the log, at start, names this member as the only voter; so its log alone commits.
+    /// The last membership of the log, at start, names no other member; so its log alone commits.
     pub fn begin_as_sole_voter(&self) {
         self.sole_voter.store(true, Ordering::Release);
     }

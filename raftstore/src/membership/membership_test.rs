@@ -171,7 +171,7 @@ fn voters_change_only_to_a_connected_majority_with_the_leader() {
     let world = world(&[1, 2, 3], &[6], &[4, 5], &[2, 4, 6]);
     let change = |from: &[u64], to: &[u64]| joint(&scene(&world, 1), &set(from), &set(to));
     let all = [1, 2, 3];
-    let made = change(&all, &[1, 2, 4]).expect("allowed");
+    let Ok(Plan::Append(made)) = change(&all, &[1, 2, 4]) else { panic!("allowed") };
     assert_eq!(*made.get_joint_config(), [set(&all), set(&[1, 2, 4])]);
     assert_eq!(change(&all, &[1, 2, 5]), Err(MemberError::LearnerNotReady));
     assert_eq!(change(&all, &[1, 2, 6]), Err(MemberError::NotLearner));
@@ -185,7 +185,10 @@ fn voters_change_only_to_a_connected_majority_with_the_leader() {
 fn a_joint_membership_is_settled_so_that_the_leader_votes() {
     let mut world = world(&[1, 2, 3], &[], &[], &[2, 3]);
     assert_eq!(settled(&scene(&world, 1)), None);
-    world.membership = joint(&scene(&world, 1), &set(&[1, 2, 3]), &set(&[1])).expect("allowed");
+    let Ok(Plan::Append(made)) = joint(&scene(&world, 1), &set(&[1, 2, 3]), &set(&[1])) else {
+        panic!("allowed");
+    };
+    world.membership = made;
     let by = |leader| voters(Plan::Append(settled(&scene(&world, leader)).expect("joint")));
     assert_eq!((by(1), by(2)), (vec![1], vec![1, 2, 3]));
 }
