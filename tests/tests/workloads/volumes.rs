@@ -143,7 +143,7 @@ fn a_control_plane_without_nodes_has_no_class_until_one_comes() {
 }
 
 #[test]
-fn a_pod_that_names_its_node_waits_there_for_its_claim() {
+fn a_pod_that_names_its_node_runs_without_its_claim_and_gets_its_volume_there() {
     let Some((_server, kubectl)) = cluster(2) else { return };
     await_nodes(&kubectl, 2);
     let volume = json!({ "name": "data", "persistentVolumeClaim": { "claimName": "late" } });
@@ -154,8 +154,9 @@ fn a_pod_that_names_its_node_waits_there_for_its_claim() {
         "placed",
         &json!({ "nodeName": "simulated-2", "containers": containers, "volumes": [volume] }),
     );
-    kubectl.comes_to_say("describe pod placed", "error processing PVC default/late");
-    assert_eq!(kubectl.run("get pod placed -o jsonpath={.status.phase}"), "Pending");
-    create(&kubectl, "PersistentVolumeClaim", "late", &claim_spec(Some("standard")));
+    // A simulated node mounts nothing.
     kubectl.becomes("get pod placed -o jsonpath={.status.phase}", "Running");
+    create(&kubectl, "PersistentVolumeClaim", "late", &claim_spec(Some("standard")));
+    kubectl.comes_to_say("describe pv", "kubernetes.io/hostname in [simulated-2]");
+    kubectl.becomes("get pvc late -o jsonpath={.status.phase}", "Bound");
 }

@@ -1,4 +1,4 @@
-//! Secrets, ConfigMaps and claims that a pod needs before it can start.
+//! Secrets and ConfigMaps that a pod needs before it can start.
 //!
 //! # Invariants
 //! - They are read as the node, once for each start.
@@ -12,7 +12,7 @@ use std::time::Duration;
 use keelson_client::Client;
 use serde_json::Value;
 
-use crate::core::manifest::{Manifest, Reference, Volume};
+use crate::core::manifest::{Manifest, Reference};
 use crate::runtime::{Action, Report, StartError};
 
 /// The time until a missing object is looked for again.
@@ -32,9 +32,6 @@ pub(super) async fn unmet(client: &Client, pod: &Manifest, action: &Action) -> O
     match action {
         Action::RunPodSandbox => {
             for volume in &pod.spec.volumes {
-                if let Some((message, again)) = unbound_claim(client, pod, volume).await {
-                    return Some(Report::SandboxFailed { reason: "FailedMount", message, again });
-                }
                 let sources = volume.projected.iter().flat_map(|projected| &projected.sources);
                 let sources = sources.map(|source| (&source.secret, &source.config_map));
                 let sources = sources.chain([(&volume.secret, &volume.config_map)]).collect();
@@ -57,31 +54,6 @@ pub(super) async fn unmet(client: &Client, pod: &Manifest, action: &Action) -> O
         }
         _ => None,
     }
-}
-
-/// The message about a volume whose claim is not bound, and the time until the next attempt.
-async fn unbound_claim(client: &Client, pod: &Manifest, volume: &Volume) -> Option<(String, Duration)> {
-    let (namespace, name) = (&pod.metadata.namespace, &volume.name);
-    let claim = match (&volume.persistent_volume_claim, &volume.ephemeral) {
-        (Some(source), _) => source.claim_name.clone(),
-        (None, Some(_)) => format!("{}-{name}", pod.metadata.name),
-        (None, None) => return None,
-    };
-    let failed = "failed to fetch PVC from API server";
-    // The API server does not validate `claimName`.
-    let is_name = claim.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
-    let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{claim}");
-    let (cause, again) = match if is_name { client.find::<Value>(&path).await } else { Ok(None) } {
-        Ok(Some(found)) if found["status"]["phase"] == "Bound" => return None,
-        Ok(Some(_)) => ("PVC is not bound".to_owned(), ABSENT),
-        Ok(None) => (format!("{failed}: persistentvolumeclaims {claim:?} not found"), ABSENT),
-        Err(error) => (format!("{failed}: {error}"), FAILED),
-    };
-    let message = format!(
-        "Unable to attach or mount volumes: unmounted volumes=[{name}], unattached volumes=[], failed to process \
-         volumes=[{name}]: error processing PVC {namespace}/{claim}: {cause}"
-    );
-    Some((message, again))
 }
 
 /// A Secret or a ConfigMap.

@@ -158,16 +158,6 @@ pub struct Volume {
     pub config_map: Option<Reference>,
     /// Several objects.
     pub projected: Option<Projected>,
-    pub persistent_volume_claim: Option<ClaimSource>,
-    /// A claim that is named after the pod and the volume.
-    pub ephemeral: Option<IgnoredAny>,
-}
-
-/// A PersistentVolumeClaim of the pod's namespace.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct ClaimSource {
-    pub claim_name: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
