@@ -7,6 +7,7 @@
 //! - Mounts are removed before folders, and no removal crosses a mount.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,10 +154,12 @@ fn shim_sockets(installation: &Installation) -> Vec<PathBuf> {
     tasks.into_iter().flatten().flatten().map(socket).collect()
 }
 
-/// The directory of a root directory's persistent volumes, if it has any.
+/// The directory of a root directory's persistent volumes, unless it is absent or empty.
 pub fn volumes_in(root_dir: &Path) -> Option<PathBuf> {
     let storage = root_dir.join(keelson_volumes::STORAGE);
-    fs::read_dir(&storage).is_ok_and(|mut entries| entries.next().is_some()).then_some(storage)
+    let is_needed = fs::read_dir(&storage)
+        .map_or_else(|error| error.kind() != ErrorKind::NotFound, |mut entries| entries.next().is_some());
+    is_needed.then_some(storage)
 }
 
 /// Removes a claimed folder, but for persistent volumes. If it is itself a mount point or a link, it was the operator's

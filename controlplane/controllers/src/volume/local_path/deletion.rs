@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! provisioner: Node annotation = Requested
-//! agent:       removes the folder; Node annotation = Deleted
+//! agent:       reads the volume; removes the folder; Node annotation = Deleted
 //! provisioner: deletes the volume; removes the annotation; removes the finalizer
 //! ```
 //!
@@ -34,8 +34,8 @@ impl LocalPathProvisioner {
         let state = node.as_ref().and_then(|node| node.metadata.annotations.get(&key));
         let set_state = |state: Option<&'static str>| self.set_state(node_name, &key, state);
         let Some(mut volume) = volume else {
-            // A request outlives a volume whose finalizer was removed by hand, so the folder still goes.
-            return if state == Some(DELETED) { set_state(None).await } else { Ok(()) };
+            // Its finalizer was removed by hand, so nothing tells any more that its data is to go.
+            return if state.is_some() { set_state(None).await } else { Ok(()) };
         };
         if is_to_delete(&volume.view) {
             match &node {
@@ -69,7 +69,15 @@ impl LocalPathProvisioner {
         if state.is_some() {
             set_state(None).await?;
         }
-        let PersistentVolume { metadata, status, .. } = &volume.view;
+        let PersistentVolume { metadata, spec, status } = &volume.view;
+        if &*status.phase == "Released" && &*spec.reclaim_policy == "Retain" && !metadata.is_deleting() {
+            let message = format!(
+                "{} stays on node {node_name:?}: remove spec.claimRef to let the volume bind again, or set \
+                 persistentVolumeReclaimPolicy to Delete",
+                path(&volume)
+            );
+            self.events.event(&volume.view, EventType::Normal, "VolumeRetained", &message).await;
+        }
         let is_unbound = !matches!(&*status.phase, "Pending" | "Bound");
         if metadata.is_deleting() && is_unbound && metadata.has_finalizer(FINALIZER) {
             volume.remove_finalizer(FINALIZER);

@@ -17,6 +17,8 @@ use crate::store::{At, Filter, Keys, Range, Store, StoreError, StoredObject};
 
 const POD: Kind = Kind { group: "", version: "v1", kind: "Pod" };
 const VOLUME: Kind = Kind { group: "", version: "v1", kind: "PersistentVolume" };
+/// On a local-path volume: the node that has its folder, and reads the volume before it removes that.
+const FOLDER_NODE: &str = "local-path.keelson.dev/node";
 
 /// The kinds of objects that a node may request by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +79,9 @@ impl<'a> NodeGraph<'a> {
                 let found = self.store.get(&format!("/registry/persistentvolumes/{name}")).await?;
                 let volume = found.found.and_then(|kept| self.decode(&kept, VOLUME));
                 let at = At::Exactly(found.revision);
-                self.is_claimed(node, volume.as_ref(), at).await
+                let home = volume.as_ref().and_then(|one| one.at(&["metadata", "annotations", FOLDER_NODE]));
+                let has_folder = home.and_then(Value::as_str) == Some(node);
+                Ok(has_folder || self.is_claimed(node, volume.as_ref(), at).await?)
             }
             VertexType::Secret => {
                 let (found, revision) =

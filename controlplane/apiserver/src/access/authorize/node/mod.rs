@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - A node reads exactly the Secrets, ConfigMaps, claims, volumes and service accounts that its pods reference at the time of
-//!   the request.
+//!   the request, and the local-path volumes whose folders it has.
 //! - Nothing is cached, so access ends as soon as a pod leaves the node.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/auth/authorizer/node`.
