@@ -96,16 +96,21 @@ impl Components {
     }
 
     /// Creates the local-path provisioner's role and StorageClass, if the cluster never had them: at once if this process
-    /// `has_nodes`, or else with the first node that can hold volumes. `aliases` are further names of the class.
+    /// `has_nodes`, or else with the first node that can hold volumes. Claims may then ask for the class by an `alias` too.
     pub fn install_local_path(
         &self,
         has_nodes: bool,
-        aliases: &'static [&'static str],
+        alias: Option<&'static str>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
-        let admin = Client::new(Arc::clone(&self.api), user, "keelson");
-        let (clock, informers) = (Arc::clone(&self.clock), (!has_nodes).then(|| Arc::clone(&self.informers)));
-        async move { local_path::ensure_installed(&admin, clock, informers.as_deref(), aliases).await }
+        let (admin, clock, informers) =
+            (self.admin_client(), Arc::clone(&self.clock), Arc::clone(&self.informers));
+        async move {
+            local_path::ensure_installed(&admin, Arc::clone(&clock), (!has_nodes).then_some(&*informers))
+                .await;
+            if let Some(alias) = alias {
+                local_path::serve_alias(&admin, clock, &informers, alias).await;
+            }
+        }
     }
 
     /// Lets one node read what its built-in service proxy and DNS need beyond a node's rights.

@@ -61,9 +61,9 @@ impl Running {
         }
         if local_path::is_enabled(&config.controllers) {
             // Charts written for kind and minikube name the class `standard`.
-            let aliases: &[&str] = if config.up.is_some() { &["standard"] } else { &[] };
+            let alias = config.up.is_some().then_some("standard");
             let has_nodes = config.nodes > 0 || config.node.real.is_some();
-            running.tasks.push(tokio::spawn(clients.install_local_path(has_nodes, aliases)));
+            running.tasks.push(tokio::spawn(clients.install_local_path(has_nodes, alias)));
         }
         if config.schedules {
             running.spawn(clients.scheduler(&identity));

@@ -6,7 +6,7 @@ use futures::future;
 use keelson_client::volume::SELECTED_NODE;
 use keelson_client::volume::local_path::{DELETED, DELETION_PREFIX, DIRECTORY, REQUESTED};
 use keelson_client::{Client, Informers, User};
-use keelson_controllers::local_path::{ensure_installed, install};
+use keelson_controllers::local_path::{ensure_installed, install, serve_alias};
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
@@ -34,7 +34,7 @@ async fn add_node(cluster: &Cluster, name: &str, directory: Option<&str>) {
 /// Runs a scenario in a cluster that has the class, and the node `one` with an agent.
 fn with_node<F: Future<Output = ()>>(scenario: impl FnOnce(Cluster) -> F) {
     run_scenario(async |cluster| {
-        install(&admin(&cluster), &[]).await.unwrap();
+        install(&admin(&cluster)).await.unwrap();
         add_node(&cluster, "one", Some("/storage")).await;
         scenario(cluster.clone()).await;
         assert_eq!(*cluster.forbidden.lock(), [""; 0], "its role has all that it needs");
@@ -138,6 +138,79 @@ fn a_request_is_withdrawn_when_the_volume_is_rescued() {
             assert_eq!(annotation(&cluster, NODE, &key).await, Value::Null, "the folder stays");
         });
     }
+}
+
+#[test]
+fn a_retained_volume_is_never_requested_and_says_how_to_go_on() {
+    with_node(async |cluster| {
+        let name = claim(&cluster, "data", Some("one"), Value::Null).await;
+        let (volume, key) = (format!("{VOLUMES}/{name}"), format!("{DELETION_PREFIX}{name}"));
+        cluster.patch(&volume, json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } })).await;
+        cluster.delete(CLAIM, "Background").await;
+        cluster.advance(600).await;
+        assert_eq!(annotation(&cluster, NODE, &key).await, Value::Null);
+        assert!(events(&cluster, "VolumeRetained").await.contains("remove spec.claimRef"));
+        cluster.patch(&volume, json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } })).await;
+        cluster.advance(1).await;
+        assert_eq!(annotation(&cluster, NODE, &key).await, REQUESTED);
+
+        cluster.patch(&volume, json!({ "metadata": { "finalizers": null } })).await;
+        cluster.delete(&volume, "Background").await;
+        cluster.advance(1).await;
+        assert_eq!(annotation(&cluster, NODE, &key).await, Value::Null, "no request outlives its volume");
+    });
+}
+
+#[test]
+fn a_node_reads_the_volumes_whose_folders_it_has_and_no_others() {
+    with_node(async |cluster| {
+        let (volume, _) = released(&cluster).await;
+        for (node, may_read) in [("one", true), ("two", false)] {
+            let user = User::new(&format!("system:node:{node}"), ["system:nodes".to_owned()]);
+            let read = Client::new(cluster.api(), user, "test").get::<Value>(&volume).await;
+            assert_eq!(read.is_ok(), may_read, "{node}: {read:?}");
+        }
+        cluster.forbidden.lock().clear();
+    });
+}
+
+#[test]
+fn a_default_class_of_the_users_wins_even_in_the_first_second() {
+    with_node(async |cluster| {
+        let mut class = object("storage.k8s.io/v1", "StorageClass", "own");
+        class["provisioner"] = "example.com/disks".into();
+        class["metadata"]["annotations"] = json!({ IS_DEFAULT: "true" });
+        let (own, ours) =
+            (cluster.create(CLASSES, class).await, cluster.get(&format!("{CLASSES}/local-path")).await);
+        assert_eq!(own["metadata"]["creationTimestamp"], ours["metadata"]["creationTimestamp"]);
+        claim(&cluster, "data", None, Value::Null).await;
+        assert_eq!(cluster.get(CLAIM).await["spec"]["storageClassName"], "own");
+    });
+}
+
+#[test]
+fn an_alias_comes_only_for_a_claim_that_nothing_else_serves() {
+    with_node(async |cluster| {
+        let (admin, class) = (admin(&cluster), format!("{CLASSES}/standard"));
+        let informers = Informers::new(admin.clone(), cluster.world.clone());
+        let user = async {
+            claim(&cluster, "static", None, json!({ "storageClassName": "standard" })).await;
+            let mut volume = object("v1", "PersistentVolume", "own");
+            volume["spec"] = json!({
+                "capacity": { "storage": "1Gi" }, "accessModes": ["ReadWriteOnce"], "storageClassName": "standard",
+                "hostPath": { "path": "/a" },
+            });
+            cluster.create(VOLUMES, volume).await;
+            cluster.advance(60).await;
+            assert!(!cluster.exists(&class).await);
+            claim(&cluster, "data", Some("one"), json!({ "storageClassName": "standard" })).await;
+            cluster.advance(5).await;
+        };
+        future::select(pin!(user), pin!(serve_alias(&admin, cluster.world.clone(), &informers, "standard")))
+            .await;
+        assert_eq!(cluster.get(CLAIM).await["status"]["phase"], "Bound");
+        assert_eq!(annotation(&cluster, &class, IS_DEFAULT).await, Value::Null);
+    });
 }
 
 #[test]
@@ -246,7 +319,7 @@ fn the_class_comes_once_and_with_the_first_node_that_can_serve_it() {
     Cluster::run(async |cluster| {
         let (admin, class) = (admin(&cluster), format!("{CLASSES}/local-path"));
         let informers = Informers::new(admin.clone(), cluster.world.clone());
-        let ensure = || ensure_installed(&admin, cluster.world.clone(), Some(&informers), &["standard"]);
+        let ensure = || ensure_installed(&admin, cluster.world.clone(), Some(&informers));
         let nodes = async {
             add_node(&cluster, "kubelet", None).await;
             cluster.advance(60).await;
@@ -256,7 +329,6 @@ fn the_class_comes_once_and_with_the_first_node_that_can_serve_it() {
         };
         future::select(pin!(nodes), pin!(future::join(ensure(), future::pending::<()>()))).await;
         assert_eq!(annotation(&cluster, &class, IS_DEFAULT).await, "true");
-        assert_eq!(annotation(&cluster, &format!("{CLASSES}/standard"), IS_DEFAULT).await, Value::Null);
         cluster.delete(&class, "Background").await;
         ensure().await;
         assert!(!cluster.exists(&class).await, "a restart respects the administrator");
@@ -272,7 +344,7 @@ fn a_cluster_with_storage_of_its_own_gets_no_new_default() {
     for (path, own) in [(CLASSES, class), (VOLUMES, volume)] {
         Cluster::run(async |cluster| {
             cluster.create(path, own).await;
-            install(&admin(&cluster), &[]).await.unwrap();
+            install(&admin(&cluster)).await.unwrap();
             assert_eq!(annotation(&cluster, &format!("{CLASSES}/local-path"), IS_DEFAULT).await, Value::Null);
         });
     }

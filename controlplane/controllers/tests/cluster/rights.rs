@@ -60,7 +60,7 @@ fn check(need: &Need) {
             is_done(if status == 404 { &Value::Null } else { &found })
         };
         if role.contains("local-path") {
-            local_path::install(&admin(&cluster), &[]).await.unwrap();
+            local_path::install(&admin(&cluster)).await.unwrap();
         }
         let role = format!("{ROLES}/{role}");
         let before = take(&cluster, &role, *right).await;

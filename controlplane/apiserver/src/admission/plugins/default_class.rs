@@ -1,7 +1,8 @@
 //! `DefaultStorageClass` and `DefaultIngressClass`: a claim or Ingress without a class gets the default class, if any.
 //!
 //! # Invariants
-//! - Of several default classes the newest wins.
+//! - Of several default classes the newest wins. Within a second, the class that Keelson has created comes last: a script
+//!   can create its own in the first second of a cluster.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/storage/storageclass/setdefault`,
 //! `plugin/pkg/admission/network/defaultingressclass`.
@@ -16,6 +17,9 @@ use crate::StatusError;
 use crate::admission::tree::text;
 use crate::admission::{AdmissionAttributes, Operation, Plugin};
 use crate::status_error::Qualified;
+
+/// The annotation of the StorageClass that Keelson has created.
+const BUILT_IN: &str = "local-path.keelson.dev/built-in";
 
 /// The parameters of one of the two plugins.
 pub(super) struct DefaultClass {
@@ -75,7 +79,8 @@ impl Plugin for DefaultClass {
         // Timestamps sort correctly as strings.
         let newest = |class: &Arc<Object>| {
             let of = |field| text(class, &["metadata", field]).to_owned();
-            (Reverse(of("creationTimestamp")), of("name"))
+            let is_built_in = class.at(&["metadata", "annotations", BUILT_IN]).is_some();
+            (Reverse(of("creationTimestamp")), is_built_in, of("name"))
         };
         if let Some(class) = classes.filter(is_default).min_by_key(newest) {
             let name = Value::from(text(&class, &["metadata", "name"]));

@@ -29,12 +29,14 @@ use keelson_client::{ApiError, Cache, Client, Controller, Event, EventRecorder, 
 
 use super::expand::is_growing;
 use crate::Context;
-pub use install::{ensure_installed, install, is_enabled};
+pub use install::{ensure_installed, install, is_enabled, serve_alias};
 
 /// The name of the controller, of its service account, and of the Deployment of Rancher's provisioner.
 pub(crate) const NAME: &str = "local-path-provisioner";
 /// The provisioner of its StorageClasses.
 const PROVISIONER: &str = "rancher.io/local-path";
+/// The annotation of the classes that are created here. Admission reads it too.
+pub(super) const BUILT_IN: &str = "local-path.keelson.dev/built-in";
 /// Keeps a volume until the fate of its folder is settled.
 const FINALIZER: &str = "local-path.keelson.dev/folder";
 /// The label of simulated nodes.

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::{IN_TREE, PersistentVolumeBinder, migration_due};
 use crate::volume::REPEATED_AFTER;
+use crate::volume::local_path::BUILT_IN;
 use crate::volume::migration::{self, MIGRATED_TO};
 use crate::volume::stored::Stored;
 
@@ -123,12 +124,14 @@ impl PersistentVolumeBinder {
         Ok(None)
     }
 
-    /// The newest default class; of those of one second the first by name.
+    /// The newest default class; of those of one second the first by name, and the built-in one last.
     fn default_class(&self) -> Option<Arc<str>> {
         let classes = self.classes.list();
         let defaults = classes.iter().filter(|class| class.is_default()).map(|class| &class.metadata);
-        let ranked = defaults.map(|class| (Reverse(class.creation_timestamp), &class.name));
-        ranked.min().map(|(_, name)| Arc::clone(name))
+        let ranked = defaults.map(|class| {
+            (Reverse(class.creation_timestamp), class.annotations.get(BUILT_IN).is_some(), &class.name)
+        });
+        ranked.min().map(|(.., name)| Arc::clone(name))
     }
 
     async fn report_waiting(&self, claim: &PersistentVolumeClaim) {

@@ -78,7 +78,7 @@ impl Subject for Volumes {
     async fn begin(&mut self, user: &User) {
         let admin =
             Client::new(user.cluster.api(), Identity::new("admin", ["system:masters".to_owned()]), "user");
-        local_path::install(&admin, &[]).await.expect("the administrator's requests arrive");
+        local_path::install(&admin).await.expect("the administrator's requests arrive");
         let mut class = object("storage.k8s.io/v1", "StorageClass", CLASSES[1]);
         class["provisioner"] = "kubernetes.io/no-provisioner".into();
         class["volumeBindingMode"] = "WaitForFirstConsumer".into();
