@@ -109,25 +109,30 @@ pub(crate) fn made_by_hand(kubectl: &Kubectl) {
 
 /// Pods that get no node for their claims' sake, with the scheduler's messages.
 pub(crate) fn refused(kubectl: &Kubectl) {
-    let waits = |claim: &str, reasons: &str, preemption: &str| {
+    let waits = |claim: &str, reasons: &str| {
         create_pod(kubectl, claim, of_claim(claim));
-        let message = format!(
-            "0/3 nodes are available: {reasons}. preemption: 0/3 nodes are available: 3 {preemption}."
+        let message = format!("0/3 nodes are available: {reasons}.");
+        kubectl.comes_to_say(
+            &format!("get pod {claim} -o jsonpath={{.status.conditions[0].message}}"),
+            &message,
         );
-        kubectl.becomes(&format!("get pod {claim} -o jsonpath={{.status.conditions[0].message}}"), &message);
     };
-    let in_vain = "Preemption is not helpful for scheduling";
-    waits("absent", "persistentvolumeclaim \"absent\" not found", in_vain);
+    // Where no node is tried, upstream's second sentence is an error of its preemption.
+    waits("absent", "persistentvolumeclaim \"absent\" not found");
     create(kubectl, "PersistentVolumeClaim", "immediate", &claim_spec(Some("none")));
     create(kubectl, "PersistentVolumeClaim", "unmatched", &claim_spec(Some("disks")));
     let mut exclusive = claim_spec(None);
     exclusive["accessModes"] = json!(["ReadWriteOncePod"]);
     create(kubectl, "PersistentVolumeClaim", "exclusive", &exclusive);
     run_pod(kubectl, "holder", of_claim("exclusive"));
-    waits("immediate", "pod has unbound immediate PersistentVolumeClaims", in_vain);
-    waits("unmatched", "3 node(s) didn't find available persistent volumes to bind", in_vain);
-    let taken = "3 node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
-    waits("exclusive", taken, "No preemption victims found for incoming pod");
+    waits("immediate", "pod has unbound immediate PersistentVolumeClaims");
+    let tried = |reason: &str, preemption: &str| {
+        format!("3 {reason}. preemption: 0/3 nodes are available: 3 {preemption}")
+    };
+    let none = "node(s) didn't find available persistent volumes to bind";
+    waits("unmatched", &tried(none, "Preemption is not helpful for scheduling"));
+    let taken = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
+    waits("exclusive", &tried(taken, "No preemption victims found for incoming pod"));
     kubectl.run("delete pod holder");
     kubectl.becomes("get pod exclusive -o jsonpath={.status.phase}", "Running");
 }

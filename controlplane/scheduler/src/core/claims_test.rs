@@ -148,6 +148,16 @@ fn pods_of_one_claim_get_one_node_before_the_watch_shows_it() {
 }
 
 #[test]
+fn a_bound_claim_waits_for_a_volume_that_is_missing() {
+    let mut world = World::new("example.com");
+    world.bind("c", "v");
+    world.pod("p", &["c"]);
+    assert_eq!(world.report(), "persistentvolume \"v\" not found");
+    world.volume("v", "2Gi", "b", "c");
+    assert_eq!(world.next(), "p b");
+}
+
+#[test]
 fn a_volume_is_promised_to_one_claim() {
     let mut world = World::new(NO_PROVISIONER);
     world.volume("small", "1Gi", "a", "");
