@@ -6,7 +6,8 @@
 //!   none, as upstream.
 //! - The time zone database is compiled in, so all servers agree; the default zone is UTC.
 //!
-//! The API server has validated every stored schedule, with upstream's messages (`keelson_kinds::validate`).
+//! The API server has validated every stored schedule, with upstream's messages (`keelson_kinds::validate`). A test holds
+//! the two parsers against each other.
 //!
 //! Source: github.com/robfig/cron `parser.go`, `spec.go`.
 
@@ -203,6 +204,7 @@ fn range(part: &str, (min, max): (usize, usize), names: &[&str]) -> Option<(usiz
     };
     let (first, last) = match ends.split_once('-') {
         Some(("*" | "?", _)) => (min, max),
+        Some((_, last)) if last.contains('-') => return None,
         Some((first, last)) => (value(first)?, value(last)?),
         None if matches!(ends, "*" | "?") => (min, max),
         None if step.is_some() => (value(ends)?, max),
@@ -214,6 +216,12 @@ fn range(part: &str, (min, max): (usize, usize), names: &[&str]) -> Option<(usiz
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use keelson_kinds::validate::metadata::subdomain_name;
+    use keelson_kinds::validate::{self, Rules};
+    use keelson_schema::Schema;
+    use keelson_schema::codec::{self, Format};
+    use serde_json::json;
+
     use super::*;
 
     /// Seeded texts for the tests of parsers.
@@ -223,6 +231,39 @@ pub(crate) mod tests {
         fn below(&mut self, bound: usize) -> usize {
             self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (self.0 >> 33) as usize % bound
+        }
+
+        /// One of the words between the `|` of a text.
+        fn word<'a>(&mut self, words: &'a str) -> &'a str {
+            let words: Vec<&str> = words.split('|').collect();
+            words[self.below(words.len())]
+        }
+
+        /// A schedule in which up to two pieces are replaced or inserted.
+        fn schedule(&mut self) -> String {
+            const FIELDS: &str = "*|*|?|1|1-5|*/2|2/3|1,6|1-6/2";
+            const DESCRIPTORS: &str = "@yearly|@annually|@monthly|@weekly|@daily|@midnight|@hourly|@reboot|@Daily|@every 1h|@every 5";
+            const ZONES: &str =
+                "TZ=UTC |CRON_TZ=Asia/Tokyo  |TZ= |TZ=Local |TZ=local |TZ=utc |TZ=Mars |TZ=UTC\t";
+            const PIECES: &str = "0|1|6|7|12|13|23|24|31|32|59|60|007|9223372036854775807|9223372036854775808|\
+                                  *|?|-|-|0--0|/|/|/0|,|+|.| |\t|\u{a0}|@|L|h|ms|jan|DEC|Sun|sat|frİ|é|";
+            let mut pieces = Vec::new();
+            if self.below(8) == 0 {
+                pieces.push(self.word(ZONES));
+            }
+            if self.below(8) == 0 {
+                pieces.push(self.word(DESCRIPTORS));
+            } else {
+                (0..9).for_each(|at| pieces.push(if at % 2 == 0 { self.word(FIELDS) } else { " " }));
+            }
+            for _ in 0..self.below(3) {
+                let (at, piece) = (self.below(pieces.len() + 1), self.word(PIECES));
+                match self.below(2) {
+                    0 if at < pieces.len() => pieces[at] = piece,
+                    _ => pieces.insert(at, piece),
+                }
+            }
+            pieces.concat()
         }
 
         /// Up to `length_max` bytes of an alphabet.
@@ -268,6 +309,38 @@ pub(crate) mod tests {
             }
         }
         assert!(accepted > 100, "{accepted}");
+    }
+
+    /// Whether the API server's validation accepts a field of a CronJob's spec. A zone in the schedule is allowed, as in old objects.
+    fn is_valid(field: &str, text: &str) -> bool {
+        let body = json!({ "apiVersion": "batch/v1", "kind": "CronJob", "spec": { field: text } });
+        let decoded = codec::decode(Schema::current(), Format::Json, &body.to_string().into(), None, false);
+        let rules = Rules::of("batch", "CronJob");
+        let errors = validate::created(&rules, true, subdomain_name, decoded.unwrap().object).errors;
+        let path = format!("spec.{field}");
+        !errors.iter().any(|error| error.path == path && !error.detail.starts_with("cannot use TZ"))
+    }
+
+    #[test]
+    fn the_api_server_accepts_exactly_the_schedules_that_can_be_evaluated() {
+        let (mut dice, zone) = (Dice(2), Zone::named("").unwrap());
+        let mut counts = [0, 0];
+        for _ in 0..30_000 {
+            let text = dice.schedule();
+            let parsed = Schedule::parse(&text, &zone);
+            assert_eq!(is_valid("schedule", &text), parsed.is_ok(), "{text:?}: {parsed:?}");
+            counts[usize::from(parsed.is_ok())] += 1;
+        }
+        assert!(counts.iter().all(|count| *count > 5000), "{counts:?} are refused and accepted");
+    }
+
+    #[test]
+    fn every_zone_that_the_api_server_accepts_has_rules() {
+        let names = include_str!("../../kinds/data/zones.txt").lines();
+        let names = names.flat_map(|name| [name.to_owned(), name.to_lowercase(), format!("{name}/")]);
+        let wrong: Vec<String> =
+            names.filter(|name| is_valid("timeZone", name) != Zone::named(name).is_ok()).collect();
+        assert!(wrong.is_empty() && is_valid("timeZone", "Europe/Berlin"), "{wrong:?}");
     }
 
     #[test]
