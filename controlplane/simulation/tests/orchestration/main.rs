@@ -15,6 +15,8 @@ mod settled;
 mod subjects;
 mod user;
 
+use std::path::PathBuf;
+
 use keelson_simulation::{invariants, observed};
 use planted::Bug;
 use run::{ACTIONS, Planted, Setup, run};
@@ -50,6 +52,18 @@ fn so_does_a_cluster_of_a_thousand_nodes() {
     holds(nodes(1000), &seeds("1"));
 }
 
+#[test]
+fn a_seed_repeats_its_run_write_by_write() {
+    let setup = Setup { nodes: nodes(20), subjects: subjects::ALL, planted: None };
+    for seed in seeds("4") {
+        let [one, other] = [(); 2].map(|()| run(seed, setup).unwrap());
+        let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
+        let [one, other] =
+            [&one, &other].map(|history| history.iter().skip(same).take(5).collect::<Vec<_>>());
+        assert_eq!(one, other, "seed {seed}, after {same} writes");
+    }
+}
+
 /// Runs every controller with every subject, once for each seed.
 fn holds(nodes: u32, seeds: &[u64]) {
     if std::env::var_os("KEELSON_LOG").is_some() {
@@ -59,7 +73,7 @@ fn holds(nodes: u32, seeds: &[u64]) {
     let mut failed = Vec::new();
     for &seed in seeds {
         match run(seed, Setup { nodes, subjects: subjects::ALL, planted: None }) {
-            Ok(()) => println!("seed {seed} holds"),
+            Ok(history) => println!("seed {seed} holds over {} writes", history.len()),
             Err(why) => {
                 let again = format!(
                     "{NODES}={nodes} {SEEDS}={seed} cargo test --workspace --profile checked --test orchestration whatever"
@@ -84,10 +98,26 @@ fn finds_among(subjects: &[NewSubject], bug: Bug, invariant: &'static str) {
     let actions = if ["settles", "is quiet"].contains(&invariant) { 6 } else { ACTIONS };
     let setup = Setup { nodes: nodes(20), subjects, planted: Some(Planted { bug, invariant, actions }) };
     let found: Vec<_> = (1..=SEEDS_PLANTED)
-        .map(|seed| run(seed, setup))
+        .map(|seed| run(seed, setup).map(drop))
         .take_while(|found| !matches!(found, Err(why) if why.contains(&format!(": {invariant}: "))))
         .collect();
     assert!(found.len() < SEEDS_PLANTED as usize, "{bug:?} is not found: {found:?}");
+    println!("{invariant}: found with seed {}", found.len() + 1);
+}
+
+#[test]
+fn every_invariant_has_a_planted_bug() {
+    let (mut paths, mut sources) = (vec![PathBuf::from("tests/orchestration")], String::new());
+    while let Some(path) = paths.pop() {
+        match std::fs::read_dir(&path) {
+            Ok(entries) => paths.extend(entries.map(|entry| entry.unwrap().path())),
+            Err(_) => sources.push_str(&std::fs::read_to_string(path).unwrap()),
+        }
+    }
+    let of_subjects = subjects::ALL.iter().flat_map(|new| new().invariants());
+    for name in invariants::all().into_iter().chain(of_subjects).map(|one| one.name()) {
+        assert!(sources.contains(&format!(", {name:?});")), "add a test that ends in finds(BUG, {name:?})");
+    }
 }
 
 #[test]
@@ -108,6 +138,11 @@ fn a_node_with_too_many_pods_is_found() {
 #[test]
 fn a_port_that_two_pods_have_is_found() {
     finds(Bug::OnePort, "ports are single");
+}
+
+#[test]
+fn an_address_that_two_services_have_is_found() {
+    finds(Bug::OneClusterIp, "ports are single");
 }
 
 #[test]
@@ -142,15 +177,25 @@ fn a_leader_that_is_none_any_more_is_found() {
 
 #[test]
 fn pods_that_outlive_their_owner_are_found() {
-    finds(Bug::NoCollector, "settles");
+    finds(Bug::Idle("generic-garbage-collector"), "settles");
 }
 
 #[test]
 fn endpoints_that_stay_behind_are_found() {
-    finds(Bug::NoEndpoints, "settles");
+    finds(Bug::Idle("endpointslice-controller"), "settles");
 }
 
 #[test]
 fn a_loop_that_never_ends_is_found() {
     finds(Bug::Restless, "is quiet");
+}
+
+#[test]
+fn a_loop_that_only_reads_is_found() {
+    finds(Bug::Polls, "is quiet");
+}
+
+#[test]
+fn a_loop_in_which_no_time_passes_is_found() {
+    finds(Bug::Spins, "is quiet");
 }

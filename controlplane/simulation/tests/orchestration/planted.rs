@@ -9,11 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request};
 use keelson_apiserver::store::{Keys, Range, Store};
-use keelson_client::{Clock, Fence, User};
+use keelson_client::{Api, Clock, Fence, User};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Schema, proto};
 use keelson_simulation::Cluster;
 use serde_json::{Value, json};
+
+use crate::network::Network;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Bug {
@@ -33,16 +35,20 @@ pub(crate) enum Bug {
     Boasts,
     /// A pod has the address of another.
     OneAddress,
+    /// A Service has the address of another.
+    OneClusterIp,
     /// Endpoints name a pod that never was.
     Ghost,
     /// Writes do not say under which Lease they are meant.
     NoFence,
-    /// Nothing is collected that has lost its owner.
-    NoCollector,
-    /// Endpoints stay as they are.
-    NoEndpoints,
     /// Somebody writes the same object for ever.
     Restless,
+    /// Somebody reads the same object for ever.
+    Polls,
+    /// Somebody writes without a pause.
+    Spins,
+    /// The writes of the controller with this service account are dropped.
+    Idle(&'static str),
     /// A function changes every request of controllers, scheduler and nodes.
     OnRequest(fn(&mut Request<Bytes>)),
     /// The requests that a function selects are sent twice.
@@ -85,24 +91,31 @@ impl Bug {
                     }
                 });
             }
-            Bug::NoCollector if is_write && by(":generic-garbage-collector") => {
-                *request.method_mut() = Method::GET
-            }
-            Bug::NoEndpoints if is_write && by(":endpointslice-controller") => {
-                *request.method_mut() = Method::GET
-            }
+            Bug::Idle(account) if is_write && by(account) => *request.method_mut() = Method::GET,
             _ => {}
         }
     }
 
     /// What goes on beside the cluster; never returns.
-    pub(crate) async fn run(self, cluster: Cluster) {
+    pub(crate) async fn run(self, cluster: Cluster, network: Network) {
+        let path = "/api/v1/namespaces/default";
         for count in 0.. {
-            cluster.world.sleep(Duration::from_secs(20)).await;
-            if matches!(self, Bug::Restless) {
-                let annotations = json!({ "count": count.to_string() });
-                let path = "/api/v1/namespaces/default";
-                cluster.patch(path, json!({ "metadata": { "annotations": annotations } })).await;
+            let pause = match self {
+                Bug::Spins => Duration::ZERO,
+                Bug::Polls => Duration::from_millis(100),
+                _ => Duration::from_secs(20),
+            };
+            cluster.world.sleep(pause).await;
+            match self {
+                Bug::Restless | Bug::Spins => {
+                    let annotations = json!({ "count": count.to_string() });
+                    cluster.patch(path, json!({ "metadata": { "annotations": annotations } })).await;
+                }
+                Bug::Polls => {
+                    let request = Request::get(path).body(Bytes::new()).expect("a path");
+                    drop(network.round_trip(request).await);
+                }
+                _ => {}
             }
         }
     }
@@ -144,6 +157,16 @@ impl Bug {
                         pod["status"]["podIP"] = Value::from(address);
                     }
                     address = address.take().or(own.filter(|_| pod["status"]["phase"] == "Running"));
+                    is_second
+                })
+                .await
+            }
+            Bug::OneClusterIp => {
+                let mut first = None;
+                rewrite(cluster, "services/specs", |service| {
+                    let addresses = &mut service["spec"]["clusterIPs"];
+                    let is_second = first.is_some();
+                    *addresses = first.get_or_insert_with(|| addresses.clone()).clone();
                     is_second
                 })
                 .await

@@ -1,8 +1,10 @@
 //! One run: user actions under faults, then a phase without faults in which the cluster must converge.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::{self, BoxFuture, Either};
 use futures::stream::FuturesUnordered;
@@ -14,7 +16,7 @@ use serde_json::json;
 
 use crate::invariants::{self, Invariant};
 use crate::lead::OneLeads;
-use crate::network::Faults;
+use crate::network::{Faults, Network};
 use crate::observed::Observed;
 use crate::planted::Bug;
 use crate::processes::{EVERY_CONTROLLER, FEWER_CONTROLLERS, run_nodes, run_server};
@@ -34,8 +36,8 @@ const QUIET: Duration = Duration::from_secs(60);
 fn requests_max(nodes: u32) -> u64 {
     u64::from(nodes) * (6 + 2) + 4 * 12 * 2
 }
-/// So much never happens at one moment, in a cluster of 100 nodes.
-const AT_ONCE_MAX: u32 = 20_000;
+/// So many writes for each node never happen at one moment.
+const AT_ONCE_MAX: u32 = 200;
 
 /// The cluster of a run.
 #[derive(Clone, Copy)]
@@ -56,22 +58,29 @@ pub(crate) struct Planted {
     pub(crate) actions: u32,
 }
 
+/// The writes of a run: the time, the key and a hash of the value.
+pub(crate) type History = Vec<(Duration, Bytes, u64)>;
+
 /// Runs a cluster from a seed.
 ///
 /// # Errors
 /// What was wrong, and when.
-pub(crate) fn run(seed: u64, setup: Setup<'_>) -> Result<(), String> {
-    let result = Arc::new(Mutex::new(Ok(())));
-    let told = Arc::clone(&result);
+pub(crate) fn run(seed: u64, setup: Setup<'_>) -> Result<History, String> {
+    let (result, history) = (&Mutex::new(Ok(())), &Mutex::default());
     Cluster::run_in(World::with_seed(seed), |cluster| async move {
         let world = Arc::clone(&cluster.world);
-        let done = story(cluster, seed, setup).await;
-        *told.lock() = done.map_err(|error| format!("after {:?}: {error}", world.uptime()));
+        let done = story(cluster, seed, setup, history).await;
+        *result.lock() = done.map_err(|error| format!("after {:?}: {error}", world.uptime()));
     });
-    result.lock().clone()
+    result.lock().clone().map(|()| std::mem::take(&mut *history.lock()))
 }
 
-async fn story(cluster: Cluster, seed: u64, setup: Setup<'_>) -> Result<(), String> {
+async fn story(
+    cluster: Cluster,
+    seed: u64,
+    setup: Setup<'_>,
+    history: &Mutex<History>,
+) -> Result<(), String> {
     let Setup { nodes, subjects, planted } = setup;
     let subjects: Vec<Box<dyn Subject>> = subjects.iter().map(|new| new()).collect();
     cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
@@ -84,8 +93,14 @@ async fn story(cluster: Cluster, seed: u64, setup: Setup<'_>) -> Result<(), Stri
     invariants.push(Box::new(OneLeads::new(Arc::clone(&faults))));
     invariants.extend(subjects.iter().flat_map(|subject| subject.invariants()));
     invariants.retain(|one| planted.is_none_or(|planted| planted.invariant == one.name()));
-    let judge =
-        check_invariants(cluster.clone(), Arc::clone(&faults), Arc::clone(&observed), invariants, nodes);
+    let judge = check_invariants(
+        cluster.clone(),
+        Arc::clone(&faults),
+        Arc::clone(&observed),
+        invariants,
+        nodes,
+        history,
+    );
     let processes: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     processes.push(wire);
     let enabled = if planted.is_some() { FEWER_CONTROLLERS } else { EVERY_CONTROLLER };
@@ -93,7 +108,8 @@ async fn story(cluster: Cluster, seed: u64, setup: Setup<'_>) -> Result<(), Stri
         processes.push(run_server(cluster.clone(), Arc::clone(&faults), name, enabled));
     }
     if let Some(Planted { bug, .. }) = planted {
-        processes.push(Box::pin(bug.run(cluster.clone())));
+        let network = Network { api: cluster.api(), faults: Arc::clone(&faults), process: "bug".to_owned() };
+        processes.push(Box::pin(bug.run(cluster.clone(), network)));
     }
     processes.push(run_nodes(cluster.clone(), Arc::clone(&faults), nodes));
     let user = User { cluster, faults, observed, desired: DesiredState { nodes, ..DesiredState::default() } };
@@ -113,6 +129,7 @@ async fn check_invariants(
     observed: Arc<Mutex<Observed>>,
     mut invariants: Vec<Box<dyn Invariant>>,
     nodes: u32,
+    history: &Mutex<History>,
 ) -> String {
     let mut watch =
         cluster.store.watch(Keys::Prefix("/registry/".to_owned()), 0).await.expect("all is there");
@@ -124,9 +141,12 @@ async fn check_invariants(
             (moment, count) = (cluster.world.uptime(), 0);
         }
         count += 1;
-        if count > AT_ONCE_MAX * nodes.div_ceil(100) {
+        if count > AT_ONCE_MAX * nodes.max(20) {
             return format!("is quiet: {count} writes at once, the last of {:?}", change.key());
         }
+        let value = change.now.as_ref().map(|kept| &kept.value);
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(value);
+        history.lock().push((moment, change.key().clone(), hash));
         let mut observed = observed.lock();
         faults.reached(change.revision);
         let Some(change) = observed.note(&change, cluster.world.uptime()) else { continue };

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 
 use crate::invariants::Invariant;
 use crate::observed::Observed;
+use crate::planted::Bug;
 use crate::user::User;
 
 /// The constructor of a subject.
@@ -48,4 +49,22 @@ pub(crate) trait Subject {
     fn idle_requests_max(&self) -> u64 {
         0
     }
+}
+
+#[test]
+fn an_autoscaler_that_never_scales_is_found() {
+    let alone: NewSubject = || Box::new(autoscaling::Autoscaling::default());
+    crate::finds_among(&[alone], Bug::Idle("horizontal-pod-autoscaler"), "settles");
+}
+
+#[test]
+fn nodes_without_their_daemon_are_found() {
+    let alone: NewSubject = || Box::new(sets::Sets::default());
+    crate::finds_among(&[alone], Bug::Idle("daemon-set-controller"), "settles");
+}
+
+#[test]
+fn claims_that_are_never_bound_are_found() {
+    let alone: NewSubject = || Box::new(volumes::Volumes::default());
+    crate::finds_among(&[alone], Bug::Idle("persistent-volume-binder"), "settles");
 }
