@@ -210,21 +210,16 @@ END
   echo "$folder"
 }
 
-# CoreDNS as conda-forge has built it. Only the recorder of the DNS comparison needs it.
-fetch_coredns() {
-  local version=1.8.4 folder new
-  folder=$cache/coredns-$version
+# CoreDNS with three of its plug-ins. Only the recorder of the DNS comparison needs it.
+build_coredns() {
+  local version folder
+  version=$(cd "$here/coredns" && go list -m -f '{{.Version}}' github.com/coredns/coredns)
+  folder=$cache/coredns-${version#v}
   if [[ ! -x $folder/coredns ]]; then
-    echo "fetching coredns $version" >&2
-    new=$(mktemp -d "$folder.XXXXXX")
-    if ! micromamba create -q -y --no-deps -p "$new/conda" -c conda-forge "coredns==$version" >&2; then
-      rm -rf "$new"
-      echo "coredns could not be fetched: install micromamba, or set KEELSON_TEST_COREDNS to the program" >&2
-      exit 1
-    fi
+    echo "building coredns ${version}" >&2
     mkdir -p "$folder"
-    mv "$new/conda/bin/coredns" "$folder/"
-    rm -rf "$new"
+    (cd "$here/coredns" && in_go "$folder" coredns .)
+    mv "$folder/coredns.new" "$folder/coredns"
   fi
   echo "$folder/coredns"
 }
@@ -268,7 +263,7 @@ build() {
     kube-testdata) build_kube_testdata ;;
     python) build_python ;;
     node-tools) build_node_tools ;;
-    coredns) fetch_coredns ;;
+    coredns) build_coredns ;;
     *) echo "unknown peer: $1" >&2; exit 2 ;;
   esac
 }

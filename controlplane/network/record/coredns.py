@@ -16,14 +16,15 @@ sys.dont_write_bytecode = True
 from api import Api, peer, until
 
 QUESTIONS = 10_000
-SERVER, UPSTREAM = ("127.0.0.1", 1053), ("127.0.0.1", 2053)
+# CoreDNS finds its own Service by the address that it listens on: the world's.
+SERVER, UPSTREAM = ("192.0.2.10", 1053), ("127.0.0.1", 2053)
 ZONE = "cluster.local"
 NAMESPACES = ["shop", "blog", "a-b"]
-A, NS, CNAME, SOA, PTR, MX, TXT, AAAA, SRV, HTTPS = 1, 2, 5, 6, 12, 15, 16, 28, 33, 65
+A, NS, CNAME, SOA, PTR, MX, TXT, AAAA, SRV, HTTPS, ANY = 1, 2, 5, 6, 12, 15, 16, 28, 33, 65, 255
 PORTS = [("http", "TCP", 80), ("https", "TCP", 443), ("dns", "UDP", 53), ("signal", "SCTP", 9)]
 # kubeadm's, without its cache.
 COREFILE = """.:1053 {{
-    bind 127.0.0.1
+    bind 192.0.2.10
     kubernetes cluster.local in-addr.arpa ip6.arpa {{
         kubeconfig {}
         pods insecure
@@ -43,18 +44,28 @@ def dashed(address):
 def cluster():
     """The objects, and the names that are worth asking for."""
     objects = [{"kind": "Namespace", "metadata": {"name": name}} for name in NAMESPACES + ["empty"]]
-    names, addresses = [], []
+    own = {"name": "kube-dns", "namespace": "kube-system"}
+    objects.append({"kind": "Service", "metadata": own, "spec": {"clusterIP": "10.96.0.10", "ports": [{"port": 53, "protocol": "UDP"}]}})
+    objects.append({
+        "kind": "EndpointSlice", "addressType": "IPv4", "endpoints": [{"addresses": [SERVER[0]]}],
+        "metadata": {**own, "labels": {"kubernetes.io/service-name": "kube-dns"}}, "ports": [{"port": SERVER[1], "protocol": "UDP"}],
+    })
+    names, addresses, namespaces = [], ["10.96.0.10", SERVER[0]], {}
     for number in range(1, 151):
         metadata = {"name": f"s{number}", "namespace": chance.choice(NAMESPACES)}
+        namespaces[number] = metadata["namespace"]
         name = f"s{number}.{metadata['namespace']}.svc.{ZONE}"
         names += [name] * 6 + [f"_{port}._{protocol}.{name}" for port, protocol in [("http", "tcp"), ("dns", "udp"), ("dns", "tcp"), ("signal", "sctp")]]
+        names += [f"{prefix}.{name}" for prefix in chance.sample(["http.tcp", "_._tcp", "_http._", "_._", "_tcp", "*", "a._http._tcp"], 2)]
         if number % 10 == 0:
-            target = ["www.example.test", "absent.example.test", chance.choice(names[:1]), "192.0.2.1", f"absent.shop.svc.{ZONE}"][number // 10 % 5]
+            inside = [f"s{other}.{namespaces[other]}.svc.{ZONE}" for other in (1, 3, number - 1, number - 10 or number, number)]
+            target = ["www.example.test", "absent.example.test", "192.0.2.1", f"absent.shop.svc.{ZONE}", *inside][number // 10 % 9]
             objects.append({"kind": "Service", "metadata": metadata, "spec": {"type": "ExternalName", "externalName": target}})
             continue
         families = chance.choice([["IPv4"]] * 3 + [["IPv6"], ["IPv4", "IPv6"]])
         ports = [("", "TCP", 80)] if number % 7 == 0 else chance.sample(PORTS, chance.randint(1, 3))
         is_headless = number % 3 == 0
+        ports = [] if number % 33 == 0 else ports
         ips = ["None"] if is_headless else [f"10.96.1.{number}" if family == "IPv4" else f"fd00:96::1:{number}" for family in families]
         spec = {
             "clusterIP": ips[0], "clusterIPs": ips, "ipFamilies": families, "selector": {"app": "none"},
@@ -81,7 +92,8 @@ def cluster():
     for namespace in NAMESPACES + ["empty", "absent"]:
         names += [f"{prefix}{namespace}.{kind}.{ZONE}" for prefix in ["", "absent.", "www.example.test."] for kind in ["svc", "pod"]] * 3
         names += [f"{dashed(address)}.{namespace}.pod.{ZONE}" for address in chance.sample(addresses, 20) + ["10.1.2"]]
-    names += [ZONE, f"svc.{ZONE}", f"pod.{ZONE}", f"dns-version.{ZONE}", f"other.{ZONE}", "www.example.test", "absent.example.test"] * 12
+        names += [f"{prefix}.10-244-0-7.{namespace}.pod.{ZONE}" for prefix in ["www", "_http._tcp", "a.b.c"]]
+    names += [ZONE, ZONE, ZONE, f"svc.{ZONE}", f"pod.{ZONE}", f"dns-version.{ZONE}", f"ns.dns.{ZONE}", f"other.{ZONE}", "www.example.test", "absent.example.test"] * 12
     return objects, names, addresses + ["10.96.9.9", "192.0.2.1", "2001:db8::1"] * 10
 
 
@@ -133,14 +145,14 @@ with Api() as api:
     lines = [{"coredns": subprocess.check_output([peer("coredns"), "-version"], text=True).split()[0]}]
     lines += [{"object": api.write(wanted)} for wanted in objects]
     serve_upstream()
-    api.start("coredns", "-conf", api.file("Corefile", COREFILE.format(api.kubeconfig)))
+    api.start("coredns", "-conf", api.file("Corefile", COREFILE.format(api.kubeconfig())))
     until("CoreDNS", lambda: ask(request(names[0], A), True)[3] & 15 == 0 and ask(request(f"absent.shop.svc.{ZONE}", A), True)[3] & 15 == 3)
     asked = set()
     while len(asked) < QUESTIONS:
         if chance.random() < 0.1:
             name, kind = ipaddress.ip_address(chance.choice(addresses)).reverse_pointer, PTR
         else:
-            name, kind = chance.choice(names), chance.choice([A] * 6 + [AAAA] * 4 + [SRV] * 4 + [CNAME, TXT, MX, HTTPS, SOA, NS])
+            name, kind = chance.choice(names), chance.choice([A] * 6 + [AAAA] * 4 + [SRV] * 4 + [CNAME, TXT, MX, HTTPS, SOA, NS, PTR, ANY])
         if chance.random() < 0.1:
             name = "".join(chance.choice([letter, letter.upper()]) for letter in name)
         question = request(name, kind, chance.choice([0, 1232])), chance.random() < 0.2

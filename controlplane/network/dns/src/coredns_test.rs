@@ -3,7 +3,7 @@
 //! `recorded/coredns.jsonl.gz` has the objects as a kube-apiserver stored them, and the responses of a real CoreDNS.
 //! `../record/README.md` says how to record it again. Times to live, the order of records and the SOA's data are not compared.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,7 +11,7 @@ use flate2::read::GzDecoder;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{Record, RecordType};
 use keelson_client::Event;
-use keelson_client::views::{EndpointSlice, NamespacedName, Object, PartialObjectMetadata, Service};
+use keelson_client::views::{EndpointSlice, Object, PartialObjectMetadata, Service};
 use serde_json::{Value, from_value};
 use tokio::net::UdpSocket;
 
@@ -24,6 +24,7 @@ use crate::zone::Zone;
 struct Summary {
     code: ResponseCode,
     is_authoritative: bool,
+    offers_recursion: bool,
     is_truncated: bool,
     /// Empty if it is truncated, since the choice of records is free.
     answers: Vec<String>,
@@ -56,77 +57,42 @@ async fn ten_thousand_questions_have_the_answers_of_coredns() {
             Outcome::Ignored => panic!("no response to {line}"),
         };
         let query = Message::from_vec(&request).unwrap().queries.remove(0);
-        let (name, kind) = (query.name.to_ascii().to_lowercase(), query.query_type);
-        let is_alias = match name.split('.').collect::<Vec<_>>()[..] {
-            [.., service, namespace, "svc", _, _, ""] => {
-                let service = responder
-                    .zone
-                    .read()
-                    .index
-                    .services
-                    .get(&NamespacedName::new(namespace, service))
-                    .cloned();
-                service.is_some_and(|service| &*service.spec.kind == "ExternalName")
-            }
-            _ => false,
-        };
+        let (name, kind) = (query.name.to_ascii(), query.query_type);
         let (theirs, ours) = (summary(&bytes(&line["response"])), summary(&ours));
-        match if theirs == ours { Some("equal") } else { difference(&name, kind, is_alias, &theirs, &ours) } {
+        match if theirs == ours { Some("equal") } else { difference(&name, kind, &theirs, &ours) } {
             Some(class) => *counts.entry(class).or_insert(0) += 1,
             None => unknown.push(format!("{name} {kind}\n  CoreDNS: {theirs:?}\n  ours:    {ours:?}")),
         }
     }
     assert!(unknown.is_empty(), "{} differ:\n{}", unknown.len(), unknown.join("\n"));
     let expected = [
-        ("equal", 8971),
-        ("SOA or TXT of an absent name", 518),
-        ("port of an ExternalName", 179),
-        ("alias without data", 149),
-        ("SRV weights", 101),
-        ("SRV of a pod", 61),
-        ("dns-version", 21),
+        ("equal", 0),
+        ("TXT of a name with others below it", 0),
+        ("another type of a fixed name", 0),
+        ("capitals in the zone's name", 0),
     ];
     assert_eq!(counts, BTreeMap::from(expected));
 }
 
-/// The name of a known difference; `docs/network.md` describes each. `is_alias`: the name is at or below an ExternalName Service.
-fn difference(
-    name: &str,
-    kind: RecordType,
-    is_alias: bool,
-    theirs: &Summary,
-    ours: &Summary,
-) -> Option<&'static str> {
-    let (is_absent, is_empty) =
-        (ours.code == ResponseCode::NXDomain, ours.answers.is_empty() && !ours.is_truncated);
-    let is_theirs_empty = theirs.code == ResponseCode::NoError && theirs.answers.is_empty();
-    let without_weights = |summary: &Summary| {
-        let without = |record: &String| {
-            let mut words: Vec<String> = record.split(' ').map(str::to_owned).collect();
-            words.remove(3);
-            words
-        };
-        (
-            summary.answers.iter().map(without).collect::<BTreeSet<_>>(),
-            summary.additionals.clone(),
-            summary.code,
-        )
-    };
-    Some(match kind {
-        RecordType::SOA | RecordType::TXT if is_absent && is_empty && is_theirs_empty => {
-            "SOA or TXT of an absent name"
+/// The name of a known fault of CoreDNS; `docs/network.md` describes each.
+fn difference(name: &str, kind: RecordType, theirs: &Summary, ours: &Summary) -> Option<&'static str> {
+    let lower = name.to_lowercase();
+    let labels: Vec<&str> = lower.strip_suffix("cluster.local.")?.split_terminator('.').collect();
+    let is_only_denied = theirs.code == ResponseCode::NXDomain
+        && ours.code == ResponseCode::NoError
+        && ours.answers.is_empty();
+    let has_capitals =
+        !name.ends_with("cluster.local.") && theirs.answers.is_empty() && ours.code == ResponseCode::NoError;
+    match (&labels[..], kind) {
+        ([] | ["svc" | "pod"] | [_, "svc" | "pod"], RecordType::TXT) if is_only_denied => {
+            Some("TXT of a name with others below it")
         }
-        _ if is_alias && name.starts_with('_') && is_absent => "port of an ExternalName",
-        _ if is_alias && is_theirs_empty && ours.answers.iter().any(|record| record.contains(" cname ")) => {
-            "alias without data"
+        ([], RecordType::NS) | (["ns", "dns"], _) if has_capitals => Some("capitals in the zone's name"),
+        (["dns-version"], _) | (["ns", "dns"], RecordType::TXT | RecordType::PTR) if is_only_denied => {
+            Some("another type of a fixed name")
         }
-        _ if name.starts_with("dns-version.") && kind != RecordType::TXT && is_empty && !is_absent => {
-            "dns-version"
-        }
-        RecordType::SRV if name.ends_with(".pod.cluster.local.") && is_empty && !is_absent => "SRV of a pod",
-        RecordType::SRV if without_weights(theirs) == without_weights(ours) => "SRV weights",
-        _ => return None,
-    })
+        _ => None,
+    }
 }
 
 fn summary(response: &[u8]) -> Summary {
@@ -146,6 +112,7 @@ fn summary(response: &[u8]) -> Summary {
     Summary {
         code: response.metadata.response_code,
         is_authoritative: response.metadata.authoritative,
+        offers_recursion: response.metadata.recursion_available,
         is_truncated,
         answers: shown(&response.answers),
         additionals: shown(&response.additionals),

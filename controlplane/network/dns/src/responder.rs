@@ -20,7 +20,7 @@ use crate::listen::UDP_BYTES_MAX;
 use crate::zone::{Answer, Zone};
 
 /// The longest chain of ExternalName Services that is followed.
-const ALIASES_MAX: usize = 8;
+const ALIASES_MAX: usize = 11;
 
 pub(crate) struct Responder {
     pub(crate) zone: RwLock<Zone>,
@@ -115,13 +115,17 @@ impl Responder {
                 Some(RData::CNAME(target)) if query.query_type != RecordType::CNAME => Some(target.0.clone()),
                 _ => None,
             };
+            if answer.records.is_empty() && !aliases.is_empty() {
+                break;
+            }
             aliases.append(&mut answer.records);
             match target {
                 Some(target) => query.name = target,
                 None => return (Answer { records: aliases, ..answer }, None),
             }
         }
-        (Answer::empty(ResponseCode::ServFail), None)
+        // The aliases lead to no record.
+        (zone.denial(ResponseCode::NoError), None)
     }
 
     fn complete(&self, pending: Pending, upstream: Answer) -> Vec<u8> {
@@ -240,13 +244,13 @@ mod tests {
     }
 
     #[test]
-    fn aliases_within_the_zone_are_followed_and_a_cycle_fails() {
+    fn aliases_within_the_zone_are_followed_and_a_cycle_is_empty() {
         let ask = |name| {
             let (response, _) = respond(&request(name, RecordType::A), Transport::Udp);
             shown(response.metadata.response_code, &response.answers)
         };
         assert_eq!(ask("inside.shop.svc.cluster.local."), "NoError web.shop.svc.cluster.local., 10.96.0.20");
-        assert_eq!(ask("cycle.shop.svc.cluster.local."), "ServFail");
+        assert_eq!(ask("cycle.shop.svc.cluster.local."), "NoError");
     }
 
     #[test]

@@ -3,12 +3,14 @@
 //! # Invariants
 //! - No IO and no clock.
 //! - A name that exists without the type asked for is NOERROR: after NXDOMAIN for AAAA, musl would not use the A record.
+//!
+//! Source: the plug-in `kubernetes` of CoreDNS, for all that the DNS schema of Kubernetes leaves open.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
 
 use hickory_proto::op::{Query, ResponseCode};
-use hickory_proto::rr::rdata::{CNAME, PTR, SOA, SRV, TXT};
+use hickory_proto::rr::rdata::{CNAME, NS, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use keelson_client::views::{NamespacedName, Service};
 
@@ -59,7 +61,23 @@ struct Host {
 enum Prefix<'a> {
     None,
     Endpoint(&'a str),
-    Port { name: &'a str, protocol: &'a str },
+    /// An empty name or protocol stands for all.
+    Port {
+        name: &'a str,
+        protocol: &'a str,
+    },
+}
+
+impl<'a> Prefix<'a> {
+    fn parse(labels: &[&'a str]) -> Option<Prefix<'a>> {
+        let bare = |label: &'a str| label.strip_prefix('_').unwrap_or(label);
+        match *labels {
+            [] | ["_", "_"] => Some(Prefix::None),
+            [endpoint] => Some(Prefix::Endpoint(endpoint)),
+            [name, protocol] => Some(Prefix::Port { name: bare(name), protocol: bare(protocol) }),
+            _ => None,
+        }
+    }
 }
 
 impl Zone {
@@ -78,13 +96,16 @@ impl Zone {
         }
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         let mut answer = Answer::empty(ResponseCode::NoError);
-        if self.fill(&labels, query, &mut answer).is_none() {
-            answer.code = ResponseCode::NXDomain;
-        }
-        if answer.records.is_empty() {
-            answer.authorities.extend(self.soa());
-        }
-        Some(answer)
+        Some(match self.fill(&labels, query, &mut answer) {
+            None => self.denial(ResponseCode::NXDomain),
+            Some(()) if answer.records.is_empty() => self.denial(ResponseCode::NoError),
+            Some(()) => answer,
+        })
+    }
+
+    /// An answer without records, with the SOA by which a client caches it.
+    pub(crate) fn denial(&self, code: ResponseCode) -> Answer {
+        Answer { authorities: self.soa().into_iter().collect(), ..Answer::empty(code) }
     }
 
     /// Adds the records of a name, given by its labels below the zone; none if the name does not exist.
@@ -92,27 +113,41 @@ impl Zone {
         let exists = |namespace: &str| self.index.namespaces.contains(namespace).then_some(());
         match *labels {
             [] if query.query_type == RecordType::SOA => answer.records.extend(self.soa()),
+            // A client that looks for the zone of a name finds it in the denial.
+            _ if query.query_type == RecordType::SOA => {}
+            [] if query.query_type == RecordType::NS => {
+                if let Some(service) = self.own_service() {
+                    let server = self.service_name(service, None)?;
+                    let glue =
+                        cluster_ips(service).map(|address| address_record(&server, address, TTL_CLUSTER_IP));
+                    answer.additionals.extend(glue);
+                    answer.records.push(Record::from_rdata(
+                        query.name.clone(),
+                        TTL_CLUSTER_IP,
+                        RData::NS(NS(server)),
+                    ));
+                }
+            }
+            ["ns", "dns"] => {
+                let addresses = self.own_service().into_iter().flat_map(cluster_ips);
+                let records = addresses.map(|address| address_record(&query.name, address, TTL_CLUSTER_IP));
+                answer.records.extend(records.filter(|record| record.record_type() == query.query_type));
+            }
             ["dns-version"] if query.query_type == RecordType::TXT => {
                 let version = RData::TXT(TXT::new(vec!["1.1.0".to_owned()]));
                 answer.records.push(Record::from_rdata(query.name.clone(), TTL_CLUSTER_IP, version));
             }
             [] | ["svc" | "pod" | "dns-version"] => {}
             [namespace, "svc" | "pod"] => exists(namespace)?,
-            [dashed, namespace, "pod"] => {
-                exists(namespace)?;
+            [ref prefix @ .., dashed, namespace, "pod"] => {
+                exists(namespace).and(Prefix::parse(prefix))?;
                 let address = dashed.replace('-', ".").parse().or_else(|_| dashed.replace('-', ":").parse());
-                let record = address_record(&query.name, address.ok()?, TTL);
-                answer.records.extend(Some(record).filter(|record| record.record_type() == query.query_type));
+                let host = Host { address: address.ok()?, label: None, ports: vec![0] };
+                let target = self.name_below([dashed, namespace, "pod"]);
+                fill_hosts(&[host], |_| TTL, |_| target.clone(), query, answer)?;
             }
             [ref prefix @ .., service, namespace, "svc"] => {
-                let prefix = match *prefix {
-                    [] => Prefix::None,
-                    [endpoint] => Prefix::Endpoint(endpoint),
-                    [name, protocol] => {
-                        Prefix::Port { name: name.strip_prefix('_')?, protocol: protocol.strip_prefix('_')? }
-                    }
-                    _ => return None,
-                };
+                let prefix = Prefix::parse(prefix)?;
                 let service = self.index.services.get(&NamespacedName::new(namespace, service))?;
                 self.fill_service(service, prefix, query, answer)?;
             }
@@ -128,46 +163,28 @@ impl Zone {
         query: &Query,
         answer: &mut Answer,
     ) -> Option<()> {
-        let record = |data| Record::from_rdata(query.name.clone(), TTL, data);
         if &*service.spec.kind == "ExternalName" {
             let target = &service.spec.external_name;
             if !matches!(prefix, Prefix::None) || target.parse::<IpAddr>().is_ok() {
                 return None;
             }
             let target = name(target.split('.').filter(|label| !label.is_empty()))?;
-            answer.records.push(record(RData::CNAME(CNAME(target))));
+            if matches!(query.query_type, RecordType::A | RecordType::AAAA | RecordType::CNAME) {
+                answer.records.push(Record::from_rdata(query.name.clone(), TTL, RData::CNAME(CNAME(target))));
+            }
             return Some(());
         }
         let hosts = self.hosts(service, prefix);
         let ttl = |host: &Host| if host.label.is_some() { TTL } else { TTL_CLUSTER_IP };
-        if query.query_type == RecordType::SRV {
-            let mut targets = Vec::new();
-            let (mut seen_ports, mut seen_hosts) = (HashSet::new(), HashSet::new());
-            for host in hosts.iter().filter(|host| !host.ports.is_empty()) {
-                let target = self.service_name(service, host.label.as_deref())?;
-                let ports = host.ports.iter().filter(|port| seen_ports.insert((&host.label, **port)));
-                targets.extend(ports.map(|port| (*port, target.clone())));
-                if seen_hosts.insert((&host.label, host.address)) {
-                    answer.additionals.push(address_record(&target, host.address, ttl(host)));
-                }
-            }
-            let weight = u16::try_from(100 / targets.len().max(1)).unwrap_or(1).max(1);
-            let srv = |(port, target)| record(RData::SRV(SRV::new(0, weight, port, target)));
-            answer.records.extend(targets.into_iter().map(srv));
-        } else {
-            let mut seen = HashSet::new();
-            let distinct = hosts.iter().filter(|host| seen.insert(host.address));
-            let records = distinct.map(|host| address_record(&query.name, host.address, ttl(host)));
-            answer.records.extend(records.filter(|record| record.record_type() == query.query_type));
-        }
-        (!hosts.is_empty()).then_some(())
+        fill_hosts(&hosts, ttl, |host| self.service_name(service, host.label.as_deref()), query, answer)
     }
 
     /// The ClusterIPs of a Service, or its endpoints if it is headless or the name is an endpoint's.
     fn hosts(&self, service: &Service, prefix: Prefix) -> Vec<Host> {
         let is_wanted = |its_name: &str, its_protocol: &str| match prefix {
             Prefix::Port { name, protocol } => {
-                name == its_name && protocol.eq_ignore_ascii_case(its_protocol)
+                (name.is_empty() || name == its_name)
+                    && (protocol.is_empty() || protocol.eq_ignore_ascii_case(its_protocol))
             }
             Prefix::None | Prefix::Endpoint(_) => true,
         };
@@ -205,25 +222,24 @@ impl Zone {
         }
         let network = query.name.parse_arpa_name().ok()?;
         let address = (network.prefix_len() == network.max_prefix_len()).then(|| network.addr())?;
-        let mut names = Vec::new();
-        for service in self.index.services_at(address) {
-            let label = match cluster_ips(service).any(|own| own == address) {
-                true => None,
-                false => {
-                    let key = service.metadata.key();
-                    self.index
-                        .backends(&key)
-                        .find(|backend| backend.address == address)
-                        .map(|found| found.label())
-                }
-            };
-            names.extend(self.service_name(service, label.as_deref()));
+        let owner =
+            self.index.services_at(address).find(|service| cluster_ips(service).any(|own| own == address));
+        let mut names = Vec::from_iter(owner.and_then(|service| self.service_name(service, None)));
+        for service in self.index.services_at(address).filter(|_| owner.is_none()) {
+            let key = service.metadata.key();
+            let backends = self.index.backends(&key).filter(|backend| backend.address == address);
+            names.extend(backends.filter_map(|backend| self.service_name(service, Some(&backend.label()))));
         }
         names.sort();
         names.dedup();
         let record = |target| Record::from_rdata(query.name.clone(), TTL, RData::PTR(PTR(target)));
         let records: Vec<Record> = names.into_iter().map(record).collect();
         (!records.is_empty()).then(|| Answer { records, ..Answer::empty(ResponseCode::NoError) })
+    }
+
+    /// The Service that stands for the zone's name servers.
+    fn own_service(&self) -> Option<&Service> {
+        self.index.services.get(&NamespacedName::new("kube-system", "kube-dns")).map(|service| &**service)
     }
 
     fn service_name(&self, service: &Service, endpoint: Option<&str>) -> Option<Name> {
@@ -240,6 +256,38 @@ impl Zone {
         let soa = SOA::new(server, mailbox, self.serial, 7200, 1800, 86400, TTL);
         Some(Record::from_rdata(self.name_below([])?, TTL, RData::SOA(soa)))
     }
+}
+
+/// Adds the address or SRV records of hosts; none if there is no host. `target` gives a host's own name.
+fn fill_hosts(
+    hosts: &[Host],
+    ttl: impl Fn(&Host) -> u32,
+    target: impl Fn(&Host) -> Option<Name>,
+    query: &Query,
+    answer: &mut Answer,
+) -> Option<()> {
+    if query.query_type == RecordType::SRV {
+        // Each address and port has a share, though the two families of a target make one record.
+        let shares: usize = hosts.iter().map(|host| host.ports.len().max(1)).sum();
+        let weight = u16::try_from(100 / shares.max(1)).unwrap_or(1).max(1);
+        let (mut seen_ports, mut seen_hosts) = (HashSet::new(), HashSet::new());
+        for host in hosts.iter().filter(|host| !host.ports.is_empty()) {
+            let target = target(host)?;
+            for &port in host.ports.iter().filter(|port| seen_ports.insert((&host.label, **port))) {
+                let data = RData::SRV(SRV::new(0, weight, port, target.clone()));
+                answer.records.push(Record::from_rdata(query.name.clone(), TTL, data));
+            }
+            if seen_hosts.insert((&host.label, host.address)) {
+                answer.additionals.push(address_record(&target, host.address, ttl(host)));
+            }
+        }
+    } else {
+        let mut seen = HashSet::new();
+        let distinct = hosts.iter().filter(|host| seen.insert(host.address));
+        let records = distinct.map(|host| address_record(&query.name, host.address, ttl(host)));
+        answer.records.extend(records.filter(|record| record.record_type() == query.query_type));
+    }
+    (!hosts.is_empty()).then_some(())
 }
 
 /// A name from its labels; none if one of them, or the whole, is too long.
@@ -280,11 +328,11 @@ mod tests {
             ("_http._tcp.web.shop.svc.Z", SRV, "NoError 0 100 80 web.shop.svc.Z"),
             ("_http._udp.web.shop.svc.Z", SRV, "NXDomain"),
             ("web.shop.svc.Z", SRV, "NoError 0 50 80 web.shop.svc.Z, 0 50 443 web.shop.svc.Z"),
-            ("both.shop.svc.Z", SRV, "NoError 0 100 80 both.shop.svc.Z"),
+            ("both.shop.svc.Z", SRV, "NoError 0 50 80 both.shop.svc.Z"),
             (
                 "_sql._tcp.db.shop.svc.Z",
                 SRV,
-                "NoError 0 50 5432 db-0.db.shop.svc.Z, 0 50 5432 10-244-0-6.db.shop.svc.Z",
+                "NoError 0 33 5432 db-0.db.shop.svc.Z, 0 33 5432 10-244-0-6.db.shop.svc.Z",
             ),
             ("outside.shop.svc.Z", A, "NoError www.example.test."),
             ("address.shop.svc.Z", A, "NXDomain"),
