@@ -1,8 +1,8 @@
 //! The Service `kube-dns` of the agents' built-in DNS: it reserves the address, and lets foreign service proxies find the agents.
 //!
 //! # Invariants
-//! - It is created once a Node announces the built-in DNS, and not again after a deletion until the next start: the address is then
-//!   free for the Service of another DNS.
+//! - It is created once two Nodes announce the built-in DNS, and not again after a deletion until the next start. Otherwise the name
+//!   and the address are free for the Service of another DNS.
 //! - Its EndpointSlice exists only while the Service is ours and has no selector, so CoreDNS's manifests can be applied over it.
 //! - The wanted slice follows from the Nodes alone, so all servers keep it side by side without a leader.
 //!
@@ -139,7 +139,7 @@ fn next_step(
     let port = match (servers.first(), service) {
         (Some((_, _, first)), Some(service)) if is_ours(service) => first.port(),
         _ if slice.is_some() => return Some(Step::DeleteSlice),
-        (Some(_), None) => return Some(Step::CreateService),
+        (_, None) if servers.len() > 1 => return Some(Step::CreateService),
         _ => return None,
     };
     let endpoints = servers.iter().filter(|(_, _, endpoint)| endpoint.port() == port).take(ENDPOINTS_MAX).map(
@@ -191,7 +191,7 @@ mod tests {
     fn the_slice_follows_the_nodes_until_the_service_gets_a_selector() {
         let nodes =
             [node(1, "10.96.0.10", "False"), node(2, "10.96.0.10", "True"), node(3, "10.96.0.53", "True")];
-        assert_eq!(next_step(ADDRESS, &nodes[2..], None, None), None);
+        assert_eq!(next_step(ADDRESS, &nodes[1..], None, None), None);
         assert_eq!(next_step(ADDRESS, &nodes, None, None), Some(Step::CreateService));
 
         let mut object = service(ADDRESS);

@@ -17,5 +17,6 @@ mod network;
 mod port;
 mod probes;
 mod runtime;
+mod servers;
 mod stories;
 mod volumes;

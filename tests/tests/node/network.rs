@@ -72,6 +72,22 @@ fn pods_reach_each_other_by_address_service_name_node_port_and_host_port() {
 }
 
 #[test]
+fn a_cluster_of_one_node_leaves_the_name_and_the_address_of_kube_dns_to_its_user() {
+    let (api, namespace) = (&shared().api, shared().namespace());
+    namespace.run(&pod("client", "exec idle"));
+    let services = "/api/v1/namespaces/kube-system/services";
+    let spec = json!({"clusterIP": "10.96.0.10", "selector": {"app": "dns"}, "ports": [{"port": 53, "protocol": "UDP"}]});
+    api.create(services, &json!({"metadata": {"name": "kube-dns"}, "spec": spec}));
+    // The agent answers until a pod behind the Service is ready.
+    namespace.exec_until(
+        "client",
+        "nslookup -type=a kube-dns.kube-system.svc.cluster.local | grep -c 10.96.0.10$",
+        "2",
+    );
+    api.delete(&format!("{services}/kube-dns"));
+}
+
+#[test]
 fn the_first_command_of_a_pod_reaches_the_api_through_kubernetes() {
     let namespace = shared().namespace();
     // busybox has no TLS that the server accepts. A TLS record with garbage gets an alert, whose first byte is 21.
