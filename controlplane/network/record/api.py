@@ -44,21 +44,15 @@ class Api(contextlib.ExitStack):
         if "KEELSON_WORLD" not in os.environ:
             sys.exit("run this inside tests/node/world")
         self.folder = self.enter_context(tempfile.TemporaryDirectory())
-        key, tokens = f"{self.folder}/key", self.file("tokens", "secret,admin,1,system:masters\n")
+        key, tokens = f"{self.folder}/key", self.file("tokens", "secret,admin,1,system:masters\nlimited,limited,2\n")
         subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
         self.start("etcd", f"--data-dir={self.folder}/etcd", "--unsafe-no-fsync")
         self.start(
             "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--cert-dir={self.folder}", f"--token-auth-file={tokens}",
-            "--bind-address=127.0.0.1", "--advertise-address=192.0.2.10", "--endpoint-reconciler-type=none",
+            "--bind-address=127.0.0.1", "--advertise-address=192.0.2.10", "--endpoint-reconciler-type=none", "--authorization-mode=RBAC",
             "--service-cluster-ip-range=10.96.0.0/12,fd00:96::/108", "--service-account-issuer=https://test",
             f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
         )
-        self.kubeconfig = self.file("kubeconfig", json.dumps({
-            "apiVersion": "v1", "kind": "Config", "current-context": "test",
-            "clusters": [{"name": "test", "cluster": {"server": URL, "insecure-skip-tls-verify": True}}],
-            "users": [{"name": "test", "user": {"token": "secret"}}],
-            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-        }))
         until("the API server", lambda: self.call("GET", "/api/v1/namespaces/default/services/kubernetes"))
         return self
 
@@ -66,6 +60,15 @@ class Api(contextlib.ExitStack):
         with open(f"{self.folder}/{name}", "w") as file:
             file.write(text)
         return file.name
+
+    def kubeconfig(self, token="secret"):
+        """The token `limited` is that of a user of this name, without rights."""
+        return self.file(f"{token}.conf", json.dumps({
+            "apiVersion": "v1", "kind": "Config", "current-context": "test",
+            "clusters": [{"name": "test", "cluster": {"server": URL, "insecure-skip-tls-verify": True}}],
+            "users": [{"name": "test", "user": {"token": token}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        }))
 
     def start(self, name, *arguments):
         log = self.enter_context(open(f"{self.folder}/{name}.log", "w+"))
@@ -78,6 +81,7 @@ class Api(contextlib.ExitStack):
             sys.stderr.writelines(log.readlines()[-15:] if failure else [])
 
         self.push(end)
+        return process
 
     def call(self, method, path, body=None):
         """None for 404."""

@@ -209,6 +209,10 @@ impl Dataplane {
             });
         }
         self.sync_services(&node, !is_new && self.depth == Depth::Everything)?;
+        if self.has_proxy() {
+            // The rules have loaded conntrack's module.
+            self.changes.set_conntrack_timeouts()?;
+        }
         self.sync_nodes(&node, own)?;
         let has_pods = self.sync_pods(&host)?;
 

@@ -152,10 +152,18 @@ impl Network {
         // So that the first pods get the MTU of the paths to other nodes.
         tokio::select! {
             () = nodes.synced() => {}
+            () = self.await_refusal_of_nodes() => {}
             () = self.clock.sleep(REQUEST_TIME_MAX) => {}
         }
         subscriptions.push(nodes);
         subscriptions
+    }
+
+    /// Returns only if this node may not list Nodes.
+    async fn await_refusal_of_nodes(&self) {
+        if !self.client.list_metadata("/api/v1/nodes?limit=1").await.is_err_and(|error| error.code == 403) {
+            std::future::pending().await
+        }
     }
 
     async fn keep(

@@ -41,6 +41,7 @@ fn restore_kernel(paths: &Paths) -> Result<(), Error> {
     remove_links_and_routes(&routing)
         .and(remove_rules())
         .and(changes.set_addresses(&[], &routing))
+        .and(changes.restore_conntrack_timeouts())
         .and(changes.restore_forwarding(&routing))
 }
 

@@ -17,6 +17,11 @@ use crate::ip::Family;
 use crate::netlink::route::{LOOPBACK, Routing};
 
 const FILE: &str = "changes.json";
+/// Timeouts of conntrack in seconds: the setting, the kernel's default, and kube-proxy's.
+const TIMEOUTS: [[&str; 3]; 2] = [
+    ["netfilter/nf_conntrack_tcp_timeout_established", "432000", "86400"],
+    ["netfilter/nf_conntrack_tcp_timeout_close_wait", "60", "3600"],
+];
 
 pub(crate) struct Changes {
     path: PathBuf,
@@ -32,6 +37,9 @@ struct Record {
     /// The bridges that existed before we turned forwarding on.
     bridges: Vec<String>,
     addresses: Vec<IpAddr>,
+    /// The settings of [`TIMEOUTS`] that we have changed.
+    #[serde(default)]
+    timeouts: Vec<String>,
 }
 
 impl Changes {
@@ -76,6 +84,35 @@ impl Changes {
         }
         advertised.iter().try_for_each(|name| sysctl::write(name, "2"))?;
         sysctl::write(switch, "1")
+    }
+
+    /// Sets kube-proxy's timeouts once, where the operator has left the kernel's. A half-closed connection then outlasts a minute.
+    pub(crate) fn set_conntrack_timeouts(&mut self) -> Result<(), Error> {
+        for [name, default, wanted] in TIMEOUTS {
+            if !self.record.timeouts.iter().any(|known| known == name)
+                && sysctl::read(name).as_deref() == Some(default)
+            {
+                self.record.timeouts.push(name.to_owned());
+                self.save()?;
+                if let Err(error) = sysctl::write(name, wanted) {
+                    tracing::info!(%error, "keeping the kernel's timeout of tracked connections");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores the timeouts that still have our value.
+    pub(crate) fn restore_conntrack_timeouts(&mut self) -> Result<(), Error> {
+        for [name, default, wanted] in TIMEOUTS {
+            if self.record.timeouts.iter().any(|known| known == name)
+                && sysctl::read(name).as_deref() == Some(wanted)
+            {
+                sysctl::write(name, default)?;
+            }
+        }
+        self.record.timeouts.clear();
+        self.save()
     }
 
     /// Makes `wanted` the only addresses that we have added to `lo`.

@@ -23,6 +23,10 @@ struct State {
     watches: Vec<Watch>,
     /// Each as `object reason`.
     events: Vec<String>,
+    /// Whether a node may read only its own Node.
+    hides_nodes: bool,
+    /// Whether new watches of EndpointSlices are refused.
+    hides_slices: bool,
 }
 
 struct Watch {
@@ -76,12 +80,28 @@ impl Server {
         }
     }
 
+    pub(super) fn hide_nodes(&self) {
+        self.0.lock().hides_nodes = true;
+    }
+
+    pub(super) fn hide_slices(&self) {
+        self.0.lock().hides_slices = true;
+    }
+
     pub(super) fn events(&self) -> Vec<String> {
         self.0.lock().events.clone()
     }
 }
 
 impl State {
+    fn hides(&self, resource: &str, query: &str) -> bool {
+        match resource {
+            "nodes" => self.hides_nodes && !query.contains("metadata.name"),
+            "endpointslices" => self.hides_slices,
+            _ => false,
+        }
+    }
+
     fn write(&mut self, kind: &str, mut object: Value) {
         self.revision += 1;
         object["metadata"]["resourceVersion"] = self.revision.to_string().into();
@@ -117,6 +137,7 @@ impl Api for Connection {
     async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let Connection(server, node) = self;
         let last = request.uri().path().rsplit('/').next().unwrap();
+        let query = request.uri().query().unwrap_or_default();
         let mut body: Value = serde_json::from_slice(request.body()).unwrap_or_default();
         if request.uri().path().contains("/events") {
             let (about, reason) = (&body["involvedObject"]["name"], &body["reason"]);
@@ -132,13 +153,12 @@ impl Api for Connection {
             });
         } else if last == "servicecidrs" {
             body = json!({ "items": [{ "spec": { "cidrs": ["10.96.0.0/12", "fd00:96::/108"] } }] });
+        } else if server.0.lock().hides(last, query) {
+            return Ok(Response::builder().status(403).body(Body::Full(Bytes::new())).unwrap());
+        } else if !query.contains("watch=") {
+            body = json!({ "items": [] });
         } else {
-            let name = request
-                .uri()
-                .query()
-                .unwrap()
-                .split_once("metadata.name%3D")
-                .map(|(_, name)| name.to_owned());
+            let name = query.split_once("metadata.name%3D").map(|(_, name)| name.to_owned());
             let (lines, stream) = mpsc::unbounded();
             let mut watch = Watch { node: node.clone(), resource: last.to_owned(), name, lines, held: None };
             let mut state = server.0.lock();

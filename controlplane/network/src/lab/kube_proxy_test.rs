@@ -1,6 +1,6 @@
 //! The service proxy beside kube-proxy: the same objects and the same probes on two equal sites.
 //!
-//! `recorded/kube-proxy.jsonl` is for the objects as a kube-apiserver stores them, and the answers behind a real kube-proxy in
+//! `recorded/kube-proxy.jsonl` has the objects as a kube-apiserver stored them, and the answers behind a real kube-proxy in
 //! nftables mode. `record/README.md` says how to record it.
 
 use std::io::Read;
@@ -35,7 +35,6 @@ struct Side {
 }
 
 #[test]
-#[ignore = "recorded/kube-proxy.jsonl has not been recorded yet"]
 fn every_feature_of_a_service_has_the_answers_of_kube_proxy() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let path = folder.join("recorded/kube-proxy.jsonl");
@@ -104,6 +103,8 @@ fn scenario(side: &mut Side) {
     choice_of_endpoints(side);
     connections(side);
     proxy_health(side);
+    conntrack(side);
+    order(side);
 }
 
 fn selection(side: &mut Side) {
@@ -223,6 +224,34 @@ fn proxy_health(side: &mut Side) {
     for path in ["/healthz", "/livez"] {
         side.get("proxy health, scaling down", 10_256, path);
     }
+}
+
+fn conntrack(side: &mut Side) {
+    for name in ["timeout_established", "timeout_close_wait", "be_liberal"] {
+        side.check(&format!("conntrack settings: nf_conntrack_tcp_{name}"), |side, _| {
+            let read = || fs::read_to_string(format!("/proc/sys/net/netfilter/nf_conntrack_tcp_{name}"));
+            side.machines[0].lab.node.enter(read).unwrap().trim().to_owned()
+        });
+    }
+    side.apply([service(80, Value::Null), slice(80, &[A])]);
+    side.check("INVALID packets: a connection after a segment outside its window", |side, _| {
+        let stream = side.pods["client"].enter(|| TcpStream::connect("10.96.0.80:80")).unwrap();
+        let before = ask_on(&stream);
+        send_stray_segment(&side.pods["a"], stream.local_addr().unwrap());
+        [before, ask_on(&stream), ask_on(&stream)].join(", ")
+    });
+}
+
+/// The proxy starts again, and gets the Services and no EndpointSlices.
+fn order(side: &mut Side) {
+    if side.recorder.is_some() {
+        side.call_recorder(&"restart without EndpointSlices".into());
+    } else {
+        side.site.api.hide_slices();
+        side.site.launch(&mut side.machines[0]);
+        pause(SILENCE * 3);
+    }
+    side.probe("order", &["client", "outside"], &["10.96.0.80:80", "192.0.2.10:30030"]);
 }
 
 fn choice_of_endpoints(side: &mut Side) {
@@ -437,6 +466,21 @@ fn http(port: u16, path: &str) -> io::Result<String> {
     let fields: Vec<String> =
         names.iter().filter_map(|name| Some(format!("{name}={}", body.pointer(name)?))).collect();
     Ok(format!("{status}; {}; {}", Vec::from_iter(headers).join(", "), fields.join(" ")))
+}
+
+/// Sends a segment from port 8080 of the pod `a`, with sequence numbers that its connection is unlikely to be near.
+fn send_stray_segment(a: &Namespace, client: SocketAddr) {
+    let SocketAddr::V4(to) = client else { panic!("{client} is not IPv4") };
+    let mut words = [8080, to.port(), 0, 1, 0, 1, 0x5018, 1000, 0, 0, 0x2121];
+    let addresses = [A.parse::<Ipv4Addr>().unwrap(), *to.ip()].map(u32::from);
+    let pseudo_header =
+        addresses.iter().map(|address| (address >> 16) + (address & 0xffff)).sum::<u32>() + 6 + 22;
+    let sum = pseudo_header + words.iter().copied().map(u32::from).sum::<u32>();
+    words[8] = !((sum % 0xffff) as u16);
+    let socket = a.enter(|| Socket::new(Domain::IPV4, Type::from(libc::SOCK_RAW), Some(6.into()))).unwrap();
+    socket
+        .send_to(words.map(u16::to_be_bytes).as_flattened(), &SocketAddrV4::new(*to.ip(), 0).into())
+        .unwrap();
 }
 
 /// The source and the port with which an INIT chunk arrives. Raw sockets need no SCTP in the kernel.

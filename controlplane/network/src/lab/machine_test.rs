@@ -31,6 +31,7 @@ fn snapshot() -> String {
         .map(|name| format!("ipv4/{name}"))
         .into_iter()
         .chain(["all/forwarding", "wire/accept_ra"].map(|name| format!("ipv6/conf/{name}")))
+        .chain(["established", "close_wait"].map(|name| format!("netfilter/nf_conntrack_tcp_timeout_{name}")))
         .map(|name| format!("{name} {}", fs::read_to_string(format!("/proc/sys/net/{name}")).unwrap()));
     let listed = ip("address show\nroute show table main\nroute show table all proto 107");
     let links = ip("link show").lines().count();
@@ -64,6 +65,7 @@ fn teardown_leaves_the_machine_as_it_was() {
     );
     fs::write("/proc/sys/net/ipv4/conf/wire/forwarding", "1").unwrap();
     fs::write("/proc/sys/net/ipv4/conf/all/accept_redirects", "0").unwrap();
+    fs::write("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established", "7200").unwrap();
     let paths = lab.options.paths.clone();
     fs::create_dir(&paths.cni_bin_dir).and(fs::write(paths.cni_bin_dir.join("bridge"), "")).unwrap();
     let before = snapshot();
@@ -75,7 +77,9 @@ fn teardown_leaves_the_machine_as_it_was() {
     let _a = lab.pod_with_ports("a", json!([{ "hostPort": 81, "containerPort": 8080 }]));
     lab.start();
     let running = snapshot();
-    assert!(running.contains("wire/accept_ra 2"), "{running}");
+    for setting in ["wire/accept_ra 2", "established 7200", "close_wait 3600"] {
+        assert!(running.contains(setting), "{running}");
+    }
     teardown(&Paths { state_dir: paths.state_dir.join("unused"), ..paths.clone() }).unwrap();
     let stale = paths.state_dir.with_file_name("stale");
     fs::create_dir(&stale).unwrap();

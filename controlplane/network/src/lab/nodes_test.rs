@@ -272,6 +272,17 @@ fn a_node_without_annotations_gets_no_route_and_a_bad_one_an_event() {
 }
 
 #[test]
+fn a_node_that_may_not_list_nodes_serves_its_pods_and_services() {
+    let Some(site) = Site::new() else { return };
+    site.api.hide_nodes();
+    let [n0] = site.started([Place::Near]);
+    let (client, _server) = (n0.pod("client"), n0.pod("server"));
+    serve_web(&site, "10.244.0.2", Value::Null);
+    await_answer(&client, WEB, "server 10.244.0.1");
+    assert_eq!(site.api.events(), [""; 0]);
+}
+
+#[test]
 fn network_trap_12_a_pod_waits_until_every_ready_node_has_taken_its_endpoint_out() {
     let Some(site) = Site::new() else { return };
     let [n0, n1, mut n2] = site.started([Place::Near, Place::Near, Place::Far]);

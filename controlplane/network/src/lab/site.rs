@@ -170,6 +170,12 @@ impl Site {
 
     /// Starts the agent, or starts it again, and waits for its first sync.
     pub(super) fn start(&self, machine: &mut Machine) {
+        let readiness = self.launch(machine);
+        until("the agent's first sync", || readiness.borrow().is_ok());
+    }
+
+    /// The same without the wait.
+    pub(super) fn launch(&self, machine: &mut Machine) -> watch::Receiver<Result<(), String>> {
         machine.agent = None;
         let (client, options) =
             (self.api.client(&machine.lab.options.node_name), machine.lab.options.clone());
@@ -185,8 +191,8 @@ impl Site {
         });
         let (readiness, cluster) = (network.readiness(), network.cluster());
         runtime.spawn(network.run());
-        until("the agent's first sync", || readiness.borrow().is_ok());
         machine.agent = Some((runtime, cluster));
+        readiness
     }
 }
 
