@@ -135,7 +135,7 @@ fn run_worker(joining: &Joining, lifetime: Option<Duration>, arguments: &[String
         }
         tokio::select! {
             ended = agent::run_until_stopped(&joined.options, &matches) => ended.map_err(of_agent),
-            () = joined.keep_renewing() => Ok(()),
+            () = joined.keep_renewing(&joining.token) => Ok(()),
         }
     };
     agent::block_on(&given.logging, work, |()| lifecycle::finish())

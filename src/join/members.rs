@@ -5,7 +5,6 @@
 //! - A member that has served is never admitted again under its ID, because it would have forgotten its votes.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -87,9 +86,14 @@ impl Servers for Members {
         }
     }
 
-    fn addresses(&self) -> Vec<IpAddr> {
-        let urls = self.state.consensus.members().members.into_iter().flat_map(|member| member.peer_urls);
-        urls.filter_map(|url| Url::parse(&url).ok()?.host().parse().ok()).collect()
+    fn hosts(&self) -> Vec<String> {
+        let mut hosts = Vec::new();
+        for member in members::list(&self.state) {
+            let urls = member.peer_ur_ls.iter().filter_map(|url| Url::parse(url).ok());
+            hosts.extend(urls.map(|url| url.host().to_owned()));
+            hosts.push(member.name);
+        }
+        hosts
     }
 
     fn authorities(&self) -> Result<BTreeMap<String, String>, String> {

@@ -8,10 +8,11 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use clap::ArgMatches;
 use keelson_agent::{Options, RuntimeOptions};
-use keelson_join::{Error, Standing, Worker, WorkerRecord};
+use keelson_join::{Error, Standing, Token, Worker, WorkerRecord};
 
 use super::{Joining, of_agent};
 use crate::config::agent;
+use crate::lifecycle;
 
 /// The ports for the loopback balancer. The first is the one that pods in the host's network can be configured with; a server on
 /// the same machine has it.
@@ -56,20 +57,7 @@ pub(crate) async fn join(
         }
         node.clone_from(&record.node);
     }
-    let request = async || {
-        let deadline = clock.uptime().saturating_add(joining.timeout);
-        let found = keelson_join::discover(&joining.token, deadline, &clock).await?;
-        let record = worker.join(&found, &node, deadline, &*clock).await?;
-        tracing::info!(node = record.node, "joined the cluster");
-        Ok::<_, Error>(record)
-    };
-    let record = match standing {
-        Standing::Joined(record) => record,
-        Standing::New => request().await?,
-        Standing::Expired(_, end) => request().await.map_err(|error| {
-            Error::new(format!("the node's certificate expired at {end}, and {error}"), error.remedy())
-        })?,
-    };
+    let record = worker.join(&joining.token, &node, joining.timeout, &clock).await?;
     let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
     let port = BALANCER_PORTS.clone().find(is_free).unwrap_or(BALANCER_PORTS.start);
     worker.prepare(&record, &format!("127.0.0.1:{port}"))?;
@@ -86,10 +74,16 @@ pub(crate) async fn join(
 }
 
 impl Joined {
-    /// Renews the certificates; never returns.
-    pub(crate) async fn keep_renewing(&self) {
+    /// Renews the certificates when they are due, and looks at them at each SIGHUP; never returns.
+    pub(crate) async fn keep_renewing(&self, token: &Token) {
         let addresses = self.has_generated_certificate.then_some(self.options.node_ips.as_slice());
-        self.worker.keep_renewing(&self.record, addresses, &super::clock()).await;
+        let (mut hangups, clock) = (lifecycle::reload_requests(), super::clock());
+        loop {
+            tokio::select! {
+                () = self.worker.keep_renewing((&self.record, token), addresses, &clock) => {}
+                _ = hangups.changed() => {}
+            }
+        }
     }
 }
 

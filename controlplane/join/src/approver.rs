@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a server's | its token is a valid server token with a use left, and the store has added the member |
 //! | a node's first client certificate | its token is a valid worker token with a use left, and the name is no server's, no Ready node's and not just given to another machine |
-//! | a node's serving certificate | the node asks itself, for its name and the addresses of its Node, and none is an API server's |
+//! | a node's serving certificate | the node asks itself, for its name and the addresses of its Node, and none is an API server's or another Node's |
 //!
 //! Upstream's approver renews client certificates, and its signer signs for nodes.
 //!
@@ -23,7 +23,7 @@ use base64::prelude::BASE64_STANDARD;
 use futures::future;
 use http::Uri;
 use keelson_client::{
-    ApiError, Client, Clock, Event, IgnoreNotFound as _, Informers, Resource, Selection, WorkQueue,
+    ApiError, Client, Clock, Event, IgnoreNotFound as _, Informers, Resource, Selection, Timestamp, WorkQueue,
 };
 use keelson_kinds::csr::CertificateRequest;
 use serde_json::{Value, json};
@@ -38,6 +38,8 @@ const WORKERS: usize = 5;
 /// The time until a pending request is looked at again: of a machine that joins, and for a serving certificate.
 const RETRY_JOIN: Duration = Duration::from_secs(1);
 const RETRY_SERVING: Duration = Duration::from_secs(30);
+/// The time after which a kubelet has given up a request, and sends another.
+const SERVING_ABANDONED_AFTER: Duration = Duration::from_secs(15 * 60);
 
 /// A server that the store is to add.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,8 +75,8 @@ pub trait Servers: Send + Sync {
     /// Makes a candidate a learner of the store, unless it is one; returns the cluster's ID.
     async fn add(&self, candidate: &Candidate) -> Result<u64, Refusal>;
 
-    /// The addresses of all members, running or not.
-    fn addresses(&self) -> Vec<IpAddr>;
+    /// The names and addresses of all members, running or not.
+    fn hosts(&self) -> Vec<String>;
 
     /// The certificates and keys of the CAs, by file name.
     ///
@@ -178,7 +180,11 @@ impl Approver {
                 Ok(())
             }
             Err(Refusal::Pending(why)) => {
-                self.queue.add_after(Work::Request(name), retry);
+                let created = request["metadata"]["creationTimestamp"].as_str().and_then(Timestamp::parse);
+                let is_old = created.is_some_and(|at| self.clock.now().since(at) > SERVING_ABANDONED_AFTER);
+                if !(is_old && signer == NODE_SERVING.name) {
+                    self.queue.add_after(Work::Request(name), retry);
+                }
                 // Only the first reason is written: servers that see different ones would overwrite each other for ever.
                 if !request["metadata"]["annotations"][csr::WAITING].is_null() {
                     return Ok(());
@@ -285,14 +291,14 @@ impl Approver {
         let is_own = pending.user == pending.subject.common_name
             && pending.subject.kubelet_serving_error(&pending.usages).is_none();
         let Some(name) = pending.node().filter(|_| is_own) else { return Ok(()) };
-        let node = nodes::find(&self.client, name).await?.unwrap_or_default();
-        let mut of_servers = self.servers.addresses();
-        of_servers.extend(transport::endpoints(&self.client).await?.iter().map(|server| server.ip()));
+        let mut of_servers = self.servers.hosts();
+        let running = transport::endpoints(&self.client).await?;
+        of_servers.extend(running.iter().map(|server| server.ip().to_string()));
         let service = self.client.find::<Value>("/api/v1/namespaces/default/services/kubernetes").await?;
-        of_servers.extend(
-            service.and_then(|service| service["spec"]["clusterIP"].as_str()?.parse::<IpAddr>().ok()),
-        );
-        check_serving_names(&pending.requested.names, name, &nodes::addresses(&node), &of_servers)
+        of_servers
+            .extend(service.and_then(|service| Some(service["spec"]["clusterIP"].as_str()?.to_owned())));
+        let reported = nodes::reported_hosts(&self.client).await?;
+        check_serving_names(&pending.requested.names, name, &reported, &of_servers)
             .map_err(Refusal::Pending)?;
         self.add_condition(path, request, "Approved", "The names are those of the requesting node.").await?;
         Ok(())
@@ -338,14 +344,20 @@ impl Pending<'_> {
     }
 }
 
-/// Checks that a serving certificate is the node's own. A node chooses its name and reports its addresses, and the cluster's CA
-/// vouches for API servers and Services too, so their names are excluded.
+/// Checks that a serving certificate is the node's own. `reported` has the names and addresses of all Nodes, each after its Node.
+///
+/// A node chooses its name and reports its addresses, and the cluster's CA vouches for API servers, Services and other nodes too, so
+/// theirs are excluded.
 fn check_serving_names(
     names: &Names,
     node: &str,
-    own: &[IpAddr],
-    of_servers: &[IpAddr],
+    reported: &[(String, String)],
+    of_servers: &[String],
 ) -> Result<(), String> {
+    let reporters = |host: &str| -> Vec<&str> {
+        let same = reported.iter().filter(|(_, other)| is_same_host(host, other));
+        same.map(|(reporter, _)| reporter.as_str()).collect()
+    };
     for host in &names.hosts {
         if host != node {
             return Err(format!("{host} is not the name of the node {node}"));
@@ -355,15 +367,30 @@ fn check_serving_names(
         }
     }
     for address in &names.addresses {
-        if !own.contains(address) {
+        if !reporters(&address.to_string()).contains(&node) {
             return Err(format!("{address} is not an address of the Node {node}"));
         }
-        let plain = address.to_canonical();
-        if plain.is_loopback() || plain.is_unspecified() || of_servers.contains(&plain) {
-            return Err(format!("{address} is an address of an API server"));
+        if address.to_canonical().is_loopback() || address.to_canonical().is_unspecified() {
+            return Err(format!("{address} is an address of every machine"));
+        }
+    }
+    for host in names.hosts.iter().cloned().chain(names.addresses.iter().map(IpAddr::to_string)) {
+        if of_servers.iter().any(|other| is_same_host(&host, other)) {
+            return Err(format!("{host} is an address of an API server"));
+        }
+        if let Some(other) = reporters(&host).into_iter().find(|reporter| *reporter != node) {
+            return Err(format!("{host} is an address of the Node {other} too"));
         }
     }
     Ok(())
+}
+
+/// Whether two names or addresses mean the same, however they are spelled.
+fn is_same_host(one: &str, other: &str) -> bool {
+    match (one.parse::<IpAddr>(), other.parse::<IpAddr>()) {
+        (Ok(one), Ok(other)) => one.to_canonical() == other.to_canonical(),
+        _ => one.eq_ignore_ascii_case(other),
+    }
 }
 
 /// Whether a host name is one under which clients reach an API server or a Service.
@@ -378,27 +405,30 @@ mod tests {
 
     #[test]
     fn a_node_gets_no_name_of_another_or_of_a_server() {
-        let ips = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<IpAddr>>();
-        let (own, of_servers) =
-            (ips(&["192.0.2.7", "192.0.2.1", "::ffff:192.0.2.1", "127.0.0.1"]), ips(&["192.0.2.1"]));
+        let of_servers = ["192.0.2.1", "M1"].map(str::to_owned);
         for (node, host, address, is_approved) in [
             ("a", "a", "192.0.2.7", true),
             ("svc.example", "svc.example", "192.0.2.7", true),
             ("a", "b", "192.0.2.7", false),
             ("a", "a", "192.0.2.8", false),
+            ("a", "a", "192.0.2.9", false),
+            ("a", "a", "::ffff:192.0.2.9", false),
+            ("b.example", "b.example", "192.0.2.7", false),
             ("a", "a", "192.0.2.1", false),
             ("a", "a", "::ffff:192.0.2.1", false),
+            ("m1", "m1", "192.0.2.7", false),
             ("a", "a", "127.0.0.1", false),
             ("kubernetes", "kubernetes", "192.0.2.7", false),
             (transport::SERVER_NAME, transport::SERVER_NAME, "192.0.2.7", false),
             ("hook.system.svc.cluster.local", "hook.system.svc.cluster.local", "192.0.2.7", false),
         ] {
-            let names = Names { hosts: vec![host.to_owned()], addresses: ips(&[address]), uris: Vec::new() };
-            assert_eq!(
-                check_serving_names(&names, node, &own, &of_servers).is_ok(),
-                is_approved,
-                "{host} {address}"
-            );
+            let own = ["192.0.2.7", "192.0.2.9", "192.0.2.1", "127.0.0.1"].map(|own| (node, own));
+            let all = own.into_iter().chain([("b", "192.0.2.9"), ("b", "b.example")]);
+            let reported: Vec<_> = all.map(|(node, host)| (node.to_owned(), host.to_owned())).collect();
+            let addresses = vec![address.parse().unwrap()];
+            let names = Names { hosts: vec![host.to_owned()], addresses, uris: Vec::new() };
+            let verdict = check_serving_names(&names, node, &reported, &of_servers);
+            assert_eq!(verdict.is_ok(), is_approved, "{host} {address}: {verdict:?}");
         }
     }
 }

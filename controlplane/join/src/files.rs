@@ -51,7 +51,7 @@ pub fn write(path: &Path, content: &str) -> Result<(), Error> {
         fs::rename(&temporary, path)?;
         File::open(folder)?.sync_all()
     };
-    write().map_err(Error::io("write", path))
+    write().inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(Error::io("write", path))
 }
 
 /// Replaces a JSON file.

@@ -53,8 +53,8 @@ impl Servers for Store {
         Ok(7)
     }
 
-    fn addresses(&self) -> Vec<IpAddr> {
-        vec![[192, 0, 2, 1].into()]
+    fn hosts(&self) -> Vec<String> {
+        vec!["192.0.2.1".to_owned()]
     }
 
     fn authorities(&self) -> Result<BTreeMap<String, String>, String> {
@@ -160,7 +160,7 @@ impl Scene {
         let client = self.bearer(token);
         let found =
             Found { info: ClusterInfo::read(&client).await.unwrap(), client, servers: token.servers.clone() };
-        let record = worker.join(&found, name, self.deadline(), self.clock()).await?;
+        let record = worker.request(&found, name, self.deadline(), self.clock()).await?;
         worker.prepare(&record, "127.0.0.1:6443")
     }
 
@@ -453,8 +453,25 @@ fn a_worker_renews_both_certificates_before_they_end() {
         move_to([192, 0, 2, 8].into()).await.unwrap();
         assert_eq!(read("serving.pem").addresses, [IpAddr::from([192, 0, 2, 8])]);
         assert_fails(move_to([192, 0, 2, 1].into()).await, "192.0.2.1 is an address of an API server");
+        scene.register("w2", "192.0.2.9", "Unknown").await;
+        assert_fails(move_to([192, 0, 2, 9].into()).await, "192.0.2.9 is an address of the Node w2 too");
         scene.cluster.world.jump(3600);
         assert_fails(renew(address).await, "expired at");
+    });
+}
+
+#[test]
+fn a_node_that_is_named_after_its_address_asks_once() {
+    scene(async |scene| {
+        const NAME: &str = "192.0.2.7";
+        let (token, (_disk, worker)) = (scene.token(Role::Worker, 0).await, machine());
+        scene.join_worker(&token, NAME, &worker).await.unwrap();
+        scene.register(NAME, NAME, "True").await;
+        let addresses = [NAME.parse().unwrap()];
+        for _ in 0..3 {
+            worker.renew(&scene.node(NAME), NAME, Some(&addresses), scene.clock()).await.unwrap();
+        }
+        assert_eq!(scene.admin().list::<Value>(REQUESTS).await.unwrap().len(), 2);
     });
 }
 
@@ -508,6 +525,11 @@ fn a_node_drains_itself_within_the_budgets_and_a_server_deletes_it() {
         assert!(cluster.exists("/api/v1/nodes/w1").await, "the label alone sheds no taint");
         node.patch_metadata("/api/v1/nodes/w1", json!({ "labels": { nodes::LEAVING: null } })).await.unwrap();
         taint(json!([{ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" }])).await;
+        for protected in [Some("true"), None] {
+            let labels = json!({ "labels": { "node-restriction.kubernetes.io/untrusted": protected } });
+            scene.admin().patch_metadata("/api/v1/nodes/w1", labels).await.unwrap();
+            assert_eq!(nodes::request_deletion(&node, "w1", scene.clock()).await, Ok(protected.is_none()));
+        }
         for _ in 0..2 {
             nodes::drain(&node, "w1", PATIENCE, scene.clock()).await.unwrap();
             assert_eq!(nodes::request_deletion(&node, "w1", scene.clock()).await, Ok(true));

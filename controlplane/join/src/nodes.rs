@@ -4,7 +4,8 @@
 //!
 //! # Invariants
 //! - Pods are evicted, so their disruption budgets hold.
-//! - A node cannot shed an administrator's taint by leaving and registering again: such a Node is not deleted on its own request.
+//! - A node cannot shed an administrator's taint or protected label by leaving and registering again: such a Node is not deleted on
+//!   its own request.
 //!
 //! Source: k8s.io/kubectl `pkg/drain`.
 
@@ -12,6 +13,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use keelson_client::{ApiError, Client, Clock, DeleteOptions, IgnoreNotFound as _, Timestamp};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -156,8 +158,12 @@ pub(crate) async fn delete_if_leaving(client: &Client, name: &str) -> Result<(),
     Ok(())
 }
 
-/// Whether all taints of a Node follow from its conditions and its cordon, and would come back with it.
+/// Whether a Node has no label that is kept from nodes, and all its taints follow from its conditions and its cordon.
 fn may_leave(node: &Value) -> bool {
+    let mut labels = node["metadata"]["labels"].as_object().into_iter().flatten();
+    if labels.any(|(key, _)| key.contains("node-restriction.kubernetes.io/")) {
+        return false;
+    }
     let mut keys =
         node["spec"]["taints"].as_array().into_iter().flatten().filter_map(|taint| taint["key"].as_str());
     keys.all(|key| key.starts_with("node.kubernetes.io/") && key != "node.kubernetes.io/out-of-service")
@@ -252,6 +258,31 @@ pub(crate) fn is_ready(node: &Value) -> bool {
 pub(crate) fn addresses(node: &Value) -> Vec<IpAddr> {
     let entries = node["status"]["addresses"].as_array().into_iter().flatten();
     entries.filter_map(|entry| entry["address"].as_str()?.parse().ok()).collect()
+}
+
+/// The names and addresses that all Nodes report, each after the name of its Node.
+pub(crate) async fn reported_hosts(client: &Client) -> Result<Vec<(String, String)>, ApiError> {
+    /// The rest of a Node is far larger.
+    #[derive(Deserialize)]
+    struct Node {
+        metadata: Named,
+        #[serde(default)]
+        status: Status,
+    }
+    #[derive(Deserialize)]
+    struct Named {
+        name: String,
+    }
+    #[derive(Default, Deserialize)]
+    struct Status {
+        addresses: Option<Vec<Value>>,
+    }
+    let mut reported = Vec::new();
+    for Node { metadata, status } in client.list::<Node>(NODES).await? {
+        let hosts = status.addresses.iter().flatten().filter_map(|entry| entry["address"].as_str());
+        reported.extend(hosts.map(|host| (metadata.name.clone(), host.to_owned())));
+    }
+    Ok(reported)
 }
 
 /// Whether a text can be the name of a Node, and so a segment of a path.

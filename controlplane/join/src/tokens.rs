@@ -86,7 +86,7 @@ pub async fn create(
     let info = info.map_err(|error| match error.is_not_found() {
         true => Error::new(
             "this cluster takes no joins",
-            "restart it as keelson server --peer-port=2380, without --disable-join and flags for the store's peers",
+            "restart it as keelson server --peer-port=2390, without --disable-join and flags for the store's peers",
         ),
         false => Error::api("read the cluster's settings")(error),
     })?;
@@ -112,7 +112,8 @@ pub async fn create(
         ("description", Some(options.description.clone()).filter(|text| !text.is_empty())),
         ("auth-extra-groups", Some(token.role.group().to_owned())),
         ("usage-bootstrap-authentication", Some("true".to_owned())),
-        ("usage-bootstrap-signing", Some("true".to_owned())),
+        // The signature is public, and only kubeadm's discovery for nodes reads it.
+        ("usage-bootstrap-signing", (token.role == Role::Worker).then(|| "true".to_owned())),
         (USES, (options.uses > 0).then(|| options.uses.to_string())),
     ];
     let data: Value =

@@ -28,7 +28,7 @@ use crate::csr::{self, NODE_CLIENT, NODE_SERVING, Signer};
 use crate::discovery::new_token;
 use crate::transport::{SERVER_NAME, connect};
 use crate::x509::{Certificate, Subject};
-use crate::{ClusterInfo, Error, Found, Key, Role, Token, files, nodes};
+use crate::{ClusterInfo, Error, Found, Key, Role, Token, discover, files, nodes};
 
 const CLIENT: &str = "client.pem";
 const SERVING: &str = "serving.pem";
@@ -125,11 +125,35 @@ impl Worker {
         }
     }
 
-    /// Gets the node's first client certificate. `deadline` is in the clock's uptime.
+    /// Gets a client certificate with a token, unless the folder has a valid one. The cluster is waited for `time`.
     ///
     /// # Errors
-    /// The request is denied or stays pending, or a file cannot be written.
+    /// The cluster is not found, the request is denied or stays pending, or a file cannot be written.
     pub async fn join(
+        &self,
+        token: &Token,
+        node: &str,
+        time: Duration,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<WorkerRecord, Error> {
+        let request = async {
+            let deadline = clock.uptime().saturating_add(time);
+            let found = discover(token, deadline, clock).await?;
+            let record = self.request(&found, node, deadline, &**clock).await?;
+            tracing::info!(node, "joined the cluster");
+            Ok::<_, Error>(record)
+        };
+        match self.standing(clock.now())? {
+            Standing::Joined(record) => Ok(record),
+            Standing::New => request.await,
+            Standing::Expired(_, end) => request.await.map_err(|error| {
+                Error::new(format!("the node's certificate expired at {end}, and {error}"), error.remedy())
+            }),
+        }
+    }
+
+    /// Gets a client certificate from a cluster that was found. `deadline` is in the clock's uptime.
+    pub(crate) async fn request(
         &self,
         found: &Found,
         node: &str,
@@ -195,16 +219,19 @@ impl Worker {
     }
 
     /// Renews the certificates whenever they are due; never returns. `addresses` are those of the serving certificate, and none
-    /// if the operator supplies that.
+    /// if the operator supplies that. The token is tried again once the client certificate has expired.
     pub async fn keep_renewing(
         &self,
-        record: &WorkerRecord,
+        (record, token): (&WorkerRecord, &Token),
         addresses: Option<&[IpAddr]>,
         clock: &Arc<dyn Clock>,
     ) {
         let mut retry = RETRY_FIRST;
         loop {
             let renewed = async {
+                if matches!(self.standing(clock.now())?, Standing::Expired(..)) {
+                    self.join(token, &record.node, RENEWAL_TIME, clock).await?;
+                }
                 let client = self.client(record, Arc::clone(clock))?;
                 self.renew(&client, &record.node, addresses, &**clock).await
             };
@@ -215,13 +242,19 @@ impl Worker {
                 }
                 Err(error) => {
                     tracing::warn!(%error, remedy = error.remedy(), ?retry, "cannot renew the node's certificates");
-                    let pause = retry;
+                    let pause = retry.min(self.longest_pause(clock.now()));
                     retry = CHECK_INTERVAL.min(retry * 2);
                     pause
                 }
             };
             clock.sleep(pause).await;
         }
+    }
+
+    /// The longest pause after a failure, which leaves several attempts before the client certificate ends.
+    fn longest_pause(&self, now: Timestamp) -> Duration {
+        let valid = self.certificate(CLIENT).ok().flatten().filter(|client| client.not_after > now);
+        valid.map_or(CHECK_INTERVAL, |client| RETRY_FIRST.max(client.not_after.since(now) / 8))
     }
 
     /// Renews the certificates that are due; returns the time until the next look.
@@ -259,7 +292,8 @@ impl Worker {
         let registered = nodes::find(client, node).await.map_err(Error::api("read the Node"))?;
         let registered = nodes::addresses(&registered.unwrap_or_default());
         if addresses.iter().all(|address| registered.contains(address)) {
-            let host = Some(node.to_owned()).filter(|node| !is_reserved(node));
+            let host =
+                Some(node.to_owned()).filter(|node| !is_reserved(node) && node.parse::<IpAddr>().is_err());
             let names = addresses.iter().map(IpAddr::to_string).chain(host).collect();
             self.replace(client, (SERVING, NODE_SERVING), &subject(node, names), clock).await?;
         }

@@ -19,7 +19,8 @@ use x509_parser::pem::Pem;
 use crate::Error;
 use crate::error::chain;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// A certificate of the shortest lifetime is renewed 90 seconds before its end.
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
 /// The agent does not renew its certificate, so the operator is warned in time, once a day.
 const WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
