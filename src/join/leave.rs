@@ -21,6 +21,8 @@ use crate::server::peers::{self, Peer};
 /// Longer than the graceful stop of a server.
 const STOP_TIME: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest silence of the command.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The command's arguments.
 #[derive(Clone, Debug)]
@@ -74,10 +76,12 @@ impl Leave {
         let (clock, name) = (super::clock(), &record.node);
         let client = worker.client(record, super::clock())?;
         self.drain(&client, name, tell).await?;
-        match nodes::request_deletion(&client, name, &*clock).await? {
+        match awaiting("a server to delete the Node", tell, nodes::request_deletion(&client, name, &*clock))
+            .await?
+        {
             true => tell(&format!("deleted the node {name}")),
             false => tell(&format!(
-                "the Node stays, as it has an administrator's taints or no server takes joins: run keelson leave {name} on a server"
+                "the Node stays, as it has an administrator's taints or labels, or no server takes joins: run keelson leave {name} on a server"
             )),
         }
         self.stop_node(tell).await?;
@@ -99,16 +103,19 @@ impl Leave {
         let connector = connector(&folder.certificates()?)?;
         let mut urls = vec![record.peer_url.clone(), format!("https://127.0.0.1:{}", record.peer_port)];
         urls.extend(folder.noted_peers()?);
-        let members = list(&connector, &urls).await?;
+        let members = awaiting("the list of the servers", tell, list(&connector, &urls)).await?;
         let is_member = members.iter().any(|member| member.id == identity.member);
         if self.name.is_none() && !is_member {
             return self.finish(folder, &record, tell).await;
         }
         let client = Admin::of_folder(folder)?.client;
-        let (member, node_names) = match &self.name {
-            Some(name) => find(&client, &members, name).await?,
-            None => (Some(identity.member), nodes::of_server(&client, identity.member).await?),
+        let found = async {
+            match &self.name {
+                Some(name) => find(&client, &members, name).await,
+                None => Ok((Some(identity.member), nodes::of_server(&client, identity.member).await?)),
+            }
         };
+        let (member, node_names) = awaiting("the Kubernetes API, which needs a quorum", tell, found).await?;
         if member.is_some() && members.len() == 1 {
             return Err(Error::new(
                 "this is the only server of its cluster",
@@ -131,15 +138,18 @@ impl Leave {
         } else {
             urls.extend(others);
         }
-        remove(&connector, &urls, id).await?;
         let name = members.iter().find(|member| member.id == id).map_or("", |member| member.name.as_str());
+        tell(&format!("removing the server {name} ({id:x})"));
+        awaiting("the other servers to take over", tell, remove(&connector, &urls, id)).await?;
         tell(&format!("removed the server {name} ({id:x}); keelson status shows the others"));
         if id == identity.member { self.finish(folder, &record, tell).await } else { Ok(()) }
     }
 
     async fn drain(&self, client: &Client, name: &str, tell: &dyn Fn(&str)) -> Result<(), Error> {
-        tell(&format!("draining the node {name}: waiting until its pods have ended, or it is not Ready"));
-        match nodes::drain(client, name, self.timeout, &*super::clock()).await {
+        tell(&format!("draining the node {name}"));
+        let clock = super::clock();
+        let drained = nodes::drain(client, name, self.timeout, &*clock);
+        match awaiting("its pods to end, or the node to be NotReady", tell, drained).await {
             Err(error) if self.forces => tell(&format!("going on regardless: {error}")),
             drained => drained?,
         }
@@ -155,7 +165,7 @@ impl Leave {
                 clock::sleep(POLL_INTERVAL).await;
             }
         };
-        if clock::within(STOP_TIME, stopped).await.is_none() {
+        if clock::within(STOP_TIME, awaiting("this server to stop", tell, stopped)).await.is_none() {
             let problem = format!("the server of {path} was removed from its cluster, but still runs");
             return Err(Error::new(problem, "stop it, then repeat the command"));
         }
@@ -182,9 +192,23 @@ impl Leave {
             tell("the node's agent and its remaining containers are yours to stop");
             return Ok(());
         }
-        keelson_agent::down(self.root_dir(), self.resets, super::clock()).await.map_err(of_agent)?;
+        let down = keelson_agent::down(self.root_dir(), self.resets, super::clock());
+        awaiting("the containers to stop", tell, down).await.map_err(of_agent)?;
         tell("stopped the node, and removed its containers and credentials");
         Ok(())
+    }
+}
+
+/// Runs a step, and says at intervals `what` it waits for.
+async fn awaiting<T>(what: &str, tell: &dyn Fn(&str), step: impl Future<Output = T>) -> T {
+    let mut step = std::pin::pin!(step);
+    let mut waited = Duration::ZERO;
+    loop {
+        if let Some(outcome) = clock::within(REMINDER_INTERVAL, &mut step).await {
+            return outcome;
+        }
+        waited += REMINDER_INTERVAL;
+        tell(&format!("waiting for {what} ({}s)", waited.as_secs()));
     }
 }
 
@@ -193,6 +217,13 @@ async fn find(client: &Client, members: &[Peer], name: &str) -> Result<(Option<u
     let node = nodes::look_up(client, name).await?;
     let of_node = node.flatten().filter(|id| members.iter().any(|member| member.id == *id));
     match named(members, name)?.or(of_node) {
+        // A worker chooses its own name.
+        Some(id) if node == Some(None) => Err(Error::new(
+            format!("{name} is the name of a server and of a worker's node"),
+            format!(
+                "for the server run keelson leave {id:x}; for the worker, kubectl drain and kubectl delete node"
+            ),
+        )),
         Some(id) => Ok((Some(id), nodes::of_server(client, id).await?)),
         None if node.is_some() => Ok((None, vec![name.to_owned()])),
         None => Err(Error::new(
