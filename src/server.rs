@@ -28,8 +28,9 @@ mod tls;
 mod traces;
 mod work;
 
-pub(crate) use folder_lock::{is_folder_in_use, wait_for_folder};
+pub(crate) use folder_lock::{is_folder_in_use, is_in_use, wait_for_folder};
 pub(crate) use node::make_private;
+pub(crate) use ports::in_use;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -193,7 +194,7 @@ async fn serve(config: EffectiveConfig) -> Result<(), StartError> {
     let open_api = async {
         if let Some(port) = api {
             let api = served.insert(port.serve(Arc::new(LocalStore::new(state.clone()))).await?);
-            api.take_joins(&config, &state).await?;
+            api.take_joins(&config, &state).await;
         }
         phases::log();
         lifecycle::ready();

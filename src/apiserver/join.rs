@@ -1,7 +1,7 @@
 //! A running server's part in joining: the published objects, the approver, and the cluster's first tokens.
 //!
 //! # Invariants
-//! - Only a cluster's first start waits for the objects. Later a webhook that is down must not keep a server from starting.
+//! - Only a cluster's first start waits for the objects, and no start fails without them: the API may be configured to refuse them.
 //! - A token goes to a private file and to a terminal, never to the log.
 
 use std::io::{IsTerminal as _, Write as _};
@@ -23,11 +23,11 @@ use crate::config::EffectiveConfig;
 use crate::config::apiserver::ApiServer;
 use crate::join::folder::{Folder, Record};
 use crate::join::members::Members;
-use crate::server::StartError;
 
 /// The CA's certificate is renewed years before its end.
 const PUBLISHED_EVERY: Duration = Duration::from_secs(24 * 3600);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+const RETRY_MAX: Duration = Duration::from_secs(3600);
 /// The time between looks for the Node of this server's agent.
 const NODE_POLL: Duration = Duration::from_secs(1);
 /// The uses of the first server token: with two more servers a cluster survives the loss of one.
@@ -35,13 +35,9 @@ const FIRST_SERVERS: u32 = 2;
 
 impl Api {
     /// Lets machines join through this server, if it has generated peer settings.
-    pub(crate) async fn take_joins(
-        &mut self,
-        config: &EffectiveConfig,
-        state: &AppState,
-    ) -> Result<(), StartError> {
-        let Some(api) = &config.api_server else { return Ok(()) };
-        let Some(member) = &api.join.member else { return Ok(()) };
+    pub(crate) async fn take_joins(&mut self, config: &EffectiveConfig, state: &AppState) {
+        let Some(api) = &config.api_server else { return };
+        let Some(member) = &api.join.member else { return };
         let components = Components::in_process(&self.control_plane);
         let (client, address) = (components.admin_client(), self.advertised);
         if let Some(node) = &api.node.real {
@@ -52,15 +48,13 @@ impl Api {
             )));
         }
         let folder = Folder(config.member.data_dir.clone());
-        if member.is_new && !api.join.is_disabled {
-            publish(&components, api, address).await?;
-            welcome(&folder, api, &first_tokens(&client, &folder, address).await?);
-        }
-        if let Some(record) = folder.record()?.filter(|record| record.is_new) {
-            folder.save(&Record { is_new: false, ..record })?;
+        if member.is_new
+            && let Err(error) = found(&components, &folder, api, address).await
+        {
+            tracing::warn!(%error, remedy = error.remedy(), "cannot make the first tokens; the next start tries again");
         }
         if api.join.is_disabled {
-            return Ok(());
+            return;
         }
         let signer = self.control_plane.signer(String::new(), api.certificates.join("peer-ca.crt"));
         let members = Members { state: state.clone(), certificates: api.certificates.clone(), signer };
@@ -68,19 +62,33 @@ impl Api {
         self.tasks.push(tokio::spawn(async move {
             future::join(approver.run(), keep_published(&components, &api, address)).await;
         }));
-        Ok(())
     }
 }
 
+/// The first start of a cluster's first server.
+async fn found(
+    components: &Components,
+    folder: &Folder,
+    api: &ApiServer,
+    address: SocketAddr,
+) -> Result<(), Error> {
+    if !api.join.is_disabled {
+        publish(components, api, address).await?;
+        welcome(folder, api, &first_tokens(&components.admin_client(), folder, address).await?);
+    }
+    folder.record()?.map_or(Ok(()), |record| folder.save(&Record { is_new: false, ..record }))
+}
+
 async fn keep_published(components: &Components, api: &ApiServer, mut address: SocketAddr) {
-    let mut moves = crate::quorum::address::subscribe();
+    let (mut moves, mut retry) = (crate::quorum::address::subscribe(), RETRY_DELAY);
     loop {
         address.set_ip(moves.borrow_and_update().unwrap_or(address.ip()));
         let published = publish(components, api, address).await;
         if let Err(error) = &published {
             tracing::warn!(%error, remedy = error.remedy(), "cannot publish the objects for joining; retrying");
         }
-        let pause = if published.is_ok() { PUBLISHED_EVERY } else { RETRY_DELAY };
+        let pause = if published.is_ok() { PUBLISHED_EVERY } else { retry };
+        retry = if published.is_ok() { RETRY_DELAY } else { RETRY_MAX.min(retry * 2) };
         clock::within(pause, moves.changed()).await;
     }
 }

@@ -37,6 +37,7 @@ use keelson_edge::clock;
 use keelson_edge::listener::{BindOptions, ListenError, Listener, Server, ServerOptions};
 use keelson_edge::tls::settings::Flags;
 use keelson_edge::tls::{ClientTls, PeerConnector, ServerTls, TlsRole, TlsSettings};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::config::apiserver::{ApiServer, ExternalStore};
@@ -210,7 +211,7 @@ impl Port {
             if let Some(node) = &self.config.node.real {
                 real_node::start(&control_plane, &self.config, node, &kubeconfig).await?;
             }
-            tokio::spawn(renew(self.config, kubeconfig));
+            tokio::spawn(renew(self.config, kubeconfig, lifecycle::reload_requests()));
         }
         let tasks = vec![tokio::spawn(control_plane.run_background())];
         Ok(Api { control_plane, server, advertised, tasks, audit, components: clients, shutdown_delay })
@@ -461,12 +462,20 @@ async fn reload_at_hangup(tls: Arc<ServerTls>) {
     }
 }
 
-/// Renews certificates that are due, checking daily, and follows a move of the machine with the kubeconfig and the node's
-/// certificates. The listener reloads changed files by itself.
-async fn renew(mut config: ApiServer, mut kubeconfig: welcome::Kubeconfig) {
+/// Renews certificates that are due, checking daily and at each SIGHUP, and follows a move of the machine with the kubeconfig and
+/// the node's certificates. The listener reloads changed files by itself.
+async fn renew(
+    mut config: ApiServer,
+    mut kubeconfig: welcome::Kubeconfig,
+    mut hangups: watch::Receiver<u64>,
+) {
     let mut moves = crate::quorum::address::subscribe();
     loop {
-        let has_moved = clock::within(CERTIFICATES_CHECKED_EVERY, moves.changed()).await.is_some();
+        let has_moved = tokio::select! {
+            biased;
+            _ = moves.changed() => true,
+            _ = clock::within(CERTIFICATES_CHECKED_EVERY, hangups.changed()) => false,
+        };
         if let Some(address) = moves.borrow_and_update().filter(|_| has_moved) {
             kubeconfig.move_to(address);
             if let Some(node) = config.node.real.as_mut().filter(|node| !node.addresses.contains(&address)) {

@@ -6,6 +6,7 @@
 //! # Invariants
 //! - A folder with a part of a join never founds a cluster, and a folder of one cluster never joins another.
 //! - A server that has lost its data but not its certificates does not start, because it has forgotten its votes.
+//! - A server that was never asked to take joins starts without them if it cannot prepare for them.
 //! - The peers' CA signs nothing but servers, so its certificate alone admits a caller, from whatever address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -28,7 +29,8 @@ use crate::lifecycle;
 use crate::server::identity::Identity;
 use crate::server::{self, StartError};
 
-const PEER_PORT: u16 = 2380;
+/// Not etcd's 2380, which an etcd or `keelson store` on the same machine takes without being asked.
+const PEER_PORT: u16 = 2390;
 const API_PORT: u16 = 6443;
 /// The number of further ports that are tried if the default one is in use.
 const PORTS_TRIED: u16 = 100;
@@ -36,16 +38,40 @@ const PORTS_TRIED: u16 = 100;
 /// Gives the configuration its generated peer settings if the server is to have them, and joins if that is asked and not done.
 /// Returns early if a stop is requested.
 pub(crate) fn prepare(config: &mut EffectiveConfig, joining: Option<&Joining>) -> Result<(), StartError> {
-    let Some(mut api) = config.api_server.clone() else { return Ok(()) };
+    let Some(api) = &config.api_server else { return Ok(()) };
     let folder = Folder(config.member.data_dir.clone());
     let found = folder.record()?;
     let has_data = folder.has_member();
-    check_folder(&folder, &api, found.as_ref(), joining.map(|joining| &joining.token))?;
-    if !has_generated_peers(&api.join, found.is_some(), has_data, joining.is_some())? {
+    check_folder(&folder, api, found.as_ref(), joining.map(|joining| &joining.token))?;
+    if !has_generated_peers(&api.join, found.is_some(), has_data, joining.is_some())?
+        || (has_data && joining.is_some_and(|joining| !joining.starts))
+    {
         return Ok(());
     }
-    let joining = joining.filter(|_| !has_data);
-    let mut record = found.unwrap_or_else(|| Record {
+    if server::is_in_use(config) {
+        return Err(server::in_use(config));
+    }
+    let is_asked = joining.is_some() || found.is_some() || api.join.peer_port.is_some();
+    let mut prepared = config.clone();
+    match generate(&mut prepared, api.clone(), (&folder, found), joining.filter(|_| !has_data)) {
+        Ok(()) => *config = prepared,
+        Err(error) if is_asked => return Err(error),
+        Err(error) => {
+            let cause = std::error::Error::source(&error).map(ToString::to_string);
+            tracing::warn!(%error, cause, remedy = error.remedy(), "no machine can join this server");
+        }
+    }
+    Ok(())
+}
+
+/// Generates the peer settings, after the join if there is one to do. `found` is the folder's record.
+fn generate(
+    config: &mut EffectiveConfig,
+    mut api: ApiServer,
+    (folder, found): (&Folder, Option<Record>),
+    joining: Option<&Joining>,
+) -> Result<(), StartError> {
+    let mut record = found.clone().unwrap_or_else(|| Record {
         name: machine::host().to_lowercase(),
         is_new: true,
         ..Record::default()
@@ -55,13 +81,14 @@ pub(crate) fn prepare(config: &mut EffectiveConfig, joining: Option<&Joining>) -
     }
     configure(config, &mut api, &mut record)?;
     server::make_private(&folder.0)?;
-    match joining {
-        None => folder.save(&record)?,
-        Some(joining) if join(&folder, &api, &record, joining)? => {}
-        Some(_) => return Ok(()),
+    if let Some(joining) = joining
+        && !join(folder, &api, &record, joining)?
+    {
+        return Ok(());
     }
     files::remove(&api.certificates.join(JOIN_KEY))?;
     let peer = peer_certificates(&api)?;
+    keep(folder, found.as_ref(), &record)?;
     config.peer_tls = Tls {
         cert_file: Some(peer.own.certificate),
         key_file: Some(peer.own.key),
@@ -72,6 +99,20 @@ pub(crate) fn prepare(config: &mut EffectiveConfig, joining: Option<&Joining>) -
     };
     config.api_server = Some(api);
     Ok(())
+}
+
+/// Stores the record if it has changed. A server that has one starts on a full disk too, since only a start lets data be deleted.
+fn keep(folder: &Folder, found: Option<&Record>, record: &Record) -> Result<(), StartError> {
+    if found == Some(record) {
+        return Ok(());
+    }
+    match folder.save(record) {
+        Err(error) if found.is_some() => {
+            tracing::warn!(%error, remedy = error.remedy(), "cannot note this server's changed settings");
+            Ok(())
+        }
+        saved => Ok(saved?),
+    }
 }
 
 /// Finds, makes or renews the peers' CA and this server's peer certificate.
@@ -191,8 +232,22 @@ fn configure(
     } else {
         Ipv6Addr::UNSPECIFIED.into()
     });
+    let own = &config.listen;
+    let own = own.client_urls.iter().chain(&own.client_http_urls).chain(&own.metrics_urls);
+    let own: Vec<u16> = own.map(Url::port).chain([api.port]).collect();
+    let is_free = |port: u16| !own.contains(&port) && TcpListener::bind((listen, port)).is_ok();
     record.peer_port = match (api.join.peer_port, record.peer_port) {
-        (None | Some(0), 0) => free_port(listen, api)?,
+        (None | Some(0), 0) => free_port(listen, api, is_free)?,
+        // A first server may be the only one, whose owner has never heard of the port.
+        (None | Some(0), kept) if record.servers.is_empty() && !is_free(kept) => {
+            let port = free_port(listen, api, is_free)?;
+            tracing::warn!(
+                before = kept,
+                port,
+                "the peer port is in use; taking another (--peer-port prevents that)"
+            );
+            port
+        }
         (None | Some(0), kept) => kept,
         (Some(port), _) => port,
     };
@@ -213,8 +268,8 @@ fn configure(
     api.advertised = Some(address);
     api.join.member = Some(Member { is_new: record.is_new });
     api.auth.bootstrap |= !given.contains(&"enable-bootstrap-token-auth");
-    if !given.contains(&"kubelet-preferred-address-types") {
-        // The names of joined machines need not resolve.
+    // The names of joined machines need not resolve. Certificates that the operator verifies may have nothing but those.
+    if !given.contains(&"kubelet-preferred-address-types") && api.kubelets.ca.is_none() {
         api.kubelets.addressing.address_types =
             ["InternalIP", "ExternalIP", "Hostname"].map(str::to_owned).into();
     }
@@ -248,13 +303,15 @@ fn own_address(servers: &[String]) -> IpAddr {
     found.unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
-/// The peer port of a first start. Servers on one machine begin the search at different ports, as they may start at once.
-fn free_port(listen: IpAddr, api: &ApiServer) -> Result<u16, StartError> {
+/// A peer port. Servers on one machine begin the search at different ports, as they may start at once.
+fn free_port(listen: IpAddr, api: &ApiServer, is_free: impl Fn(u16) -> bool) -> Result<u16, StartError> {
     let first = PEER_PORT + api.port.wrapping_sub(API_PORT) % PORTS_TRIED;
-    let mut ports =
-        if api.join.peer_port == Some(0) || api.port == 0 { 0..=0 } else { first..=first + PORTS_TRIED };
-    let free = ports.find_map(|port| TcpListener::bind((listen, port)).ok()?.local_addr().ok());
-    free.map(|free| free.port()).ok_or_else(|| {
+    let free = if api.join.peer_port == Some(0) || api.port == 0 {
+        TcpListener::bind((listen, 0)).and_then(|any| any.local_addr()).ok().map(|any| any.port())
+    } else {
+        (first..=first + PORTS_TRIED).find(|port| is_free(*port))
+    };
+    free.ok_or_else(|| {
         StartError::new(
             format!("find a free peer port at {listen}"),
             "check --bind-address, or give --peer-port",
@@ -377,6 +434,9 @@ mod tests {
         let first =
             prepared(&folder, SERVER, &["--name=m1", "--peer-port=12380", "--advertise-address=192.0.2.1"])
                 .unwrap();
+        // As of a server that has joined, which keeps its port even while another program has it.
+        let (stored, servers) = (Folder(folder.path().to_owned()), vec!["192.0.2.9:6443".to_owned()]);
+        stored.save(&Record { servers, ..stored.record().unwrap().unwrap() }).unwrap();
         let api = first.api_server.as_ref().unwrap();
         assert!(api.auth.bootstrap && api.admission.enabled == ["NodeRestriction"]);
         assert!(first.peer_tls.demands_client_cert() && !server::is_initialised(&first));
@@ -393,6 +453,35 @@ mod tests {
         assert_eq!(second.cluster.advertise_peer_urls[0].to_string(), "https://192.0.2.2:12380");
         let api = second.api_server.unwrap();
         assert!(!api.auth.bootstrap && api.admission.enabled.is_empty());
+    }
+
+    #[test]
+    fn a_port_in_use_is_left_to_its_owner_unless_it_was_asked_for() {
+        let folder = tempfile::tempdir().unwrap();
+        let port = |flags: &[&str]| prepared(&folder, SERVER, flags).unwrap().listen.peer_urls[0].port();
+        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = other.local_addr().unwrap().port();
+        assert!(![2379, 2380].contains(&port(&[])), "etcd's");
+        assert_eq!(port(&[&format!("--peer-port={taken}")]), taken);
+        assert_ne!(port(&[]), taken);
+        let kept = port(&[]);
+        assert_ne!(port(&[&format!("--secure-port={kept}")]), kept);
+    }
+
+    #[test]
+    fn a_server_starts_although_it_cannot_write_what_joining_needs() {
+        let top = tempfile::tempdir().unwrap();
+        // Not even root can write below a file.
+        std::fs::write(top.path().join("file"), "").unwrap();
+        let (folder, record) = (Folder(top.path().join("file/data")), Record::default());
+        let moved = Record { peer_port: 1, ..Record::default() };
+        keep(&folder, Some(&record), &moved).unwrap();
+        assert!(keep(&folder, None, &moved).is_err());
+
+        let flag = format!("--cert-dir={}", folder.0.display());
+        assert!(!is_generated(&prepared(&top, SERVER, &[&flag]).unwrap()));
+        assert!(!top.path().join("cluster.json").exists());
+        assert!(prepared(&top, SERVER, &[&flag, "--peer-port=0"]).is_err());
     }
 
     #[test]

@@ -42,7 +42,8 @@ pub(crate) fn wait_for_folder(config: &EffectiveConfig) {
     }
 }
 
-fn is_in_use(config: &EffectiveConfig) -> bool {
+/// Whether a process has the data folder of a configuration.
+pub(crate) fn is_in_use(config: &EffectiveConfig) -> bool {
     let data_dir = &config.member.data_dir;
     let wal_dir = config.member.wal_dir.clone().unwrap_or_else(|| data_dir.join("wal"));
     is_folder_in_use(data_dir, &wal_dir)

@@ -287,7 +287,7 @@ fn server_options(config: &EffectiveConfig) -> ServerOptions {
 }
 
 /// The sockets of a cluster's store are in its folder, so who answers there has the folder.
-fn in_use(config: &EffectiveConfig) -> StartError {
+pub(crate) fn in_use(config: &EffectiveConfig) -> StartError {
     StartError::new(
         format!("start on {}: a running Keelson has this folder", config.member.data_dir.display()),
         "go on with kubectl, which reaches it; or stop it first; another cluster needs another folder (--data-dir)",

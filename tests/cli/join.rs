@@ -1,11 +1,18 @@
-//! `keelson server`, `join`, `token` and `leave` from outside, with all machines on the loopback address.
+//! `keelson server`, `join`, `token` and `leave` from outside, with all machines on the loopback address. Workers need root:
+//! their tests are in `tests/tests/node/join.rs`.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use http::Method;
+use keelson_controlplane::{certificates, machine};
+use keelson_edge::clock;
+use keelson_edge::tls::{ClientTls, TlsSettings};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
 use crate::program::{Program, free_port};
@@ -152,7 +159,13 @@ fn three_servers_are_formed_restarted_replaced_and_dissolved() {
 
     machines.running.remove("m3");
     machines.refuses("leave m9 --data-dir=m1", "no server and no node named m9");
-    assert!(machines.run("leave m3 --data-dir=m1").contains("removed the server m3"));
+    let twin = json!({ "metadata": { "name": "m3" } }).to_string();
+    assert_eq!(machines.api("m1", "m1").send(Method::POST, "/api/v1/nodes", &twin).0, 201);
+    machines.refuses("leave m3 --data-dir=m1", "of a server and of a worker's node");
+    assert_eq!(machines.api("m1", "m1").send(Method::DELETE, "/api/v1/nodes/m3", "").0, 200);
+    let told = machines.run("leave m3 --data-dir=m1");
+    assert!(told.starts_with("removing the server m3") || told.starts_with("waiting for"), "{told}");
+    assert!(told.contains("removed the server m3"), "{told}");
     // Of two servers one votes, and either may leave.
     assert!(machines.run("leave --data-dir=m2").contains("still holds the cluster's data"));
     assert_eq!(machines.running.remove("m2").unwrap().end().0, None, "it ends by itself");
@@ -234,32 +247,60 @@ fn tokens_are_managed_and_wrong_ones_say_why() {
     machines.refuses("token list --data-dir=m1", "cannot list the tokens");
 }
 
-/// With the real approvers and the real signer; no agent runs.
 #[test]
-fn a_worker_gets_the_rights_of_its_own_node_only() {
-    let machines = Machines::new();
-    let line = format!(
-        "join --token-file=m1/worker-token --no-start {PATIENT} --root-dir=w1 --hostname-override=w1 \
-         --container-runtime-endpoint=/none"
-    );
-    let outcome = machines.program.keelson(&line.split(' ').collect::<Vec<_>>());
-    if ["needs root", "no address but loopback"].iter().any(|reason| outcome.stderr.contains(reason)) {
-        return eprintln!("skipped: {}", outcome.stderr);
-    }
-    assert!(outcome.code == Some(0) && outcome.stderr.contains("joined the cluster"), "{outcome:?}");
-    let url = format!("https://127.0.0.1:{}", machines.ports["m1"][0]);
-    let mut node = Api::connect(&url, &machines.path("w1/pki/worker"), Some(("client.pem", "client.pem")));
-    let mut register = |name: &str| {
-        node.send(Method::POST, "/api/v1/nodes", &json!({ "metadata": { "name": name } }).to_string()).0
-    };
-    assert_eq!((register("w1"), register("w2")), (201, 403));
-    assert_eq!(node.get("/apis/discovery.k8s.io/v1/endpointslices").0, 200);
-    assert_eq!(node.get("/api/v1/namespaces/kube-system/secrets").0, 403);
+fn a_running_server_renews_its_certificates() {
+    let mut machines = Machines::new();
+    let folder = machines.path("m1/certificates");
+    let stored = |name: &str| CertificateDer::from_pem_file(folder.join(name)).unwrap();
+    let all = || ["apiserver.crt", "peer.crt", "admin.crt", "front-proxy-client.crt"].map(stored);
+    let (first, kubeconfig) = (all(), machines.read("m1/certificates/admin.conf"));
 
-    machines.run(&format!("token delete {} --data-dir=m1", machines.read("m1/worker-token").trim()));
-    machines.run(&line);
-    machines.refuses(&line.replace("override=w1", "override=w2"), "has joined as w1");
-    assert!(machines.run("leave --root-dir=w1").contains("deleted the node w1"));
-    assert_eq!(machines.api("m1", "m1").get("/api/v1/nodes/w1").0, 404);
-    machines.refuses(&line, "was deleted");
+    // The same certificates, 300 days older.
+    let then = clock::unix_now() - Duration::from_secs(300 * 24 * 3600);
+    let mut names = machine::names();
+    let service = ["", ".default", ".default.svc", ".default.svc.cluster.local"];
+    names.extend(service.map(|domain| format!("kubernetes{domain}")));
+    names.extend(["localhost", "127.0.0.1", "::1", "10.96.0.1"].map(str::to_owned));
+    for name in ["apiserver.crt", "peer.crt", "admin.crt", "front-proxy-client.crt"] {
+        fs::remove_file(folder.join(name)).unwrap();
+    }
+    certificates::ensure_peer(&folder, &names, then).unwrap();
+    certificates::ensure(&folder, &names, then).unwrap();
+    let aged = all();
+
+    machines.running["m1"].hang_up();
+    eventually(|| match machines.read("m1/certificates/admin.conf") {
+        unchanged if unchanged == kubeconfig => Err(machines.read("m1.log")),
+        _ => Ok(()),
+    });
+    let renewed = all();
+    assert!(renewed.iter().all(|new| !first.contains(new) && !aged.contains(new)));
+    for (port, expected) in machines.ports["m1"].into_iter().zip(&renewed) {
+        eventually(|| if served(port) == *expected { Ok(()) } else { Err(format!("the old one at {port}")) });
+    }
+    let token = machines.run("token create --server --data-dir=m1");
+    machines.begin("m2", &["join", &token, PATIENT]);
+    machines.expect("m1", "m1=voter m2=learner");
+}
+
+/// The certificate that a local port shows.
+fn served(port: u16) -> CertificateDer<'static> {
+    let tls = ClientTls::load(TlsSettings { insecure_skip_verify: true, ..TlsSettings::default() }).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+        let stream = tls.connect("localhost", stream).await.unwrap();
+        stream.get_ref().1.peer_certificates().unwrap()[0].clone().into_owned()
+    })
+}
+
+#[test]
+fn a_server_starts_on_an_api_that_refuses_what_joining_needs() {
+    let mut machines = Machines { running: BTreeMap::new(), ports: BTreeMap::new(), program: Program::new() };
+    machines.begin("m1", &["server", "--runtime-config=rbac.authorization.k8s.io/v1=false"]);
+    machines.wait_until_ready("m1");
+    assert_eq!(machines.read("m1/worker-token"), "");
+    machines.begin("m1", &["server"]);
+    machines.wait_until_ready("m1");
+    assert_ne!(machines.read("m1/worker-token"), "");
 }

@@ -79,6 +79,12 @@ impl Running {
         assert!(Command::new("kill").arg(pid).status().expect("run kill").success());
     }
 
+    /// Sends SIGHUP.
+    pub(crate) fn hang_up(&self) {
+        let pid = self.child.id().to_string();
+        assert!(Command::new("kill").args(["-HUP", &pid]).status().expect("run kill").success());
+    }
+
     /// Asks it to stop; gives the signal it ended by and what it had printed.
     pub(crate) fn stop(self) -> (Option<i32>, String) {
         self.ask_to_stop();

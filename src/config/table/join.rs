@@ -9,7 +9,7 @@ pub(super) const GROUP: Group = Group {
         Setting::new(
             "peer-port",
             Kind::Unsigned,
-            "2380",
+            "2390",
             "Port for the other servers, with generated certificates; 0 for any free one. Without the flag, the first start takes \
              the next free port, and later ones keep it. Giving it also lets other machines join a server on a loopback \
              address, or one whose data folder has no cluster.json yet.",

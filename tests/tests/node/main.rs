@@ -10,6 +10,7 @@ mod harness;
 mod bench;
 mod configuration;
 mod five;
+mod join;
 mod kubelet;
 mod lifecycle;
 mod machine;

@@ -25,7 +25,7 @@ pub(crate) struct Watch {
 }
 
 impl Api {
-    pub(super) fn new(server: &str, certificates: &Path) -> Api {
+    pub(crate) fn new(server: &str, certificates: &Path) -> Api {
         let read = |name| std::fs::read(certificates.join(name)).expect("a certificate");
         let connection = Connection {
             server: server.to_owned(),
