@@ -37,6 +37,36 @@ fn prints(namespace: &Namespace, arguments: &str, expected: &str) {
 }
 
 #[test]
+fn story_08_a_pod_of_a_statefulset_keeps_its_name_in_dns_and_its_data() {
+    let namespace = shared().namespace();
+    let mut template = pod("kubia", "echo $(hostname) >>/data/index.html; httpd -p 8080 -h /data; exec idle");
+    template["metadata"] = json!({"labels": {"app": "kubia"}});
+    template["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
+    let spec = json!({
+        "replicas": 2,
+        "serviceName": "kubia",
+        "selector": {"matchLabels": {"app": "kubia"}},
+        "template": {"metadata": template["metadata"], "spec": template["spec"]},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
+    });
+    namespace.kubectl("create service clusterip kubia --clusterip=None");
+    let set =
+        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "kubia"}, "spec": spec});
+    create(&namespace, &set).unwrap();
+    namespace.ready("kubia-1");
+    let name = format!("kubia-0.kubia.{}.svc.cluster.local", namespace.name);
+    assert_eq!(namespace.exec("kubia-0", "hostname -f"), name);
+    let fetch = |host: &str| format!("timeout 10 wget -qO- http://{host}:8080 | xargs");
+    namespace.exec_until("kubia-1", &fetch(&name), "kubia-0");
+    namespace.exec_until("kubia-0", &fetch("kubia-1.kubia"), "kubia-1");
+
+    // The replacement adds a line to the same file.
+    namespace.kubectl("delete pod kubia-0");
+    namespace.exec_until("kubia-1", &fetch(&name), "kubia-0 kubia-0");
+}
+
+#[test]
 fn story_09_services_are_found_by_variables_and_by_name() {
     let namespace = shared().namespace();
     let domain = format!("{}.svc.cluster.local", namespace.name);

@@ -1,19 +1,17 @@
-//! Workloads as earlier releases of Kubernetes stored them (`tests/fixtures/kubernetes/imported`) keep their pods and revisions.
+//! Snapshots of earlier releases of Kubernetes (`tests/fixtures/kubernetes/imported`) are imported, and their workloads keep their pods
+//! and revisions.
 
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Command;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
 use keelson_tests::control_plane::{Beside, ControlPlane};
 use keelson_tests::environment::tests_folder;
 use keelson_tests::kubectl::Kubectl;
 use keelson_tests::network;
 use keelson_tests::peers::Program;
-use keelson_tests::tools::PATIENCE;
 
 use crate::statefulsets::await_observed;
 
@@ -22,46 +20,54 @@ const OBJECTS: &str = "get pods,replicasets,controllerrevisions -n shop --no-hea
                        -o custom-columns=NAME:.metadata.name,UID:.metadata.uid,END:.metadata.deletionTimestamp";
 const WORKLOADS: [&str; 5] =
     ["deployment/web", "statefulset/db", "statefulset/canary", "daemonset/agent", "daemonset/manual"];
+/// The pods, ReplicaSets and distinct ControllerRevisions of a recording.
+const DISTINCT: usize = 10 + 2 + 8;
 
-/// Writes the recorded keys into a server's store.
-fn import(etcdctl: &Path, server: &ControlPlane, release: &str) {
-    let fixture = tests_folder().join(format!("fixtures/kubernetes/imported/{release}.txt.gz"));
-    let value_file = server.data().with_file_name("value");
-    let file = File::open(fixture).expect("a recording; see tests/fixtures/kubernetes/README.md");
-    for line in BufReader::new(GzDecoder::new(file)).lines() {
-        let line = line.expect("text");
-        let (key, value) = line.split_once(' ').expect("a key and a value");
-        std::fs::write(&value_file, BASE64_STANDARD.decode(value).expect("base64")).expect("a file");
-        let mut put = Command::new(etcdctl);
-        put.args(PATIENCE).args(["--endpoints", &server.store(), "put", key]);
-        let output = put.stdin(File::open(&value_file).expect("a file")).output().expect("etcdctl starts");
-        assert!(output.status.success(), "{key}: {output:?}");
-    }
+/// Makes a data directory of the recorded snapshot.
+fn import(keelson: &Path, release: &str, data: &Path) {
+    let fixture = tests_folder().join(format!("fixtures/kubernetes/imported/{release}.db.gz"));
+    let packed = File::open(fixture).expect("a recording; see tests/fixtures/kubernetes/README.md");
+    let snapshot = data.with_file_name("etcd.db");
+    std::io::copy(&mut GzDecoder::new(packed), &mut File::create(&snapshot).expect("a file")).expect("gzip");
+    let mut command = Command::new(keelson);
+    command.args(["snapshot", "import"]).arg(snapshot).arg("--data-dir").arg(data);
+    let output = command.output().expect("keelson starts");
+    assert!(output.status.success(), "{release}: {output:?}");
 }
 
 #[test]
 fn imported_clusters_keep_their_pods_and_revisions() {
-    let programs = (Program::Keelson.require(), Program::Kubectl.require(), Program::Etcdctl.require());
-    let (Some(keelson), Some(kubectl), Some(etcdctl)) = programs else { return };
+    let programs = (Program::Keelson.require(), Program::Kubectl.require());
+    let (Some(keelson), Some(kubectl)) = programs else { return };
     if network::isolate().is_none() {
         return;
     }
-    for release in ["1.25", "1.33", "1.34", "1.36"] {
-        // No controller may see half a cluster.
-        let mut idle = ControlPlane::start_on(keelson.clone(), Beside::Nobody, |_| {});
-        import(&etcdctl, &idle, release);
-        let before = Kubectl::new(&kubectl, &idle.access()).run(OBJECTS);
-        assert_eq!(before.lines().count(), 10 + 2 + 8, "{release}: {before}");
-        idle.kill();
+    // Upstream's upgrade gave each DaemonSet a second revision of its template, which is merged.
+    for (release, duplicates) in [("1.25", 0), ("1.33", 0), ("1.34", 0), ("1.33-to-1.34", 2), ("1.36", 0)] {
+        let objects = |kubectl: &Kubectl| -> BTreeSet<String> {
+            kubectl
+                .run(OBJECTS)
+                .lines()
+                .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+                .collect()
+        };
+        let fill = |data: &Path| import(&keelson, release, data);
+        let idle = ControlPlane::start_on(keelson.clone(), Beside::Nobody, fill);
+        let before = objects(&Kubectl::new(&kubectl, &idle.access()));
+        assert_eq!(before.len(), DISTINCT + duplicates, "{release}: {before:#?}");
+        drop(idle);
 
-        let take_over = |data: &Path| std::fs::rename(idle.data(), data).expect("a folder that moves");
-        let server = ControlPlane::start_on(keelson.clone(), Beside::All(0), take_over);
+        let server = ControlPlane::start_on(keelson.clone(), Beside::All(0), fill);
         let kubectl = Kubectl::new(&kubectl, &server.access());
-        for workload in WORKLOADS.map(|name| format!("{name} -n shop")) {
-            // A new generation shows when the controller has been there.
-            kubectl.run(&format!("patch {workload} --patch={{\"spec\":{{\"revisionHistoryLimit\":9}}}}"));
-            await_observed(&kubectl, &workload);
+        // A new generation shows when the controller has been there.
+        let workloads = format!("{} -n shop", WORKLOADS.join(" "));
+        let said =
+            kubectl.run(&format!("patch {workloads} --patch={{\"spec\":{{\"revisionHistoryLimit\":9}}}}"));
+        assert_eq!(said.matches(" patched").count(), WORKLOADS.len(), "{release}: {said}");
+        for workload in WORKLOADS {
+            await_observed(&kubectl, &format!("{workload} -n shop"));
         }
-        assert_eq!(kubectl.run(OBJECTS), before, "{release}");
+        let after = objects(&kubectl);
+        assert!(after.len() == DISTINCT && after.is_subset(&before), "{release}: {before:#?} {after:#?}");
     }
 }

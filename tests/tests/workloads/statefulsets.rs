@@ -54,7 +54,7 @@ fn pods_start_in_order_and_keep_their_names_and_claims() {
             "{pair:#?}"
         );
     }
-    // Cluster DNS makes `kubia-0.kubia.default.svc.cluster.local` of these.
+    // Simulated pods ask no DNS; real ones do in `node/stories.rs`.
     for name in ["kubia-0", "kubia-1", "kubia-2"] {
         kubectl.comes_to_say("get endpointslices -o jsonpath={.items[*].endpoints[*].hostname}", name);
     }
