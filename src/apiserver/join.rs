@@ -1,7 +1,7 @@
 //! A running server's part in joining: the published objects, the approver, and the cluster's first tokens.
 //!
 //! # Invariants
-//! - Only a cluster's first start waits for the objects, and no start fails without them: the API may be configured to refuse them.
+//! - Only a cluster's first start waits for the objects, and no start fails without them or without the first tokens.
 //! - A token goes to a private file and to a terminal, never to the log.
 
 use std::io::{IsTerminal as _, Write as _};

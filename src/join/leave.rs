@@ -271,7 +271,7 @@ async fn list(connector: &PeerConnector, urls: &[String]) -> Result<Vec<Peer>, E
     }
     Err(Error::new(
         format!("no server answers at {}", urls.join(", ")),
-        "start this server first; to remove one that cannot run, use keelson leave NAME on another",
+        "start this server first; to remove one that cannot run, use keelson leave NAME on another, and then delete its folder",
     ))
 }
 

@@ -43,7 +43,9 @@ pub(crate) fn prepare(config: &mut EffectiveConfig, joining: Option<&Joining>) -
     let found = folder.record()?;
     let has_data = folder.has_member();
     check_folder(&folder, api, found.as_ref(), joining.map(|joining| &joining.token))?;
-    if !has_generated_peers(&api.join, found.is_some(), has_data, joining.is_some())?
+    // A restored folder has no record, and the workers of its cluster must stay restricted.
+    let is_restored = has_data && api.certificates.join("peer-ca.key").exists();
+    if !has_generated_peers(&api.join, found.is_some(), has_data && !is_restored, joining.is_some())?
         || (has_data && joining.is_some_and(|joining| !joining.starts))
     {
         return Ok(());
@@ -136,23 +138,16 @@ fn peer_names(api: &ApiServer) -> Vec<String> {
     names
 }
 
-/// Whether a server has generated peer settings. Others keep the peer settings of their flags, by default a socket.
-fn has_generated_peers(
-    join: &Join,
-    has_record: bool,
-    has_data: bool,
-    joins: bool,
-) -> Result<bool, StartError> {
+/// Whether a server has generated peer settings. Others keep the peer settings of their flags, by default a socket. `is_old` says that
+/// the folder has data of a cluster without them.
+fn has_generated_peers(join: &Join, has_record: bool, is_old: bool, joins: bool) -> Result<bool, StartError> {
     if let Some(flag) = join.by_hand.filter(|_| joins) {
         let problem =
             format!("--{flag} is set, but keelson join generates the settings of the store's peers");
         return Err(StartError::new(problem, "drop the flag"));
     }
     if join.is_server && join.by_hand.is_none() {
-        return Ok(joins
-            || has_record
-            || join.peer_port.is_some()
-            || (!has_data && join.closed_by.is_none()));
+        return Ok(joins || has_record || join.peer_port.is_some() || (!is_old && join.closed_by.is_none()));
     }
     if has_record {
         tracing::warn!(
@@ -424,6 +419,9 @@ mod tests {
         }
         let folder = tempfile::tempdir().unwrap();
         assert!(!is_generated(&prepared(&folder, Flavor::Up { terminal: false }, &[]).unwrap()));
+        Identity::new(1, 2).save(folder.path()).unwrap();
+        certificates::ensure_peer(&folder.path().join("certificates"), &[], clock::unix_now()).unwrap();
+        assert!(is_generated(&prepared(&folder, SERVER, &[]).unwrap()), "restored, with its certificates");
         let both = ["--peer-port=1", "--initial-cluster=default=http://localhost:2380"];
         assert!(prepared(&folder, SERVER, &both).unwrap_err().contains("--initial-cluster is set"));
     }

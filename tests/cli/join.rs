@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -295,12 +295,18 @@ fn served(port: u16) -> CertificateDer<'static> {
 }
 
 #[test]
-fn a_server_starts_on_an_api_that_refuses_what_joining_needs() {
+fn a_server_starts_without_its_first_tokens_and_makes_them_later() {
     let mut machines = Machines { running: BTreeMap::new(), ports: BTreeMap::new(), program: Program::new() };
-    machines.begin("m1", &["server", "--runtime-config=rbac.authorization.k8s.io/v1=false"]);
-    machines.wait_until_ready("m1");
-    assert_eq!(machines.read("m1/worker-token"), "");
-    machines.begin("m1", &["server"]);
-    machines.wait_until_ready("m1");
-    assert_ne!(machines.read("m1/worker-token"), "");
+    let obstacle = machines.path("m1/server-token");
+    fs::create_dir_all(obstacle.join("x")).unwrap();
+    let mut start = || {
+        machines.begin("m1", &["server"]);
+        machines.wait_until_ready("m1");
+        (machines.read("m1/server-token"), fs::metadata(machines.path("m1/cluster.json")).unwrap().ino())
+    };
+    assert_eq!(start().0, "");
+    fs::remove_dir_all(obstacle).unwrap();
+    let made = start();
+    assert_ne!(made.0, "");
+    assert_eq!(start(), made, "a later start writes neither");
 }
