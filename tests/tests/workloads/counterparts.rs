@@ -26,8 +26,12 @@ pub(crate) struct Component {
 impl Component {
     /// Starts one that finds the API by the kubeconfig of `kubectl`, and keeps its log there.
     pub(crate) fn start(program: &Path, kubectl: &Kubectl, name: &str, arguments: &[&str]) -> Component {
+        Component::of(Command::new(program), kubectl, name, arguments)
+    }
+
+    /// The same from a command with an environment of its own.
+    pub(crate) fn of(mut command: Command, kubectl: &Kubectl, name: &str, arguments: &[&str]) -> Component {
         let log = File::create(kubectl.folder().join(name)).expect("a log");
-        let mut command = Command::new(program);
         command.args(arguments).arg("--kubeconfig=config").current_dir(kubectl.folder());
         command.env("HOME", kubectl.folder()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         Component { process: command.spawn().expect("a program that starts") }

@@ -6,11 +6,13 @@
 
 mod autoscaling;
 mod counterparts;
+mod crashes;
 mod daemonsets;
 mod deployments;
 mod imported;
 mod jobs;
 mod leaders;
+mod nightly;
 mod observed;
 mod scheduling;
 mod services;

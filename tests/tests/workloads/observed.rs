@@ -156,7 +156,7 @@ impl Drop for Observed {
 }
 
 /// Starts a command whose output is a pipe.
-fn lines_of(command: &mut Command) -> (Child, Receiver<String>) {
+pub(crate) fn lines_of(command: &mut Command) -> (Child, Receiver<String>) {
     let mut child = command.spawn().expect("kubectl starts");
     let output = child.stdout.take().expect("a pipe");
     let (send, lines) = mpsc::channel();
