@@ -152,7 +152,7 @@ fn custom_and_external_metrics_scale_a_deployment_up_and_to_zero_and_back() {
         &kubectl,
         |name| json!({ "describedObject": { "kind": "Pod", "name": name }, "value": "20" }),
     );
-    adapter.serve(CUSTOM, "pods/*/requests?labelSelector=app%3Dkubia", "MetricValueList", &pods);
+    adapter.serve(CUSTOM, "pods/%2A/requests?labelSelector=app%3Dkubia", "MetricValueList", &pods);
     create_service(&kubectl);
     adapter.register(&kubectl, CUSTOM, ("pods/requests", "MetricValueList"));
     adapter.register(&kubectl, EXTERNAL, ("backlog", "ExternalMetricValueList"));

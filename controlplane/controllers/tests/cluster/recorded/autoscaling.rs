@@ -108,7 +108,7 @@ fn targets_are_scaled_as_by_upstreams_autoscaler() {
 }
 
 /// The message of the condition `ScalingActive` of an autoscaler on a metric of its namespace, which only `v1beta1` has.
-async fn with_namespace_metric(cluster: &Cluster, metric: &str) -> Value {
+async fn with_namespace_metric(cluster: &Cluster, metric: &str) -> String {
     let template = json!({ "metadata": { "labels": { "a": "b" } }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
     let mut target = object("v1", "ReplicationController", "web");
     target["spec"] = json!({ "replicas": 1, "template": template });
@@ -130,7 +130,10 @@ async fn with_namespace_metric(cluster: &Cluster, metric: &str) -> Value {
     });
     cluster.create(AUTOSCALERS, autoscaler).await;
     cluster.advance(1).await;
-    cluster.get(&format!("{AUTOSCALERS}/web")).await["status"]["conditions"][1]["message"].take()
+    let status = &cluster.get(&format!("{AUTOSCALERS}/web")).await["status"];
+    let events = cluster.get("/api/v1/namespaces/default/events").await;
+    let message = status["conditions"][1]["message"].as_str();
+    message.unwrap_or_else(|| panic!("{metric:.9}: {status}, {:.2000}", events.to_string())).to_owned()
 }
 
 #[test]
@@ -144,7 +147,7 @@ fn the_custom_metrics_api_is_asked_in_a_version_that_it_serves() {
     ] {
         run(versions, async |cluster| {
             let message = with_namespace_metric(&cluster, metric).await;
-            assert!(message.as_str().unwrap().ends_with(end), "{versions:?}: {message}");
+            assert!(message.ends_with(end), "{versions:?}: {message}");
         });
     }
 }
