@@ -131,14 +131,13 @@ async fn with_namespace_metric(cluster: &Cluster, metric: &str) -> String {
     cluster.create(AUTOSCALERS, autoscaler).await;
     cluster.advance(1).await;
     let status = &cluster.get(&format!("{AUTOSCALERS}/web")).await["status"];
-    let events = cluster.get("/api/v1/namespaces/default/events").await;
-    let message = status["conditions"][1]["message"].as_str();
-    message.unwrap_or_else(|| panic!("{metric:.9}: {status}, {:.2000}", events.to_string())).to_owned()
+    status["conditions"][1]["message"].as_str().unwrap_or_else(|| panic!("{status}")).to_owned()
 }
 
 #[test]
 fn the_custom_metrics_api_is_asked_in_a_version_that_it_serves() {
-    let long = "x".repeat(70_000);
+    // Each byte takes three of a URL. An object above 64 KiB would be handled on a thread that virtual time does not wait for.
+    let long = "|".repeat(21_000);
     for (versions, metric, end) in [
         (&["v9", "v1beta1"][..], "hits", "a replica count from Namespace metric hits"),
         (&["v9"], "hits", "no known available metric versions found"),
