@@ -103,7 +103,7 @@ fn generate(
     Ok(())
 }
 
-/// Stores the record if it has changed. A server that has one starts on a full disk too, since only a start lets data be deleted.
+/// Stores the record if it has changed. A server that has one can do with it, so a full disk does not fail its start here.
 fn keep(folder: &Folder, found: Option<&Record>, record: &Record) -> Result<(), StartError> {
     if found == Some(record) {
         return Ok(());

@@ -14,6 +14,7 @@ use keelson_edge::tls::{ClientTls, TlsSettings};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::program::{Program, free_port};
 use crate::quorum::{eventually, roles, status};
@@ -281,6 +282,28 @@ fn a_running_server_renews_its_certificates() {
     let token = machines.run("token create --server --data-dir=m1");
     machines.begin("m2", &["join", &token, PATIENT]);
     machines.expect("m1", "m1=voter m2=learner");
+}
+
+#[test]
+fn the_peer_port_answers_servers_only() {
+    let machines = Machines::new();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for own in [Some("peer"), Some("admin"), Some("front-proxy-client"), None] {
+        let file = |ending: &str| own.map(|own| machines.path(&format!("m1/certificates/{own}.{ending}")));
+        let (cert_file, key_file) = (file("crt"), file("key"));
+        let settings =
+            TlsSettings { cert_file, key_file, insecure_skip_verify: true, ..TlsSettings::default() };
+        let mut answer = [0; 12];
+        let exchange = runtime.block_on(async {
+            let stream =
+                tokio::net::TcpStream::connect(("127.0.0.1", machines.ports["m1"][1])).await.unwrap();
+            let mut stream = ClientTls::load(settings).unwrap().connect_http1("localhost", stream).await?;
+            stream.write_all(b"GET /members HTTP/1.1\r\nhost: localhost\r\n\r\n").await?;
+            stream.flush().await?;
+            stream.read_exact(&mut answer).await
+        });
+        assert_eq!(exchange.is_ok(), own == Some("peer"), "{own:?}: {exchange:?}");
+    }
 }
 
 /// The certificate that a local port shows.
