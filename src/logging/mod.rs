@@ -10,6 +10,7 @@ mod console;
 mod destination;
 mod fields;
 mod json;
+mod repeats;
 mod rotation;
 
 use std::io::IsTerminal;
@@ -17,7 +18,7 @@ use std::panic;
 
 use thiserror::Error;
 use tracing::level_filters::LevelFilter;
-use tracing::{Event, Subscriber};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
@@ -26,6 +27,7 @@ use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use crate::config::effective::Logging;
 pub(crate) use destination::{Destination, private};
 use fields::Fields;
+use repeats::Repeats;
 
 /// Why logs cannot be written as asked.
 #[derive(Debug, Error)]
@@ -59,9 +61,11 @@ pub fn install(logging: &Logging) -> Result<(), LogError> {
         .collect::<Result<Vec<_>, _>>()?;
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let form = if logging.json { Form::Json } else { Form::Console { colours } };
-    let filter = filter(&logging.level, std::env::var("KEELSON_LOG").ok().as_deref())?;
+    let variable = std::env::var("KEELSON_LOG").ok();
+    let filter = filter(&logging.level, variable.as_deref())?;
+    let repeats = (variable.is_none() && logging.level != "debug").then(Repeats::default);
     tracing_subscriber::registry()
-        .with(Lines { form, destinations }.with_filter(filter))
+        .with(Lines { form, destinations, repeats }.with_filter(filter))
         .try_init()
         .map_err(LogError::Twice)?;
     panic::set_hook(Box::new(|info| {
@@ -114,16 +118,28 @@ enum Form {
 struct Lines {
     form: Form,
     destinations: Vec<Destination>,
+    /// None while somebody debugs.
+    repeats: Option<Repeats>,
 }
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
+        let metadata = event.metadata();
+        if *metadata.level() == Level::WARN
+            && metadata.target().starts_with("openraft")
+            && self
+                .repeats
+                .as_ref()
+                .is_some_and(|repeats| !repeats.admit(metadata.name(), keelson_edge::clock::now()))
+        {
+            return;
+        }
         let mut fields = Fields::default();
         event.record(&mut fields);
         let now = keelson_edge::timestamp::now();
         let line = match self.form {
-            Form::Json => json::line(event.metadata(), now, &fields),
-            Form::Console { colours } => console::line(event.metadata(), now, &fields, colours),
+            Form::Json => json::line(metadata, now, &fields),
+            Form::Console { colours } => console::line(metadata, now, &fields, colours),
         };
         for destination in &self.destinations {
             destination.write(&line);
@@ -146,14 +162,13 @@ mod tests {
             ("keelson_apiserver=debug", false),
         ] {
             let targets = filter("info", Some(variable)).unwrap();
-            let enabled = targets.would_enable("keelson_edge::tls::reload", &tracing::Level::DEBUG);
+            let enabled = targets.would_enable("keelson_edge::tls::reload", &Level::DEBUG);
             assert_eq!(enabled, expected, "{variable}");
         }
     }
 
     #[test]
     fn libraries_speak_only_when_it_matters() {
-        use tracing::Level;
         let check = |level: &str, target: &str, event: Level, expected: bool| {
             assert_eq!(
                 filter(level, None).unwrap().would_enable(target, &event),
