@@ -5,6 +5,8 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use keelson_ctl::Settings;
 
 use super::doctor::{CLIENT, Own, split, wait_for};
@@ -84,8 +86,10 @@ fn check_is_member(config: &EffectiveConfig) -> Result<(), ExitCode> {
 /// The first report with a quorum, else the first of any kind.
 async fn fetch(settings: &Settings) -> Result<Report, String> {
     let mut best = Err("there is no endpoint".to_owned());
-    for endpoint in &settings.endpoints {
-        match quorum::fetch(settings, endpoint).await {
+    let mut answers: FuturesUnordered<_> =
+        settings.endpoints.iter().map(|endpoint| quorum::fetch(settings, endpoint)).collect();
+    while let Some(answer) = answers.next().await {
+        match answer {
             Ok(status) if status.quorum => return Ok(status),
             other => best = best.or(other),
         }

@@ -171,7 +171,7 @@ impl Row {
             (Health::CatchingUp, _) => "catching up".to_owned(),
             (Health::NoLeader, _) => "no leader".to_owned(),
             (Health::Unhealthy, _) => "unhealthy".to_owned(),
-            (Health::Unreachable, None) => "unreachable".to_owned(),
+            (Health::Unreachable, None | Some(0)) => "unreachable".to_owned(),
             (Health::Unreachable, Some(count)) => format!("unreachable for {}", seconds(count)),
         };
         let name = if self.name.is_empty() { "<unstarted>" } else { &self.name };

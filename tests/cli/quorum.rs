@@ -303,6 +303,9 @@ fn up_plays_three_servers_and_two_nodes_and_outlives_the_loss_of_one() {
     });
     running.stop();
 
+    let alone = program.keelson(&["server", "--secure-port=0"]);
+    assert!(alone.stderr.contains("holds the servers of keelson up --servers"), "{alone:?}");
+
     // The folder remembers its servers.
     let _running = Running::start(folder, folder, &["up", "--secure-port=0"]);
     assert_eq!(roles(&status(&program, "keelson.data")), ALL);

@@ -27,6 +27,7 @@ use keelson_ctl::Settings;
 use keelson_edge::clock;
 use keelson_kubeconfig::{Connection, Entry, Environment, LoadingRules};
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 
 use crate::config::apiserver::{ApiServer, Runtime};
 use crate::config::{ConfigError, Given, Resolved, Source};
@@ -82,7 +83,7 @@ pub(crate) struct Plan {
 pub(crate) fn plan(resolved: &Resolved) -> Result<Option<Plan>, ConfigError> {
     let Resolved { config, given, .. } = resolved;
     let Some((api, up)) = config.api_server.as_ref().and_then(|api| Some((api, api.up?))) else {
-        return Ok(None);
+        return check_is_of_one_server(&config.member.data_dir).map(|()| None);
     };
     if !(1..=SERVERS_MAX).contains(&up.servers) {
         let problem = format!("--servers={} is out of range", up.servers);
@@ -102,6 +103,17 @@ pub(crate) fn plan(resolved: &Resolved) -> Result<Option<Plan>, ConfigError> {
     flags.push(format!("--nodes={}", api.nodes));
     let count = usize::try_from(up.servers).ok().filter(|_| given.is_set("servers"));
     Ok(Some(Plan { api: api.clone(), data_dir, count, flags }))
+}
+
+/// Refuses the folder of several servers, in which a server would found a cluster of its own.
+fn check_is_of_one_server(data_dir: &Path) -> Result<(), ConfigError> {
+    if endpoints(data_dir).is_none() {
+        return Ok(());
+    }
+    Err(ConfigError::contradiction(
+        format!("--data-dir: {} holds the servers of keelson up --servers", data_dir.display()),
+        "start them with keelson up, or choose another --data-dir",
+    ))
 }
 
 fn shared_flags(given: &Given) -> Result<Vec<String>, ConfigError> {
@@ -160,7 +172,9 @@ async fn serve(plan: &Plan, servers: &[Server], children: &mut Children) -> Resu
 
     let addresses: Vec<String> = servers.iter().map(Server::address).collect();
     let balancer = Balancer::new(&addresses, &[], Arc::new(probe(&first, &url)), Arc::new(SystemClock));
-    tokio::spawn(balancer.serve(listener));
+    // The set ends the balancer before the servers stop, which it would report as failures.
+    let mut balancing = JoinSet::new();
+    balancing.spawn(balancer.serve(listener));
     let kubectl = write_kubeconfig(plan, &first, &url)?;
     for (server, pid) in children.running() {
         tracing::info!(server = server.name, pid, address = server.address(), "started a server");
@@ -297,7 +311,7 @@ fn welcome(plan: &Plan, url: &str, kubectl: &str, children: &Children, status: &
     text + &format!(
         "\n{status}\nTo begin with, in another terminal:\n\n  {kubectl} create deployment web --image=nginx --replicas=3\n  \
          kill -9 {victim}\n  keelson status --data-dir={}\n  {kubectl} get pods -o wide\n\nA server that ends is started again \
-         after 10 s. Ctrl-C ends all; the next start in this folder goes on with what there is.\n",
+         after 10 s. Ctrl-C ends all; the next start in this folder keeps the servers and their data.\n",
         plan.data_dir.display()
     )
 }
@@ -323,7 +337,7 @@ mod tests {
         let plan = planned(&["--servers=3", "--nodes=2", "--secure-port=7443", "--voter-replace-after=1m"]);
         assert_eq!(
             plan.unwrap().unwrap().flags,
-            ["--election-timeout=2000", "--voter-replace-after=1m0s", "--nodes=2"]
+            ["--election-timeout=2000", "--voter-replace-after=1m", "--nodes=2"]
         );
     }
 
