@@ -15,11 +15,11 @@ use keelson_schema::{Object as Tree, Value as TreeValue, json as tree};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 use crate::api::{Api, Body, Fence, User};
 use crate::error::{ApiError, IgnoreNotFound};
 use crate::views::{Metadata, PartialObjectMetadata, Uid};
+use crate::watched::Watched;
 
 /// The media type of full objects.
 pub(crate) const JSON: &str = "application/json";
@@ -34,7 +34,7 @@ pub struct Client {
     /// Program name and version. Servers take the part before the slash as the field manager.
     user_agent: &'static str,
     /// The leader lease of this process; none if writes need no leadership.
-    fence: Option<watch::Receiver<Fence>>,
+    fence: Option<Arc<Watched<Fence>>>,
 }
 
 impl Client {
@@ -51,7 +51,7 @@ impl Client {
 
     /// A client whose writes are fenced by the latest version of a Lease.
     #[must_use]
-    pub(crate) fn with_fence(&self, fence: watch::Receiver<Fence>) -> Client {
+    pub(crate) fn with_fence(&self, fence: Arc<Watched<Fence>>) -> Client {
         Client { fence: Some(fence), ..self.clone() }
     }
 
@@ -209,10 +209,10 @@ impl Client {
     }
 
     async fn send(&self, parts: RequestParts<'_>) -> Result<Bytes, ApiError> {
-        let mut lease = self.fence.clone().filter(|_| parts.method != Method::GET);
+        let lease = self.fence.as_ref().filter(|_| parts.method != Method::GET);
         loop {
             let mut request = self.request(&parts);
-            let fence = lease.as_mut().map(|lease| *lease.borrow_and_update());
+            let fence = lease.map(|lease| lease.get());
             if let Some(fence) = fence {
                 request.extensions_mut().insert(fence);
             }
@@ -223,15 +223,10 @@ impl Client {
                 return Ok(body);
             }
             let error = ApiError::from_response(status.as_u16(), &body);
-            let is_fenced =
-                fence.is_some_and(|fence| error.is_conflict() && *error.details == ["leases", fence.lease]);
-            let is_renewed = match &mut lease {
-                Some(lease) if is_fenced => lease.changed().await.is_ok(),
-                _ => false,
-            };
-            if !is_renewed {
-                return Err(error);
-            }
+            let refused =
+                fence.filter(|fence| error.is_conflict() && *error.details == ["leases", fence.lease]);
+            let Some((lease, refused)) = lease.zip(refused) else { return Err(error) };
+            lease.until(move |fence| fence.version != refused.version).await;
         }
     }
 

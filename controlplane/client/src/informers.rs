@@ -16,7 +16,7 @@ use futures::future::{self, BoxFuture};
 use futures::stream::{FuturesUnordered, StreamExt};
 use keelson_kinds::selector::labels::Selector;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, oneshot};
 
 use crate::client::Client;
 use crate::clock::Clock;
@@ -24,6 +24,7 @@ use crate::discovery::Resource;
 use crate::reflector::{Change, Reflector};
 use crate::store::{Applied, Store};
 use crate::views::{Object, Reader, Uid, View};
+use crate::watched::Watched;
 
 const EVENTS_PER_YIELD: u64 = 32;
 
@@ -166,7 +167,7 @@ impl Informers {
         let informer = Arc::new(Informer {
             store: RwLock::default(),
             handlers: Mutex::default(),
-            is_synced: watch::Sender::new(false),
+            is_synced: Watched::new(false),
             _is_used: is_used,
         });
         self.unstarted.lock().push(Box::pin(reflect(reflector, Arc::downgrade(&informer), unused)));
@@ -197,7 +198,7 @@ struct Informer {
     store: RwLock<Store>,
     /// Locked during a notification, so that all handlers see one order.
     handlers: Mutex<Vec<Arc<Handler>>>,
-    is_synced: watch::Sender<bool>,
+    is_synced: Watched<bool>,
     /// Stops the reflector when dropped.
     _is_used: oneshot::Sender<()>,
 }
@@ -228,7 +229,7 @@ impl Informer {
             Change::Synced => {
                 let gone = self.store.write().finish_relist();
                 gone.into_iter().for_each(|gone| notify(&Event::Deleted(gone)));
-                self.is_synced.send_replace(true);
+                self.is_synced.set(true);
                 notify(&Event::Synced);
             }
         }
@@ -238,7 +239,7 @@ impl Informer {
         let mut handlers = self.handlers.lock();
         let known: Vec<Object> = self.store.read().iter().cloned().collect();
         known.into_iter().for_each(|new| on_event(&Event::Applied { old: None, new }));
-        if *self.is_synced.borrow() {
+        if self.is_synced.get() {
             on_event(&Event::Synced);
         }
         handlers.push(Arc::clone(&on_event));
@@ -269,9 +270,7 @@ impl Drop for Subscription {
 }
 
 async fn synced(informer: &Informer) {
-    let mut is_synced = informer.is_synced.subscribe();
-    // The sender is the informer's own.
-    drop(is_synced.wait_for(|is_synced| *is_synced).await);
+    informer.is_synced.until(|is_synced| is_synced).await;
 }
 
 /// The cached objects of a kind (client-go's lister). Cheap to clone; objects are shared.

@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use futures::future::{self, Either};
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 use crate::api::Fence;
 use crate::client::Client;
 use crate::clock::Clock;
 use crate::error::ApiError;
+use crate::watched::Watched;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 /// The lease duration, as upstream's.
@@ -37,7 +37,7 @@ pub struct LeaderElector {
     /// The holder identity, by which a restarted process recognizes its Lease.
     identity: String,
     /// The Lease as it was written last.
-    fence: watch::Sender<Fence>,
+    fence: Arc<Watched<Fence>>,
 }
 
 /// A Lease as it was read or written.
@@ -56,12 +56,12 @@ impl LeaderElector {
         lease: &'static str,
         identity: String,
     ) -> LeaderElector {
-        LeaderElector { client, clock, identity, fence: watch::Sender::new(Fence { lease, version: 0 }) }
+        LeaderElector { client, clock, identity, fence: Arc::new(Watched::new(Fence { lease, version: 0 })) }
     }
 
     /// A client for the work that only the leader may do.
     pub fn client(&self) -> Client {
-        self.client.with_fence(self.fence.subscribe())
+        self.client.with_fence(Arc::clone(&self.fence))
     }
 
     /// Runs `work` while this process is the leader, and cancels it when leadership is lost; never returns.
@@ -182,7 +182,7 @@ impl LeaderElector {
 
     fn record_acquired(&self, object: Value) -> ObservedLease {
         let version = version(&object);
-        self.fence.send_modify(|fence| fence.version = version);
+        self.fence.set(Fence { lease: self.lease(), version });
         ObservedLease { object, version, since: self.clock.uptime() }
     }
 
@@ -197,7 +197,7 @@ impl LeaderElector {
     }
 
     fn lease(&self) -> &'static str {
-        self.fence.borrow().lease
+        self.fence.get().lease
     }
 
     fn path(&self) -> String {

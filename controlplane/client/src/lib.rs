@@ -28,6 +28,7 @@ mod store;
 mod upstream_component;
 pub mod views;
 pub mod volume;
+mod watched;
 mod workqueue;
 
 pub use api::{Api, Body, Fence, User};

@@ -128,7 +128,8 @@ impl Graph {
     /// After a list, the dependents of unknown owners: an owner created and deleted while the watch was down left no event.
     pub(super) fn synced(&self) -> Vec<Uid> {
         let unknown = self.dependents.iter().filter(|(owner, _)| !self.nodes.contains_key(*owner));
-        unknown.flat_map(|(_, dependents)| dependents).cloned().collect()
+        let ordered: BTreeSet<&Uid> = unknown.flat_map(|(_, dependents)| dependents).collect();
+        ordered.into_iter().cloned().collect()
     }
 
     pub(super) fn action(&self, uid: &Uid) -> Action {
