@@ -15,11 +15,12 @@ mod settled;
 mod subjects;
 mod user;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use keelson_simulation::{invariants, observed};
 use planted::Bug;
-use run::{ACTIONS, Planted, Setup, run};
+use run::{ACTIONS, History, Planted, Setup, run};
 use subjects::NewSubject;
 
 /// Which seeds: one, or the first and the last with a `-` between them.
@@ -73,7 +74,7 @@ fn holds(nodes: u32, seeds: &[u64]) {
     let mut failed = Vec::new();
     for &seed in seeds {
         match run(seed, Setup { nodes, subjects: subjects::ALL, planted: None }) {
-            Ok(history) => println!("seed {seed} holds over {} writes", history.len()),
+            Ok(history) => println!("seed {seed} holds {}", summary(&history)),
             Err(why) => {
                 let again = format!(
                     "{NODES}={nodes} {SEEDS}={seed} cargo test --workspace --profile checked --test orchestration whatever"
@@ -84,6 +85,18 @@ fn holds(nodes: u32, seeds: &[u64]) {
         }
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+/// The length of a run, and its writes by resource. They make up most of its cost.
+fn summary(history: &History) -> String {
+    let mut writes = BTreeMap::<String, usize>::new();
+    for (_, key, _) in history {
+        let resource = key.split(|byte| *byte == b'/').nth(2).unwrap_or_default();
+        *writes.entry(String::from_utf8_lossy(resource).into_owned()).or_default() += 1;
+    }
+    writes.retain(|_, count| *count * 50 > history.len());
+    let seconds = history.last().map_or(0, |(at, ..)| at.as_secs());
+    format!("over {seconds} s and {} writes, most of them of {writes:?}", history.len())
 }
 
 /// A bug is found, and by the invariant that it breaks. Not every seed has what it takes, such as a ReplicaSet that goes before
