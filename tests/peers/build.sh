@@ -210,7 +210,7 @@ END
   echo "$folder"
 }
 
-# CoreDNS with three of its plug-ins. Only the recorder of the DNS comparison needs it.
+# CoreDNS with two of its plug-ins. Only the recorder of the DNS comparison needs it.
 build_coredns() {
   local version folder
   version=$(cd "$here/coredns" && go list -m -f '{{.Version}}' github.com/coredns/coredns)

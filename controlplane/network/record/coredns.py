@@ -24,7 +24,6 @@ A, NS, CNAME, SOA, PTR, MX, TXT, AAAA, SRV, HTTPS, ANY = 1, 2, 5, 6, 12, 15, 16,
 PORTS = [("http", "TCP", 80), ("https", "TCP", 443), ("dns", "UDP", 53), ("signal", "SCTP", 9)]
 # kubeadm's, without its cache.
 COREFILE = """.:1053 {{
-    bind 192.0.2.10
     kubernetes cluster.local in-addr.arpa ip6.arpa {{
         kubeconfig {}
         pods insecure
