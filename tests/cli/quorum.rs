@@ -277,6 +277,14 @@ fn status_says_where_to_run_it() {
 }
 
 #[test]
+fn up_repeats_why_a_server_does_not_start() {
+    let outcome =
+        Program::new().keelson(&["up", "--servers=2", "--secure-port=0", "--token-auth-file=absent"]);
+    let reason = "server-1 has ended (exit status: 1): use absent: No such file";
+    assert!(outcome.code == Some(1) && outcome.stderr.contains(reason), "{outcome:?}");
+}
+
+#[test]
 fn up_plays_three_servers_and_two_nodes_and_outlives_the_loss_of_one() {
     const ALL: &str = "server-1=voter server-2=voter server-3=voter";
     let program = Program::new();

@@ -186,12 +186,14 @@ impl Children {
 
 fn failure(server: &Server, status: ExitStatus) -> StartError {
     let log = server.log();
-    let error =
-        StartError::new(format!("{} has ended ({status})", server.name), format!("see {}", log.display()));
-    match status.code() {
-        Some(_) => error.caused_by(last_line(&fs::read(log).unwrap_or_default(), "error")),
-        None => error,
+    let (ended, see) = (format!("{} has ended ({status})", server.name), format!("see {}", log.display()));
+    if status.code().is_none() {
+        return StartError::new(ended, see);
     }
+    let line = last_line(&fs::read(log).unwrap_or_default(), "error");
+    let fields: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
+    let remedy = fields["remedy"].as_str().map_or(see.clone(), |remedy| format!("{remedy}; {see}"));
+    StartError::new(ended, remedy).caused_by(fields["error"].as_str().unwrap_or(&line).to_owned())
 }
 
 /// The last line of a program's output that has `words`.

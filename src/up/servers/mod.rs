@@ -170,7 +170,7 @@ async fn serve(plan: &Plan, servers: &[Server], children: &mut Children) -> Resu
     }
     let status = wait_for_voters(plan, children, &first).await?;
 
-    let addresses: Vec<String> = servers.iter().map(Server::address).collect();
+    let addresses: Vec<String> = children.running().iter().map(|(server, _)| server.address()).collect();
     let balancer = Balancer::new(&addresses, &[], Arc::new(probe(&first, &url)), Arc::new(SystemClock));
     // The set ends the balancer before the servers stop, which it would report as failures.
     let mut balancing = JoinSet::new();
