@@ -7,6 +7,7 @@
 
 mod harness;
 
+mod addresses;
 mod bench;
 mod configuration;
 mod five;
