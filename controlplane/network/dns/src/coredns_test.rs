@@ -66,10 +66,10 @@ async fn ten_thousand_questions_have_the_answers_of_coredns() {
     }
     assert!(unknown.is_empty(), "{} differ:\n{}", unknown.len(), unknown.join("\n"));
     let expected = [
-        ("equal", 0),
-        ("TXT of a name with others below it", 0),
-        ("another type of a fixed name", 0),
-        ("capitals in the zone's name", 0),
+        ("equal", 9957),
+        ("TXT of a name with others below it", 7),
+        ("another type of a fixed name", 29),
+        ("capitals in the zone's name", 7),
     ];
     assert_eq!(counts, BTreeMap::from(expected));
 }

@@ -118,6 +118,8 @@ fn selection(side: &mut Side) {
         slice(11, &[A]),
         plain(12),
         with(slice(12, &[A]), label("service.kubernetes.io/headless")),
+        plain(16),
+        with(slice(16, &[A]), label("service.kubernetes.io/service-proxy-name")),
         plain(13),
         with(slice(13, &[A]), |slice| slice["ports"][0]["name"] = "other".into()),
         plain(14),
@@ -128,7 +130,11 @@ fn selection(side: &mut Side) {
             slice["metadata"]["name"] = "s15-second".into()
         }),
     ]);
-    side.probe("which services", &["client"], &["10.96.0.10:80", "10.96.0.11:80", "10.96.0.12:80"]);
+    side.probe(
+        "which services",
+        &["client"],
+        &["10.96.0.10:80", "10.96.0.11:80", "10.96.0.12:80", "10.96.0.16:80"],
+    );
     side.probe(
         "endpoints",
         &["client"],

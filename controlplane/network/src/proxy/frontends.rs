@@ -13,9 +13,10 @@ use keelson_client::views::{Endpoint, EndpointHints, EndpointSlice, Hint, Metada
 use super::Host;
 use crate::ip::{Family, Protocol, parse_ranges};
 
-/// Labels that leave an object to another proxy, or to none.
-const EXCLUDING_LABELS: [&str; 2] =
-    ["service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless"];
+/// The label of a Service that is left to another proxy.
+const OTHER_PROXY: &str = "service.kubernetes.io/service-proxy-name";
+/// The label of an EndpointSlice that is left to DNS.
+const HEADLESS: &str = "service.kubernetes.io/headless";
 const AFFINITY_SECONDS_DEFAULT: u32 = 10_800;
 
 /// The destination of a client.
@@ -64,6 +65,13 @@ pub(crate) struct Affinity {
     /// `namespace/name:port`
     pub(crate) service_port: String,
     pub(crate) seconds: u32,
+}
+
+impl Frontend {
+    /// Whether its UDP flows stay as they are, as kube-proxy leaves those of a node port without a serving endpoint.
+    pub(super) fn keeps_flows(&self) -> bool {
+        self.kind == Kind::NodePort && self.backends.serving.is_empty()
+    }
 }
 
 impl fmt::Display for Key {
@@ -119,7 +127,8 @@ pub(super) fn frontends(service: &Service, slices: &[Arc<EndpointSlice>], host: 
 
 /// The addresses of a Service that a proxy serves.
 pub(crate) fn cluster_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
-    let is_served = !is_excluded(&service.metadata) && &*service.spec.kind != "ExternalName";
+    let is_served =
+        service.metadata.labels.get(OTHER_PROXY).is_none() && &*service.spec.kind != "ExternalName";
     service.spec.cluster_ips.iter().filter(move |_| is_served).filter_map(|text| text.parse().ok())
 }
 
@@ -220,13 +229,13 @@ fn backends(
 
 fn slices_of(slices: &[Arc<EndpointSlice>], family: Family) -> impl Iterator<Item = &Arc<EndpointSlice>> {
     slices.iter().filter(move |slice| {
-        &*slice.address_type == family.choose("IPv4", "IPv6") && !is_excluded(&slice.metadata)
+        &*slice.address_type == family.choose("IPv4", "IPv6") && slice.metadata.labels.get(HEADLESS).is_none()
     })
 }
 
-/// Whether a Service or an EndpointSlice is left to another proxy, or to none.
+/// Whether an EndpointSlice, by the labels that it has from its Service, is left to another proxy or to none.
 pub(crate) fn is_excluded(metadata: &Metadata) -> bool {
-    EXCLUDING_LABELS.iter().any(|label| metadata.labels.get(label).is_some())
+    [OTHER_PROXY, HEADLESS].iter().any(|label| metadata.labels.get(label).is_some())
 }
 
 fn is_on(endpoint: &Endpoint, node: &str) -> bool {

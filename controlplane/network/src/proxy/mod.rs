@@ -110,11 +110,11 @@ impl Proxy {
         std::mem::take(&mut self.changed_udp)
     }
 
-    /// The same for all UDP frontends with serving endpoints.
+    /// The same for all UDP frontends.
     pub(crate) fn udp_frontends(&self) -> impl Iterator<Item = (SocketAddr, Vec<SocketAddr>)> {
-        let udp = self.claims.iter().filter(|(key, _)| key.protocol == Protocol::Udp);
-        let all = udp.map(|(key, claims)| (key.address, claims[0].1.backends.serving.clone()));
-        all.filter(|(_, serving)| !serving.is_empty())
+        let served = self.claims.values().map(|claims| &claims[0].1);
+        let udp = served.filter(|frontend| frontend.key.protocol == Protocol::Udp && !frontend.keeps_flows());
+        udp.map(|frontend| (frontend.key.address, frontend.backends.serving.clone()))
     }
 
     /// Replaces the frontends of a Service, none if it is gone. An external address is not served where `is_taken` says that a
@@ -181,9 +181,8 @@ impl Proxy {
             let table = self.table(Family::of(key.address.ip()));
             table.add(new.into_iter().flat_map(rules::items));
             table.remove(old.iter().flat_map(rules::items));
-            let serving = new.map(|frontend| frontend.backends.serving.clone());
-            // Without a serving endpoint flows stay: their next packet would only make an entry that leads nowhere.
-            if key.protocol == Protocol::Udp && !serving.as_ref().is_some_and(Vec::is_empty) {
+            if key.protocol == Protocol::Udp && !new.is_some_and(Frontend::keeps_flows) {
+                let serving = new.map(|frontend| frontend.backends.serving.clone());
                 self.changed_udp.insert(key.address, serving.unwrap_or_default());
             }
         }
