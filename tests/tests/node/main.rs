@@ -8,6 +8,7 @@
 mod harness;
 
 mod addresses;
+mod autoscaling;
 mod bench;
 mod configuration;
 mod five;
