@@ -38,7 +38,7 @@ use super::url::{Scheme, Url};
 /// The socket of the store's clients, below the data folder.
 pub(crate) const CLIENT_SOCKET: &str = "store.sock";
 /// The peer socket of a single-member cluster.
-const PEER_SOCKET: &str = "peers.sock";
+pub(super) const PEER_SOCKET: &str = "peers.sock";
 /// The maximum length of a Unix socket's path.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 

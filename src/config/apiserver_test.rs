@@ -146,7 +146,7 @@ fn contradictions_are_named() {
     }
     check(&["--bind-address=here"], "not an address");
     check(&["--secure-port=70000"], "not a port");
-    check(&["--controllers=*,-job-controller"], "there is no \"-job-controller\"");
+    check(&["--controllers=*,-jobs-controller"], "there is no \"-jobs-controller\"");
     check(&["--service-cluster-ip-range=10.0.0.0"], "not a range of addresses");
     check(&["--service-node-port-range=32767-30000"], "not a range of ports such as 30000-32767");
     check(&["--runtime-config=policy/v7=true"], "of policy there are v1");

@@ -5,6 +5,7 @@
 use std::net::IpAddr;
 
 use super::Flavor;
+use super::apiserver::PEER_SOCKET;
 use super::effective::Reader;
 use super::error::ConfigError;
 use super::given::{Given, Source};
@@ -41,14 +42,15 @@ const ADJUSTED: [&str; 3] = ["name", "enable-bootstrap-token-auth", "kubelet-pre
 /// Reads the settings.
 pub(super) fn read(given: &Given, flavor: Flavor) -> Result<Join, ConfigError> {
     let read = Reader(given);
-    let is_given = |name: &&str| given.source(name) != Source::Default;
-    let peer_port = u16::try_from(read.unsigned("peer-port")).map_err(|_| {
-        let problem = format!("--peer-port={} is not a port", read.text("peer-port"));
+    let is_given = |name: &&str| is_chosen(given, name);
+    let port = read.text("peer-port");
+    let peer_port = (!port.is_empty()).then(|| port.parse::<u16>()).transpose().map_err(|_| {
+        let problem = format!("--peer-port={port} is not a port");
         ConfigError::contradiction(problem, "give a port from 0 to 65535")
     })?;
-    let by_hand = given.names().filter(is_given).find(|name| is_of_peers(name));
+    let by_hand = given.names().filter(|name| is_of_peers(name)).find(is_given);
     let by_hand = by_hand.or(Some("etcd-servers").filter(|name| given.is_changed(name)));
-    if let Some(name) = by_hand.filter(|_| given.is_changed("peer-port")) {
+    if let Some(name) = by_hand.filter(|_| peer_port.is_some()) {
         return Err(ConfigError::contradiction(
             format!("--peer-port is for generated peer settings, and --{name} is set"),
             "drop one of the two",
@@ -63,11 +65,24 @@ pub(super) fn read(given: &Given, flavor: Flavor) -> Result<Join, ConfigError> {
             .into_iter()
             .find(|name| given.is_changed(name))
             .or(is_local.then_some("bind-address")),
-        peer_port: given.is_set("peer-port").then_some(peer_port),
+        peer_port,
         is_disabled: read.switch("disable-join"),
         given: ADJUSTED.into_iter().filter(is_given).collect(),
         member: None,
     })
+}
+
+/// Whether the operator has chosen a setting. A file of `keelson config print --all` has the defaults too, among them the socket of
+/// an only member.
+pub(super) fn is_chosen(given: &Given, name: &str) -> bool {
+    match given.source(name) {
+        Source::Default => false,
+        Source::Flag | Source::Environment => true,
+        Source::File => {
+            let text = given.value(name).text();
+            given.is_changed(name) && (text.contains(',') || !text.ends_with(PEER_SOCKET))
+        }
+    }
 }
 
 /// Whether a setting of the store says where its peers are, or how they are trusted.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::Flavor;
 use super::effective::Reader;
 use super::error::ConfigError;
-use super::given::{Given, Source};
+use super::given::Given;
 use super::url::Url;
 
 /// More voters make every write slower, for a third loss at once that hardly happens.
@@ -47,7 +47,7 @@ pub(super) fn read(given: &Given, flavor: Flavor) -> Result<Option<Quorum>, Conf
         return Ok(None);
     }
     let has_store = read.urls("etcd-servers").is_empty();
-    let is_by_hand = BY_HAND.iter().any(|name| given.source(name) != Source::Default);
+    let is_by_hand = BY_HAND.iter().any(|name| super::join::is_chosen(given, name));
     let voters_max = match read.text("voters").as_str() {
         "manual" => None,
         "" if is_by_hand || !has_store => None,

@@ -8,10 +8,10 @@ pub(super) const GROUP: Group = Group {
     settings: &[
         Setting::new(
             "peer-port",
-            Kind::Unsigned,
-            "2390",
+            Kind::Text,
+            "",
             "Port for the other servers, with generated certificates; 0 for any free one. Without the flag, the first start takes \
-             the next free port, and later ones keep it. Giving it also lets other machines join a server on a loopback \
+             2390 or the next free port, and later ones keep it. Giving it also lets other machines join a server on a loopback \
              address, or one whose data folder has no cluster.json yet.",
         ),
         Setting::new(
