@@ -25,8 +25,8 @@ use tokio::task::JoinSet;
 
 use super::nemesis::{Fault, Nemesis};
 use super::users::{CHANGING, STEADY, Users};
-use super::{PODS, WEIGHT, await_rollout, deploy, judge};
-use crate::harness::{Api, Machines, block_on, items, text, until, weighted_world};
+use super::{PODS, await_rollout, deploy, five_world, judge};
+use crate::harness::{Api, Machines, block_on, items, text, until};
 
 const SERVER_FLAGS: &[&str] = &[
     "--runtime=containerd",
@@ -41,7 +41,7 @@ const WORKER_PAUSE: Duration = Duration::from_millis(20);
 #[test]
 #[ignore = "the stage machines"]
 fn no_write_is_lost_and_no_pod_doubled_under_faults() {
-    weighted_world(WEIGHT, || {
+    five_world(1, || {
         let seed = number("KEELSON_TEST_SEED", 7);
         let machines = Machines::five(SERVER_FLAGS, Some(DISK_MIB));
         let api = machines.api("m1");

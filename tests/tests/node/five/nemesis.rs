@@ -17,6 +17,8 @@ use crate::harness::{Machines, block_on, text, until};
 
 const CONTROLLERS_LEASE: &str =
     "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/keelson-controllers";
+/// Absent while a machine's service does not run.
+const SERVICE_PID: &str = "/run/service.pid";
 /// The longest time for which a fault goes on after its effect has shown.
 const LINGER_MILLIS_MAX: usize = 2000;
 /// Writes a second of a slow disk. A sync then takes some hundred milliseconds, several heartbeats.
@@ -133,7 +135,7 @@ impl Nemesis<'_> {
 
     /// Ends servers by a command each, and waits until their services have started them again.
     fn end(&self, servers: &[&str], command: impl Fn(&str) -> String) {
-        let pid = |server: &str| self.machines.try_run(&format!("on {server} cat /run/service.pid"));
+        let pid = |server: &str| self.machines.read(server, SERVICE_PID);
         let before: Vec<String> =
             servers.iter().map(|server| pid(server).expect("a server that runs")).collect();
         for server in servers {
@@ -147,7 +149,7 @@ impl Nemesis<'_> {
 
     fn kill_agent(&mut self) {
         let node = *self.random.pick(&Machines::ALL);
-        let pid = || self.machines.try_run(&format!("on {node} cat /var/lib/keelson-agent/agent.lock"));
+        let pid = || self.machines.read(node, "/var/lib/keelson-agent/agent.lock");
         // After an earlier fault the file may still name the previous agent, whose number another process has now.
         let killed = until(&format!("an agent on {node}"), || {
             let pid = pid()?;
@@ -211,7 +213,7 @@ fn await_heartbeat(machines: &Machines, node: &str) {
 /// Waits for the alarm of a server with a full disk, or for its end: a failed write of the log is final.
 fn await_alarm(machines: &Machines, server: &str) {
     until(&format!("the alarm NOSPACE of {server}"), || {
-        if machines.try_run(&format!("on {server} cat /run/service.pid")).is_err() {
+        if machines.read(server, SERVICE_PID).is_err() {
             println!("  {server} has ended");
             return Ok(());
         }

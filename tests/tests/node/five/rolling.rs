@@ -21,9 +21,11 @@ use keelson_tests::clock::{now, pause_thread};
 use keelson_tests::environment::number;
 use serde_json::Value;
 
-use super::{DEPLOYMENTS, PODS, SERVICES, WEIGHT, await_rollout, deploy, to_version};
-use crate::harness::{Api, Machines, block_on, has_condition, pod, text, until, weighted_world};
+use super::{DEPLOYMENTS, PODS, SERVICES, await_rollout, deploy, five_world, to_version};
+use crate::harness::{Api, Machines, block_on, has_condition, pod, text, until};
 
+/// Among the three tests. A pod waits only 2 s for the other nodes, so these must get a processor when they need one.
+const WEIGHT: u32 = 8;
 /// Four clients at this pace make 200 requests a second.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// A request to a pod that is gone gets no response at all.
@@ -140,7 +142,7 @@ fn client_pod(machines: &Machines, api: &Api, node: &str) -> PathBuf {
 #[test]
 #[ignore = "the stage machines"]
 fn no_request_is_lost_in_rolling_updates() {
-    weighted_world(WEIGHT, || {
+    five_world(WEIGHT, || {
         // With the long election timeout, a request outlasts a busy machine.
         let machines = Machines::five(&["--election-timeout=10000"], None);
         let api = machines.api("m2");

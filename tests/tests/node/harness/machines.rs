@@ -14,7 +14,9 @@ use keelson_tests::peers::Program;
 use serde_json::Value;
 
 use super::process::last_lines;
-use super::{Api, BUSYBOX, Image, RUNTIME, has_condition, items, output, program, text, until, world};
+use super::{
+    Api, BUSYBOX, Image, RUNTIME, has_condition, items, keelson, output, program, text, until, world,
+};
 
 /// The machines' disks, a folder each.
 const DISKS: &str = "/var/tmp/machines";
@@ -116,6 +118,12 @@ impl Machines {
         Path::new("/proc").join(pid.trim())
     }
 
+    /// The trimmed content of a file of a running machine.
+    pub(crate) fn read(&self, name: &str, path: &str) -> Result<String, String> {
+        let content = fs::read_to_string(self.process(name).join(format!("root{path}")));
+        content.map(|text| text.trim().to_owned()).map_err(|error| format!("{path} of {name}: {error}"))
+    }
+
     /// The administrator's client of a server, with the certificates that the first server made.
     pub(crate) fn api(&self, server: &str) -> Api {
         Api::new(
@@ -136,7 +144,8 @@ impl Machines {
 
     /// The output of `keelson status` on a server that has a quorum.
     pub(crate) fn status(&self, server: &str) -> Result<Value, String> {
-        let printed = self.try_run(&format!("on {server} keelson status {DATA_DIR} -o json"))?;
+        let folder = disk(server).join("lib/keelson");
+        let printed = output(keelson().args(["status", "-o", "json", "--data-dir"]).arg(folder))?;
         Ok(serde_json::from_str(&printed).expect("JSON"))
     }
 

@@ -34,7 +34,7 @@ pub(crate) use self::{
     namespace::Namespace,
     process::Process,
     proxy::Call,
-    world::{own_world, skip, weighted_world},
+    world::{own_world, skip, weigh, weighted_world},
 };
 
 /// The node's name and address, as `tests/node/world` sets them.

@@ -89,11 +89,7 @@ pub(crate) fn own_world(body: impl FnOnce()) {
 /// one thread, and starves on a busy machine.
 pub(crate) fn weighted_world(threads: u32, body: impl FnOnce()) {
     if is_own() {
-        for (file, weight) in [("cpu/cpu.shares", 1024), ("cpu.weight", 100)] {
-            // One of them exists, and cgroup v2 may refuse the write.
-            let file = std::fs::File::options().write(true).open(format!("/sys/fs/cgroup/{file}"));
-            file.and_then(|mut file| file.write_all((threads * weight).to_string().as_bytes())).ok();
-        }
+        weigh(threads);
         return body();
     }
     let test = test_name();
@@ -107,6 +103,15 @@ pub(crate) fn weighted_world(threads: u32, body: impl FnOnce()) {
             println!("  {}", text.replace('\n', "\n  "));
             panic!("{test} has failed in its world");
         }
+    }
+}
+
+/// Gives this world the share of the processors that so many threads beside it have.
+pub(crate) fn weigh(threads: u32) {
+    for (file, weight) in [("cpu/cpu.shares", 1024), ("cpu.weight", 100)] {
+        // One of them exists, and cgroup v2 may refuse the write.
+        let file = std::fs::File::options().write(true).open(format!("/sys/fs/cgroup/{file}"));
+        file.and_then(|mut file| file.write_all((threads * weight).to_string().as_bytes())).ok();
     }
 }
 
