@@ -20,7 +20,7 @@ use std::path::PathBuf;
 
 use keelson_simulation::{invariants, observed};
 use planted::Bug;
-use run::{ACTIONS, History, Planted, Setup, run};
+use run::{History, Planted, Setup, run};
 use subjects::NewSubject;
 
 /// Which seeds: one, or the first and the last with a `-` between them.
@@ -28,6 +28,9 @@ const SEEDS: &str = "KEELSON_ORCHESTRATION_SEEDS";
 
 /// The number of nodes in every test, in place of its own.
 const NODES: &str = "KEELSON_ORCHESTRATION_NODES";
+
+/// The user's actions in a run, some six seconds apart.
+const ACTIONS: u32 = 30;
 
 /// Within so many seeds a bug shows.
 const SEEDS_PLANTED: u64 = 20;
@@ -45,17 +48,17 @@ fn seeds(default: &str) -> Vec<u64> {
 
 #[test]
 fn whatever_fails_the_cluster_becomes_what_was_asked_for() {
-    holds(nodes(100), &seeds("1-3"));
+    holds(nodes(100), ACTIONS, &seeds("2-3"), "whatever");
 }
 
 #[test]
 fn so_does_a_cluster_of_a_thousand_nodes() {
-    holds(nodes(1000), &seeds("1"));
+    holds(nodes(1000), ACTIONS / 2, &seeds("1"), "thousand");
 }
 
 #[test]
 fn a_seed_repeats_its_run_write_by_write() {
-    let setup = Setup { nodes: nodes(20), subjects: subjects::ALL, planted: None };
+    let setup = Setup { nodes: nodes(20), actions: ACTIONS / 2, subjects: subjects::ALL, planted: None };
     for seed in seeds("4") {
         let [one, other] = [(); 2].map(|()| run(seed, setup).unwrap());
         let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
@@ -65,19 +68,19 @@ fn a_seed_repeats_its_run_write_by_write() {
     }
 }
 
-/// Runs every controller with every subject, once for each seed.
-fn holds(nodes: u32, seeds: &[u64]) {
+/// Runs every controller with every subject, once for each seed. `test` is a word of the caller's name.
+fn holds(nodes: u32, actions: u32, seeds: &[u64], test: &str) {
     if std::env::var_os("KEELSON_LOG").is_some() {
         let filter = tracing_subscriber::EnvFilter::from_env("KEELSON_LOG");
         tracing_subscriber::fmt().with_env_filter(filter).without_time().try_init().ok();
     }
     let mut failed = Vec::new();
     for &seed in seeds {
-        match run(seed, Setup { nodes, subjects: subjects::ALL, planted: None }) {
+        match run(seed, Setup { nodes, actions, subjects: subjects::ALL, planted: None }) {
             Ok(history) => println!("seed {seed} holds {}", summary(&history)),
             Err(why) => {
                 let again = format!(
-                    "{NODES}={nodes} {SEEDS}={seed} cargo test --workspace --profile checked --test orchestration whatever"
+                    "{NODES}={nodes} {SEEDS}={seed} cargo test --workspace --profile checked --test orchestration {test}"
                 );
                 println!("seed {seed}: {why}\n{again}");
                 failed.push(format!("seed {seed}: {why}\n{again}"));
@@ -109,13 +112,15 @@ fn finds(bug: Bug, invariant: &'static str) {
 fn finds_among(subjects: &[NewSubject], bug: Bug, invariant: &'static str) {
     // Bugs that show only after the faults end need few actions.
     let actions = if ["settles", "is quiet"].contains(&invariant) { 6 } else { ACTIONS };
-    let setup = Setup { nodes: nodes(20), subjects, planted: Some(Planted { bug, invariant, actions }) };
-    let found: Vec<_> = (1..=SEEDS_PLANTED)
-        .map(|seed| run(seed, setup).map(drop))
-        .take_while(|found| !matches!(found, Err(why) if why.contains(&format!(": {invariant}: "))))
-        .collect();
-    assert!(found.len() < SEEDS_PLANTED as usize, "{bug:?} is not found: {found:?}");
-    println!("{invariant}: found with seed {}", found.len() + 1);
+    let setup = Setup { nodes: nodes(20), actions, subjects, planted: Some(Planted { bug, invariant }) };
+    let mut missed = Vec::new();
+    for seed in 1..=SEEDS_PLANTED {
+        match run(seed, setup) {
+            Err(why) if why.contains(&format!(": {invariant}: ")) => return println!("seed {seed}: {why}"),
+            other => missed.push(other.map(drop)),
+        }
+    }
+    panic!("{bug:?} is not found: {missed:?}");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use keelson_apiserver::store::{Keys, Range, Store};
 use keelson_client::{Api, Clock, Fence, User};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Schema, proto};
-use keelson_simulation::Cluster;
+use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
 use crate::network::Network;
@@ -162,6 +162,9 @@ impl Bug {
                 .await
             }
             Bug::OneClusterIp => {
+                let mut service = object("v1", "Service", "twin");
+                service["spec"] = json!({ "ports": [{ "port": 80 }] });
+                cluster.create("/api/v1/namespaces/default/services", service).await;
                 let mut first = None;
                 rewrite(cluster, "services/specs", |service| {
                     let addresses = &mut service["spec"]["clusterIPs"];

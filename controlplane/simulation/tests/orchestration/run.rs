@@ -25,8 +25,6 @@ use crate::settled::unsettled;
 use crate::subjects::{NewSubject, Subject};
 use crate::user::{DesiredState, User};
 
-/// How much the user does.
-pub(crate) const ACTIONS: u32 = 30;
 /// By then all is as it was asked for: nodes that were silent are back, pods that were thrown off them are elsewhere.
 const SETTLED_BY: Duration = Duration::from_secs(1800);
 /// For so long nothing happens then.
@@ -43,6 +41,8 @@ const AT_ONCE_MAX: u32 = 200;
 #[derive(Clone, Copy)]
 pub(crate) struct Setup<'a> {
     pub(crate) nodes: u32,
+    /// The number of the user's actions.
+    pub(crate) actions: u32,
     /// The user's concerns beside Deployments, ReplicaSets, Services and nodes.
     pub(crate) subjects: &'a [NewSubject],
     pub(crate) planted: Option<Planted>,
@@ -54,8 +54,6 @@ pub(crate) struct Planted {
     pub(crate) bug: Bug,
     /// The only invariant that is checked.
     pub(crate) invariant: &'static str,
-    /// How much the user does.
-    pub(crate) actions: u32,
 }
 
 /// The writes of a run: the time, the key and a hash of the value.
@@ -81,7 +79,7 @@ async fn story(
     setup: Setup<'_>,
     history: &Mutex<History>,
 ) -> Result<(), String> {
-    let Setup { nodes, subjects, planted } = setup;
+    let Setup { nodes, actions, subjects, planted } = setup;
     let subjects: Vec<Box<dyn Subject>> = subjects.iter().map(|new| new()).collect();
     cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
     let mut range = object("networking.k8s.io/v1", "ServiceCIDR", "kubernetes");
@@ -113,8 +111,10 @@ async fn story(
     }
     processes.push(run_nodes(cluster.clone(), Arc::clone(&faults), nodes));
     let user = User { cluster, faults, observed, desired: DesiredState { nodes, ..DesiredState::default() } };
-    let asked =
-        future::select(Box::pin(drive_user(user, subjects, planted)), Box::pin(processes.collect::<()>()));
+    let asked = future::select(
+        Box::pin(drive_user(user, actions, subjects, planted)),
+        Box::pin(processes.collect::<()>()),
+    );
     match future::select(Box::pin(judge), Box::pin(asked)).await {
         Either::Left((found, _)) => Err(found),
         Either::Right((Either::Left((done, _)), _)) => done,
@@ -162,6 +162,7 @@ async fn check_invariants(
 /// Performs the user's actions, then stops.
 async fn drive_user(
     mut user: User,
+    actions: u32,
     mut subjects: Vec<Box<dyn Subject>>,
     planted: Option<Planted>,
 ) -> Result<(), String> {
@@ -173,7 +174,7 @@ async fn drive_user(
     }
     world.sleep(Duration::from_secs(10)).await;
     let mut is_planted = planted.is_none();
-    for _ in 0..planted.map_or(ACTIONS, |planted| planted.actions) {
+    for _ in 0..actions {
         for subject in &mut subjects {
             if user.faults.random.permille(500) {
                 subject.act(&user).await;
@@ -189,9 +190,13 @@ async fn drive_user(
     for subject in &mut subjects {
         subject.relent(&user).await;
     }
-    // The back-offs and windows of the subjects' controllers take minutes.
-    let is_brief = planted.is_some() && subjects.is_empty();
-    let until = world.uptime() + if is_brief { SETTLED_BY / 20 } else { SETTLED_BY };
+    let patience = match planted {
+        None => SETTLED_BY,
+        Some(_) if subjects.is_empty() => SETTLED_BY / 20,
+        // The back-offs and windows of the subjects' controllers take minutes.
+        Some(_) => SETTLED_BY / 8,
+    };
+    let until = world.uptime() + patience;
     while let Some(why) = any_unsettled(&user, &subjects) {
         if world.uptime() > until {
             return Err(format!("settles: {why}"));
@@ -204,7 +209,7 @@ async fn drive_user(
 /// The first thing that is not as the user asked.
 fn any_unsettled(user: &User, subjects: &[Box<dyn Subject>]) -> Option<String> {
     let observed = user.observed.lock();
-    unsettled(&observed, &user.desired).or_else(|| subjects.iter().find_map(|one| one.unsettled(&observed)))
+    subjects.iter().find_map(|one| one.unsettled(&observed)).or_else(|| unsettled(&observed, &user.desired))
 }
 
 /// Nothing moves any more.
