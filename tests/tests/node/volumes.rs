@@ -307,27 +307,50 @@ fn trap_08_an_orphan_is_removed_without_its_mounted_data_and_its_neighbour_keeps
     });
 }
 
-#[test]
-fn a_claim_of_the_default_class_is_a_folder_that_outlives_pods_and_goes_with_the_claim() {
-    let namespace = harness::shared().namespace();
+/// Creates a claim of the default class; returns the path of its volume, and its folder.
+fn default_claim(namespace: &Namespace, name: &str) -> (String, PathBuf) {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});
-    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec});
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec});
     let volume = format!("pvc-{}", text(&namespace.create(&claim)["metadata"]["uid"]));
-    let folder = namespace.cluster.root().join(format!("storage/{volume}_{}_data", namespace.name));
+    let folder = namespace.cluster.root().join(format!("storage/{volume}_{}_{name}", namespace.name));
+    (format!("/api/v1/persistentvolumes/{volume}"), folder)
+}
+
+#[test]
+fn a_claim_of_the_default_class_is_a_folder_that_outlives_pods_and_goes_with_the_claim_unless_retained() {
+    let namespace = harness::shared().namespace();
+    let api = &namespace.cluster.api;
+    let [(volume, folder), (retained, kept)] = ["data", "kept"].map(|name| default_claim(&namespace, name));
     for (name, expected) in [("first", "first"), ("second", "first\nsecond")] {
-        let mut pod = pod(name, &format!("echo {name} >>/data/log; exec idle"));
+        let script = format!(
+            "ln -s {} /data/{name}; echo {name} | tee -a /kept/log >>/data/log; exec idle",
+            kept.display()
+        );
+        let mut pod = pod(name, &script);
         pod["spec"]["securityContext"] = json!({"runAsUser": 1000, "runAsGroup": 1000});
-        add_volume(&mut pod, "data", json!({"persistentVolumeClaim": {"claimName": "data"}}), json!({}));
+        for claim in ["data", "kept"] {
+            add_volume(&mut pod, claim, json!({"persistentVolumeClaim": {"claimName": claim}}), json!({}));
+        }
         namespace.run(&pod);
         namespace.exec_until(name, "cat /data/log", expected);
+        namespace.exec_until(name, "cat /kept/log", expected);
         namespace.delete(&format!("pods/{name}"));
         namespace.gone(&format!("pods/{name}"));
     }
-    assert_eq!(fs::read_to_string(folder.join("log")).unwrap(), "first\nsecond\n");
+    assert_eq!(
+        fs::read_to_string(folder.join("first/log")).unwrap(),
+        "first\nsecond\n",
+        "the link leads to the other"
+    );
+    let gone = |volume: &str| {
+        until("the deletion of the volume", || api.find(volume).map_or(Ok(()), |left| Err(left.to_string())));
+    };
+    api.patch(&retained, &json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}));
+    namespace.delete("persistentvolumeclaims/kept");
+    api.delete(&retained);
+    gone(&retained);
     namespace.delete("persistentvolumeclaims/data");
-    until("the deletion of the volume", || {
-        let left = namespace.cluster.api.find(&format!("/api/v1/persistentvolumes/{volume}"));
-        left.map_or(Ok(()), |volume| Err(volume.to_string()))
-    });
+    gone(&volume);
     assert!(!folder.exists(), "the folder goes before the volume");
+    assert_eq!(fs::read_to_string(kept.join("log")).unwrap(), "first\nsecond\n");
 }

@@ -89,7 +89,10 @@ impl World {
     fn pod(&mut self, name: &str, claims: &[&str]) {
         let volume = |claim: &&str| json!({ "name": claim, "persistentVolumeClaim": { "claimName": claim } });
         let volumes: Value = claims.iter().map(volume).collect();
-        let spec = json!({ "schedulerName": "default-scheduler", "volumes": volumes });
+        // A container counts even without requests, so pods spread.
+        let containers = json!([{ "name": "c", "image": "i" }]);
+        let spec =
+            json!({ "schedulerName": "default-scheduler", "containers": containers, "volumes": volumes });
         self.apply::<Pod>(name, json!({ "metadata": { "namespace": "d" }, "spec": spec }));
     }
 
