@@ -1,6 +1,7 @@
 //! A nightly CronJob over both changes of clock, with leaders that change and stay away (k/k#121594).
 //!
 //! The expected slots are those that upstream's cron library gives, from `tests/fixtures/kubernetes/cron.txt`.
+//! `tests/tests/workloads/nightly.rs` compares the program with upstream's controller.
 
 use std::sync::Arc;
 
