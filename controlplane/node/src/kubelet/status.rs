@@ -30,6 +30,8 @@ struct Writer<'a> {
     path: String,
     /// The resource version that was read last; none if the pod must be read.
     version: Option<u64>,
+    /// The resource version in the cache at the last step. It goes back when the store is restored from a snapshot.
+    cached: u64,
     /// The uptime at which a status that another client has changed is written again.
     reconcile_at: Option<Duration>,
     is_deleted: bool,
@@ -47,8 +49,15 @@ impl Kubelet {
     /// Keeps a pod's object and status in step with the API, until the API no longer has it.
     pub(super) async fn write_statuses(&self, entry: &Entry) {
         let path = PodView::path(&entry.key.namespace, &entry.key.name);
-        let mut writer =
-            Writer { kubelet: self, entry, path, version: None, reconcile_at: None, is_deleted: false };
+        let mut writer = Writer {
+            kubelet: self,
+            entry,
+            path,
+            version: None,
+            cached: 0,
+            reconcile_at: None,
+            is_deleted: false,
+        };
         let mut failures = Failures::default();
         loop {
             let done = match writer.next_step() {
@@ -79,7 +88,11 @@ impl Writer<'_> {
         if state.is_gone {
             return Step::End;
         }
-        if self.version.is_none_or(|version| version < state.view.metadata.resource_version) {
+        let cached = state.view.metadata.resource_version;
+        if cached < std::mem::replace(&mut self.cached, cached) {
+            self.version = None;
+        }
+        if self.version.is_none_or(|version| version < cached) {
             return Step::Read;
         }
         if let Some(status) = state.unsent.pop_front() {
