@@ -18,7 +18,7 @@ use std::panic;
 
 use thiserror::Error;
 use tracing::level_filters::LevelFilter;
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
@@ -125,8 +125,7 @@ struct Lines {
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let metadata = event.metadata();
-        if *metadata.level() == Level::WARN
-            && metadata.target().starts_with("openraft")
+        if metadata.target().starts_with("openraft")
             && self
                 .repeats
                 .as_ref()
@@ -162,13 +161,14 @@ mod tests {
             ("keelson_apiserver=debug", false),
         ] {
             let targets = filter("info", Some(variable)).unwrap();
-            let enabled = targets.would_enable("keelson_edge::tls::reload", &Level::DEBUG);
+            let enabled = targets.would_enable("keelson_edge::tls::reload", &tracing::Level::DEBUG);
             assert_eq!(enabled, expected, "{variable}");
         }
     }
 
     #[test]
     fn libraries_speak_only_when_it_matters() {
+        use tracing::Level;
         let check = |level: &str, target: &str, event: Level, expected: bool| {
             assert_eq!(
                 filter(level, None).unwrap().would_enable(target, &event),

@@ -1,4 +1,4 @@
-//! A limit on the warnings of the Raft library, which has one for each message to a member that is down: 15 a second.
+//! A limit on the log of the Raft library, which warns of each message to a member that is down: 15 a second.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -39,6 +39,9 @@ fn servers_and_a_worker_move_while_they_run() {
         machines.run("move w1 10.0.0.31");
         assert_eq!(ready_container(&machines.api("m1"), "10.0.0.31"), container);
         await_log(&machines, "m1");
+        let health =
+            format!("on m1 kubectl {KUBECONFIG} --server=https://10.0.0.31:10250 get --raw=/healthz");
+        until("the node's certificate for its new address", || machines.try_run(&health));
 
         // A token names the new address. Then the leader of three moves.
         let for_servers = token("--server --uses=2");
@@ -92,7 +95,7 @@ fn await_remembered(machines: &Machines, addresses: &[&str]) {
     });
 }
 
-/// Waits until the administrator's kubeconfig reaches a server, and that verifies the node's certificate.
+/// Waits until the administrator's kubeconfig reaches a server, and that reaches the node.
 fn await_log(machines: &Machines, server: &str) {
     let logs = format!("on {server} kubectl {KUBECONFIG} --request-timeout=10s logs stays");
     assert_eq!(until("the pod's log", || machines.try_run(&logs)).trim(), "alive");
