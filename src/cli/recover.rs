@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::{place, report};
+use crate::join::folder::Folder;
 use crate::offline::recover::{Folders, Held, held, recover};
 
 /// The settings that say where the data are.
@@ -54,10 +55,15 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
             "nothing was changed; stop every other member for good, then give --yes as well\n",
         );
     }
+    let way_back = if matches!(Folder(folders.data.clone()).record(), Ok(Some(_))) {
+        "keelson join, with a token of keelson token create --server"
+    } else {
+        "keelson ctl member add NAME --learner --peer-urls=URL"
+    };
     match recover(&folders, &held) {
         Ok(done) => report::print(&format!(
             "done: member {:x} is alone in cluster {:x}\nstart it with the flags it had; then give the others empty \
-             folders and add each: keelson ctl member add NAME --learner --peer-urls=URL\n",
+             folders and add each: {way_back}\n",
             done.member, done.cluster
         )),
         Err(error) => report::usage(&report::chain(&error), error.remedy(), 1),
