@@ -139,6 +139,12 @@ impl Dataplane {
         self.require(Depth::Machine);
     }
 
+    /// Takes the end of a period, after which the machine is looked at again.
+    pub(crate) fn end_period(&mut self) {
+        self.nodes.end_period();
+        self.require(Depth::Machine);
+    }
+
     pub(crate) fn nodes(&self) -> &Nodes {
         &self.nodes
     }

@@ -232,7 +232,10 @@ impl Network {
                 () = &mut period => {
                     (period, periods) = (self.clock.sleep(MACHINE_PERIOD), periods + 1);
                     let verifies = periods.is_multiple_of(PERIODS_PER_VERIFICATION);
-                    dataplane.require(if verifies { Depth::Everything } else { Depth::Machine });
+                    dataplane.end_period();
+                    if verifies {
+                        dataplane.require(Depth::Everything);
+                    }
                     lists_ranges = verifies || dataplane.service_ranges().is_empty();
                     if periods % PERIODS_PER_VERIFICATION == 1 && !dataplane.nodes().is_listed() {
                         tracing::warn!("cannot list Nodes, so pods of other nodes have no routes; allow this node to list and watch them");

@@ -5,7 +5,7 @@ use std::fs;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
-use crate::harness::{Api, Machines, has_condition, items, pod, sh, text, until, weighted_world};
+use crate::harness::{Api, Machines, has_condition, items, output, pod, sh, text, until, weighted_world};
 
 const DATA_DIR: &str = "--data-dir=/var/lib/keelson";
 const DEFAULT: &str = "/api/v1/namespaces/default";
@@ -67,6 +67,7 @@ fn a_server_without_pods_calls_a_webhook_and_an_extension_server_and_keeps_kube_
         assert_eq!(api.find(&format!("{SYSTEM_SERVICES}/kube-dns")), None, "with one node");
         machines.run(&format!("start w2 keelson join {token}"));
         replace_kube_dns(&api);
+        reload_rules(&machines);
         machines.assert_no_panic();
     });
 }
@@ -128,6 +129,14 @@ fn reach_a_pod(api: &Api, authority: &str) {
     });
     until("the extension's response", || {
         api.send("GET", "/apis/extension.test/v1/things", None).and_then(is_from_node)
+    });
+}
+
+/// As administrators save and load their firewall, on a node with a peer.
+fn reload_rules(machines: &Machines) {
+    let script = "(echo flush ruleset; nft list ruleset) >/run/rules; grep keelson-nodes /run/rules; nft --file /run/rules";
+    until("a listing that nft loads", || {
+        output(machines.script("machines").args(["on", "w1", "sh", "-ec", script]))
     });
 }
 

@@ -272,6 +272,24 @@ fn a_node_without_annotations_gets_no_route_and_a_bad_one_an_event() {
 }
 
 #[test]
+fn an_address_that_the_machine_lacks_is_reported_only_after_a_period() {
+    let Some(mut lab) = Lab::started() else { return };
+    let mut peer = objects::node(&["10.244.1.0/24"], &["192.0.2.11"]);
+    let annotations = json!({ "network.keelson.dev/addresses": "192.0.2.11/24", "network.keelson.dev/mtu": "1400", HOST_ROUTES: "on" });
+    peer["metadata"] = json!({ "name": "peer", "annotations": annotations });
+    for event in [Event::Applied { old: None, new: objects::decode(&peer) }, Event::Synced] {
+        lab.agent().observe_nodes(&event);
+    }
+    lab.apply([objects::node(&["10.244.0.0/24"], &["192.0.2.99"])]);
+    assert!(lab.agent().take_warnings().is_empty());
+    lab.agent().end_period();
+    lab.agent().sync().unwrap();
+    assert!(
+        matches!(&lab.agent().take_warnings()[..], [warning] if warning.message.ends_with("check --node-ip"))
+    );
+}
+
+#[test]
 fn a_node_that_may_not_list_nodes_serves_its_pods_and_services() {
     let Some(site) = Site::new() else { return };
     site.api.hide_nodes();

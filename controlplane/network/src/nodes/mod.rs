@@ -77,6 +77,8 @@ pub(crate) struct Nodes {
     have_host_routes_failed: bool,
     /// The peers to which a probe has found no way through the tunnel. Some network cards spoil its checksums.
     tunnel_failures: BTreeSet<Arc<str>>,
+    /// A period has ended since the machine last had its Node's address.
+    is_address_overdue: bool,
     topology: Arc<Topology>,
     /// The smallest MTU of a path.
     mtu: Option<u32>,
@@ -121,6 +123,11 @@ impl Nodes {
             self.have_host_routes_failed = HostRoutes::of(new) == Some(HostRoutes::Failed);
         }
         is_changed
+    }
+
+    /// Takes the end of a period. Until then a machine with a new address may be about to register it.
+    pub(crate) fn end_period(&mut self) {
+        self.is_address_overdue = true;
     }
 
     pub(crate) fn is_listed(&self) -> bool {
@@ -224,6 +231,10 @@ impl Nodes {
         let topology = self.describe(own, &peers, &plan.paths);
         if topology != *self.topology {
             (self.topology, self.findings) = (Arc::new(topology), BTreeSet::new());
+        }
+        self.is_address_overdue &= own.addresses.is_empty();
+        if own.addresses.is_empty() && !self.is_address_overdue {
+            return Ok(Vec::new());
         }
         let problems: BTreeSet<String> = plan.problems.into_iter().chain(refused).collect();
         let old = std::mem::replace(&mut self.problems, problems);
