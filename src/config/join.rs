@@ -58,13 +58,12 @@ pub(super) fn read(given: &Given, flavor: Flavor) -> Result<Join, ConfigError> {
     }
     let is_local = read.text("bind-address").parse().is_ok_and(|bound: IpAddr| bound.is_loopback());
     let closing = ["disable-join", "tls-cert-file", "client-ca-file"];
+    let closed_by = closing.into_iter().find(|name| given.is_changed(name));
+    let is_server = matches!(flavor, Flavor::Server { .. });
     Ok(Join {
-        is_server: matches!(flavor, Flavor::Server { .. }),
+        is_server,
         by_hand,
-        closed_by: closing
-            .into_iter()
-            .find(|name| given.is_changed(name))
-            .or(is_local.then_some("bind-address")),
+        closed_by: closed_by.or(is_local.then_some("bind-address")).filter(|_| is_server),
         peer_port,
         is_disabled: read.switch("disable-join"),
         given: ADJUSTED.into_iter().filter(is_given).collect(),
