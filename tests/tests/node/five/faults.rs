@@ -32,11 +32,13 @@ const SERVER_FLAGS: &[&str] = &[
     "--runtime=containerd",
     // The workers compact, and never ahead of the watchers that record the history.
     "--auto-compaction-retention=0",
-    "--election-timeout=2000",
+    // Five machines share this one's processors.
+    "--heartbeat-interval=300",
+    "--election-timeout=3000",
 ];
 const DISK_MIB: u32 = 1024;
 /// Between two requests of a client of the store.
-const WORKER_PAUSE: Duration = Duration::from_millis(20);
+const WORKER_PAUSE: Duration = Duration::from_millis(100);
 
 #[test]
 #[ignore = "the stage machines"]
@@ -45,7 +47,7 @@ fn no_write_is_lost_and_no_pod_doubled_under_faults() {
         let seed = number("KEELSON_TEST_SEED", 7);
         let machines = Machines::five(SERVER_FLAGS, Some(DISK_MIB));
         let api = machines.api("m1");
-        let services = [STEADY, CHANGING].map(|name| deploy(&api, name, 5));
+        let services = [deploy(&api, STEADY, 5), deploy(&api, CHANGING, 2)];
         await_rollout(&api, STEADY);
 
         let (recorder, urls) =

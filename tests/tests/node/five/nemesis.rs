@@ -21,7 +21,7 @@ const CONTROLLERS_LEASE: &str =
 const SERVICE_PID: &str = "/run/service.pid";
 /// The longest time for which a fault goes on after its effect has shown.
 const LINGER_MILLIS_MAX: usize = 2000;
-/// Writes a second of a slow disk. A sync then takes some hundred milliseconds, several heartbeats.
+/// Writes a second of a slow disk. A sync then takes some hundred milliseconds, longer than a heartbeat.
 const SLOW_WRITES: u32 = 5;
 
 #[derive(Clone, Copy, Debug)]

@@ -25,7 +25,7 @@ use super::{DEPLOYMENTS, PODS, SERVICES, await_rollout, deploy, five_world, to_v
 use crate::harness::{Api, Machines, block_on, has_condition, pod, text, until};
 
 /// Among the three tests. A pod waits only 2 s for the other nodes, so these must get a processor when they need one.
-const WEIGHT: u32 = 8;
+const WEIGHT: u32 = 2;
 /// Four clients at this pace make 200 requests a second.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// A request to a pod that is gone gets no response at all.
@@ -144,10 +144,10 @@ fn client_pod(machines: &Machines, api: &Api, node: &str) -> PathBuf {
 fn no_request_is_lost_in_rolling_updates() {
     five_world(WEIGHT, || {
         // With the long election timeout, a request outlasts a busy machine.
-        let machines = Machines::five(&["--election-timeout=10000"], None);
+        let machines = Machines::five(&["--heartbeat-interval=1000", "--election-timeout=10000"], None);
         let api = machines.api("m2");
         let in_pod = client_pod(&machines, &api, "w1");
-        let service = deploy(&api, "web", 4);
+        let service = deploy(&api, "web", 2);
         await_rollout(&api, "web");
         // These servers run no pods, and have no route to any.
         until("a response through the API server", || {

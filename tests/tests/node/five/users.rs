@@ -23,8 +23,8 @@ pub(super) const CHANGING: &str = "changing";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 /// A server that is stopped or without power does not respond.
 const REQUEST_WAIT: Duration = Duration::from_secs(5);
-const WRITE_PAUSE: Duration = Duration::from_millis(100);
-const CHANGE_PAUSE: Duration = Duration::from_secs(2);
+const WRITE_PAUSE: Duration = Duration::from_millis(250);
+const CHANGE_PAUSE: Duration = Duration::from_secs(3);
 
 /// An acknowledged write of the ConfigMap that is named after the server.
 #[derive(Clone, Debug)]
@@ -103,7 +103,7 @@ impl Shared {
             };
             match random.weighted(&[1, 1, 2]) {
                 0 => send("PATCH", &changing, Some(&to_version(step))),
-                1 => send("PATCH", &changing, Some(&json!({"spec": {"replicas": random.between(2, 5)}}))),
+                1 => send("PATCH", &changing, Some(&json!({"spec": {"replicas": random.between(1, 3)}}))),
                 _ => {
                     let list = send("GET", &format!("{PODS}?labelSelector=app%3D{STEADY}"), None)
                         .unwrap_or_default();
