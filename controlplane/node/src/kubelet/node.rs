@@ -91,7 +91,7 @@ impl Kubelet {
                 // A deleted Node is not registered again until its agent restarts.
                 (Some(_), None) => None,
                 (Some((shown, at)), Some(node)) if *shown == health && is_shown(node, is_ready) => {
-                    Some(*at + REPORT_PERIOD)
+                    Some(*at + if self.has_own_addresses(node) { REPORT_PERIOD } else { PERIOD })
                 }
                 (Some((_, at)), Some(_)) => Some(*at + REPORT_PAUSE),
             };
@@ -107,6 +107,12 @@ impl Kubelet {
                 Err(error) => self.clock.sleep(failures.note("update the Node", &error)).await,
             }
         }
+    }
+
+    /// Whether a Node shows this machine's addresses. One that was restored from a snapshot may have earlier ones.
+    fn has_own_addresses(&self, node: &Node) -> bool {
+        let shown = &node.status.addresses;
+        self.description.addresses.iter().all(|own| shown.iter().any(|one| one.address.parse() == Ok(*own)))
     }
 
     /// Reports the status; the first report creates the Node, or corrects its labels.
