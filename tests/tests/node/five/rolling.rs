@@ -171,7 +171,9 @@ fn no_request_is_lost_in_rolling_updates() {
             clients.iter().for_each(|client| client.await_version(version));
         }
         let (responses, errors): (Vec<u64>, Vec<Vec<String>>) = clients.into_iter().map(Client::stop).unzip();
-        println!("{updates} updates in {:.0?}; responses by client: {responses:?}", now() - begun);
+        let took = now() - begun;
+        let rate = responses.iter().sum::<u64>() as f64 / took.as_secs_f64();
+        println!("{updates} updates in {took:.0?}; {rate:.0} responses a second, by client {responses:?}");
         let errors = errors.concat();
         assert!(
             errors.is_empty(),
