@@ -1,6 +1,7 @@
 //! The invariants of StatefulSets and DaemonSets. Policies and limits are the user's constants, not read from the store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -142,12 +143,12 @@ impl Invariant for OneDaemonPerNode {
 /// do not count, so a stale cache is no excuse: a controller knows its own deletions.
 #[derive(Default)]
 struct UpdatesWithinLimits {
-    /// The uids of the ready pods of each slot.
-    ready: BTreeMap<String, BTreeSet<String>>,
+    /// The ready pods of each slot: their uids, and since when.
+    ready: BTreeMap<String, BTreeMap<String, Duration>>,
     /// Whether each slot was unwanted lately: scaled down, or a tainted node.
     unwanted: BTreeMap<String, Recent<bool>>,
-    /// The set of each slot that was emptied.
-    emptied: BTreeMap<String, String>,
+    /// The set of each slot that was emptied, and the time in which its pod was ready.
+    emptied: BTreeMap<String, (String, Range<Duration>)>,
 }
 
 impl UpdatesWithinLimits {
@@ -171,25 +172,28 @@ impl UpdatesWithinLimits {
         let slot = slot(changed);
         let ready = self.ready.entry(slot.clone()).or_default();
         if pod(&change.after).is_some_and(is_ready) {
-            ready.insert(changed.uid.clone());
+            ready.entry(changed.uid.clone()).or_insert(change.at);
             self.emptied.remove(&slot);
             return Ok(());
         }
         let is_evicted =
             list(&changed.json["status"]["conditions"]).any(|one| one["type"] == "DisruptionTarget");
-        let is_deleted = ready.remove(&changed.uid) && changed.is_deleting && !is_evicted;
+        let Some(since) = ready.remove(&changed.uid) else { return Ok(()) };
+        let is_deleted = changed.is_deleting && !is_evicted;
         let was_unwanted =
             self.unwanted.get(&slot).is_none_or(|unwanted| unwanted.values(change.at).any(|is| *is));
         if !is_deleted || was_unwanted || !ready.is_empty() {
             return Ok(());
         }
-        self.emptied.insert(slot, changed.app.clone());
-        match self.emptied.values().filter(|set| **set == changed.app).count() {
-            count if count > limit => {
-                Err(format!("{} is deletion {count}, and {limit} are allowed", changed.name))
-            }
-            _ => Ok(()),
+        self.emptied.insert(slot, (changed.app.clone(), since..change.at));
+        let emptied: Vec<_> = self.emptied.iter().filter(|(_, (set, _))| *set == changed.app).collect();
+        if emptied.len() > limit {
+            return Err(format!(
+                "{limit} deletions are allowed, and {} is one more: {emptied:?}",
+                changed.name
+            ));
         }
+        Ok(())
     }
 }
 
