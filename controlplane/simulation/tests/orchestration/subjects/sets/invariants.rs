@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{DAEMON, DAEMON_PERCENT, ORDERED, PARALLEL, PARALLEL_UNAVAILABLE_MAX, STORED};
-use crate::invariants::{Invariant, Recent};
+use crate::invariants::{Invariant, LATE_MAX, Recent};
 use crate::observed::{Change, Node, Object, Observed, Pod, list, text};
 
 pub(super) fn all() -> Vec<Box<dyn Invariant>> {
@@ -140,7 +140,8 @@ impl Invariant for OneDaemonPerNode {
 }
 
 /// No more than `maxUnavailable` slots lack a ready pod because their controller deleted it. Evictions, scaling and tainted nodes
-/// do not count, so a stale cache is no excuse: a controller knows its own deletions.
+/// do not count. Nor does a daemon that a late watch may still show as unready: old unavailable ones go beyond the limit, as upstream.
+/// Otherwise a stale cache is no excuse, since a controller knows its own deletions.
 #[derive(Default)]
 struct UpdatesWithinLimits {
     /// The ready pods of each slot: their uids, and since when.
@@ -182,7 +183,8 @@ impl UpdatesWithinLimits {
         let is_deleted = changed.is_deleting && !is_evicted;
         let was_unwanted =
             self.unwanted.get(&slot).is_none_or(|unwanted| unwanted.values(change.at).any(|is| *is));
-        if !is_deleted || was_unwanted || !ready.is_empty() {
+        let may_seem_unready = changed.app == DAEMON && change.at < since + LATE_MAX;
+        if !is_deleted || was_unwanted || may_seem_unready || !ready.is_empty() {
             return Ok(());
         }
         self.emptied.insert(slot, (changed.app.clone(), since..change.at));
