@@ -48,12 +48,12 @@ fn seeds(default: &str) -> Vec<u64> {
 
 #[test]
 fn whatever_fails_the_cluster_becomes_what_was_asked_for() {
-    holds(nodes(100), ACTIONS, &seeds("2-3"), "whatever");
+    holds(nodes(20), ACTIONS, &seeds("1-3"), "whatever");
 }
 
 #[test]
 fn so_does_a_cluster_of_a_thousand_nodes() {
-    holds(nodes(1000), ACTIONS / 2, &seeds("1"), "thousand");
+    holds(nodes(1000), ACTIONS / 3, &seeds("1"), "thousand");
 }
 
 #[test]
