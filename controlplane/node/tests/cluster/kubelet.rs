@@ -249,6 +249,17 @@ fn a_node_is_ready_while_its_runtime_and_network_are() {
 }
 
 #[test]
+fn a_node_that_shows_an_earlier_address_is_corrected() {
+    tell(async |node| {
+        let own = node.cluster.get(NODE).await["status"]["addresses"].clone();
+        let earlier = json!([{ "type": "InternalIP", "address": "192.0.2.9" }]);
+        node.cluster.patch(&format!("{NODE}/status"), json!({ "status": { "addresses": earlier } })).await;
+        node.pass(11).await;
+        assert_eq!(node.cluster.get(NODE).await["status"]["addresses"], own);
+    });
+}
+
+#[test]
 fn a_deleted_pod_goes_after_its_containers_and_volumes() {
     tell(async |node| {
         let hook = json!({ "preStop": { "sleep": { "seconds": 1 } } });
