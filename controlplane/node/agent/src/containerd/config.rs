@@ -71,6 +71,10 @@ address = {socket}
 [debug]
 level = "warn"
 
+# At its start it kills the containers of a shim that has not answered in this time; 5 s can be too short on a busy machine.
+[timeouts]
+"io.containerd.timeout.shim.load" = "30s"
+
 # It would listen on /var/run/nri.
 [plugins."io.containerd.nri.v1.nri"]
 disable = true
