@@ -205,9 +205,9 @@ fn controllers(machines: &Machines, asked: &str) -> Result<&'static str, String>
 fn await_heartbeat(machines: &Machines, node: &str) {
     let api = machines.api("m1");
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{node}");
-    let renewed = || text(&api.get(&path)["spec"]["renewTime"]).to_owned();
-    let before = renewed();
-    until(&format!("a heartbeat of {node}"), || differs(renewed(), &before));
+    let renewed = || api.send("GET", &path, None).map(|lease| text(&lease["spec"]["renewTime"]).to_owned());
+    let before = until(&format!("the Lease of {node}"), renewed);
+    until(&format!("a heartbeat of {node}"), || differs(renewed()?, &before));
 }
 
 /// Waits for the alarm of a server with a full disk, or for its end: a failed write of the log is final.
