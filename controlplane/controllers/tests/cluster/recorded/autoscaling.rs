@@ -14,7 +14,7 @@ use keelson_apiserver::crd;
 use keelson_client::{Api, ApiError, Body};
 use keelson_controllers::AutoscalerOptions;
 use keelson_simulation::{Cluster, object};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{Other, compare};
 use crate::world::controllers_at;
