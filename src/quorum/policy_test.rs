@@ -87,6 +87,13 @@ fn a_leaving_server_hands_its_vote_over() {
     check("V>", 5, "V", 0);
 }
 
+/// A voter may be elected while the entry that takes its vote is uncommitted, and then goes on leading.
+#[test]
+fn a_leader_without_a_vote_gets_one() {
+    check("L V", 5, "V L", 1);
+    check("L V V V", 5, "V V V L", 1);
+}
+
 #[test]
 fn a_forced_count_is_reached_through_odd_ones() {
     check("V L", 2, "V V", 1);
