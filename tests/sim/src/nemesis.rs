@@ -144,6 +144,7 @@ impl Nemesis {
             }
             Kind::Transfer => self.transfer(running.clone()),
             Kind::Membership => self.change_membership(running.clone()),
+            Kind::Voters => self.change_voters().await,
             Kind::Stop => self.stop(running.clone()).await,
         }
     }
@@ -280,6 +281,36 @@ impl Nemesis {
             let result = result.map(|result| result.map(|_| ()));
             world.trace(format_args!("member {} removes {id}: {result:?}", asked.id));
         }));
+    }
+
+    /// Gives the votes to the leader and a drawn set of the others, and mostly hits the cluster before that is settled.
+    async fn change_voters(&mut self) {
+        let members = self.world.members();
+        let Some(asked) = members.iter().find(|member| member.node.status().is_leader).cloned() else {
+            return;
+        };
+        let listed = asked.node.members().members.into_iter().filter(|member| !member.joining);
+        let from: BTreeSet<_> =
+            listed.clone().filter(|member| !member.is_learner).map(|member| member.id).collect();
+        let to: BTreeSet<_> =
+            listed.map(|member| member.id).filter(|id| *id == asked.id || percent(55)).collect();
+        let (world, leader) = (self.world.clone(), asked.clone());
+        drop(SimRuntime::spawn(async move {
+            let line = format!("member {} changes the voters {from:?} to {to:?}", asked.id);
+            world.trace(&line);
+            let result = asked.life.during(asked.node.change_voters(from, to, CHANGE_MAX)).await;
+            world.trace(format_args!("{line}: {:?}", result.map(|result| result.map(|_| ()))));
+        }));
+        // The keeper settles within 10 ms of the commit.
+        SimRuntime::sleep(Duration::from_micros(draw(12_000))).await;
+        let victim = if percent(60) { leader.id } else { members[draw(members.len() as u64) as usize].id };
+        match draw(6) {
+            0 => self.crash(victim),
+            1 => self.partition(victim),
+            2 => self.transfer(leader),
+            3 => self.change_membership(leader),
+            _ => {}
+        }
     }
 
     async fn stop(&mut self, running: Running) {

@@ -37,10 +37,15 @@ pub enum Kind {
     Stop,
     /// Single links are cut, so that members disagree about who can be reached.
     Link,
+    /// Several voters change at once, through a joint membership.
+    Voters,
 }
 
+/// The first seed that may change the voters. The seeds below it are those that are known to find the planted bugs.
+const VOTERS_FROM_SEED: u64 = 1000;
+
 impl Kind {
-    /// All of them.
+    /// Those that any seed may have.
     pub const ALL: [Kind; 11] = [
         Kind::Crash,
         Kind::TornWrite,
@@ -89,6 +94,9 @@ impl Plan {
         let mut kinds: Vec<_> = Kind::ALL.into_iter().filter(|_| random.below(2) == 0).collect();
         // Restarts are what most promises are about.
         kinds.push(Kind::Crash);
+        if seed >= VOTERS_FROM_SEED && random.below(2) == 0 {
+            kinds.extend([Kind::Voters; 3]);
+        }
         Plan {
             seed,
             members,
@@ -123,6 +131,7 @@ impl Plan {
         options.timing.stall_transfer_ms = 150;
         options.timing.stall_fatal_ms = 1000;
         options.membership.health_interval_ms = 0;
+        options.membership.learners_are_spares = self.kinds.contains(&Kind::Voters);
         options.group = GroupOptions { bytes_max: 1 << 10, entries_max: 8 };
         options.keeping = self.keeping.clone();
         options

@@ -1,5 +1,6 @@
 //! The end of a run: everything heals, everybody agrees, and the history is judged.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use openraft_rt_sim::SimRuntime;
 
 use crate::client::Client;
 use crate::nemesis::{CHANGE_MAX, Nemesis};
+use crate::plan::Kind;
 use crate::watcher::Watcher;
 use crate::world::{Running, World};
 
@@ -71,6 +73,9 @@ pub(crate) async fn settle(world: &Arc<World>, nemesis: &mut Nemesis) -> Option<
             world.fail(format_args!("member {} of a healed cluster takes no put", member.id));
         }
     }
+    if world.plan.kinds.contains(&Kind::Voters) {
+        check_settled(world, leader(world)?).await;
+    }
     world.stop();
     // Whatever is still on its way arrives or is given up.
     SimRuntime::sleep(Duration::from_millis(700)).await;
@@ -86,6 +91,26 @@ pub(crate) async fn settle(world: &Arc<World>, nemesis: &mut Nemesis) -> Option<
     Some(agree(world).await)
 }
 
+/// No joint membership is left: the leader takes a further change, which gives it a vote if it was elected while losing it.
+async fn check_settled(world: &World, leader: Running) {
+    let change = || {
+        let members = leader.node.members().members.into_iter();
+        let voters: BTreeSet<_> =
+            members.filter(|member| !member.is_learner && !member.joining).map(|member| member.id).collect();
+        let with_leader = voters.iter().copied().chain([leader.id]).collect();
+        leader.node.change_voters(voters, with_leader, PATIENCE)
+    };
+    if change().await.is_ok() {
+        return;
+    }
+    // A joining member may be getting its vote just now.
+    SimRuntime::sleep(CHANGE_MAX).await;
+    if let Err(error) = change().await {
+        world
+            .fail(format_args!("member {} of a healed cluster cannot change the voters: {error}", leader.id));
+    }
+}
+
 /// Reads everything from everybody, twice: as state and as events.
 async fn agree(world: &Arc<World>) -> i64 {
     let members = world.members();
@@ -98,7 +123,9 @@ async fn agree(world: &Arc<World>) -> i64 {
             Ok(hash) => hashes.push((member.id, hash)),
             Err(error) => world.fail(format_args!("hash of member {}: {error}", member.id)),
         }
-        Watcher::catch_up(world.clone(), member, compacted.max(1) + 1, last).await;
+        if compacted < last {
+            Watcher::catch_up(world.clone(), member, compacted.max(1) + 1, last).await;
+        }
     }
     if hashes.iter().any(|(_, hash)| *hash != hashes[0].1) {
         world.fail(format_args!("members hold different data: {hashes:?}"));
