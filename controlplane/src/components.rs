@@ -5,12 +5,13 @@
 //! - In-process, each acts as its own user, with the permissions it would have outside.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future;
 use keelson_client::{Api, ApiError, Client, Clock, Informers, LeaderElector, User};
-use keelson_controllers::Controllers;
+use keelson_controllers::{Controllers, local_path};
 use keelson_inprocess::InProcess;
 pub use keelson_node::NODES_MAX;
 use keelson_node::SimulatedNodes;
@@ -18,6 +19,7 @@ use keelson_scheduler::Scheduler;
 use serde_json::json;
 
 use crate::ambient::SystemClock;
+use crate::cluster_dns::ClusterDns;
 use crate::serve::ControlPlane;
 
 /// The source of the nodes' pod CIDRs: room for 256 nodes, clear of the default Service CIDR.
@@ -25,6 +27,8 @@ pub const CLUSTER_CIDR: &str = "10.244.0.0/16";
 
 /// The ClusterRole of a node agent's service proxy and DNS, and its binding.
 const NODE_NETWORK_ROLE: &str = "keelson:node-network";
+/// The binding of that role in a cluster of several machines.
+const ALL_NODES_BINDING: &str = "keelson:node-network:all";
 
 /// The leader election Lease of the simulated nodes.
 const NODES_LEASE: &str = "keelson-simulated-nodes";
@@ -68,6 +72,19 @@ impl Components {
         Scheduler::new(Arc::clone(&self.api), Arc::clone(&self.clock), options)
     }
 
+    /// The server's share of the agents' built-in network: it reaches pods through their agents while the component runs, which
+    /// keeps the Service `kube-dns` at `dns_address`.
+    pub fn cluster_network(&self, control_plane: &ControlPlane, dns_address: IpAddr) -> ClusterDns {
+        control_plane.dialer().reach_pods_of(self.informers.cache());
+        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
+        ClusterDns {
+            client: Client::new(Arc::clone(&self.api), user, "keelson"),
+            clock: Arc::clone(&self.clock),
+            informers: Arc::clone(&self.informers),
+            address: dns_address,
+        }
+    }
+
     /// The simulated nodes.
     pub fn nodes(&self, identity: &str, count: u32) -> Nodes {
         let client = keelson_controllers::client(Arc::clone(&self.api));
@@ -78,17 +95,57 @@ impl Components {
         Nodes { leader, api, clock, informers, options }
     }
 
+    /// Creates the local-path provisioner's role and StorageClass, if the cluster never had them: at once if this process
+    /// `has_nodes`, or else with the first node that can hold volumes. Claims may then ask for the class by an `alias` too.
+    pub fn install_local_path(
+        &self,
+        has_nodes: bool,
+        alias: Option<&'static str>,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let (admin, clock, informers) =
+            (self.admin_client(), Arc::clone(&self.clock), Arc::clone(&self.informers));
+        async move {
+            local_path::ensure_installed(&admin, Arc::clone(&clock), (!has_nodes).then_some(&*informers))
+                .await;
+            if let Some(alias) = alias {
+                local_path::serve_alias(&admin, clock, &informers, alias).await;
+            }
+        }
+    }
+
     /// Lets one node read what its built-in service proxy and DNS need beyond a node's rights.
     ///
     /// # Errors
     /// The role or its binding is refused.
     pub async fn grant_node_network(&self, node: &str) -> Result<(), ApiError> {
+        self.grant_network(NODE_NETWORK_ROLE, ["User", &format!("system:node:{node}")]).await
+    }
+
+    /// The same for every node, by a binding of its own.
+    ///
+    /// # Errors
+    /// As [`Components::grant_node_network`].
+    pub async fn grant_network_to_all_nodes(&self) -> Result<(), ApiError> {
+        self.grant_network(ALL_NODES_BINDING, ["Group", "system:nodes"]).await
+    }
+
+    /// A client with all rights, as the API server itself.
+    pub fn admin_client(&self) -> Client {
+        Client::new(
+            Arc::clone(&self.api),
+            User::new("system:apiserver", ["system:masters".to_owned()]),
+            "keelson",
+        )
+    }
+
+    async fn grant_network(&self, binding_name: &str, [kind, subject]: [&str; 2]) -> Result<(), ApiError> {
         const GROUP: &str = "rbac.authorization.k8s.io";
         let rule = |group, resource| json!({ "apiGroups": [group], "resources": [resource], "verbs": ["list", "watch"] });
         let role = json!({
             "kind": "ClusterRole",
             "rules": [
                 rule("", "namespaces"),
+                rule("", "nodes"),
                 rule("discovery.k8s.io", "endpointslices"),
                 rule("networking.k8s.io", "servicecidrs"),
             ],
@@ -96,14 +153,15 @@ impl Components {
         let binding = json!({
             "kind": "ClusterRoleBinding",
             "roleRef": { "apiGroup": GROUP, "kind": "ClusterRole", "name": NODE_NETWORK_ROLE },
-            "subjects": [{ "apiGroup": GROUP, "kind": "User", "name": format!("system:node:{node}") }],
+            "subjects": [{ "apiGroup": GROUP, "kind": kind, "name": subject }],
         });
-        let user = User::new("system:apiserver", ["system:masters".to_owned()]);
-        let client = Client::new(Arc::clone(&self.api), user, "keelson");
-        for (resource, mut object) in [("clusterroles", role), ("clusterrolebindings", binding)] {
+        let client = self.admin_client();
+        let objects =
+            [("clusterroles", NODE_NETWORK_ROLE, role), ("clusterrolebindings", binding_name, binding)];
+        for (resource, name, mut object) in objects {
             object["apiVersion"] = format!("{GROUP}/v1").into();
-            object["metadata"] = json!({ "name": NODE_NETWORK_ROLE });
-            let path = format!("/apis/{GROUP}/v1/{resource}/{NODE_NETWORK_ROLE}");
+            object["metadata"] = json!({ "name": name });
+            let path = format!("/apis/{GROUP}/v1/{resource}/{name}");
             client.apply(&path, "keelson", object.to_string().into()).await?;
         }
         Ok(())

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future;
-use keelson_controllers::Options;
+use keelson_controllers::{Options, local_path};
 use keelson_controlplane::components::{CLUSTER_CIDR, Component, Components};
 use keelson_controlplane::machine;
 use keelson_controlplane::serve::ControlPlane;
@@ -42,6 +42,7 @@ impl Running {
         let machine = machine::names().into_iter().next().unwrap_or_default();
         let identity = format!("{machine}_{address}");
         let mut running = Running::default();
+        running.spawn(clients.cluster_network(control_plane, config.services.dns()));
         if !config.controllers.is_empty() {
             let trusted = std::fs::read_to_string(trusted).map_err(|error| {
                 StartError::new(
@@ -56,7 +57,13 @@ impl Running {
                 enabled: config.controllers.clone(),
                 cluster_cidrs: vec![CLUSTER_CIDR.to_owned()],
             };
-            running.spawn(clients.controllers(options));
+            running.spawn(clients.controllers(options).with_autoscaler(config.autoscaler));
+        }
+        if local_path::is_enabled(&config.controllers) {
+            // Charts written for kind and minikube name the class `standard`.
+            let alias = config.up.is_some().then_some("standard");
+            let has_nodes = config.nodes > 0 || config.node.real.is_some();
+            running.tasks.push(tokio::spawn(clients.install_local_path(has_nodes, alias)));
         }
         if config.schedules {
             running.spawn(clients.scheduler(&identity));

@@ -9,10 +9,13 @@ mod audit;
 mod auth;
 mod components;
 mod encryption;
+mod join;
+mod moved;
 mod real_node;
 mod welcome;
 
 pub(crate) use encryption::rotate;
+pub(crate) use welcome::{CONTEXT, users_environment};
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -29,11 +32,12 @@ use keelson_controlplane::certificates::{self, Certificates};
 use keelson_controlplane::dialer::ClusterDialer;
 use keelson_controlplane::registration::Registration;
 use keelson_controlplane::serve::{ControlPlane, Settings};
-use keelson_controlplane::{machine, remote};
+use keelson_controlplane::{machine, metrics_api, remote};
 use keelson_edge::clock;
 use keelson_edge::listener::{BindOptions, ListenError, Listener, Server, ServerOptions};
 use keelson_edge::tls::settings::Flags;
 use keelson_edge::tls::{ClientTls, PeerConnector, ServerTls, TlsRole, TlsSettings};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::config::apiserver::{ApiServer, ExternalStore};
@@ -84,8 +88,10 @@ pub(crate) struct Port {
 pub(crate) struct Api {
     control_plane: ControlPlane,
     server: Server,
-    /// The task that runs registration and the post-start loops.
-    background: JoinHandle<()>,
+    /// The advertise address, with the port as bound.
+    advertised: SocketAddr,
+    /// The tasks that run registration, the post-start loops and joining.
+    tasks: Vec<JoinHandle<()>>,
     audit: Option<Arc<Audit>>,
     components: Option<components::Running>,
     /// `--shutdown-delay-duration`.
@@ -98,6 +104,9 @@ impl Port {
         let needs_none = config.as_upstream && config.serving_cert.is_some() && config.client_ca.is_some();
         let certificates = if needs_none { None } else { Some(certificates(config)?) };
         phases::done("certificates");
+        if config.quorum.as_ref().is_some_and(|quorum| quorum.follows_address) {
+            tokio::spawn(moved::reissue_certificates(config.clone()));
+        }
         let made = certificates.as_ref();
         let server = made.map(|made| (made.server.certificate.clone(), made.server.key.clone()));
         let (cert_file, key_file) = config.serving_cert.clone().or(server).unzip();
@@ -166,7 +175,7 @@ impl Port {
             kubelets: self.config.kubelets.addressing.clone(),
             dialer: self.dialer()?,
         };
-        let control_plane = ControlPlane::new(store, settings);
+        let control_plane = ControlPlane::new(store, settings).following(crate::quorum::address::subscribe());
         if let Some(pair) = aggregator::proxy_client_cert(&self.config, self.certificates.as_ref()) {
             aggregator::load(&pair, &control_plane.server()).map_err(|error| {
                 let remedy = "check --proxy-client-cert-file and --proxy-client-key-file";
@@ -177,6 +186,9 @@ impl Port {
         phases::done("schema");
         let made = self.bootstrap(&control_plane).await?;
         phases::done("first objects");
+        if self.config.serves_metrics {
+            tokio::spawn(metrics_api::serve(&control_plane));
+        }
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let options = ServerOptions { runtimes: cores.saturating_sub(1).max(1), ..default_server_options() };
         let server = control_plane.serve(self.listeners, options).map_err(listen_error)?;
@@ -184,6 +196,9 @@ impl Port {
         tracing::info!(address = %advertised, made, "serving the Kubernetes API");
         tokio::spawn(reload_at_hangup(self.tls));
         tokio::spawn(Auth::reload_loop(self.config.auth.clone(), policies, control_plane.server()));
+        if self.config.quorum.is_some() && self.config.up.is_none() {
+            tokio::spawn(control_plane.recall_nodes());
+        }
         let mut clients = None;
         if let Some(certificates) = self.certificates.filter(|_| !self.config.as_upstream) {
             let kubeconfig = welcome::Kubeconfig::new(&self.config, &certificates, self.port, advertised);
@@ -196,10 +211,10 @@ impl Port {
             if let Some(node) = &self.config.node.real {
                 real_node::start(&control_plane, &self.config, node, &kubeconfig).await?;
             }
-            tokio::spawn(renew(self.config, kubeconfig));
+            tokio::spawn(renew(self.config, kubeconfig, lifecycle::reload_requests()));
         }
-        let presence = tokio::spawn(control_plane.run_background());
-        Ok(Api { control_plane, server, background: presence, audit, components: clients, shutdown_delay })
+        let tasks = vec![tokio::spawn(control_plane.run_background())];
+        Ok(Api { control_plane, server, advertised, tasks, audit, components: clients, shutdown_delay })
     }
 
     /// Creates the bootstrap objects.
@@ -264,7 +279,7 @@ impl Api {
         if let Some(clients) = self.components.take() {
             clients.stop().await;
         }
-        self.background.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
         let result = tokio::time::timeout(SHUTDOWN_STEP_TIMEOUT, self.control_plane.deregister()).await;
         if let Ok(Err(error)) = result {
             tracing::info!(%error, "could not deregister this API server; its leases will expire");
@@ -371,6 +386,9 @@ fn limits(config: &ApiServer) -> Limits {
 }
 
 fn certificates(config: &ApiServer) -> Result<Certificates, StartError> {
+    if config.join.member.is_some() {
+        crate::join::start::peer_certificates(config)?;
+    }
     certificates::ensure(&config.certificates, &names(config), clock::unix_now()).map_err(|error| {
         let folder = config.certificates.display();
         let remedy = format!("check the permissions of {folder}, or give another --data-dir or --cert-dir");
@@ -444,12 +462,28 @@ async fn reload_at_hangup(tls: Arc<ServerTls>) {
     }
 }
 
-/// Renews certificates that are due, checking daily. The listener reloads changed files by itself.
-async fn renew(config: ApiServer, kubeconfig: welcome::Kubeconfig) {
+/// Renews certificates that are due, checking daily and at each SIGHUP, and follows a move of the machine with the kubeconfig and
+/// the node's certificates. The listener reloads changed files by itself.
+async fn renew(
+    mut config: ApiServer,
+    mut kubeconfig: welcome::Kubeconfig,
+    mut hangups: watch::Receiver<u64>,
+) {
+    let mut moves = crate::quorum::address::subscribe();
     loop {
-        clock::sleep(CERTIFICATES_CHECKED_EVERY).await;
+        let has_moved = tokio::select! {
+            biased;
+            _ = moves.changed() => true,
+            _ = clock::within(CERTIFICATES_CHECKED_EVERY, hangups.changed()) => false,
+        };
+        if let Some(address) = moves.borrow_and_update().filter(|_| has_moved) {
+            kubeconfig.move_to(address);
+            if let Some(node) = config.node.real.as_mut().filter(|node| !node.addresses.contains(&address)) {
+                node.addresses = vec![address];
+            }
+        }
         match certificates(&config) {
-            Ok(found) if found.renewed => {
+            Ok(found) if found.renewed || has_moved => {
                 tracing::info!(folder = %config.certificates.display(), "renewed the certificates of the cluster");
                 kubeconfig.renew();
                 let sent = config

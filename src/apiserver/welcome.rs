@@ -6,7 +6,7 @@
 //! - Nothing is printed unless stdout is a terminal.
 
 use std::io::{IsTerminal, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use keelson_controlplane::certificates::Certificates;
@@ -16,7 +16,7 @@ use crate::config::apiserver::{ApiServer, UpOptions};
 use crate::phases;
 
 /// Name of the context, until another cluster has it.
-const CONTEXT: &str = "keelson";
+pub(crate) const CONTEXT: &str = "keelson";
 /// The administrator's kubeconfig beside the certificates, as of kubeadm.
 const ADMIN_CONF: &str = "admin.conf";
 
@@ -116,6 +116,14 @@ impl Kubeconfig {
         let _ = std::io::stdout().lock().write_all(out.as_bytes());
     }
 
+    /// Takes the machine's new address for the next write, unless the entry has a loopback address.
+    pub(super) fn move_to(&mut self, address: IpAddr) {
+        let before = self.server.trim_start_matches("https://").parse::<SocketAddr>().ok();
+        if let Some(before) = before.filter(|before| !before.ip().is_loopback()) {
+            self.server = format!("https://{}", SocketAddr::new(address, before.port()));
+        }
+    }
+
     /// Rewrites the entry with renewed certificates.
     pub(super) fn renew(&self) {
         drop(self.write());
@@ -162,7 +170,8 @@ impl Kubeconfig {
     }
 }
 
-fn users_environment() -> Environment {
+/// The variables that name the kubeconfig of the user who runs this program.
+pub(crate) fn users_environment() -> Environment {
     Environment {
         kubeconfig: std::env::var_os("KUBECONFIG"),
         home: std::env::var_os("HOME").map(PathBuf::from),

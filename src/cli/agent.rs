@@ -1,18 +1,20 @@
 //! `keelson agent`, `keelson image load` and `keelson down`: the commands of a real node.
 
+use std::net::IpAddr;
 use std::os::fd::AsFd as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
-use keelson_agent::{DEFAULT_ROOT_DIR, Error, Removed};
+use keelson_agent::{DEFAULT_ROOT_DIR, Error, Options, Removed};
 use keelson_controlplane::ambient::SystemClock;
 
 use super::report;
 use crate::config::agent::{self, Flags};
 use crate::config::effective::Logging;
-use crate::{lifecycle, logging, version};
+use crate::{lifecycle, logging, quorum, version};
 
 /// The commands.
 pub(super) fn trees() -> [Command; 3] {
@@ -46,7 +48,7 @@ pub(super) fn trees() -> [Command; 3] {
             Arg::new("purge")
                 .long("purge")
                 .action(ArgAction::SetTrue)
-                .help("Remove images and unpacked programs too: the whole root directory"),
+                .help("Remove images and unpacked programs too: the whole root directory, but for the data of persistent volumes"),
             root_dir,
         ])
         .after_help(
@@ -60,23 +62,41 @@ pub(super) fn trees() -> [Command; 3] {
 
 /// Runs the node agent until it is asked to stop.
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
-    serve(matches, async |flags| {
-        let started = || {
-            tracing::info!(
-                version = version::KEELSON_VERSION,
-                node = flags.options.node_name,
-                "node agent started"
-            );
-            lifecycle::notify_ready();
-        };
-        tokio::select! {
-            failed = keelson_agent::run(&flags.options, Arc::new(SystemClock), started) => Err(failed),
-            () = lifecycle::stop_requested() => {
-                tracing::info!("node agent stopped; containers keep running");
-                Ok(())
-            }
+    serve(matches, async |flags| run_until_stopped(&flags.options, matches).await)
+}
+
+/// The agent's work, with the flags that the operator has `given`.
+pub(super) async fn run_until_stopped(options: &Options, given: &ArgMatches) -> Result<(), Error> {
+    let follows_address = !["node-ip", "address"].iter().any(|name| agent::is_given(given, name));
+    let started = || {
+        tracing::info!(version = version::KEELSON_VERSION, node = options.node_name, "node agent started");
+        lifecycle::notify_ready();
+    };
+    tokio::select! {
+        failed = keelson_agent::run(options, Arc::new(SystemClock), started) => Err(failed),
+        () = lifecycle::stop_requested() => {
+            tracing::info!("node agent stopped; containers keep running");
+            Ok(())
         }
-    })
+        () = restart_after_move(options.node_ips[0]), if follows_address => Ok(()),
+    }
+}
+
+/// Starts this program anew, in place, once the node's address has been replaced by another; never returns.
+///
+/// The address is in the Node, its certificate, its routes and its pods' environment, all of which a start gets right. The
+/// containers keep running, as at any restart.
+async fn restart_after_move(before: IpAddr) {
+    let address = quorum::address::successor(before).await;
+    tracing::warn!(%before, %address, "the node's address has changed; restarting the agent, containers keep running");
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    let error = std::env::current_exe().map_or_else(
+        |error| error,
+        |program| std::process::Command::new(program).arg0(name).args(arguments).exec(),
+    );
+    tracing::error!(%error, remedy = "start it again", "cannot restart the agent");
+    std::process::exit(1);
 }
 
 /// `keelson agent supervise`: the root child of `keelson up`, with the agent's flags and the server's socket as stdin.
@@ -118,7 +138,13 @@ pub(super) fn down(matches: &ArgMatches) -> ExitCode {
         let folder = root_dir.display();
         report::print(&match removed {
             Removed::Nothing => format!("there is no node in {folder}\n"),
-            Removed::Node { pods } if purge => format!("removed the node (pods: {pods}) and {folder}\n"),
+            Removed::Node { pods } if purge => match keelson_agent::volumes_in(root_dir) {
+                Some(volumes) => format!(
+                    "removed the node (pods: {pods}) and its images; the data of its persistent volumes stays in {}\n",
+                    volumes.display()
+                ),
+                None => format!("removed the node (pods: {pods}) and {folder}\n"),
+            },
             Removed::Node { pods } => {
                 format!(
                     "removed the node (pods: {pods}); its images stay in {folder} (--purge removes them)\n"
@@ -133,13 +159,31 @@ fn root_dir(matches: &ArgMatches) -> &Path {
 }
 
 /// The log of a command that a person waits for.
-fn warnings() -> Logging {
+pub(super) fn warnings() -> Logging {
     Logging { level: "warn".to_owned(), json: false, outputs: vec!["default".to_owned()], rotation: None }
 }
 
-fn block_on<T>(
+/// An error that says what to do about it.
+pub(super) trait Advised: ToString {
+    fn remedy(&self) -> &str;
+}
+
+impl Advised for Error {
+    fn remedy(&self) -> &str {
+        Error::remedy(self)
+    }
+}
+
+impl Advised for keelson_join::Error {
+    fn remedy(&self) -> &str {
+        keelson_join::Error::remedy(self)
+    }
+}
+
+/// Runs a command's work with its log, and reports a failure.
+pub(super) fn block_on<T, E: Advised>(
     logging: &Logging,
-    work: impl Future<Output = Result<T, Error>>,
+    work: impl Future<Output = Result<T, E>>,
     done: impl FnOnce(T) -> ExitCode,
 ) -> ExitCode {
     if let Err(error) = logging::install(logging) {

@@ -14,6 +14,8 @@ mod config;
 mod ctl;
 mod doctor;
 mod install;
+mod join;
+mod leave;
 mod member;
 mod place;
 mod recover;
@@ -21,7 +23,9 @@ mod report;
 mod secrets;
 mod shell;
 mod snapshot;
+mod status;
 mod store;
+mod token;
 mod upgrade;
 
 use std::ffi::OsString;
@@ -75,6 +79,7 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
         ["bench", ..] => return keelson_bench::cli::run(rest),
         ["agent", "supervise", ..] => return agent::supervise(&rest[2..]),
         ["ctl", ..] => return ctl::run("keelson ctl", &rest[1..]),
+        ["join", ..] => return join::run(&rest[1..]),
         ["doctor", ..] => return look(&rest[1..], doctor::run),
         ["upgrade", "check", ..] => return look(&rest[2..], upgrade::check),
         ["upgrade", "finish", ..] => return look(&rest[2..], upgrade::finish),
@@ -83,6 +88,11 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
             let up = Flavor::Up { terminal: has_terminal() };
             let (flavor, rest) = started(&rest[2..]).unwrap_or((up, &rest[2..]));
             return secrets::run(rest, flavor);
+        }
+        ["status", ..] => {
+            let server = Flavor::Server { terminal: has_terminal() };
+            let (flavor, rest) = started(&rest[1..]).unwrap_or((server, &rest[1..]));
+            return status::run(rest, flavor);
         }
         ["config", "print", ..] => return look(&rest[2..], config::print),
         _ => {}
@@ -117,6 +127,8 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
             None => report::usage("keelson image needs a command", "there is: keelson image load", 2),
         },
         Some(("down", matches)) => agent::down(matches),
+        Some(("token", matches)) => token::run(matches),
+        Some(("leave", matches)) => leave::run(matches),
         Some(("man", matches)) => shell::man(matches),
         Some(("snapshot", matches)) => snapshot::run(matches),
         Some(("recover", matches)) => recover::run(matches),

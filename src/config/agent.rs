@@ -24,10 +24,11 @@ use super::{ConfigError, DEBUG_VERBOSITY};
 /// The tenth address of the default Service range, as with kubeadm.
 const CLUSTER_DNS: [u8; 4] = [10, 96, 0, 10];
 /// The flags that have no meaning with another runtime.
-const OF_OWN_RUNTIME: [&str; 7] = [
+const OF_OWN_RUNTIME: [&str; 8] = [
     "state-dir",
     "pod-network",
     "service-proxy",
+    "host-routes",
     "containerd-bin-dir",
     "cluster-cidr",
     "local-image-engines",
@@ -83,6 +84,15 @@ fn address(text: &str) -> Result<IpAddr, String> {
     text.parse().map_err(|_| "expected an IP address such as 10.96.0.10".to_owned())
 }
 
+fn host_and_port(text: &str) -> Result<String, String> {
+    let parsed = text.parse::<http::uri::Authority>().ok().filter(|_| !text.contains('@'));
+    let is_whole = parsed
+        .is_some_and(|parsed| !parsed.host().is_empty() && parsed.port_u16().is_some_and(|port| port > 0));
+    is_whole
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected a host and a port, such as 192.0.2.7:6443".to_owned())
+}
+
 fn interval(text: &str) -> Result<Duration, String> {
     let parsed = keelson_go::duration::parse_unsigned(text).filter(|time| !time.is_zero());
     parsed.ok_or_else(|| "expected a duration such as 10s".to_owned())
@@ -94,6 +104,15 @@ pub(crate) fn command() -> Command {
         .about("Run the node agent: real containers for any Kubernetes API server, in a kubelet's place")
         .args_override_self(true)
         .arg(path("kubeconfig", "FILE", "Kubeconfig with the API server's address and the node's credentials").required(true))
+        .arg(list(
+            flag(
+                "api-servers",
+                "HOST:PORT",
+                "API servers to begin with. The agent then listens at the kubeconfig's loopback address, and passes connections on \
+                 to a server that is ready; it learns and remembers the others",
+            ),
+            host_and_port,
+        ))
         .next_help_heading("Node")
         .args(node())
         .next_help_heading("Container runtime")
@@ -115,7 +134,7 @@ pub(crate) fn command() -> Command {
         ])
         .after_help(
             "Needs root. Without --container-runtime-endpoint the agent runs a containerd of its own, with the built-in pod \
-             network, service proxy and DNS for a cluster of one node. With it, those are the cluster's, as for a kubelet.\n\n\
+             network, service proxy and DNS. With it, those are the cluster's, as for a kubelet.\n\n\
              Stopping the agent stops no container.\n\nExample:\n  keelson agent --kubeconfig=/etc/kubernetes/kubelet.conf \
              --cluster-dns=10.96.0.10 \\\n    --container-runtime-endpoint=unix:///run/containerd/containerd.sock",
         )
@@ -150,7 +169,7 @@ fn node() -> [Arg; 6] {
     ]
 }
 
-fn runtime() -> [Arg; 12] {
+fn runtime() -> [Arg; 13] {
     [
         flag(
             "container-runtime-endpoint",
@@ -193,6 +212,10 @@ fn runtime() -> [Arg; 12] {
             "The built-in CNI plugin; auto yields to another configuration in cni/net.d of --root-dir",
         ),
         switch("service-proxy", "The built-in service proxy; auto yields to a kube-proxy on this machine"),
+        switch(
+            "host-routes",
+            "Plain routes to the pods of nodes in the same subnet, instead of VXLAN; auto tests whether the link carries them",
+        ),
         list(
             flag(
                 "cluster-cidr",
@@ -317,6 +340,7 @@ pub(crate) fn read(matches: &ArgMatches) -> Result<Flags, ConfigError> {
     }
     let options = Options {
         kubeconfig: value(matches, "kubeconfig"),
+        api_servers: all(matches, "api-servers"),
         node_name: node_name(matches)?,
         node_ips: node_ips(matches, &cluster_dns)?,
         labels: all(matches, "node-labels"),
@@ -363,6 +387,7 @@ fn read_runtime(matches: &ArgMatches) -> Result<RuntimeOptions, ConfigError> {
             bin_dir: one(matches, "containerd-bin-dir"),
             pod_network: value(matches, "pod-network"),
             service_proxy: value(matches, "service-proxy"),
+            host_routes: value(matches, "host-routes"),
             cluster_cidrs: all(matches, "cluster-cidr"),
             local_image_engines: all(matches, "local-image-engines"),
             local_image_user: one(matches, "local-image-user"),

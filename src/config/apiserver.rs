@@ -15,19 +15,22 @@ use keelson_apiserver::behavior::Behavior;
 use keelson_apiserver::health::StoreChecks;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::streams::Kubelets;
-use keelson_controllers::registry;
+use keelson_controllers::{AutoscalerOptions, registry};
 use keelson_controlplane::components::NODES_MAX;
 use keelson_controlplane::service_cidr::ServiceRange;
 
 use super::Flavor;
 use super::admission;
 use super::auth::{self, AuthConfig};
+use super::autoscaler;
 use super::behavior::{self, KubernetesService};
 use super::effective::{EffectiveConfig, Reader};
 use super::error::ConfigError;
 use super::given::{Given, Source};
+use super::join::{self, Join};
 use super::kubernetes_gates::KubernetesGates;
 use super::protection::{self, Protection};
+use super::quorum::{self, Quorum};
 use super::serving::{self, Serving};
 use super::table;
 use super::url::{Scheme, Url};
@@ -35,7 +38,7 @@ use super::url::{Scheme, Url};
 /// The socket of the store's clients, below the data folder.
 pub(crate) const CLIENT_SOCKET: &str = "store.sock";
 /// The peer socket of a single-member cluster.
-const PEER_SOCKET: &str = "peers.sock";
+pub(super) const PEER_SOCKET: &str = "peers.sock";
 /// The maximum length of a Unix socket's path.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
@@ -70,11 +73,15 @@ pub struct ApiServer {
     pub kubelets: KubeletFlags,
     /// `--controllers`.
     pub controllers: Vec<String>,
+    /// The settings of the horizontal pod autoscaler.
+    pub autoscaler: AutoscalerOptions,
+    /// Whether `metrics.k8s.io` is served. A server without controllers has the API of a bare kube-apiserver.
+    pub serves_metrics: bool,
     /// Whether the scheduler runs.
     pub schedules: bool,
     /// How many simulated nodes there are.
     pub nodes: u32,
-    /// The node of `keelson up` that runs real containers.
+    /// The node on this machine that runs real containers.
     pub node: Node,
     /// Encryption at rest, audit, and limits on requests in flight.
     pub protection: Protection,
@@ -84,10 +91,14 @@ pub struct ApiServer {
     pub behavior: Behavior,
     /// The settings of the `kubernetes` Service.
     pub kubernetes_service: KubernetesService,
+    /// Joining, and being joined by other machines.
+    pub join: Join,
     /// The external store, if the embedded one is not used.
     pub external_store: Option<ExternalStore>,
     /// The health checks of either store.
     pub store_checks: StoreChecks,
+    /// The choice of voters and the following of addresses; none with `--voters=manual`.
+    pub quorum: Option<Quorum>,
     /// Set for `keelson up`, which writes the user's kubeconfig and prints how to begin.
     pub up: Option<UpOptions>,
 }
@@ -124,9 +135,11 @@ pub struct ExternalStore {
 pub struct UpOptions {
     /// Whether to add the cluster to the user's kubeconfig.
     pub kubeconfig: bool,
+    /// `--servers`.
+    pub servers: u64,
 }
 
-/// The settings of the real node of `keelson up`.
+/// The settings of the real node of `keelson up` or `keelson server`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     /// `--runtime`.
@@ -140,7 +153,7 @@ pub struct Node {
 /// The values of `--runtime`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Runtime {
-    /// containerd under sudo and without `--nodes`, else simulated.
+    /// For `keelson up`: containerd under sudo and without `--nodes`, else simulated.
     Auto,
     /// A node agent with its own containerd.
     Containerd,
@@ -157,6 +170,8 @@ pub struct RealNode {
     pub addresses: Vec<IpAddr>,
     /// A further address to listen on, for its pods.
     pub listen: Option<IpAddr>,
+    /// The port of its loopback balancer on 127.0.0.1, if it has one.
+    pub balancer_port: Option<u16>,
     /// Whether its serving certificate is of the cluster's CA.
     pub is_verified: bool,
 }
@@ -282,6 +297,8 @@ pub(super) fn read(
             ca: read.path("kubelet-certificate-authority"),
             certificate: pair("kubelet-client-certificate", "kubelet-client-key")?,
         },
+        autoscaler: autoscaler::read(given)?,
+        serves_metrics: !controllers.is_empty() && !read.switch("disable-metrics-api"),
         controllers,
         schedules: !as_upstream && !read.switch("disable-scheduler"),
         nodes: match (as_upstream, first_steps && !given.is_set("nodes")) {
@@ -297,6 +314,7 @@ pub(super) fn read(
         serving: serving::read(given, &gates, remarks)?,
         behavior: behavior::read(given)?,
         kubernetes_service: behavior::service(given, node_ports, remarks)?,
+        join: join::read(given, flavor)?,
         external_store: match read.urls("etcd-servers") {
             servers if servers.is_empty() && as_upstream => {
                 return Err(ConfigError::contradiction(
@@ -335,7 +353,11 @@ pub(super) fn read(
             ready_timeout: read.duration("etcd-readycheck-timeout"),
             has_override: !read.list("etcd-servers-overrides").is_empty(),
         },
-        up: first_steps.then(|| UpOptions { kubeconfig: !read.switch("no-kubeconfig") }),
+        quorum: quorum::read(given, flavor)?,
+        up: first_steps.then(|| UpOptions {
+            kubeconfig: !read.switch("no-kubeconfig"),
+            servers: read.unsigned("servers"),
+        }),
     })
 }
 

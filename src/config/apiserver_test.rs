@@ -53,17 +53,19 @@ fn the_first_cluster_stays_on_this_machine_and_finds_a_port() {
     let api = |flavor, flags: &[&str]| config(flavor, flags).unwrap().api_server.unwrap();
     let up = api(UP, &[]);
     assert_eq!((up.address.to_string().as_str(), up.port, up.port_may_differ), ("127.0.0.1", 6443, true));
-    assert_eq!(up.up, Some(UpOptions { kubeconfig: true }));
+    assert_eq!(up.up, Some(UpOptions { kubeconfig: true, servers: 1 }));
     assert_eq!((up.nodes, up.schedules), (1, true));
     assert_eq!(up.certificates, Path::new("keelson.data/certificates"));
     let asked = api(UP, &["--secure-port=7000", "--no-kubeconfig", "--bind-address=::", "--nodes=3"]);
     assert_eq!((asked.address.to_string().as_str(), asked.port, asked.port_may_differ), ("::", 7000, false));
-    assert_eq!(asked.up, Some(UpOptions { kubeconfig: false }));
+    assert_eq!(asked.up, Some(UpOptions { kubeconfig: false, servers: 1 }));
     assert_eq!(asked.nodes, 3);
     let server = api(SERVER, &[]);
     assert_eq!((server.address.to_string().as_str(), server.port_may_differ), ("0.0.0.0", false));
     assert_eq!((server.up, server.nodes, server.schedules), (None, 0, true));
     assert!(!api(SERVER, &["--disable-scheduler"]).schedules);
+    let flags = ["--controllers=*", "--controllers=", "--disable-metrics-api"];
+    assert_eq!(flags.map(|flag| api(SERVER, &[flag]).serves_metrics), [true, false, false]);
     let error = config(UP, &["--nodes=20000"]).unwrap_err().to_string();
     assert!(error.contains("--nodes") && error.contains("16384"), "{error}");
 }
@@ -144,7 +146,7 @@ fn contradictions_are_named() {
     }
     check(&["--bind-address=here"], "not an address");
     check(&["--secure-port=70000"], "not a port");
-    check(&["--controllers=*,-job-controller"], "there is no \"-job-controller\"");
+    check(&["--controllers=*,-jobs-controller"], "there is no \"-jobs-controller\"");
     check(&["--service-cluster-ip-range=10.0.0.0"], "not a range of addresses");
     check(&["--service-node-port-range=32767-30000"], "not a range of ports such as 30000-32767");
     check(&["--runtime-config=policy/v7=true"], "of policy there are v1");

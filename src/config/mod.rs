@@ -14,6 +14,7 @@ pub(crate) mod agent;
 pub mod apiserver;
 pub mod auditing;
 pub mod auth;
+pub(crate) mod autoscaler;
 pub mod behavior;
 mod checks;
 pub(crate) mod cluster;
@@ -29,10 +30,12 @@ mod file;
 mod flags;
 mod given;
 pub mod help;
+pub mod join;
 mod kubernetes_gates;
 pub mod log_rotation;
 pub mod print;
 pub mod protection;
+pub mod quorum;
 pub mod serving;
 pub mod setting;
 mod suggest;
@@ -44,11 +47,10 @@ use std::path::{Path, PathBuf};
 
 pub use effective::EffectiveConfig;
 pub use error::ConfigError;
-pub use given::Given;
+pub use given::{Given, Source};
 
 use discovery::Discovery;
 use effective::{Derived, Reader};
-use given::Source;
 use table::Table;
 
 /// The `--v` from which Kubernetes' components log for debugging.

@@ -31,6 +31,7 @@ use super::peer_traffic::{CountedPeers, CountedTransport, PeerTraffic};
 use super::{StartError, health, observe, peers, profiles, tls};
 use crate::config::EffectiveConfig;
 use crate::config::url::Url;
+use crate::quorum::Monitor;
 
 /// Bound sockets that do not serve yet.
 pub(super) struct Ports {
@@ -39,6 +40,8 @@ pub(super) struct Ports {
     peers: Vec<Listener>,
     metrics: Vec<Listener>,
     tls: tls::Material,
+    /// Whether the peer port has the route of `keelson leave`.
+    removes_members: bool,
 }
 
 /// Ports that serve.
@@ -46,13 +49,16 @@ pub(super) struct Serving {
     ports: Ports,
     peers: Option<Server>,
     others: Vec<Server>,
+    monitor: Arc<Monitor>,
 }
 
 impl Ports {
     /// Binds every address of the configuration.
     pub(super) fn bind(config: &EffectiveConfig, tls: tls::Material) -> Result<Self, StartError> {
         let options = BindOptions { reuse_port: config.listen.reuse_port, ..BindOptions::default() };
+        let is_joined = config.api_server.as_ref().is_some_and(|api| api.join.member.is_some());
         let bind = |urls: &[Url], tls: &Option<Arc<ServerTls>>| {
+            let are_generated = is_joined && urls == config.listen.peer_urls;
             let urls: Vec<ListenUrl> = urls
                 .iter()
                 .map(|url| url.to_string().parse())
@@ -60,6 +66,10 @@ impl Ports {
                 .map_err(listen_error)?;
             Listener::bind_all(&urls, tls.as_ref(), &options).map_err(|error| match error {
                 ListenError::SocketInUse { .. } if config.api_server.is_some() => in_use(config),
+                error @ ListenError::InUse { .. } if are_generated => {
+                    let remedy = "stop the other program, or choose another --peer-port";
+                    StartError::new("open the peer port", remedy).caused_by(error)
+                }
                 error => listen_error(error),
             })
         };
@@ -75,6 +85,7 @@ impl Ports {
             peers,
             metrics: bind(&config.listen.metrics_urls, &tls.client)?,
             tls,
+            removes_members: is_joined,
         })
     }
 
@@ -84,18 +95,22 @@ impl Ports {
         node: &Handle<RocksEngine>,
         state: &AppState,
         traffic: Arc<PeerTraffic>,
+        monitor: Arc<Monitor>,
     ) -> Result<Serving, StartError> {
         let listeners = std::mem::take(&mut self.peers);
         let service: Arc<dyn PeerService> = Arc::new(CountedPeers { inner: node.peer_service(), traffic });
-        let state = state.clone();
+        let (state, mut routes) = (state.clone(), monitor.peer_routes());
+        if self.removes_members {
+            routes = routes.merge(crate::join::members::peer_routes(state.clone()));
+        }
         // Members look for signs of life far more often than clients may, also where nothing else is said.
         let keepalive = Keepalive { min_time: Duration::ZERO, ..Keepalive::default() };
         let options = ServerOptions { runtimes: 0, keepalive, ..default_server_options() };
         let server = Server::start(listeners, options, move |_| {
-            Dispatch::new(PeerGrpc::new(service.clone()), peers::router(state.clone()))
+            Dispatch::new(PeerGrpc::new(service.clone()), peers::router(state.clone()).merge(routes.clone()))
         })
         .map_err(listen_error)?;
-        Ok(Serving { ports: self, peers: Some(server), others: Vec::new() })
+        Ok(Serving { ports: self, peers: Some(server), others: Vec::new(), monitor })
     }
 }
 
@@ -131,7 +146,7 @@ impl Serving {
         let profiles = config.listen.profiles.then(|| profiles::router(state.clock.clone()));
         let message_bytes_max = state.options.message_bytes_max();
         let (app, endpoints, rules) = (state.clone(), http_options.clone(), access.clone());
-        let profiled = profiles.clone();
+        let (profiled, status) = (profiles.clone(), self.monitor.client_routes());
         // As in etcd: addresses for HTTP of its own take it away from the others.
         let with_http = config.listen.client_http_urls.is_empty();
         let clients = Server::start(std::mem::take(&mut self.ports.clients), options, move |runtime| {
@@ -146,6 +161,9 @@ impl Serving {
             }
             if with_http && let Some(profiles) = &profiled {
                 http = http.merge(profiles.clone());
+            }
+            if let Some(status) = &status {
+                http = http.merge(status.clone());
             }
             Dispatch::new(grpc, rules.clone().protect(http))
         })
@@ -269,7 +287,7 @@ fn server_options(config: &EffectiveConfig) -> ServerOptions {
 }
 
 /// The sockets of a cluster's store are in its folder, so who answers there has the folder.
-fn in_use(config: &EffectiveConfig) -> StartError {
+pub(crate) fn in_use(config: &EffectiveConfig) -> StartError {
     StartError::new(
         format!("start on {}: a running Keelson has this folder", config.member.data_dir.display()),
         "go on with kubectl, which reaches it; or stop it first; another cluster needs another folder (--data-dir)",

@@ -2,10 +2,12 @@
 
 mod commands;
 mod day2;
+mod join;
 mod kube_apiserver;
 mod lifecycle;
 mod node;
 mod program;
+mod quorum;
 mod refusals;
 mod running;
 mod secrets;

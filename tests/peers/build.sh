@@ -11,7 +11,7 @@
 #   tests/peers/build.sh etcd ...   only the named ones: etcd etcdctl etcdutl go-client rust-client promql promtool pprof python
 #                                   kube-codec kube-testdata kube-apiserver kube-controller-manager kube-scheduler kubectl
 #                                   kubectl-1.25 kubectl-1.29 kube-peer kube-go-client kube-rust-client kube-agent kube-envtest
-#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy node-tools
+#                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy coredns node-tools
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -210,6 +210,20 @@ END
   echo "$folder"
 }
 
+# CoreDNS with two of its plug-ins. Only the recorder of the DNS comparison needs it.
+build_coredns() {
+  local version folder
+  version=$(cd "$here/coredns" && go list -m -f '{{.Version}}' github.com/coredns/coredns)
+  folder=$cache/coredns-${version#v}
+  if [[ ! -x $folder/coredns ]]; then
+    echo "building coredns ${version}" >&2
+    mkdir -p "$folder"
+    (cd "$here/coredns" && in_go "$folder" coredns .)
+    mv "$folder/coredns.new" "$folder/coredns"
+  fi
+  echo "$folder/coredns"
+}
+
 # A virtual environment that holds the Python clients, keyed by the content of the requirements file.
 build_python() {
   local requirements=$tests/clients/python/requirements.txt key folder
@@ -249,6 +263,7 @@ build() {
     kube-testdata) build_kube_testdata ;;
     python) build_python ;;
     node-tools) build_node_tools ;;
+    coredns) build_coredns ;;
     *) echo "unknown peer: $1" >&2; exit 2 ;;
   esac
 }

@@ -27,6 +27,8 @@ mod reflector;
 mod store;
 mod upstream_component;
 pub mod views;
+pub mod volume;
+mod watched;
 mod workqueue;
 
 pub use api::{Api, Body, Fence, User};

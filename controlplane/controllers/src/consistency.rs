@@ -14,6 +14,9 @@ use std::time::Duration;
 use keelson_client::views::{Metadata, Uid, View};
 use keelson_client::{ApiError, Cache, Client, Clock, Selector};
 use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::pod_control::may_have_succeeded;
 
 /// After this time pending writes are rechecked against the API server.
 pub(crate) const RECHECKED_AFTER: Duration = Duration::from_secs(10);
@@ -91,6 +94,19 @@ impl<T: View> ConsistencyStore<T> {
         expectations.writes.push(write);
     }
 
+    /// Notes the outcome of a creation or update for an owner.
+    pub(crate) fn applied(&self, owner: &Uid, response: &Result<Value, ApiError>) {
+        match response {
+            Ok(stored) => {
+                let text = |field: &str| stored["metadata"][field].as_str().unwrap_or_default();
+                let version = text("resourceVersion").parse().unwrap_or_default();
+                self.wrote(owner, Write::Applied(text("name").into(), version));
+            }
+            Err(error) if may_have_succeeded(error) => self.invalidate(owner),
+            Err(_) => {}
+        }
+    }
+
     /// Forces a live list before the next action, since a write's response was lost.
     pub(crate) fn invalidate(&self, owner: &Uid) {
         self.owners.lock().entry(owner.clone()).or_default().is_known = false;
@@ -121,13 +137,21 @@ impl<T: View> ConsistencyStore<T> {
                 return Ok(false);
             }
         }
-        let written = selector.to_string().replace(' ', "%20");
-        let path = format!("{}?labelSelector={written}", T::path(&owner.namespace, ""));
-        let listed = self.client.list_metadata(&path).await?;
+        let listed = self.list_live(owner, selector).await?;
         let writes = self.missed(owner, selector, &listed);
         let is_ready = writes.is_empty();
         self.owners.lock().insert(owner.uid.clone(), Expectations { is_known: true, since: now, writes });
         Ok(is_ready)
+    }
+
+    /// The objects that a selector matches in an owner's namespace, from the API server.
+    pub(crate) async fn list_live(
+        &self,
+        owner: &Metadata,
+        selector: &Selector,
+    ) -> Result<Vec<Metadata>, ApiError> {
+        let written = selector.to_string().replace(' ', "%20");
+        self.client.list_metadata(&format!("{}?labelSelector={written}", T::path(&owner.namespace, ""))).await
     }
 
     /// Writes for an owner that the cache has not seen. `listed` has the objects that its selector matches, and is no older than

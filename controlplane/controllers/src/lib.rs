@@ -17,18 +17,27 @@ mod certificates;
 mod clusterrole_aggregation;
 mod consistency;
 mod controller_ref;
+pub mod cron;
+mod cronjob;
+mod daemon;
 mod data;
+mod dependents;
 mod deployment;
 mod disruption;
 mod endpoint;
 mod endpointslice;
 mod endpointslicemirroring;
 mod garbage_collector;
+mod history;
+mod job;
+mod live;
 mod namespace;
 mod nodeipam;
 mod nodelifecycle;
 mod per_namespace;
+mod pod_control;
 mod pod_status;
+mod podautoscaler;
 mod podgc;
 pub mod registry;
 mod replicaset;
@@ -36,6 +45,7 @@ mod resource_quota;
 mod service_cidr;
 mod serviceaccount;
 pub mod signing;
+mod statefulset;
 mod tainteviction;
 mod ttl;
 mod ttl_after_finished;
@@ -53,8 +63,10 @@ use keelson_client::{
 use tokio::sync::Notify;
 
 use controller::Watched;
+pub use podautoscaler::AutoscalerOptions;
 use registry::Registration;
 use signing::ClusterSigner;
+pub use volume::local_path;
 
 /// The leader lease. It is not kube-controller-manager's: the real one must not wait for a leader that does less.
 const LEASE: &str = "keelson-controllers";
@@ -85,6 +97,7 @@ pub struct Controllers {
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
     options: Options,
+    autoscaler: AutoscalerOptions,
 }
 
 /// The dependencies of a controller.
@@ -96,6 +109,7 @@ struct Context {
     informers: Arc<Informers>,
     clock: Arc<dyn Clock>,
     signer: Arc<dyn ClusterSigner>,
+    autoscaler: AutoscalerOptions,
     /// Everything that is served.
     resources: Arc<[Resource]>,
     /// See [`Options`].
@@ -116,7 +130,13 @@ impl Controllers {
     ) -> Controllers {
         let leader = LeaderElector::new(client, Arc::clone(&clock), LEASE, options.identity.clone());
         let upstream = UpstreamComponent::new(&informers, &clock, UPSTREAM_LEASE);
-        Controllers { leader, upstream, informers, clock, options }
+        Controllers { leader, upstream, informers, clock, options, autoscaler: AutoscalerOptions::default() }
+    }
+
+    /// Configures the horizontal pod autoscaler.
+    #[must_use]
+    pub fn with_autoscaler(self, autoscaler: AutoscalerOptions) -> Controllers {
+        Controllers { autoscaler, ..self }
     }
 
     /// Runs the controllers whenever this process is the leader; never returns.
@@ -239,6 +259,7 @@ impl Controllers {
                 informers: Arc::clone(&self.informers),
                 clock: Arc::clone(&self.clock),
                 signer: Arc::clone(&self.options.signer),
+                autoscaler: self.autoscaler,
                 resources: Arc::clone(resources),
                 cluster_cidrs: self.options.cluster_cidrs.clone(),
             })

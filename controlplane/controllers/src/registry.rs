@@ -1,7 +1,7 @@
 //! The table of all controllers ([`REGISTRY`]), and their selection by name.
 //!
 //! # Invariants
-//! - Names, aliases, service accounts and defaults are upstream's.
+//! - Names, aliases, service accounts and defaults are upstream's. `local-path-provisioner` has no counterpart there.
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-controller-manager` (`names`, `app`), k8s.io/controller-manager `app/helper.go`.
 
@@ -14,25 +14,33 @@ use crate::Context;
 use crate::bootstrap::{BootstrapSigner, TokenCleaner};
 use crate::certificates::{CsrApproving, CsrCleaner, CsrSigning};
 use crate::clusterrole_aggregation::ClusterRoleAggregation;
+use crate::cronjob::CronJobController;
+use crate::daemon::DaemonSetController;
 use crate::deployment::DeploymentController;
 use crate::disruption::Disruption;
 use crate::endpoint::EndpointsController;
 use crate::endpointslice::EndpointSliceController;
 use crate::endpointslicemirroring::EndpointSliceMirroringController;
 use crate::garbage_collector::GarbageCollector;
+use crate::job::JobController;
 use crate::namespace::NamespaceController;
 use crate::nodeipam::NodeIpam;
 use crate::nodelifecycle::NodeLifecycle;
 use crate::per_namespace::{root_ca_certificate_publisher, serviceaccount};
+use crate::podautoscaler::HorizontalController;
 use crate::podgc::PodGc;
 use crate::replicaset::ReplicaSetController;
 use crate::resource_quota::ResourceQuotaController;
 use crate::service_cidr::ServiceCidrController;
 use crate::serviceaccount::{LegacyTokenCleaner, TokensController};
+use crate::statefulset::StatefulSetController;
 use crate::tainteviction::TaintEviction;
 use crate::ttl::Ttl;
 use crate::ttl_after_finished::TtlAfterFinished;
-use crate::volume::{PvProtection, PvcProtection, VacProtection};
+use crate::volume::{
+    AttachDetach, EphemeralVolume, Expander, LocalPathProvisioner, PersistentVolumeBinder, PvProtection,
+    PvcProtection, VacProtection, local_path,
+};
 
 /// A controller.
 pub struct Registration {
@@ -93,6 +101,10 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(CsrSigning::new(context))),
     entry("clusterrole-aggregation-controller", "clusterrole-aggregation", true, "clusterrole-aggregation-controller",
         |context| Arc::new(ClusterRoleAggregation::new(context))),
+    yielding("cronjob-controller", "cronjob", "cronjob-controller",
+        |context| Arc::new(CronJobController::new(context))),
+    yielding("daemonset-controller", "daemonset", "daemon-set-controller",
+        |context| Arc::new(DaemonSetController::new(context))),
     yielding("deployment-controller", "deployment", "deployment-controller",
         |context| Arc::new(DeploymentController::new(context))),
     dynamic("disruption-controller", "disruption", "disruption-controller",
@@ -103,16 +115,30 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(EndpointSliceController::new(context))),
     yielding("endpointslice-mirroring-controller", "endpointslicemirroring", "endpointslicemirroring-controller",
         |context| Arc::new(EndpointSliceMirroringController::new(context))),
+    yielding("ephemeral-volume-controller", "ephemeral-volume", "ephemeral-volume-controller",
+        |context| Arc::new(EphemeralVolume::new(context))),
     dynamic("garbage-collector-controller", "garbagecollector", "generic-garbage-collector",
         |context| Arc::new(GarbageCollector::new(context))),
+    yielding("horizontal-pod-autoscaler-controller", "horizontalpodautoscaling", "horizontal-pod-autoscaler",
+        |context| Arc::new(HorizontalController::new(context))),
+    yielding("job-controller", "job", "job-controller",
+        |context| Arc::new(JobController::new(context))),
     entry("legacy-serviceaccount-token-cleaner-controller", "legacy-service-account-token-cleaner", true,
         "legacy-service-account-token-cleaner", |context| Arc::new(LegacyTokenCleaner::new(context))),
+    entry(local_path::NAME, "", true, local_path::NAME,
+        |context| Arc::new(LocalPathProvisioner::new(context))),
     dynamic("namespace-controller", "namespace", "namespace-controller",
         |context| Arc::new(NamespaceController::new(context))),
     yielding("node-ipam-controller", "nodeipam", "node-controller",
         |context| Arc::new(NodeIpam::new(context))),
     yielding("node-lifecycle-controller", "nodelifecycle", "node-controller",
         |context| Arc::new(NodeLifecycle::new(context))),
+    yielding("persistentvolume-attach-detach-controller", "attachdetach", "attachdetach-controller",
+        |context| Arc::new(AttachDetach::new(context))),
+    yielding("persistentvolume-binder-controller", "persistentvolume-binder", "persistent-volume-binder",
+        |context| Arc::new(PersistentVolumeBinder::new(context))),
+    yielding("persistentvolume-expander-controller", "persistentvolume-expander", "expand-controller",
+        |context| Arc::new(Expander::new(context))),
     entry("persistentvolume-protection-controller", "pv-protection", true, "pv-protection-controller",
         |context| Arc::new(PvProtection::new(context))),
     entry("persistentvolumeclaim-protection-controller", "pvc-protection", true, "pvc-protection-controller",
@@ -133,6 +159,8 @@ pub const REGISTRY: &[Registration] = &[
         |context| Arc::new(serviceaccount(context))),
     entry("serviceaccount-token-controller", "serviceaccount-token", true, "",
         |context| Arc::new(TokensController::new(context))),
+    yielding("statefulset-controller", "statefulset", "statefulset-controller",
+        |context| Arc::new(StatefulSetController::new(context))),
     yielding("taint-eviction-controller", "", "node-controller",
         |context| Arc::new(TaintEviction::new(context))),
     entry("token-cleaner-controller", "tokencleaner", false, "token-cleaner",

@@ -119,6 +119,13 @@ pub(super) const CONTROLLERS: Group = Group {
              Lease.",
         ),
         Setting::new(
+            "disable-metrics-api",
+            Kind::Switch,
+            "false",
+            "Do not serve metrics.k8s.io. Otherwise it is served from the nodes' own data, unless --controllers is empty or an \
+             APIService delegates the group, as metrics-server's does.",
+        ),
+        Setting::new(
             "nodes",
             Kind::Unsigned,
             "0",
@@ -193,6 +200,13 @@ pub(super) const EXTERNAL_STORE: Group = Group {
 pub(super) const UP: Group = Group {
     title: "First steps",
     settings: &[
+        Setting::new(
+            "servers",
+            Kind::Unsigned,
+            "1",
+            "Number of servers. Several are processes of their own behind a balancer, for trying out failures; their nodes are \
+             simulated. The data folder remembers the number.",
+        ),
         Setting::new(
             "no-kubeconfig",
             Kind::Switch,

@@ -11,17 +11,21 @@
 mod admission;
 mod apiserver;
 mod auth;
+mod autoscaler;
 mod cluster;
 mod compatible;
+mod join;
 mod member;
 mod monitoring;
 mod protection;
 pub mod retired;
 mod security;
+mod servers;
 mod serving;
 mod tuning;
 
 use super::setting::{Group, Kind, Setting};
+pub use autoscaler::GROUP as AUTOSCALER;
 
 /// All groups in the order shown.
 pub const GROUPS: &[Group] = &[
@@ -47,7 +51,7 @@ pub struct Table(&'static [&'static [Group]]);
 pub const STORE: Table = Table(&[GROUPS]);
 /// Of `keelson server`.
 pub const SERVER: Table = Table(&[
-    &[apiserver::GROUP, admission::GROUP],
+    &[join::GROUP, join::NODE, apiserver::GROUP, admission::GROUP],
     ACCESS,
     &[
         protection::GROUP,
@@ -56,13 +60,15 @@ pub const SERVER: Table = Table(&[
         compatible::GROUP,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
+        AUTOSCALER,
         apiserver::EXTERNAL_STORE,
+        servers::GROUP,
     ],
     GROUPS,
 ]);
 /// Of `keelson up`; it has every setting there is.
 pub const UP: Table = Table(&[
-    &[apiserver::UP, apiserver::GROUP, admission::GROUP],
+    &[apiserver::UP, apiserver::GROUP, join::GROUP, admission::GROUP],
     ACCESS,
     &[
         protection::GROUP,
@@ -71,7 +77,9 @@ pub const UP: Table = Table(&[
         compatible::GROUP,
         apiserver::KUBELETS,
         apiserver::CONTROLLERS,
+        AUTOSCALER,
         apiserver::EXTERNAL_STORE,
+        servers::GROUP,
     ],
     GROUPS,
 ]);
@@ -172,11 +180,15 @@ mod tests {
 
     #[test]
     fn settings_of_the_api_server_have_its_names() {
-        let controllers = apiserver::CONTROLLERS.settings;
-        let of_controllers = |setting: &&Setting| controllers.iter().any(|own| own.name == setting.name);
-        let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !of_controllers(setting));
+        let ours =
+            [apiserver::CONTROLLERS.settings, AUTOSCALER.settings, join::GROUP.settings, join::NODE.settings]
+                .concat();
+        let is_ours = |setting: &&Setting| ours.iter().any(|own| own.name == setting.name);
+        let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !is_ours(setting));
         let upstream: BTreeSet<&str> = include_str!("kube-apiserver-1.37-flags.txt").lines().collect();
-        for setting in own {
+        for setting in
+            own.filter(|setting| servers::GROUP.settings.iter().all(|own| own.name != setting.name))
+        {
             assert!(upstream.contains(setting.name), "{}", setting.name);
         }
     }

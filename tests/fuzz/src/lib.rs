@@ -50,12 +50,15 @@ pub static TARGETS: &[Target] = &[
     targets::certificates::TARGET,
     targets::handshakes::TARGET,
     targets::tokens::TARGET,
+    targets::join_tokens::TARGET,
     targets::settings::TARGET,
     targets::yaml::TARGET,
     targets::proxy_settings::TARGET,
     targets::ctl_lines::TARGET,
     targets::redaction::TARGET,
     targets::patterns::TARGET,
+    targets::schedules::TARGET,
+    targets::resource_metrics::TARGET,
     targets::container_logs::TARGET,
 ];
 

@@ -7,8 +7,12 @@
 
 mod harness;
 
+mod addresses;
+mod autoscaling;
 mod bench;
 mod configuration;
+mod five;
+mod join;
 mod kubelet;
 mod lifecycle;
 mod machine;
@@ -16,5 +20,6 @@ mod network;
 mod port;
 mod probes;
 mod runtime;
+mod servers;
 mod stories;
 mod volumes;

@@ -11,23 +11,27 @@ use keelson_tests::network;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::{await_nodes, await_that, cluster, deployment, items, text, workload};
+use crate::{await_nodes, await_that, cluster, deployment, items, text, volumes, workload};
 
 /// A real component ends when it could not renew its Lease for so long; by itself after ten seconds.
-const RENEWED_WITHIN: &str = "--leader-elect-renew-deadline=20s";
+pub(crate) const RENEWED_WITHIN: &str = "--leader-elect-renew-deadline=20s";
 /// How long that Lease lasts.
-const LASTS: &str = "--leader-elect-lease-duration=30s";
+pub(crate) const LASTS: &str = "--leader-elect-lease-duration=30s";
 
 /// A program beside an API server. It is killed at its end.
-struct Component {
+pub(crate) struct Component {
     process: Child,
 }
 
 impl Component {
     /// Starts one that finds the API by the kubeconfig of `kubectl`, and keeps its log there.
-    fn start(program: &Path, kubectl: &Kubectl, name: &str, arguments: &[&str]) -> Component {
+    pub(crate) fn start(program: &Path, kubectl: &Kubectl, name: &str, arguments: &[&str]) -> Component {
+        Component::of(Command::new(program), kubectl, name, arguments)
+    }
+
+    /// The same from a command with an environment of its own.
+    pub(crate) fn of(mut command: Command, kubectl: &Kubectl, name: &str, arguments: &[&str]) -> Component {
         let log = File::create(kubectl.folder().join(name)).expect("a log");
-        let mut command = Command::new(program);
         command.args(arguments).arg("--kubeconfig=config").current_dir(kubectl.folder());
         command.env("HOME", kubectl.folder()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         Component { process: command.spawn().expect("a program that starts") }
@@ -73,6 +77,9 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
     rolls_out(&kubectl);
     let daemon = json!({ "selector": { "matchLabels": { "app": "daemon" } } });
     kubectl.create(&workload("DaemonSet", &json!({ "app": "daemon" }), daemon));
+    kubectl.becomes("get daemonset kubia -o jsonpath={.status.numberReady}", "3");
+    let daemons = || kubectl.run("get pods,controllerrevisions --selector=app=daemon -o name");
+    let ours = daemons();
     kubectl.create(&follower());
     kubectl.comes_to_say("describe pod follower", "FailedScheduling");
 
@@ -84,12 +91,15 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
         Component::start(program, &kubectl, name, &flags)
     };
     let real = [start(&manager, "manager.log"), start(&scheduler, "scheduler.log")];
-    kubectl.comes_to_say("get daemonset kubia -o jsonpath={.status.numberReady}", "3");
+    let lease = "lease.coordination.k8s.io/kube-controller-manager";
+    kubectl.becomes(&format!("get {lease} -n kube-system -o name"), lease);
     kubectl.becomes("get pod follower -o jsonpath={.status.phase}", "Running");
     kubectl.run("set image deployment/kubia main=kubia:2");
     rolls_out(&kubectl);
     kubectl.run("scale deployment/kubia --replicas=5");
     rolls_out(&kubectl);
+
+    assert_eq!(daemons(), ours, "the real controller recognises our revision by its bytes");
 
     // As with a lost machine, their Leases have to end first.
     drop(real);
@@ -100,6 +110,36 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
         let pods = kubectl.json("get pods --selector=app=kubia");
         items(&pods).iter().map(crate::image).eq(["kubia:3"; 5])
     });
+}
+
+/// The stories of volumes hold with upstream's scheduler and controllers too, so their texts are upstream's. Only the
+/// provisioner is ours.
+#[test]
+fn the_real_components_bind_volumes_as_ours_do() {
+    let (Some(manager), Some(scheduler)) =
+        (Program::KubeControllerManager.require(), Program::KubeScheduler.require())
+    else {
+        return;
+    };
+    let Some((_server, kubectl)) = cluster(3) else { return };
+    let start = |program: &Path, name: &str, own: &[&str]| {
+        let port = format!("--secure-port={}", free_port());
+        let flags = [&["--bind-address=127.0.0.1", port.as_str(), RENEWED_WITHIN, LASTS], own].concat();
+        let component = Component::start(program, &kubectl, &format!("{name}.log"), &flags);
+        kubectl.comes_to_say(
+            &format!("get lease {name} -n kube-system -o jsonpath={{.spec}}"),
+            "holderIdentity",
+        );
+        component
+    };
+    let _real = [
+        start(&manager, "kube-controller-manager", &["--flex-volume-plugin-dir=flex"]),
+        start(&scheduler, "kube-scheduler", &[]),
+    ];
+    await_nodes(&kubectl, 3);
+    volumes::provisioned(&kubectl, || {});
+    volumes::made_by_hand(&kubectl);
+    volumes::refused(&kubectl);
 }
 
 #[test]

@@ -4,13 +4,21 @@
 //! them. What each controller does in which case is tested in `controlplane/controllers`, in simulated time; so are nodes that fall
 //! silent, whose times are minutes that no flag shortens, and a watch of pods that is held back.
 
+mod autoscaling;
 mod counterparts;
+mod crashes;
+mod daemonsets;
 mod deployments;
+mod imported;
+mod jobs;
 mod leaders;
+mod nightly;
 mod observed;
 mod scheduling;
 mod services;
 mod sets;
+mod statefulsets;
+mod volumes;
 
 use std::time::Duration;
 

@@ -1,7 +1,10 @@
 //! Controllers at work in a cluster in memory, whose time passes only when nothing else is left to do.
 
+mod batch;
+mod faulty;
 mod garbage;
 mod leader;
+mod local_path;
 mod namespaces;
 mod nodes;
 mod recorded;

@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::{self, BoxFuture, FutureExt as _};
+use keelson_balancer::Balancer;
 use keelson_cgroups::{Cgroups, Driver, Limits, Version};
 use keelson_client::{Client, Clock, Informers, User};
 use keelson_cri::v1;
-use keelson_kuberuntime::{ImageGc, KubeRuntime, LocalImages};
-use keelson_network::Network;
+use keelson_kuberuntime::{Endpoints, ImageGc, KubeRuntime, LocalImages};
+use keelson_network::{Cluster, DnsSockets, Network};
 use keelson_node::{Kubelet, NodeDescription};
 use keelson_node_server::{Rotation, Server, StartError};
 use keelson_podconfig::ResolvConf;
@@ -34,7 +35,7 @@ use crate::images::Images;
 use crate::images::engines::Engines;
 use crate::lock::{self, Lock};
 use crate::machine::{self, Resources};
-use crate::{Account, Error, Installation, Options, OwnRuntime, RuntimeOptions, files};
+use crate::{Account, Error, Installation, Options, OwnRuntime, RuntimeOptions, balancer, files};
 
 pub(crate) const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 const USER_AGENT: &str = "kubelet/v1.37.0";
@@ -72,6 +73,11 @@ async fn try_run(
         RuntimeOptions::Own(own) => context.own_runtime(own).await?,
         RuntimeOptions::External(socket) => context.external_runtime(socket).await?,
     };
+    let balancer =
+        balancer::start(options, &credentials, &context.informers, &context.clock)?.map(|started| {
+            runtime.parts.push(started.run);
+            started.balancer
+        });
     let capacity = Resources::capacity(&options.root_dir, options.pods_max)?;
     let cgroups = Arc::new(context.cgroups(&runtime.cri, &capacity).await?);
     let client_ca_file = context.client_ca_file(&credentials)?;
@@ -80,7 +86,12 @@ async fn try_run(
     let pods = context.pods(&runtime, &cgroups, &capacity);
     let clock = &context.clock;
     let kubelet = Kubelet::new(credentials.clone(), Arc::clone(clock), describe(options, &capacity), pods);
-    let _server = context.serve(&kubelet, &runtime.cri, cgroups, client_ca_file)?;
+    let _server = context.serve(
+        ServedNode { kubelet: Arc::clone(&kubelet), balancer },
+        &runtime.cri,
+        cgroups,
+        client_ca_file,
+    )?;
     let rotation = Rotation {
         bytes_max: options.log_bytes_max,
         files_max: options.log_files_max,
@@ -90,6 +101,7 @@ async fn try_run(
     runtime.parts.extend([
         keelson_node_server::rotate_logs(cri.clone(), Arc::clone(clock), rotation).boxed(),
         announce_pod_cidrs(Arc::clone(&kubelet), cri, Arc::clone(clock)).boxed(),
+        context.local_path(),
         async move { credentials.follow(&*own_clock).await }.boxed(),
         async move { kubelet.run().await }.boxed(),
     ]);
@@ -132,6 +144,7 @@ struct Context<'a> {
 struct ReadyRuntime {
     cri: keelson_cri::Client,
     local_images: Option<Arc<dyn LocalImages>>,
+    endpoints: Option<Arc<dyn Endpoints>>,
     parts: Vec<Part>,
     _locks: Vec<Lock>,
 }
@@ -148,7 +161,7 @@ impl Context<'_> {
         let program = installation.own_program()?;
         // Not the root directory itself: `keelson down` could not tell that mount from an operator's.
         share(&options.root_dir.join("pods"))?;
-        let mut parts = self.network(own, &installation, program)?;
+        let (mut parts, cluster) = self.network(own, &installation, program)?;
         let containerd = Containerd::start(&installation, Arc::clone(clock)).await?;
         let cri = keelson_cri::Client::new(installation.socket());
         let images = Images::new(installation, Arc::clone(clock));
@@ -157,7 +170,13 @@ impl Context<'_> {
         let programs = own.local_image_engines.clone();
         let engines = Engines { images, programs, user: own.local_image_user.and_then(Account::find) };
         let local_images = (!engines.programs.is_empty()).then(|| Arc::new(engines) as Arc<dyn LocalImages>);
-        Ok(ReadyRuntime { cri, local_images, parts, _locks: locks })
+        Ok(ReadyRuntime {
+            cri,
+            local_images,
+            endpoints: Some(Arc::new(Proxies(cluster))),
+            parts,
+            _locks: locks,
+        })
     }
 
     async fn external_runtime(&self, socket: &Path) -> Result<ReadyRuntime, Error> {
@@ -174,7 +193,7 @@ impl Context<'_> {
             attempts += 1;
             self.clock.sleep(RETRY_INTERVAL).await;
         }
-        Ok(ReadyRuntime { cri, local_images: None, parts: Vec::new(), _locks: vec![lock] })
+        Ok(ReadyRuntime { cri, local_images: None, endpoints: None, parts: Vec::new(), _locks: vec![lock] })
     }
 
     /// The built-in pod network, service proxy and DNS. `program` becomes the CNI plug-in.
@@ -183,28 +202,31 @@ impl Context<'_> {
         own: &OwnRuntime,
         installation: &Installation,
         program: PathBuf,
-    ) -> Result<Vec<Part>, Error> {
+    ) -> Result<(Vec<Part>, Cluster), Error> {
         let Context { options, clock, client, informers } = self;
         let mut parts = Vec::new();
-        let mut dns = None;
+        let (mut dns, mut endpoint) = (None, None);
         if let Some(address) = options.cluster_dns.first() {
-            let bind = || {
-                let bound = keelson_network::bind_dns(*address)?;
-                let udp = tokio::net::UdpSocket::from_std(bound.udp)?;
-                Ok((udp, tokio::net::TcpListener::from_std(bound.tcp)?, bound.address))
-            };
-            let (udp, tcp, bound) = bind().map_err(|error: io::Error| {
-                let problem = format!("cannot listen for DNS at {address}: {error}");
-                Error::new(problem, "give another address of the Service range as --cluster-dns")
-            })?;
+            let (udp, tcp, bound) =
+                keelson_network::bind_dns(*address).and_then(register).map_err(|error| {
+                    let problem = format!("cannot listen for DNS at {address}: {error}");
+                    Error::new(problem, "give another address of the Service range as --cluster-dns")
+                })?;
             dns = Some(bound);
             let settings = keelson_dns::Options {
                 domain: options.cluster_domain.clone(),
                 upstreams: upstreams(options),
             };
-            parts.push(
-                keelson_dns::Server::new(informers, Arc::clone(clock), settings).serve(udp, tcp).boxed(),
-            );
+            let server = keelson_dns::Server::new(informers, Arc::clone(clock), settings);
+            parts.push(Arc::clone(&server).serve(udp, tcp).boxed());
+            let node_ip = options.node_ips.iter().find(|own| own.is_ipv4() == address.is_ipv4());
+            match node_ip.map(|own| keelson_network::bind_dns_endpoint(*own).and_then(register)) {
+                Some(Ok(sockets)) => endpoint = Some((server, sockets)),
+                Some(Err(error)) => {
+                    tracing::warn!(%error, "cannot answer DNS for nodes with a kube-proxy; check that port 10053 is free")
+                }
+                None => {}
+            }
         }
         let settings = keelson_network::Options {
             node_name: options.node_name.clone(),
@@ -212,12 +234,23 @@ impl Context<'_> {
             program,
             pod_network: own.pod_network,
             service_proxy: own.service_proxy,
+            host_routes: own.host_routes,
             cluster_cidrs: own.cluster_cidrs.clone(),
             node_port_addresses: Vec::new(),
             dns,
+            dns_endpoint: endpoint.as_ref().map(|(_, (_, _, address))| *address),
+            dial_port: Some(options.port),
         };
-        parts.push(Network::new(client, informers, Arc::clone(clock), settings).run().boxed());
-        Ok(parts)
+        let network = Network::new(client, informers, Arc::clone(clock), settings);
+        if let Some((server, (udp, tcp, _))) = endpoint {
+            let cluster = network.cluster();
+            parts.push(
+                async move { server.serve_only(udp, tcp, &|client| cluster.is_member(client)).await }.boxed(),
+            );
+        }
+        let cluster = network.cluster();
+        parts.push(network.run().boxed());
+        Ok((parts, cluster))
     }
 
     /// Creates the cgroups above the pods', with the runtime's driver.
@@ -291,8 +324,18 @@ impl Context<'_> {
             cgroups: cgroups.clone(),
             volumes: Volumes::new(client.clone(), Arc::clone(clock), volumes),
             local_images: runtime.local_images.clone(),
+            endpoints: runtime.endpoints.clone(),
         };
         KubeRuntime::new(settings, ports)
+    }
+
+    /// The node's half of the local-path provisioner.
+    fn local_path(&self) -> Part {
+        let Context { options, clock, client, informers } = self;
+        let settings =
+            keelson_volumes::Options { root: options.root_dir.clone(), node_name: options.node_name.clone() };
+        keelson_volumes::serve_local_path(client.clone(), Arc::clone(informers), Arc::clone(clock), settings)
+            .boxed()
     }
 
     /// `--client-ca-file`, or a file with the kubeconfig's CA; none if there is neither.
@@ -309,7 +352,7 @@ impl Context<'_> {
 
     fn serve(
         &self,
-        kubelet: &Arc<Kubelet>,
+        node: ServedNode,
         cri: &keelson_cri::Client,
         cgroups: Arc<Cgroups>,
         client_ca_file: Option<PathBuf>,
@@ -329,7 +372,7 @@ impl Context<'_> {
             client_ca_file,
         };
         let ports = keelson_node_server::Ports {
-            node: Arc::new(ServedPods(Arc::clone(kubelet))),
+            node: Arc::new(node),
             runtime: cri.clone(),
             cgroups,
             client: client.clone(),
@@ -348,18 +391,46 @@ impl Context<'_> {
     }
 }
 
-/// The pod machines' view of their pods, for the node's port.
-struct ServedPods(Arc<Kubelet>);
+/// The pod machines' view of their pods, and the balancer, for the node's port.
+struct ServedNode {
+    kubelet: Arc<Kubelet>,
+    balancer: Option<Arc<Balancer>>,
+}
 
 #[async_trait]
-impl keelson_node_server::Node for ServedPods {
+impl keelson_node_server::Node for ServedNode {
     async fn pods(&self) -> Vec<Arc<Value>> {
-        self.0.pods().into_iter().map(Arc::new).collect()
+        self.kubelet.pods().into_iter().map(Arc::new).collect()
     }
 
     async fn pod(&self, namespace: &str, name: &str) -> Option<Arc<Value>> {
-        self.0.pod(namespace, name).map(Arc::new)
+        self.kubelet.pod(namespace, name).map(Arc::new)
     }
+
+    fn api_server_is_at(&self, address: SocketAddr) {
+        if let Some(balancer) = &self.balancer {
+            balancer.suggest(&address.to_string());
+        }
+    }
+}
+
+/// The service proxies of all nodes, for the stop of a pod.
+struct Proxies(Cluster);
+
+impl Endpoints for Proxies {
+    fn withdrawn(&self, namespace: &str, name: &str, uid: &str) -> BoxFuture<'static, ()> {
+        let (cluster, [namespace, name, uid]) = (self.0.clone(), [namespace, name, uid].map(str::to_owned));
+        async move { _ = cluster.await_withdrawal(&namespace, &name, &uid).await }.boxed()
+    }
+}
+
+/// Hands the sockets of the DNS server to the runtime.
+fn register(bound: DnsSockets) -> io::Result<(tokio::net::UdpSocket, tokio::net::TcpListener, SocketAddr)> {
+    Ok((
+        tokio::net::UdpSocket::from_std(bound.udp)?,
+        tokio::net::TcpListener::from_std(bound.tcp)?,
+        bound.address,
+    ))
 }
 
 /// Creates a folder on a shared mount, through which mounts reach containers.

@@ -19,7 +19,8 @@ use x509_parser::pem::Pem;
 use crate::Error;
 use crate::error::chain;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// A certificate of the shortest lifetime is renewed 90 seconds before its end.
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
 /// The agent does not renew its certificate, so the operator is warned in time, once a day.
 const WARNED_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -43,6 +44,11 @@ impl Credentials {
     /// The CA bundle of the API server, PEM; empty for the system's roots.
     pub(crate) fn authority(&self) -> Vec<u8> {
         self.current.read().0.ca.clone()
+    }
+
+    /// The server and credentials that the kubeconfig has now.
+    pub(crate) fn connection(&self) -> Connection {
+        self.current.read().0.clone()
     }
 
     /// Follows the kubeconfig and reports its expiry; never returns.

@@ -10,6 +10,8 @@
 
 mod account;
 mod agent;
+mod balancer;
+mod claim;
 mod containerd;
 mod credentials;
 mod error;
@@ -27,10 +29,11 @@ use installation::Installation;
 
 pub use account::Account;
 pub use agent::run;
+pub use claim::{Claim, claim, has_own_runtime};
 pub use error::Error;
 pub use images::load_images;
 pub use keelson_cgroups::Driver as CgroupDriver;
 pub use keelson_network::{Switch, cni};
 pub use options::{DEFAULT_ROOT_DIR, DEFAULT_STATE_DIR, Options, OwnRuntime, RuntimeOptions, parse};
 pub use supervisor::{NodeCredentials, PREPARED, supervise};
-pub use teardown::{Removed, down};
+pub use teardown::{Removed, down, volumes_in};

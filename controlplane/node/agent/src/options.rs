@@ -17,6 +17,8 @@ pub const DEFAULT_STATE_DIR: &str = "/run/keelson-agent";
 pub struct Options {
     /// `--kubeconfig`.
     pub kubeconfig: PathBuf,
+    /// `--api-servers`, as `host:port`; none if the agent runs no balancer.
+    pub api_servers: Vec<String>,
     /// `--hostname-override`, or the host name in lower case.
     pub node_name: String,
     /// `--node-ip`, or the machine's main address; one of each family at most.
@@ -91,6 +93,8 @@ pub struct OwnRuntime {
     pub pod_network: keelson_network::Switch,
     /// `--service-proxy`.
     pub service_proxy: keelson_network::Switch,
+    /// `--host-routes`.
+    pub host_routes: keelson_network::Switch,
     /// `--cluster-cidr`.
     pub cluster_cidrs: Vec<keelson_network::IpNet>,
     /// `--local-image-engines`.

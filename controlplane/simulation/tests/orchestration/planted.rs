@@ -9,13 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request};
 use keelson_apiserver::store::{Keys, Range, Store};
-use keelson_client::{Clock, Fence, User};
+use keelson_client::{Api, Clock, Fence, User};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Schema, proto};
-use keelson_simulation::Cluster;
+use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+use crate::network::Network;
+
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Bug {
     /// A pod moves to another node.
     Moves,
@@ -33,16 +35,26 @@ pub(crate) enum Bug {
     Boasts,
     /// A pod has the address of another.
     OneAddress,
+    /// A Service has the address of another.
+    OneClusterIp,
     /// Endpoints name a pod that never was.
     Ghost,
     /// Writes do not say under which Lease they are meant.
     NoFence,
-    /// Nothing is collected that has lost its owner.
-    NoCollector,
-    /// Endpoints stay as they are.
-    NoEndpoints,
     /// Somebody writes the same object for ever.
     Restless,
+    /// Somebody reads the same object for ever.
+    Polls,
+    /// Somebody writes without a pause.
+    Spins,
+    /// The writes of the controller with this service account are dropped.
+    Idle(&'static str),
+    /// A function changes every request of controllers, scheduler and nodes.
+    OnRequest(fn(&mut Request<Bytes>)),
+    /// The requests that a function selects are sent twice.
+    Doubles(fn(&Request<Bytes>) -> bool),
+    /// A function changes the stored objects of a resource in turn; the first for which it returns true is written back.
+    OnStore(&'static str, fn(&mut Value) -> bool),
 }
 
 impl Bug {
@@ -53,6 +65,7 @@ impl Bug {
         let by =
             |name: &str| request.extensions().get::<User>().is_some_and(|user| user.name.ends_with(name));
         match self {
+            Bug::OnRequest(change) => change(request),
             Bug::NoFence => drop(request.extensions_mut().remove::<Fence>()),
             Bug::OnePort if request.method() == Method::POST && path.ends_with("/pods") => {
                 change(request, |pod| {
@@ -78,31 +91,42 @@ impl Bug {
                     }
                 });
             }
-            Bug::NoCollector if is_write && by(":generic-garbage-collector") => {
-                *request.method_mut() = Method::GET
-            }
-            Bug::NoEndpoints if is_write && by(":endpointslice-controller") => {
-                *request.method_mut() = Method::GET
-            }
+            Bug::Idle(account) if is_write && by(account) => *request.method_mut() = Method::GET,
             _ => {}
         }
     }
 
     /// What goes on beside the cluster; never returns.
-    pub(crate) async fn run(self, cluster: Cluster) {
+    pub(crate) async fn run(self, cluster: Cluster, network: Network) {
+        let path = "/api/v1/namespaces/default";
         for count in 0.. {
-            cluster.world.sleep(Duration::from_secs(20)).await;
-            if self == Bug::Restless {
-                let annotations = json!({ "count": count.to_string() });
-                let path = "/api/v1/namespaces/default";
-                cluster.patch(path, json!({ "metadata": { "annotations": annotations } })).await;
+            let pause = match self {
+                Bug::Spins => Duration::ZERO,
+                Bug::Polls => Duration::from_millis(100),
+                _ => Duration::from_secs(20),
+            };
+            cluster.world.sleep(pause).await;
+            match self {
+                Bug::Restless | Bug::Spins => {
+                    let annotations = json!({ "count": count.to_string() });
+                    cluster.patch(path, json!({ "metadata": { "annotations": annotations } })).await;
+                }
+                Bug::Polls => {
+                    let request = Request::get(path).body(Bytes::new()).expect("a path");
+                    drop(network.round_trip(request).await);
+                }
+                _ => {}
             }
         }
     }
 
     /// Whether a request is sent once more.
     pub(crate) fn doubles(self, request: &Request<Bytes>) -> bool {
-        self == Bug::Twice && request.method() == Method::POST && request.uri().path().ends_with("/pods")
+        match self {
+            Bug::Twice => request.method() == Method::POST && request.uri().path().ends_with("/pods"),
+            Bug::Doubles(is_doubled) => is_doubled(request),
+            _ => false,
+        }
     }
 
     /// Changes what is stored; returns whether there was something to change.
@@ -137,6 +161,19 @@ impl Bug {
                 })
                 .await
             }
+            Bug::OneClusterIp => {
+                let mut service = object("v1", "Service", "twin");
+                service["spec"] = json!({ "ports": [{ "port": 80 }] });
+                cluster.create("/api/v1/namespaces/default/services", service).await;
+                let mut first = None;
+                rewrite(cluster, "services/specs", |service| {
+                    let addresses = &mut service["spec"]["clusterIPs"];
+                    let is_second = first.is_some();
+                    *addresses = first.get_or_insert_with(|| addresses.clone()).clone();
+                    is_second
+                })
+                .await
+            }
             Bug::Ghost => {
                 rewrite(cluster, "endpointslices", |slice| {
                     let is_filled = slice["endpoints"][0]["targetRef"].is_object();
@@ -147,12 +184,14 @@ impl Bug {
                 })
                 .await
             }
+            Bug::OnStore(resource, change) => rewrite(cluster, resource, change).await,
             _ => true,
         }
     }
 }
 
-fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
+/// Changes the JSON body of a request.
+pub(crate) fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
     if let Ok(mut body) = serde_json::from_slice::<Value>(request.body()) {
         change(&mut body);
         *request.body_mut() = body.to_string().into();
@@ -161,7 +200,7 @@ fn change(request: &mut Request<Bytes>, change: impl FnOnce(&mut Value)) {
 
 /// Puts a changed object in the place of the first that `change` accepts.
 async fn rewrite(cluster: &Cluster, kind: &str, mut change: impl FnMut(&mut Value) -> bool) -> bool {
-    let all = Range::of(Keys::Prefix(format!("/registry/{kind}/default/")));
+    let all = Range::of(Keys::Prefix(format!("/registry/{kind}/")));
     for kept in cluster.store.list(all).await.expect("it is in memory").found.items {
         let mut object = crate::observed::json(&kept.value);
         if !change(&mut object) {

@@ -7,6 +7,7 @@ mod api;
 mod cluster;
 mod foreign;
 mod image;
+mod machines;
 mod namespace;
 mod process;
 mod proxy;
@@ -29,10 +30,11 @@ pub(crate) use self::{
     api::{Api, Watch},
     cluster::{Agent, Cluster, Part},
     image::Image,
+    machines::Machines,
     namespace::Namespace,
     process::Process,
     proxy::Call,
-    world::{own_world, skip, weighted_world},
+    world::{own_world, skip, weigh, weighted_world},
 };
 
 /// The node's name and address, as `tests/node/world` sets them.

@@ -1,5 +1,7 @@
 //! For each controller: a permission, objects whose reconciliation needs it, and the expected result.
 
+mod volumes;
+
 use keelson_simulation::object;
 use serde_json::{Value, json};
 
@@ -54,11 +56,89 @@ pub(super) fn all() -> Vec<Need> {
         of_services_and_nodes(),
         of_namespaces(),
         of_workloads(),
+        of_batch(),
+        of_autoscaling(),
+        of_sets(),
         of_storage_and_network(),
         of_access(),
         of_tokens(),
+        volumes::all(),
     ];
     needs.into_iter().flatten().collect()
+}
+
+/// Jobs and CronJobs.
+fn of_batch() -> Vec<Need> {
+    let batch = "/apis/batch/v1/namespaces/default";
+    let containers = json!([{ "name": "c", "image": "i" }]);
+    let job = json!({ "template": { "spec": { "restartPolicy": "Never", "containers": containers } } });
+    let cron_job = json!({ "schedule": "* * * * *", "jobTemplate": { "spec": job } });
+    vec![
+        need(
+            ("job-controller", "clusterroles/system:controller:job-controller"),
+            ("pods", "create"),
+            [post(format!("{batch}/jobs"), with(object("batch/v1", "Job", "j"), "spec", job))],
+            format!("{batch}/jobs/j"),
+            |job| job["status"]["active"] == 1,
+        ),
+        need(
+            ("cronjob-controller", "clusterroles/system:controller:cronjob-controller"),
+            ("jobs", "create"),
+            [post(format!("{batch}/cronjobs"), with(object("batch/v1", "CronJob", "c"), "spec", cron_job))],
+            format!("{batch}/cronjobs/c"),
+            |cron_job| cron_job["status"]["lastScheduleTime"].is_string(),
+        ),
+    ]
+}
+
+fn of_autoscaling() -> Vec<Need> {
+    let labels = json!({ "app": "x" });
+    let template = json!({ "metadata": { "labels": labels }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
+    let target = with(
+        object("v1", "ReplicationController", "r"),
+        "spec",
+        json!({ "replicas": 1, "template": template }),
+    );
+    let reference = json!({ "apiVersion": "v1", "kind": "ReplicationController", "name": "r" });
+    let spec = json!({ "scaleTargetRef": reference, "minReplicas": 2, "maxReplicas": 3 });
+    let autoscaler = with(object("autoscaling/v2", "HorizontalPodAutoscaler", "r"), "spec", spec);
+    vec![need(
+        ("horizontal-pod-autoscaler-controller", "clusterroles/system:controller:horizontal-pod-autoscaler"),
+        ("horizontalpodautoscalers/status", "update"),
+        [
+            post(format!("{DEFAULT}/replicationcontrollers"), target),
+            post("/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers", autoscaler),
+        ],
+        "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers/r",
+        |autoscaler| autoscaler["status"]["currentReplicas"] == 2,
+    )]
+}
+
+/// Workloads with ControllerRevisions.
+fn of_sets() -> Vec<Need> {
+    let labels = json!({ "app": "x" });
+    let pod = json!({ "containers": [{ "name": "c", "image": "i" }] });
+    let spec = json!({ "selector": { "matchLabels": labels }, "template": { "metadata": { "labels": labels }, "spec": pod } });
+    let apps = "/apis/apps/v1/namespaces/default";
+    let set = |all: &str, kind| {
+        post(format!("{apps}/{all}"), with(object("apps/v1", kind, "s"), "spec", spec.clone()))
+    };
+    vec![
+        need(
+            ("statefulset-controller", "clusterroles/system:controller:statefulset-controller"),
+            ("pods", "create"),
+            [set("statefulsets", "StatefulSet")],
+            format!("{DEFAULT}/pods/s-0"),
+            Value::is_object,
+        ),
+        need(
+            ("daemonset-controller", "clusterroles/system:controller:daemon-set-controller"),
+            ("controllerrevisions", "create"),
+            [set("daemonsets", "DaemonSet")],
+            format!("{apps}/daemonsets/s"),
+            |set| set["status"]["observedGeneration"] == 1,
+        ),
+    ]
 }
 
 /// Where services lead, and what nodes are given and told.
@@ -200,7 +280,8 @@ fn of_workloads() -> Vec<Need> {
     let job = with(
         object("batch/v1", "Job", "done"),
         "spec",
-        json!({ "template": template, "ttlSecondsAfterFinished": 5 }),
+        // The test writes its status, so the Job controller must not.
+        json!({ "template": template, "ttlSecondsAfterFinished": 5, "managedBy": "example.com/test" }),
     );
     let since = "2020-01-01T00:00:00Z";
     let reached = |kind: &str| json!({ "type": kind, "status": "True", "lastTransitionTime": since, "lastProbeTime": since });
@@ -294,7 +375,7 @@ fn of_storage_and_network() -> Vec<Need> {
                 "clusterroles/system:controller:pv-protection-controller",
             ),
             ("persistentvolumes", "update"),
-            [post("/api/v1/persistentvolumes", volume), delete("/api/v1/persistentvolumes/v")],
+            [post("/api/v1/persistentvolumes", volume.clone()), delete("/api/v1/persistentvolumes/v")],
             "/api/v1/persistentvolumes/v",
             Value::is_null,
         ),
@@ -305,12 +386,8 @@ fn of_storage_and_network() -> Vec<Need> {
             ),
             ("persistentvolumeclaims/status", "update"),
             [
+                post("/api/v1/persistentvolumes", volume),
                 post(format!("{DEFAULT}/persistentvolumeclaims"), claim),
-                (
-                    "PATCH",
-                    format!("{DEFAULT}/persistentvolumeclaims/c/status"),
-                    json!({ "status": { "phase": "Bound" } }),
-                ),
             ],
             format!("{DEFAULT}/persistentvolumeclaims/c"),
             |claim| claim["status"]["conditions"][0]["type"] == "Unused",

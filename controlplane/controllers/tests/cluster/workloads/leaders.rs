@@ -2,43 +2,15 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures::future;
-use http::{Method, Request, Response};
-use keelson_client::{Api, ApiError, Body};
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::stage::{beside, image, stage, workload};
+use super::{daemonsets, statefulsets};
+use crate::faulty::Mortal;
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const WEB: &str = "/apis/apps/v1/namespaces/default/deployments/web";
-
-/// The API to a process that dies after some writes of workloads.
-struct Mortal {
-    api: Arc<dyn Api>,
-    writes_left: Mutex<usize>,
-}
-
-#[async_trait]
-impl Api for Mortal {
-    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
-        let path = request.uri().path();
-        let is_counted = request.method() != Method::GET
-            && ["/pods", "/replicasets", "/deployments"].iter().any(|name| path.contains(name));
-        let is_dead = {
-            let mut left = self.writes_left.lock();
-            let is_dead = *left == 0;
-            *left = left.saturating_sub(usize::from(is_counted));
-            is_dead
-        };
-        if is_dead {
-            return future::pending().await;
-        }
-        self.api.round_trip(request).await
-    }
-}
 
 #[test]
 fn a_new_leader_between_any_two_writes_doubles_no_pod() {
@@ -109,4 +81,49 @@ fn a_leader_that_comes_back_knows_what_another_did_meanwhile() {
         })
         .await;
     });
+}
+
+/// Creates a set of three pods and updates it under a leader that dies after each number of writes in turn.
+fn survives_every_death(all: &str, set: &Value) {
+    for writes in 1.. {
+        let is_over = Arc::new(Mutex::new(false));
+        stage(async |stage| {
+            let cluster = &stage.cluster;
+            daemonsets::add_nodes(cluster).await;
+            let (made, _subscription) = stage.count_created();
+            let mortal = Arc::new(Mortal { api: cluster.api(), writes_left: Mutex::new(usize::MAX) });
+            let one = stage.controllers(mortal.clone(), "one");
+            beside(one.run(), async {
+                cluster.advance(1).await;
+                cluster.create(all, set.clone()).await;
+                cluster.advance(10).await;
+                *mortal.writes_left.lock() = writes;
+                cluster.patch(&format!("{all}/web"), image("two")).await;
+                cluster.advance(30).await;
+            })
+            .await;
+            *is_over.lock() = *mortal.writes_left.lock() > 0;
+            let _checks =
+                stage.at_every_revision(move |stage| assert!(stage.ready() >= 2, "after {writes} writes"));
+            let two = stage.controllers(cluster.api(), "two");
+            beside(two.run(), cluster.advance(60)).await;
+            let found = (*made.lock(), stage.ready_images());
+            assert_eq!(found, (6, "two two two".to_owned()), "after {writes} writes");
+            assert_eq!(statefulsets::history(cluster).await, "1:one 2:two", "after {writes} writes");
+        });
+        if *is_over.lock() {
+            assert!(writes > 8, "the update took only {writes} writes");
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_new_leader_between_any_two_writes_finishes_the_update_of_a_statefulset() {
+    survives_every_death(statefulsets::ALL, &statefulsets::statefulset(3));
+}
+
+#[test]
+fn a_new_leader_between_any_two_writes_finishes_the_update_of_a_daemonset() {
+    survives_every_death(daemonsets::ALL, &daemonsets::daemonset());
 }
