@@ -136,6 +136,29 @@ fn a_watch_that_is_held_back_doubles_neither_pods_nor_counts() {
     });
 }
 
+/// No pod is created meanwhile, so no sync waits for the cache.
+#[test]
+fn a_pod_is_counted_once_though_the_cache_still_shows_its_finalizer() {
+    Cluster::run(|cluster| async move {
+        let (cluster, (gate, is_open)) = (&cluster, watch::channel(true));
+        with_leader(cluster, Arc::new(Held { api: cluster.api(), is_open }), async {
+            create_job(cluster, json!({ "completions": 3, "parallelism": 3 })).await;
+            cluster.advance(15).await;
+            let pods = items(cluster, PODS).await;
+            let first = format!("{PODS}/{}/status", pods[0]["metadata"]["name"].as_str().unwrap());
+            cluster.send("PATCH", &first, json!({ "status": { "phase": "Succeeded" } })).await;
+            cluster.advance(0).await;
+            gate.send_replace(false);
+            for deadline in [1000, 2000] {
+                cluster.advance(15).await;
+                assert_eq!(cluster.get(WORK).await["status"]["succeeded"], 1);
+                cluster.send("PATCH", WORK, json!({ "spec": { "activeDeadlineSeconds": deadline } })).await;
+            }
+        })
+        .await;
+    });
+}
+
 #[test]
 fn replacements_wait_twice_as_long_each_time_up_to_ten_minutes() {
     let per_index = json!({ "completionMode": "Indexed", "completions": 1, "backoffLimitPerIndex": 7 });
