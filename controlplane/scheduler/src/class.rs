@@ -95,7 +95,7 @@ impl Class {
 /// The needs of a pod's claims, and the reason why it cannot be tried.
 pub(crate) type Demands = (PodVolumes, Option<Arc<str>>);
 
-/// What a pod demands besides its spec. `volumes` are the needs of its claims, or the reason why it has to wait for them.
+/// The requirements of a pod beyond its spec. `volumes` are the needs of its claims, or its reason to wait for them.
 pub(crate) fn demands(pod: &Pod, volumes: Result<PodVolumes, String>) -> Demands {
     let unsupported = unsupported(pod).map(|field| format!("{field} is not supported yet"));
     let (volumes, blocked) = match volumes {
