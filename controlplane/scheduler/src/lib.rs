@@ -12,7 +12,11 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler`.
 
+// The engine is on its way.
+#![allow(dead_code)]
+
 mod class;
+pub mod config;
 mod core;
 mod events;
 mod framework;
@@ -20,13 +24,19 @@ mod node_tree;
 mod nodes;
 mod plugins;
 mod prebind;
+mod profile;
 mod queue;
 mod requests;
 mod scheduler;
 mod volumes;
+pub mod why;
 
 pub use crate::core::{Binding, Core, Report};
 pub use framework::{Explanation, NodeExplanation, Verdict};
 pub use plugins::Plugin;
-pub use scheduler::{Options, Scheduler};
+pub use profile::{
+    Configuration, DefaultPreemptionArgs, InterPodAffinityArgs, NodeResourcesFitArgs, Profile, ScoringStrategy,
+    Shape, VolumeBindingArgs,
+};
+pub use scheduler::*;
 pub use volumes::ClaimBinding;

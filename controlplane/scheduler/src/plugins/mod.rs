@@ -8,16 +8,19 @@
 
 pub(crate) mod image_locality;
 pub(crate) mod node_affinity;
+pub(crate) mod node_declared_features;
 pub(crate) mod node_name;
 pub(crate) mod node_ports;
 pub(crate) mod node_resources_balanced_allocation;
 pub(crate) mod node_resources_fit;
 pub(crate) mod node_unschedulable;
+pub(crate) mod node_volume_limits;
 pub(crate) mod priority_sort;
 pub(crate) mod scheduling_gates;
 pub(crate) mod taint_toleration;
 pub(crate) mod volume_binding;
 pub(crate) mod volume_restrictions;
+pub(crate) mod volume_zone;
 
 use std::fmt;
 
@@ -43,6 +46,16 @@ pub enum Plugin {
     VolumeRestrictions,
     /// Nodes that reach the pod's volumes, or can get them; scores the most free space highest.
     VolumeBinding,
+    /// The number of volumes that a driver can attach to a node.
+    NodeVolumeLimits,
+    /// The zone labels of volumes.
+    VolumeZone,
+    /// `spec.topologySpreadConstraints`, and the default constraints.
+    PodTopologySpread,
+    /// Affinity and anti-affinity between pods.
+    InterPodAffinity,
+    /// Features that a node must declare.
+    NodeDeclaredFeatures,
     /// Scores equal shares of cores and memory.
     NodeResourcesBalancedAllocation,
     /// Scores nodes that have the images.
@@ -61,6 +74,11 @@ impl Plugin {
             Plugin::NodeResourcesFit => "NodeResourcesFit",
             Plugin::VolumeRestrictions => "VolumeRestrictions",
             Plugin::VolumeBinding => "VolumeBinding",
+            Plugin::NodeVolumeLimits => "NodeVolumeLimits",
+            Plugin::VolumeZone => "VolumeZone",
+            Plugin::PodTopologySpread => "PodTopologySpread",
+            Plugin::InterPodAffinity => "InterPodAffinity",
+            Plugin::NodeDeclaredFeatures => "NodeDeclaredFeatures",
             Plugin::NodeResourcesBalancedAllocation => "NodeResourcesBalancedAllocation",
             Plugin::ImageLocality => "ImageLocality",
         }

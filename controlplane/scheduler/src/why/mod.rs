@@ -1,0 +1,1 @@
+//! The reasons why a pod waits, and the changes that would help.
