@@ -10,6 +10,7 @@
 mod affinity;
 mod apps;
 mod common;
+mod disk;
 mod metadata;
 mod network;
 mod node;
@@ -27,6 +28,7 @@ use crate::reflector::{List, WatchEvent};
 pub use affinity::*;
 pub use apps::*;
 pub use common::{Condition, ResourceList, condition};
+pub use disk::*;
 pub use metadata::{Labels, Metadata, NamespacedName, OwnerReference, Uid};
 pub use network::*;
 pub use node::*;
@@ -156,6 +158,7 @@ impl Object {
 views! {
     Pod ["", "v1", "pods"] true,
     Node ["", "v1", "nodes"] false,
+    Namespace ["", "v1", "namespaces"] false,
     Service ["", "v1", "services"] true,
     Endpoints ["", "v1", "endpoints"] true,
     EndpointSlice ["discovery.k8s.io", "v1", "endpointslices"] true,
@@ -171,6 +174,7 @@ views! {
     PersistentVolume ["", "v1", "persistentvolumes"] false,
     StorageClass ["storage.k8s.io", "v1", "storageclasses"] false,
     CSIDriver ["storage.k8s.io", "v1", "csidrivers"] false,
+    CSINode ["storage.k8s.io", "v1", "csinodes"] false,
     CSIStorageCapacity ["storage.k8s.io", "v1", "csistoragecapacities"] true,
     VolumeAttachment ["storage.k8s.io", "v1", "volumeattachments"] false,
     ResourceQuota ["", "v1", "resourcequotas"] true,

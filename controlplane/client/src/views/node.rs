@@ -47,6 +47,8 @@ pub struct NodeStatus {
     /// The unique names of the attachable volumes that the node has mounted, or is about to.
     pub volumes_in_use: Box<[Box<str>]>,
     pub volumes_attached: Box<[AttachedVolume]>,
+    /// The names of the optional features that its agent has.
+    pub declared_features: Arc<Vec<Box<str>>>,
 }
 
 /// A volume that the node may mount.
@@ -73,12 +75,22 @@ struct RawNodeStatus {
     in_use: Box<[Box<str>]>,
     #[serde(rename = "volumesAttached")]
     attached: Box<[AttachedVolume]>,
+    #[serde(rename = "declaredFeatures", deserialize_with = "shared")]
+    features: Arc<Vec<Box<str>>>,
 }
 
 impl From<RawNodeStatus> for NodeStatus {
     fn from(written: RawNodeStatus) -> NodeStatus {
-        let RawNodeStatus { allocatable, capacity, conditions, addresses, images, in_use, attached } =
-            written;
+        let RawNodeStatus {
+            allocatable,
+            capacity,
+            conditions,
+            addresses,
+            images,
+            in_use,
+            attached,
+            features,
+        } = written;
         let is_extended =
             |(name, amount): (&Arc<str>, i64)| name.contains('/') && allocatable.get(name) != Some(amount);
         let ready = conditions.iter().find(|condition| &*condition.kind == "Ready");
@@ -91,6 +103,7 @@ impl From<RawNodeStatus> for NodeStatus {
             images,
             volumes_in_use: in_use,
             volumes_attached: attached,
+            declared_features: features,
         }
     }
 }

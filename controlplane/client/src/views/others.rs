@@ -1,4 +1,4 @@
-//! Small views: Leases, Secrets, ResourceQuotas, and metadata-only objects.
+//! Small views: Namespaces, Leases, Secrets, ResourceQuotas, and metadata-only objects.
 //!
 //! Source: k8s.io/api `coordination/v1`, `core/v1`; k8s.io/apimachinery `apis/meta/v1` (`PartialObjectMetadata`).
 
@@ -14,6 +14,13 @@ use crate::interned::name;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct PartialObjectMetadata {
+    pub metadata: Metadata,
+}
+
+/// A namespace, whose labels the affinity terms of pods select.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Namespace {
     pub metadata: Metadata,
 }
 

@@ -15,7 +15,8 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, IntoDeserializer, MapAccess, Visitor};
 
 use super::affinity::{Affinity, Toleration, TopologySpreadConstraint};
-use super::common::{Condition, ResourceList, condition};
+use super::common::{Condition, ResourceList, condition, list};
+use super::disk::{AzureDiskSource, Disk, GcePersistentDiskSource, IscsiSource, RbdSource, VolumeIdSource};
 use super::metadata::{Labels, Metadata, NamespacedName};
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name};
@@ -57,6 +58,8 @@ pub struct PodStatus {
     pub finished_at: Option<Timestamp>,
     /// Allocated and actual resources; they differ from the spec during a resize.
     pub container_resources: Arc<Vec<ContainerResources>>,
+    /// The same for the pod as a whole, with an empty name; none if its status has neither.
+    pub pod_resources: Option<Arc<ContainerResources>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
@@ -77,6 +80,7 @@ pub struct PodSpec {
     pub containers: Vec<Container>,
     /// Sidecars have the restart policy `Always`.
     pub init_containers: Vec<Container>,
+    pub ephemeral_containers: Vec<Container>,
     pub overhead: ResourceList,
     /// Pod-level resources.
     pub resources: ResourceRequirements,
@@ -102,6 +106,8 @@ pub struct PodSpec {
     #[serde(deserialize_with = "name")]
     pub subdomain: Arc<str>,
     pub host_network: bool,
+    /// False for a user namespace of its own.
+    pub host_users: Option<bool>,
     pub termination_grace_period_seconds: Option<u64>,
     pub active_deadline_seconds: Option<i64>,
     /// Devices that it uses.
@@ -109,6 +115,9 @@ pub struct PodSpec {
     /// Images that it mounts as volumes.
     #[serde(skip)]
     pub image_volumes: Vec<Box<str>>,
+    /// Disks that it mounts without a claim.
+    #[serde(skip)]
+    pub disks: Vec<Disk>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
@@ -124,6 +133,31 @@ pub struct Container {
     /// Empty for that of the pod.
     #[serde(deserialize_with = "name")]
     pub restart_policy: Arc<str>,
+    /// Whether one of its restart rules has the action `RestartAllContainers`.
+    #[serde(rename = "restartPolicyRules", deserialize_with = "restarts_all")]
+    pub restarts_all_containers: bool,
+    /// Whether one of its mounts has `bindMountOptions`. The mounts themselves differ between the pods of a template.
+    #[serde(rename = "volumeMounts", deserialize_with = "has_bind_options")]
+    pub has_bind_mount_options: bool,
+}
+
+fn restarts_all<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Rule {
+        action: Name,
+    }
+    Ok(list::<D, Rule>(from)?.iter().any(|rule| &*rule.action.0 == "RestartAllContainers"))
+}
+
+fn has_bind_options<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Mount {
+        bind_mount_options: Option<Vec<IgnoredAny>>,
+    }
+    let has_options = |mount: &Mount| mount.bind_mount_options.as_ref().is_some_and(|all| !all.is_empty());
+    Ok(list::<D, Mount>(from)?.iter().any(has_options))
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
@@ -237,7 +271,7 @@ impl Pod {
     }
 }
 
-interned!(PodSpec, Affinity, Vec<Claim>, Vec<ContainerResources>, Vec<FailedContainer>);
+interned!(PodSpec, Affinity, Vec<Claim>, ContainerResources, Vec<ContainerResources>, Vec<FailedContainer>);
 
 #[derive(Deserialize)]
 struct RawPod {
@@ -283,6 +317,25 @@ struct Volume {
     persistent_volume_claim: Option<ClaimSource>,
     ephemeral: Option<IgnoredAny>,
     image: Option<ImageSource>,
+    aws_elastic_block_store: Option<Box<VolumeIdSource>>,
+    azure_disk: Option<Box<AzureDiskSource>>,
+    cinder: Option<Box<VolumeIdSource>>,
+    gce_persistent_disk: Option<Box<GcePersistentDiskSource>>,
+    iscsi: Option<Box<IscsiSource>>,
+    portworx_volume: Option<Box<VolumeIdSource>>,
+    rbd: Option<Box<RbdSource>>,
+}
+
+impl Volume {
+    fn disk(&self) -> Option<Disk> {
+        let aws = self.aws_elastic_block_store.as_deref().cloned().map(Disk::AwsElasticBlockStore);
+        aws.or_else(|| self.azure_disk.as_deref().cloned().map(Disk::AzureDisk))
+            .or_else(|| self.cinder.as_deref().cloned().map(Disk::Cinder))
+            .or_else(|| self.gce_persistent_disk.as_deref().cloned().map(Disk::GcePersistentDisk))
+            .or_else(|| self.iscsi.as_deref().cloned().map(Disk::Iscsi))
+            .or_else(|| self.portworx_volume.as_deref().cloned().map(Disk::Portworx))
+            .or_else(|| self.rbd.as_deref().cloned().map(Disk::Rbd))
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -310,6 +363,8 @@ struct Status {
     start_time: Option<Timestamp>,
     container_statuses: Vec<ContainerStatus>,
     init_container_statuses: Vec<ContainerStatus>,
+    allocated_resources: Option<ResourceList>,
+    resources: Option<ResourceRequirements>,
 }
 
 #[derive(Deserialize)]
@@ -402,6 +457,7 @@ impl From<RawPod> for Pod {
     fn from(RawPod { metadata, spec: Spec { own, shared: mut spec }, status }: RawPod) -> Pod {
         let images = own.volumes.iter().filter_map(|volume| volume.image.as_ref());
         spec.image_volumes = images.map(|image| image.reference.clone()).collect();
+        spec.disks = own.volumes.iter().filter_map(Volume::disk).collect();
         let claim = |volume: Volume| match volume {
             Volume { persistent_volume_claim: Some(source), .. } => {
                 Some(Claim { name: source.claim_name, is_ephemeral: false })
@@ -436,6 +492,9 @@ impl From<RawPod> for Pod {
         let given = given.map(|ContainerStatus { name, allocated_resources, resources, .. }| {
             ContainerResources { name, allocated_resources, resources }
         });
+        let (allocated_resources, resources) = (status.allocated_resources, status.resources);
+        let pod_resources = (allocated_resources.is_some() || resources.is_some())
+            .then(|| intern(ContainerResources { name: Arc::default(), allocated_resources, resources }));
         Pod {
             status: PodStatus {
                 phase: status.phase,
@@ -449,6 +508,7 @@ impl From<RawPod> for Pod {
                 failed_containers: intern(failed_containers),
                 finished_at,
                 container_resources: intern(given.collect::<Vec<_>>()),
+                pod_resources,
             },
             affinity: own.affinity.map(intern),
             claims: intern(claims),

@@ -9,7 +9,8 @@ use keelson_kinds::selector::labels::Selector;
 use serde::{Deserialize, Deserializer};
 
 use super::affinity::NodeSelector;
-use super::common::{ResourceList, selector};
+use super::common::{ResourceList, list, selector};
+use super::disk::{AzureDiskSource, GcePersistentDiskSource, VolumeIdSource};
 use super::metadata::{Metadata, NamespacedName};
 use super::network::ObjectReference;
 use super::pod::ResourceRequirements;
@@ -104,13 +105,14 @@ pub struct PersistentVolumeSpec {
     #[serde(rename = "persistentVolumeReclaimPolicy", deserialize_with = "name")]
     pub reclaim_policy: Arc<str>,
     pub csi: Option<Box<CsiVolumeSource>>,
-    /// The presence of the sources that [`Self::attachable_in_tree_source`] names.
-    pub aws_elastic_block_store: Option<Present>,
-    pub azure_disk: Option<Present>,
-    pub cinder: Option<Present>,
+    /// The in-tree sources that are attached to nodes, or counted against a CSI driver's limit.
+    pub aws_elastic_block_store: Option<Box<VolumeIdSource>>,
+    pub azure_disk: Option<Box<AzureDiskSource>>,
+    pub cinder: Option<Box<VolumeIdSource>>,
     pub fc: Option<Present>,
-    pub gce_persistent_disk: Option<Present>,
+    pub gce_persistent_disk: Option<Box<GcePersistentDiskSource>>,
     pub iscsi: Option<Present>,
+    pub portworx_volume: Option<Box<VolumeIdSource>>,
     pub vsphere_volume: Option<Present>,
 }
 
@@ -122,15 +124,15 @@ impl PersistentVolumeSpec {
     /// The field of its source, if that is an in-tree type which is attached to nodes.
     pub fn attachable_in_tree_source(&self) -> Option<&'static str> {
         let sources = [
-            ("awsElasticBlockStore", self.aws_elastic_block_store),
-            ("azureDisk", self.azure_disk),
-            ("cinder", self.cinder),
-            ("fc", self.fc),
-            ("gcePersistentDisk", self.gce_persistent_disk),
-            ("iscsi", self.iscsi),
-            ("vsphereVolume", self.vsphere_volume),
+            ("awsElasticBlockStore", self.aws_elastic_block_store.is_some()),
+            ("azureDisk", self.azure_disk.is_some()),
+            ("cinder", self.cinder.is_some()),
+            ("fc", self.fc.is_some()),
+            ("gcePersistentDisk", self.gce_persistent_disk.is_some()),
+            ("iscsi", self.iscsi.is_some()),
+            ("vsphereVolume", self.vsphere_volume.is_some()),
         ];
-        sources.into_iter().find_map(|(field, source)| source.map(|_| field))
+        sources.into_iter().find_map(|(field, is_present)| is_present.then_some(field))
     }
 }
 
@@ -237,6 +239,40 @@ pub struct CsiDriverSpec {
     pub attach_required: Option<bool>,
     /// Whether it publishes [`CSIStorageCapacity`] objects for the scheduler.
     pub storage_capacity: bool,
+    /// Whether pods with its volumes stay off the nodes whose [`CSINode`] does not list it.
+    pub prevent_pod_scheduling_if_missing: bool,
+}
+
+/// The CSI drivers on the node of the same name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct CSINode {
+    pub metadata: Metadata,
+    pub spec: CsiNodeSpec,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct CsiNodeSpec {
+    #[serde(deserialize_with = "list")]
+    pub drivers: Box<[CsiNodeDriver]>,
+}
+
+/// A driver that is installed on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct CsiNodeDriver {
+    #[serde(deserialize_with = "name")]
+    pub name: Arc<str>,
+    pub allocatable: Option<VolumeNodeResources>,
+}
+
+/// The limits of a driver on a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct VolumeNodeResources {
+    /// The highest number of distinct volumes; none for any.
+    pub count: Option<i32>,
 }
 
 /// The free space of a StorageClass on some nodes.
@@ -269,6 +305,9 @@ pub struct VolumeAttachment {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VolumeAttachmentSpec {
+    /// The name of the driver.
+    #[serde(deserialize_with = "name")]
+    pub attacher: Arc<str>,
     #[serde(deserialize_with = "name")]
     pub node_name: Arc<str>,
     pub source: VolumeAttachmentSource,

@@ -4,10 +4,12 @@
 //!
 //! Source: k8s.io/api `apps/v1`, `batch/v1`, `core/v1`, `policy/v1`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use keelson_kinds::selector::labels::Selector;
-use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
 
 use super::common::{Condition, label_map, selector};
 use super::metadata::Metadata;
@@ -190,6 +192,7 @@ impl Job {
 pub struct PodDisruptionBudget {
     pub metadata: Metadata,
     pub spec: PodDisruptionBudgetSpec,
+    pub status: PodDisruptionBudgetStatus,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -197,4 +200,19 @@ pub struct PodDisruptionBudget {
 pub struct PodDisruptionBudgetSpec {
     #[serde(deserialize_with = "selector")]
     pub selector: Option<Arc<Selector>>,
+}
+
+/// The part of a budget's status that preemption reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PodDisruptionBudgetStatus {
+    pub disruptions_allowed: i32,
+    /// The names of the pods whose eviction is already taken off `disruptions_allowed`.
+    #[serde(deserialize_with = "keys")]
+    pub disrupted_pods: BTreeSet<Box<str>>,
+}
+
+fn keys<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeSet<Box<str>>, D::Error> {
+    let map = Option::<BTreeMap<Box<str>, IgnoredAny>>::deserialize(from)?;
+    Ok(map.unwrap_or_default().into_keys().collect())
 }
