@@ -273,7 +273,7 @@ if [[ $# -eq 0 ]]; then
 fi
 if [[ $* == kubernetes ]]; then
   set -- etcd etcdctl python kube-apiserver kube-controller-manager kube-scheduler kube-peer kubectl kubectl-1.25 \
-    kubectl-1.29 helm-3 helm-4 kube-go-client kube-rust-client kube-agent kube-envtest kube-extension
+    kubectl-1.29 helm-3 helm-4 kube-go-client kube-rust-client kube-agent kube-envtest kube-extension kube-scheduling
 fi
 for peer in "$@"; do
   build "$peer"
