@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
@@ -25,6 +26,7 @@ import (
 	"k8s.io/kubernetes/pkg/scheduler/apis/config/validation"
 	"k8s.io/kubernetes/pkg/scheduler/backend/cache"
 	"k8s.io/kubernetes/pkg/scheduler/framework"
+	"k8s.io/kubernetes/pkg/scheduler/framework/plugins/names"
 )
 
 // The kinds that the scheduler reads.
@@ -112,6 +114,12 @@ func complete(written map[string]any) (*config.KubeSchedulerConfiguration, error
 	configuration.APIVersion = kind.GroupVersion().String()
 	if problems := validation.ValidateKubeSchedulerConfiguration(configuration); problems != nil {
 		return nil, problems
+	}
+	// Keelson has no dynamic resources. To pods without such claims the plugin makes one difference, which is a defect: after the
+	// refusal of an earlier prefilter its postfilter fails, and the message ends in "not found" instead of preemption's part.
+	for _, profile := range configuration.Profiles {
+		enabled := &profile.Plugins.MultiPoint.Enabled
+		*enabled = slices.DeleteFunc(*enabled, func(plugin config.Plugin) bool { return plugin.Name == names.DynamicResources })
 	}
 	return configuration, nil
 }

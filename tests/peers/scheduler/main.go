@@ -1,4 +1,5 @@
-// Command scheduler answers where pods would go, with the scheduler of the pinned Kubernetes release and all its default plugins.
+// Command scheduler answers where pods would go, with the scheduler of the pinned Kubernetes release and its default plugins,
+// except DynamicResources.
 //
 // A line of standard input is a request: changes of objects and questions, in order. The line that answers it has a decision for
 // each question. One thread searches, so that the same input has the same answer. No request is ever sent and nothing is evicted:
