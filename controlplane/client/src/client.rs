@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Method, Request, header};
+use http::{HeaderValue, Method, Request, header};
 use keelson_schema::{Object as Tree, Value as TreeValue, json as tree};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
@@ -132,6 +132,13 @@ impl Client {
         decode(path, &self.send(parts).await?)
     }
 
+    /// The same without decoding the response.
+    pub async fn post(&self, path: &str, object: Bytes) -> Result<(), ApiError> {
+        self.send(RequestParts { method: Method::POST, body: object, ..RequestParts::get(path) })
+            .await
+            .map(drop)
+    }
+
     /// Replaces an object; returns the stored object.
     pub async fn update(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
         let response = self.send(RequestParts {
@@ -234,9 +241,9 @@ impl Client {
         Request::builder()
             .method(parts.method.clone())
             .uri(parts.path)
-            .header(header::ACCEPT, parts.accept)
-            .header(header::CONTENT_TYPE, parts.media_type)
-            .header(header::USER_AGENT, self.user_agent)
+            .header(header::ACCEPT, header_value(parts.accept))
+            .header(header::CONTENT_TYPE, header_value(parts.media_type))
+            .header(header::USER_AGENT, HeaderValue::from_static(self.user_agent))
             .extension(self.user.clone())
             .body(parts.body.clone())
             .expect("paths are of names that the server has checked")
@@ -254,6 +261,14 @@ struct RequestParts<'a> {
 impl<'a> RequestParts<'a> {
     fn get(path: &'a str) -> RequestParts<'a> {
         RequestParts { method: Method::GET, path, accept: JSON, media_type: JSON, body: Bytes::new() }
+    }
+}
+
+/// A media type as a header; the usual one needs no copy.
+fn header_value(media_type: &str) -> HeaderValue {
+    match media_type {
+        JSON => HeaderValue::from_static(JSON),
+        other => HeaderValue::from_str(other).expect("media types are constants"),
     }
 }
 

@@ -7,51 +7,41 @@
 //!
 //! Source: client-go `rest`, `transport`.
 
+mod link;
+
 use std::error::Error;
-use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::Duration;
+use std::task::{Poll, ready};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::future::{BoxFuture, ready};
-use http::{HeaderValue, Request, Response, Uri, header};
-use http_body_util::{BodyDataStream, Full};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::{Connected, Connection as Connects};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use futures::{StreamExt, stream};
+use h2::RecvStream;
+use h2::client::SendRequest;
+use http::{HeaderValue, Method, Request, Response, Uri, header};
 use keelson_kubeconfig::{Connection, Token};
 use keelson_x509::{CertPool, Verifier};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::sign::SingleCertAndKey;
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tower::Service;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::sync::OnceCell;
 
 use crate::api::{Api, Body};
 use crate::error::ApiError;
-
-/// Idle time before an HTTP/2 ping, and the ping's timeout; as client-go's.
-const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-const PING_TIMEOUT: Duration = Duration::from_secs(15);
+use link::Connector;
 
 /// Streams per connection. A server allows a hundred, and further requests would wait for a watch to end.
 const STREAMS_MAX: usize = 64;
-/// The headers of a response, as in Go's client. The library's 16 KiB are some hundred short warnings.
-const HEADER_BYTES_MAX: u32 = 10 << 20;
 
-type Http2 = Client<Connector, Full<Bytes>>;
+/// A connection, or why it could not be opened. The requests that come while it is being opened share the outcome.
+type Link = OnceCell<Result<SendRequest<Bytes>, ApiError>>;
 
 pub struct Https {
     connector: Connector,
-    /// One per connection; each open stream holds a reference.
-    clients: Mutex<Vec<Arc<Http2>>>,
+    /// Each open stream holds a reference to its connection.
+    links: Mutex<Vec<Arc<Link>>>,
     /// Without a slash at its end.
     server: String,
     token: Option<Token>,
@@ -97,25 +87,45 @@ impl Https {
         settings.alpn_protocols = vec![b"h2".to_vec()];
         let connector = Connector { settings: Arc::new(settings), server_name };
         let server = server.trim_end_matches('/').to_owned();
-        Ok(Https { connector, clients: Mutex::default(), server, token })
+        Ok(Https { connector, links: Mutex::default(), server, token })
     }
 
-    /// A client whose connection has a free stream.
-    fn client(&self) -> Arc<Http2> {
-        let mut clients = self.clients.lock();
-        if let Some(client) = clients.iter().find(|client| Arc::strong_count(client) <= STREAMS_MAX) {
-            return Arc::clone(client);
+    /// An open connection that has a free stream.
+    async fn open_link(&self, uri: &Uri) -> Result<(Arc<Link>, SendRequest<Bytes>), ApiError> {
+        loop {
+            let link = self.free_link();
+            let is_reused = matches!(link.get(), Some(Ok(_)));
+            // Boxed, since the state of a handshake would make the future of every request some kilobytes large.
+            let connect =
+                || Box::pin(async { self.connector.connect(uri).await.map_err(|error| self.error(&error)) });
+            let sender = match link.get_or_init(connect).await.clone() {
+                Ok(sender) => sender.ready().await.map_err(|error| self.error(&error)),
+                Err(error) => Err(error),
+            };
+            match sender {
+                Ok(sender) => return Ok((link, sender)),
+                Err(error) => {
+                    self.links.lock().retain(|known| !Arc::ptr_eq(known, &link));
+                    // One that the server has closed since its last use says nothing about the next.
+                    if !is_reused {
+                        return Err(error);
+                    }
+                }
+            }
         }
-        let client = Client::builder(TokioExecutor::new())
-            .http2_only(true)
-            .http2_max_header_list_size(HEADER_BYTES_MAX)
-            .timer(TokioTimer::new())
-            .pool_timer(TokioTimer::new())
-            .http2_keep_alive_interval(READ_IDLE_TIMEOUT)
-            .http2_keep_alive_timeout(PING_TIMEOUT)
-            .build(self.connector.clone());
-        clients.push(Arc::new(client));
-        Arc::clone(&clients[clients.len() - 1])
+    }
+
+    fn free_link(&self) -> Arc<Link> {
+        let mut links = self.links.lock();
+        if let Some(link) = links.iter().find(|link| Arc::strong_count(link) <= STREAMS_MAX) {
+            return Arc::clone(link);
+        }
+        links.push(Arc::default());
+        Arc::clone(&links[links.len() - 1])
+    }
+
+    fn error(&self, error: &dyn Error) -> ApiError {
+        ApiError::new(format!("{}: {}", self.server, chain(error)))
     }
 
     fn authorization(&self) -> Result<Option<HeaderValue>, ApiError> {
@@ -136,25 +146,41 @@ impl Https {
 
 #[async_trait]
 impl Api for Https {
-    async fn round_trip(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
-        let uri = format!("{}{}", self.server, request.uri()).parse::<Uri>();
-        *request.uri_mut() = uri.map_err(|error| ApiError::new(format!("{}: {error}", self.server)))?;
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+        let (mut head, body) = request.into_parts();
+        let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
+        head.uri = Uri::try_from([&self.server, path].concat()).map_err(|error| self.error(&error))?;
         if let Some(value) = self.authorization()? {
-            request.headers_mut().insert(header::AUTHORIZATION, value);
+            head.headers.insert(header::AUTHORIZATION, value);
         }
-        let client = self.client();
-        let response = client.request(request.map(Full::new)).await;
-        let response =
-            response.map_err(|error| ApiError::new(format!("{}: {}", self.server, chain(&error))))?;
-        Ok(response.map(|body| {
-            let pieces = BodyDataStream::new(body).take_while(|piece| ready(piece.is_ok()));
-            let piece = move |piece: Result<Bytes, _>| {
-                let _held = &client;
-                ready(piece.ok())
-            };
-            Body::Stream(pieces.filter_map(piece).boxed())
-        }))
+        if !body.is_empty() || matches!(head.method, Method::POST | Method::PUT | Method::PATCH) {
+            head.headers.insert(header::CONTENT_LENGTH, body.len().into());
+        }
+        let (link, mut sender) = self.open_link(&head.uri).await?;
+        let sent = sender.send_request(Request::from_parts(head, ()), body.is_empty());
+        let (response, mut stream) = sent.map_err(|error| self.error(&error))?;
+        if !body.is_empty() {
+            // If the stream has ended already, the response says why.
+            drop(stream.send_data(body, true));
+        }
+        drop((sender, stream));
+        let response = response.await.map_err(|error| self.error(&error))?;
+        Ok(response.map(|body| pieces(body, link)))
     }
+}
+
+/// A response body, which holds its place on a connection. An error ends it.
+fn pieces(mut body: RecvStream, link: Arc<Link>) -> Body {
+    let pieces = stream::poll_fn(move |context| {
+        let _held = &link;
+        let piece = ready!(body.poll_data(context)).and_then(Result::ok);
+        if let Some(piece) = &piece {
+            // This fails only for more bytes than were received.
+            drop(body.flow_control().release_capacity(piece.len()));
+        }
+        Poll::Ready(piece)
+    });
+    Body::Stream(pieces.fuse().boxed())
 }
 
 /// An error with its causes.
@@ -166,44 +192,4 @@ fn chain(error: &dyn Error) -> String {
         cause = error.source();
     }
     text
-}
-
-#[derive(Clone)]
-struct Connector {
-    settings: Arc<ClientConfig>,
-    /// The name that the server's certificate must have, if it is not that of the URL.
-    server_name: Option<String>,
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<Box<dyn Stream>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<TokioIo<Box<dyn Stream>>>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let Connector { settings, server_name } = self.clone();
-        Box::pin(async move {
-            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-            let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(443))).await?;
-            stream.set_nodelay(true)?;
-            let name = ServerName::try_from(server_name.unwrap_or(host));
-            let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-            let stream = TlsConnector::from(settings).connect(name, stream).await?;
-            Ok(TokioIo::new(Box::new(stream) as Box<dyn Stream>))
-        })
-    }
-}
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-impl Connects for Box<dyn Stream> {
-    fn connected(&self) -> Connected {
-        Connected::new()
-    }
 }

@@ -20,22 +20,46 @@ use crate::clock::Clock;
 use crate::error::ApiError;
 use crate::watched::Watched;
 
-const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-/// The lease duration, as upstream's.
-const LEASE_SECONDS: u64 = 15;
-/// Three chances to renew it. Upstream takes two seconds; each renewal is a write, and wakes disks.
-const RENEW_PERIOD: Duration = Duration::from_secs(5);
-/// After a renewal that failed.
-const RETRY_PERIOD: Duration = Duration::from_secs(1);
-/// A leader that cannot renew for this long stops its work, as upstream: before another can acquire the Lease.
-const RENEW_DEADLINE: Duration = Duration::from_secs(10);
-const _: () = assert!(RENEW_DEADLINE.as_secs() < LEASE_SECONDS);
+/// The namespace of the Leases that a [`Fence`] can name.
+const NAMESPACE: &str = "kube-system";
+/// The longest wait after a renewal that failed.
+const RETRY_AFTER_FAILURE: Duration = Duration::from_secs(1);
+
+/// The Lease and the times of an election; upstream's `LeaderElectionConfiguration`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeaderElection {
+    /// Namespace of the Lease.
+    pub namespace: String,
+    /// Name of the Lease.
+    pub name: String,
+    /// How long other candidates wait for a Lease that does not change.
+    pub lease_duration: Duration,
+    /// A leader that cannot renew for this long stops its work. It must be less than `lease_duration`.
+    pub renew_deadline: Duration,
+    /// The time between renewals, and between attempts to acquire the Lease. It must be less than `renew_deadline`.
+    pub retry_period: Duration,
+}
+
+impl LeaderElection {
+    /// The defaults for a Lease of `kube-system`.
+    pub fn new(name: &str) -> LeaderElection {
+        LeaderElection {
+            namespace: NAMESPACE.to_owned(),
+            name: name.to_owned(),
+            lease_duration: Duration::from_secs(15),
+            renew_deadline: Duration::from_secs(10),
+            // Upstream takes two seconds; each renewal is a write, and wakes disks.
+            retry_period: Duration::from_secs(5),
+        }
+    }
+}
 
 pub struct LeaderElector {
     client: Client,
     clock: Arc<dyn Clock>,
     /// The holder identity, by which a restarted process recognizes its Lease.
     identity: String,
+    election: LeaderElection,
     /// The Lease as it was written last.
     fence: Arc<Watched<Fence>>,
 }
@@ -56,12 +80,24 @@ impl LeaderElector {
         lease: &'static str,
         identity: String,
     ) -> LeaderElector {
-        LeaderElector { client, clock, identity, fence: Arc::new(Watched::new(Fence { lease, version: 0 })) }
+        let fence = Arc::new(Watched::new(Fence { lease, version: 0 }));
+        LeaderElector { client, clock, identity, election: LeaderElection::new(lease), fence }
+    }
+
+    /// The same candidate with other times, or for another Lease. Writes under another Lease carry no [`Fence`]: the renew
+    /// deadline guards them, as with a remote server.
+    #[must_use]
+    pub fn with_election(self, election: LeaderElection) -> LeaderElector {
+        LeaderElector { election, ..self }
     }
 
     /// A client for the work that only the leader may do.
     pub fn client(&self) -> Client {
-        self.client.with_fence(Arc::clone(&self.fence))
+        if self.election.namespace == NAMESPACE && self.lease() == self.fence.get().lease {
+            self.client.with_fence(Arc::clone(&self.fence))
+        } else {
+            self.client.clone()
+        }
     }
 
     /// Runs `work` while this process is the leader, and cancels it when leadership is lost; never returns.
@@ -97,25 +133,32 @@ impl LeaderElector {
             match self.try_acquire(seen).await {
                 Ok((observed, true)) => return observed,
                 Ok((observed, false)) => seen = Some((observed.version, observed.since)),
+                Err(error) if matches!(error.code, 403 | 404) => tracing::warn!(
+                    lease = self.lease(),
+                    namespace = self.election.namespace,
+                    %error,
+                    "cannot acquire leader lease; its namespace must exist, and this user must be allowed to get, create and update it"
+                ),
                 Err(error) => tracing::debug!(%error, "cannot acquire leader lease"),
             }
-            self.clock.sleep(RENEW_PERIOD).await;
+            self.clock.sleep(self.election.retry_period).await;
         }
     }
 
     /// Returns when the Lease is lost or the renew deadline passes.
     async fn renew_until_lost(&self, mut observed: ObservedLease) {
-        let mut pause = RENEW_PERIOD;
+        let LeaderElection { renew_deadline, retry_period, .. } = self.election;
+        let mut pause = retry_period;
         loop {
             self.clock.sleep(pause).await;
-            let left = (observed.since + RENEW_DEADLINE).saturating_sub(self.clock.uptime());
+            let left = (observed.since + renew_deadline).saturating_sub(self.clock.uptime());
             let renew = Box::pin(self.renew(observed.object.clone()));
             match future::select(renew, self.clock.sleep(left)).await {
-                Either::Left((Ok(renewed), _)) => (observed, pause) = (renewed, RENEW_PERIOD),
+                Either::Left((Ok(renewed), _)) => (observed, pause) = (renewed, retry_period),
                 Either::Left((Err(error), _)) if error.is_conflict() || error.is_not_found() => return,
                 Either::Left((Err(error), _)) => {
                     tracing::warn!(%error, "cannot renew leader lease");
-                    pause = RETRY_PERIOD;
+                    pause = retry_period.min(RETRY_AFTER_FAILURE);
                 }
                 Either::Right(_) => return,
             }
@@ -145,10 +188,10 @@ impl LeaderElector {
             let new = json!({
                 "apiVersion": "coordination.k8s.io/v1",
                 "kind": "Lease",
-                "metadata": { "name": self.lease(), "namespace": "kube-system" },
+                "metadata": { "name": self.lease(), "namespace": self.election.namespace },
                 "spec": self.spec(0, &self.clock.now().micro()),
             });
-            return Ok((self.record_acquired(self.client.create(LEASES, &new).await?), true));
+            return Ok((self.record_acquired(self.client.create(&self.leases(), &new).await?), true));
         };
         let spec = &observed.object["spec"];
         let seconds = spec["leaseDurationSeconds"].as_u64().unwrap_or_default();
@@ -182,26 +225,30 @@ impl LeaderElector {
 
     fn record_acquired(&self, object: Value) -> ObservedLease {
         let version = version(&object);
-        self.fence.set(Fence { lease: self.lease(), version });
+        self.fence.set(Fence { version, ..self.fence.get() });
         ObservedLease { object, version, since: self.clock.uptime() }
     }
 
     fn spec(&self, transitions: u64, since: &str) -> Value {
         json!({
             "holderIdentity": self.identity,
-            "leaseDurationSeconds": LEASE_SECONDS,
+            "leaseDurationSeconds": self.election.lease_duration.as_millis().div_ceil(1000) as u64,
             "acquireTime": since,
             "renewTime": self.clock.now().micro(),
             "leaseTransitions": transitions,
         })
     }
 
-    fn lease(&self) -> &'static str {
-        self.fence.get().lease
+    fn lease(&self) -> &str {
+        &self.election.name
+    }
+
+    fn leases(&self) -> String {
+        format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", self.election.namespace)
     }
 
     fn path(&self) -> String {
-        format!("{LEASES}/{}", self.lease())
+        format!("{}/{}", self.leases(), self.lease())
     }
 }
 

@@ -40,7 +40,7 @@ pub use error::{ApiError, IgnoreNotFound};
 pub use https::Https;
 pub use informers::{Cache, Event, Informers, Selection, Subscription};
 pub use keelson_kinds::selector::labels::Selector;
-pub use leaderelection::LeaderElector;
+pub use leaderelection::{LeaderElection, LeaderElector};
 pub use recorder::{EventRecorder, EventType};
 pub use upstream_component::UpstreamComponent;
 pub use workqueue::WorkQueue;

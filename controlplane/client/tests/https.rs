@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures::stream::{Pending, pending};
 use http::{Request, Response, header};
-use http_body_util::{Either, Full, StreamBody};
+use http_body_util::{BodyExt, Either, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
@@ -27,6 +27,10 @@ type Answer = Either<Full<Bytes>, StreamBody<Pending<Result<Frame<Bytes>, Infall
 async fn echo(request: Request<Incoming>) -> Result<Response<Answer>, Infallible> {
     if request.uri().path().ends_with("/watch") {
         return Ok(Response::new(Either::Right(StreamBody::new(pending()))));
+    }
+    if request.uri().path().ends_with("/mirror") {
+        let body = request.into_body().collect().await.expect("a body").to_bytes();
+        return Ok(Response::new(Either::Left(body.into())));
     }
     let token = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let answer = json!({ "path": request.uri().path(), "by": token });
@@ -59,7 +63,21 @@ async fn serve() -> (u16, String) {
             let Ok(stream) = acceptor.accept(stream).await else { continue };
             let mut connection = http2::Builder::new(TokioExecutor::new());
             connection.max_concurrent_streams(100);
-            tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(echo)));
+            tokio::spawn(async move {
+                let (leaves, mut is_leaving) = tokio::sync::watch::channel(false);
+                let service = service_fn(|request: Request<Incoming>| {
+                    if request.uri().path().ends_with("/leave") {
+                        leaves.send_replace(true);
+                    }
+                    echo(request)
+                });
+                let mut served = std::pin::pin!(connection.serve_connection(TokioIo::new(stream), service));
+                tokio::select! {
+                    _ = served.as_mut() => return,
+                    _ = is_leaving.changed() => served.as_mut().graceful_shutdown(),
+                }
+                drop(served.await);
+            });
         }
     });
     (port, certificate.pem())
@@ -105,4 +123,27 @@ async fn watches_without_end_leave_room_for_requests() {
         watches.push(ask("/watch").await.unwrap());
     }
     assert_eq!(ask("/api").await.unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn bodies_beyond_all_windows_arrive_whole() {
+    let (port, certificate) = serve().await;
+    let client = client(port, &certificate);
+    let large = json!("ab".repeat(3 << 20));
+    assert!(client.create("/mirror", &large).await.unwrap() == large);
+    let small = (0..300).map(|number| json!(number)).collect::<Vec<_>>();
+    let answers = futures::future::try_join_all(small.iter().map(|body| client.create("/mirror", body)));
+    assert_eq!(answers.await.unwrap(), small);
+}
+
+#[tokio::test]
+async fn a_connection_that_the_server_ends_is_replaced() {
+    let (port, certificate) = serve().await;
+    let client = client(port, &certificate);
+    for _ in 0..3 {
+        client.get::<Value>("/leave").await.unwrap();
+        for _ in 0..5 {
+            client.get::<Value>("/api").await.unwrap();
+        }
+    }
 }
