@@ -69,7 +69,7 @@ impl Client {
     }
 
     /// Reads a document in the form that `accept` names.
-    pub(crate) async fn get_as<T: DeserializeOwned>(&self, path: &str, accept: &str) -> Result<T, ApiError> {
+    pub async fn get_as<T: DeserializeOwned>(&self, path: &str, accept: &str) -> Result<T, ApiError> {
         decode(path, &self.get_bytes(path, accept).await?)
     }
 
