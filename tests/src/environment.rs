@@ -10,11 +10,12 @@
 //! | `KEELSON_TEST_DIR` | where data directories go; must be a real file system for crash tests |
 //! | `KEELSON_TEST_SMALL_DISK` | a folder on a disk of some 300 MB, for the test that fills it; skipped without |
 //! | `KEELSON_TEST_LOGS` | `1`: print the servers' logs also when a test passes |
-//! | `KEELSON_TEST_SEED` | the seed of lines that `ctl` makes up; default 7 |
+//! | `KEELSON_TEST_SEED` | the seed of lines that `ctl` makes up, and of the replayed workload; default 7 |
 //! | `KEELSON_TEST_RECORD` | `1`: tests with a recorded table print or write what the servers answer instead of comparing |
 //! | `KEELSON_TEST_LIST` | `1`: the suite `kubectl` makes its list of known differences true |
 //! | `KEELSON_TEST_KILLS` | how often the suite `informers` kills the server; default 100 |
 //! | `KEELSON_TEST_ROUNDS` | how often each kubectl of the suite `kubectl` applies a CRD and waits for it; default 3 |
+//! | `KEELSON_TEST_REPLAY_ROUNDS` | rounds of the workload whose scheduling the suite `workloads` replays; default 6 |
 //! | `KEELSON_TEST_NODE_TOOLS` | a folder with `bin/` and `cni/` in the place of the unpacked containerd, for the suite `node` |
 //! | `KEELSON_TEST_KUBELET`, `KEELSON_TEST_KUBE_PROXY` | other programs in the place of the pinned ones |
 //! | `KEELSON_TEST_STORIES` | the stories that the suite `node` compares or records, with commas; default all |

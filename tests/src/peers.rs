@@ -49,6 +49,8 @@ pub enum Program {
     Helm4,
     /// Our program that starts the real kube-apiserver and records from it.
     KubePeer,
+    /// Our program that asks upstream's scheduler where pods would go.
+    KubeScheduling,
     /// Our test program on etcd's Go client.
     GoClient,
     /// Our test program on the `etcd-client` crate.
@@ -85,6 +87,7 @@ impl Program {
             Self::KubeControllerManager | Self::KubeScheduler => {
                 "build it: tests/peers/build.sh kube-controller-manager kube-scheduler"
             }
+            Self::KubeScheduling => "build it: tests/peers/build.sh kube-scheduling",
             Self::Kubectl125 | Self::Kubectl129 => "build it: tests/peers/build.sh kubectl-1.25 kubectl-1.29",
             Self::KubeAgent | Self::KubeEnvtest => "build it: tests/peers/build.sh kube-agent kube-envtest",
             Self::KubeExtension => "build it: tests/peers/build.sh kube-extension",
@@ -121,6 +124,7 @@ impl Program {
             Self::Helm3 => helm(3),
             Self::Helm4 => helm(4),
             Self::KubePeer => cache_folder().join("peers/kube-peer/keelson-kube-peer"),
+            Self::KubeScheduling => cache_folder().join("peers/kube-scheduling/keelson-kube-scheduling"),
             Self::GoClient => cache_folder().join("peers/go-client/keelson-go-client"),
             Self::RustClient => cache_folder().join("peers/rust-client/keelson-rust-client"),
             Self::KubeGoClient => cache_folder().join("peers/kube-go-client/keelson-kube-go-client"),

@@ -11,7 +11,9 @@ use keelson_tests::network;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::{await_nodes, await_that, cluster, deployment, items, text, volumes, workload};
+use crate::{
+    await_nodes, await_that, cluster, cluster_with, deployment, items, placement, text, volumes, workload,
+};
 
 /// A real component ends when it could not renew its Lease for so long; by itself after ten seconds.
 pub(crate) const RENEWED_WITHIN: &str = "--leader-elect-renew-deadline=20s";
@@ -46,18 +48,14 @@ impl Drop for Component {
     }
 }
 
-/// A pod that goes where another is, which our scheduler does not know yet.
-fn follower() -> Value {
-    let term = json!({ "labelSelector": { "matchLabels": { "app": "kubia" } }, "topologyKey": "kubernetes.io/hostname" });
-    json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": { "name": "follower" },
-        "spec": {
-            "affinity": { "podAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [term] } },
-            "containers": [{ "name": "main", "image": "kubia:1" }],
-        },
-    })
+/// A real kube-scheduler with the profiles of [`placement::configuration`].
+fn real_scheduler(program: &Path, kubectl: &Kubectl) -> Component {
+    let mut configuration = placement::configuration();
+    configuration["clientConnection"] = json!({ "kubeconfig": "config" });
+    std::fs::write(kubectl.folder().join("scheduler.json"), configuration.to_string()).expect("a file");
+    let port = format!("--secure-port={}", free_port());
+    let flags = ["--bind-address=127.0.0.1", &port, "--config=scheduler.json", RENEWED_WITHIN, LASTS];
+    Component::start(program, kubectl, "scheduler.log", &flags)
 }
 
 fn rolls_out(kubectl: &Kubectl) {
@@ -80,20 +78,17 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
     kubectl.becomes("get daemonset kubia -o jsonpath={.status.numberReady}", "3");
     let daemons = || kubectl.run("get pods,controllerrevisions --selector=app=daemon -o name");
     let ours = daemons();
-    kubectl.create(&follower());
-    kubectl.comes_to_say("describe pod follower", "FailedScheduling");
+    // Only the real scheduler has this profile.
+    kubectl.create(&placement::pod("packed", "100m", json!({ "schedulerName": placement::PACKER })));
 
     // Nobody has to tell ours that they come.
-    let port = |flag: &str| format!("--{flag}={}", free_port());
-    let start = |program: &Path, name: &str| {
-        let port = port("secure-port");
-        let flags = ["--bind-address=127.0.0.1", port.as_str(), RENEWED_WITHIN, LASTS];
-        Component::start(program, &kubectl, name, &flags)
-    };
-    let real = [start(&manager, "manager.log"), start(&scheduler, "scheduler.log")];
+    let port = format!("--secure-port={}", free_port());
+    let flags = ["--bind-address=127.0.0.1", &port, RENEWED_WITHIN, LASTS];
+    let real =
+        [Component::start(&manager, &kubectl, "manager.log", &flags), real_scheduler(&scheduler, &kubectl)];
     let lease = "lease.coordination.k8s.io/kube-controller-manager";
     kubectl.becomes(&format!("get {lease} -n kube-system -o name"), lease);
-    kubectl.becomes("get pod follower -o jsonpath={.status.phase}", "Running");
+    kubectl.becomes("get pod packed -o jsonpath={.status.phase}", "Running");
     kubectl.run("set image deployment/kubia main=kubia:2");
     rolls_out(&kubectl);
     kubectl.run("scale deployment/kubia --replicas=5");
@@ -142,6 +137,20 @@ fn the_real_components_bind_volumes_as_ours_do() {
     volumes::refused(&kubectl);
 }
 
+/// The stories of placement hold with upstream's scheduler too, so their nodes, victims and texts are upstream's.
+#[test]
+fn the_real_scheduler_places_and_preempts_as_ours_does() {
+    let Some(scheduler) = Program::KubeScheduler.require() else { return };
+    let Some((_server, kubectl)) = cluster_with(3, &["--disable-scheduler".to_owned()]) else { return };
+    let _real = real_scheduler(&scheduler, &kubectl);
+    await_nodes(&kubectl, 3);
+    placement::profiles(&kubectl);
+    placement::anti_affinity(&kubectl);
+    placement::spreading(&kubectl);
+    placement::preemption(&kubectl);
+}
+
+/// The scheduler is the user `system:kube-scheduler` here, with the rights that upstream gives that user.
 #[test]
 fn ours_run_on_a_real_api_server() {
     let (Some(program), Some(keelson)) = (Program::Kubectl.require(), Program::Keelson.require()) else {
@@ -150,13 +159,19 @@ fn ours_run_on_a_real_api_server() {
     if network::isolate().is_none() {
         return;
     }
-    let Some(real) = RealApiServer::start(&[]) else { return };
-    let kubectl = Kubectl::new(&program, &real.access());
+    let tokens = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&tokens, "scheduler-token,system:kube-scheduler,scheduler\n").expect("a token");
+    let flag = format!("--token-auth-file={}", tokens.path().display());
+    let Some(real) = RealApiServer::start(&[&flag]) else { return };
+    let [kubectl, scheduler] = [(); 2].map(|()| Kubectl::new(&program, &real.access()));
+    scheduler.run("config set-credentials scheduler --token=scheduler-token");
+    scheduler.run("config set-context here --user=scheduler");
+    assert_eq!(scheduler.run("auth whoami -o jsonpath={.status.userInfo.username}"), "system:kube-scheduler");
     let start =
         |part: &str, more: &str| Component::start(&keelson, &kubectl, &format!("{part}.log"), &[part, more]);
     let _ours = [
         start("controllers", "--cluster-cidr=10.244.0.0/16"),
-        Component::start(&keelson, &kubectl, "scheduler.log", &["scheduler"]),
+        Component::start(&keelson, &scheduler, "scheduler.log", &["scheduler"]),
         start("simulated-nodes", "--nodes=3"),
     ];
     await_nodes(&kubectl, 3);
@@ -175,4 +190,9 @@ fn ours_run_on_a_real_api_server() {
     rolls_out(&kubectl);
     kubectl.run("delete deployment/kubia --cascade=foreground");
     kubectl.comes_to_say("get pods", "No resources found");
+
+    placement::spreading(&kubectl);
+    placement::preemption(&kubectl);
+    let log = std::fs::read_to_string(scheduler.folder().join("scheduler.log")).expect("its log");
+    assert!(!log.contains("forbidden"), "{log}");
 }

@@ -14,6 +14,8 @@ mod jobs;
 mod leaders;
 mod nightly;
 mod observed;
+mod placement;
+mod replay;
 mod scheduling;
 mod services;
 mod sets;
@@ -33,8 +35,13 @@ const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
 /// A server with so many nodes that takes pods, and kubectl for it. `None` means "skip", with the reason printed.
 fn cluster(nodes: u32) -> Option<(ControlPlane, Kubectl)> {
+    cluster_with(nodes, &[])
+}
+
+/// The same with more flags.
+fn cluster_with(nodes: u32, flags: &[String]) -> Option<(ControlPlane, Kubectl)> {
     let program = Program::Kubectl.require()?;
-    let server = ControlPlane::start_with(Beside::All(nodes))?;
+    let server = ControlPlane::start_beside(Beside::All(nodes), flags)?;
     let kubectl = Kubectl::new(&program, &server.access());
     // Pods are refused until a controller has made the account that they run as.
     kubectl.becomes("get serviceaccounts -o name", "serviceaccount/default");
@@ -64,6 +71,14 @@ fn deployment(mut spec: Value) -> Value {
     let labels = json!({ "app": "kubia" });
     spec["selector"] = json!({ "matchLabels": labels });
     workload("Deployment", &labels, spec)
+}
+
+/// Creates or changes objects, in their order.
+fn apply(kubectl: &Kubectl, objects: &[Value]) {
+    let list = json!({ "apiVersion": "v1", "kind": "List", "items": objects });
+    std::fs::write(kubectl.folder().join("applied.json"), list.to_string()).expect("a file");
+    let said = kubectl.run("apply --server-side --validate=false -f applied.json");
+    assert_eq!(said.matches("serverside-applied").count(), objects.len(), "{said}");
 }
 
 /// Waits until something is so.
