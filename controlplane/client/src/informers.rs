@@ -26,7 +26,10 @@ use crate::store::{Applied, Store};
 use crate::views::{Object, Reader, Uid, View};
 use crate::watched::Watched;
 
-const EVENTS_PER_YIELD: u64 = 32;
+/// The objects of a list that are read before other tasks get a turn.
+const LISTED_PER_TURN: usize = 32;
+/// The same for changes: more than the other tasks can write in their turns, or the cache would fall ever further behind.
+const CHANGES_PER_TURN: usize = 1024;
 
 /// An informer notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,12 +183,19 @@ impl Informers {
 /// Feeds an informer until it is dropped.
 async fn reflect(mut reflector: Reflector, informer: Weak<Informer>, unused: oneshot::Receiver<()>) {
     let forward = async {
-        for number in 1_u64.. {
+        let (mut turn, mut taken) = (LISTED_PER_TURN, 0);
+        loop {
             let change = reflector.next().await;
+            match change {
+                Change::Restarted => turn = LISTED_PER_TURN,
+                Change::Synced => turn = CHANGES_PER_TURN,
+                Change::Applied(_) | Change::Deleted(_) => {}
+            }
             let Some(informer) = informer.upgrade() else { return };
             informer.process(change);
-            // A long list must not starve other tasks.
-            if number.is_multiple_of(EVENTS_PER_YIELD) {
+            taken += 1;
+            if taken >= turn {
+                taken = 0;
                 tokio::task::yield_now().await;
             }
         }

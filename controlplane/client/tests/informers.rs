@@ -267,3 +267,23 @@ fn another_object_of_the_same_name_is_a_new_one() {
     settle(running.as_mut());
     assert_eq!(told.lock().join(""), "+a.-a+a");
 }
+
+#[test]
+fn a_list_is_read_in_short_turns_and_a_burst_of_changes_in_one() {
+    let script = Arc::new(Script::default());
+    let informers = informers(&script);
+    let mut running = pin!(informers.run());
+    let watch = script.watch();
+    let pods: Cache<Pod> = informers.cache();
+    let send = |kind, base| {
+        (1..=500).for_each(|at| watch.unbounded_send(line(kind, &at.to_string(), base + at)).unwrap())
+    };
+    send("ADDED", 0);
+    watch.unbounded_send(end(500)).unwrap();
+    assert!(running.as_mut().now_or_never().is_none());
+    assert!((1..250).contains(&pods.len()), "{} objects in one turn", pods.len());
+    settle(running.as_mut());
+    send("MODIFIED", 500);
+    assert!(running.as_mut().now_or_never().is_none());
+    assert_eq!(pods.revision(), 1000);
+}
