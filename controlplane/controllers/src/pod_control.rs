@@ -18,6 +18,9 @@ use crate::consistency::{ConsistencyStore, Write};
 
 /// The longest name that an object can have.
 const NAME_MAX: usize = 253;
+/// The pod writes that one sync has in flight. Hundreds would delay every other request of the thread by seconds, the renewals of
+/// Leases included.
+pub(crate) const WRITES_IN_FLIGHT_MAX: usize = 32;
 
 /// The pod writes of one controller.
 pub(crate) struct PodControl {
@@ -122,8 +125,8 @@ pub(crate) fn pod_from_template(template: &Value, owner_name: &str, owner: &Owne
     json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"] })
 }
 
-/// Acts on items in batches of 1, 2, 4, ..., and stops after the first batch with a failure, so that a general failure costs few
-/// requests.
+/// Acts on items in batches of 1, 2, 4, ..., [`WRITES_IN_FLIGHT_MAX`], and stops after the first batch with a failure, so that a
+/// general failure costs few requests.
 pub(crate) async fn slow_start<I, F>(
     items: impl IntoIterator<Item = I>,
     act: impl Fn(I) -> F,
@@ -138,7 +141,7 @@ where
             return Ok(());
         }
         future::join_all(batch).await.into_iter().collect::<Result<(), ApiError>>()?;
-        size *= 2;
+        size = WRITES_IN_FLIGHT_MAX.min(size * 2);
     }
 }
 
@@ -167,6 +170,10 @@ mod tests {
         allowed.set(4);
         assert!(slow_start(0..100, create).now_or_never().unwrap().is_err());
         assert_eq!(tried.get(), 1 + 2 + 4, "the batch in which one failed is the last");
+        tried.set(0);
+        allowed.set(300);
+        assert!(slow_start(0..500, create).now_or_never().unwrap().is_err());
+        assert_eq!(tried.get(), 31 + 9 * 32, "batches stop growing");
     }
 
     #[test]

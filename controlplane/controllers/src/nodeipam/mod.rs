@@ -4,12 +4,13 @@
 //! - A node's CIDRs are written once, and released when it is deleted.
 //! - No CIDR is allocated twice: a new leader first lists all nodes, and late writes of the old leader are fenced.
 //! - Subnets that overlap a ServiceCIDR are never allocated.
+//! - A node for which no CIDR is left costs nothing until one is released.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/nodeipam`.
 
 mod cidr_set;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -41,6 +42,8 @@ pub(crate) struct NodeIpam {
     events: EventRecorder,
     nodes: Cache<Node>,
     allocator: Mutex<Allocator>,
+    /// The nodes for which no CIDR was left.
+    waiting: Mutex<BTreeSet<Arc<str>>>,
     queue: WorkQueue<Work>,
 }
 
@@ -50,6 +53,8 @@ enum Work {
     Node(Arc<str>),
     /// The ranges of services.
     Services,
+    /// The waiting nodes, after CIDRs may have become free.
+    Waiting,
 }
 
 #[derive(Debug, Default)]
@@ -138,6 +143,7 @@ impl NodeIpam {
             events: EventRecorder::new(&context.client, &context.clock, "cidrAllocator"),
             nodes: context.informers.cache(),
             allocator: Mutex::new(allocator),
+            waiting: Mutex::default(),
             queue: WorkQueue::new(Arc::clone(&context.clock)),
         }
     }
@@ -145,23 +151,44 @@ impl NodeIpam {
     async fn reconcile(&self, work: Work) -> Result<(), ApiError> {
         match work {
             Work::Node(name) => self.allocate_cidrs(&name).await,
-            Work::Services => self.reserve().await,
+            Work::Services => self.reserve().await.inspect(|()| self.queue.add(Work::Waiting)),
+            Work::Waiting => {
+                self.serve_waiting();
+                Ok(())
+            }
+        }
+    }
+
+    /// The node, if it needs pod CIDRs.
+    fn lacking(&self, name: &str) -> Option<Arc<Node>> {
+        self.nodes.get("", name).filter(|node| !node.metadata.is_deleting() && node.spec.pod_cidrs.is_empty())
+    }
+
+    /// Queues as many waiting nodes as there are free CIDRs.
+    fn serve_waiting(&self) {
+        let mut waiting = self.waiting.lock();
+        while let Some(name) = waiting.first() {
+            if let Some(node) = self.lacking(name) {
+                if self.allocator.lock().allocate(&node.metadata.uid).is_none() {
+                    return;
+                }
+                self.queue.add(Work::Node(Arc::clone(name)));
+            }
+            waiting.pop_first();
         }
     }
 
     /// Allocates and writes a node's pod CIDRs, unless it has some.
     async fn allocate_cidrs(&self, name: &str) -> Result<(), ApiError> {
-        let Some(node) = self.nodes.get("", name).filter(|node| !node.metadata.is_deleting()) else {
-            return Ok(());
-        };
-        if !node.spec.pod_cidrs.is_empty() {
-            return Ok(());
-        }
+        let Some(node) = self.lacking(name) else { return Ok(()) };
         let uid = &node.metadata.uid;
         let cidrs = self.allocator.lock().allocate(uid);
         let Some(cidrs) = cidrs else {
-            self.record_status_change(&node, "CIDRNotAvailable").await;
-            return Err(ApiError::new("there are no remaining CIDRs left to allocate in the accepted range"));
+            let is_new = self.waiting.lock().insert(Arc::clone(&node.metadata.name));
+            if is_new {
+                self.record_status_change(&node, "CIDRNotAvailable").await;
+            }
+            return Ok(());
         };
         let spec = json!({ "podCIDR": cidrs[0], "podCIDRs": cidrs });
         let change = json!({ "metadata": { "uid": uid }, "spec": spec });
@@ -212,15 +239,24 @@ impl Controller for NodeIpam {
                 let before = old.as_ref().map(|old| &old.metadata().uid);
                 if let Some(gone) = before.filter(|uid| **uid != node.metadata.uid) {
                     self.allocator.lock().release(gone);
+                    self.queue.add(Work::Waiting);
                 }
                 if node.spec.pod_cidrs.is_empty() {
                     self.queue.add(Work::Node(Arc::clone(&node.metadata.name)));
                 } else {
                     self.allocator.lock().occupy(&node.metadata.uid, &node.spec.pod_cidrs);
+                    // CIDRs that were given by hand release the ones that were allocated for the node.
+                    self.queue.add(Work::Waiting);
                 }
             }
-            Event::Deleted(Object::Node(node)) => self.allocator.lock().release(&node.metadata.uid),
-            Event::Applied { new: Object::Other(_), .. } => self.queue.add(Work::Services),
+            Event::Deleted(Object::Node(node)) => {
+                self.allocator.lock().release(&node.metadata.uid);
+                self.waiting.lock().remove(&node.metadata.name);
+                self.queue.add(Work::Waiting);
+            }
+            Event::Applied { new: Object::Other(_), .. } | Event::Deleted(Object::Other(_)) => {
+                self.queue.add(Work::Services)
+            }
             _ => {}
         }
     }

@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 use crate::Context;
 use crate::consistency::RECHECKED_AFTER;
 use crate::controller_ref::{Orphans, claim, reference};
-use crate::pod_control::{PodControl, current, pod_from_template, slow_start};
+use crate::pod_control::{PodControl, WRITES_IN_FLIGHT_MAX, current, pod_from_template, slow_start};
 use status::Status;
 
 const WORKERS: usize = 5;
@@ -189,8 +189,13 @@ impl<T: Replicated> ReplicaSetController<T> {
             Step::Delete(count) => {
                 let related = self.related(set);
                 let pods = ranking::pods_to_delete(pods.to_vec(), &related, count, now);
-                let deleted = future::join_all(pods.iter().map(|pod| self.control.delete(&**set, pod))).await;
-                Ok(Some(deleted.into_iter().collect()))
+                let mut done = Ok(());
+                for batch in pods.chunks(WRITES_IN_FLIGHT_MAX) {
+                    let deleted =
+                        future::join_all(batch.iter().map(|pod| self.control.delete(&**set, pod))).await;
+                    done = done.and(deleted.into_iter().collect());
+                }
+                Ok(Some(done))
             }
         }
     }

@@ -15,7 +15,7 @@ use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
 use crate::service_cidrs::with_range;
-use crate::world::{controllers, controllers_at, run_scenario};
+use crate::world::{controllers, controllers_at, run_scenario, run_scenario_with_only};
 
 const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -451,5 +451,29 @@ fn pod_cidrs_stay_unique_across_leader_changes() {
         let all: BTreeSet<_> = last.iter().cloned().collect();
         assert_eq!((last.len(), all.len()), (16, 16), "{last:?}");
         assert!(!all.contains("10.244.4.0/24") && !all.contains("10.244.5.0/24"), "services have them");
+    });
+}
+
+#[test]
+fn nodes_without_a_pod_cidr_cost_nothing_until_one_is_released() {
+    run_scenario_with_only(&["nodeipam"], async |cluster| {
+        for number in 0..7 {
+            cluster.create(NODES, object("v1", "Node", &format!("n{number}"))).await;
+            cluster.advance(1).await;
+        }
+        let counts = async || {
+            let events = cluster.get("/api/v1/namespaces/default/events").await;
+            events["items"].as_array().unwrap().iter().map(|event| event["count"].clone()).collect::<Vec<_>>()
+        };
+        let cidr = async |name| cluster.get(&format!("{NODES}/{name}")).await["spec"]["podCIDR"].clone();
+        cluster.advance(600).await;
+        assert_eq!(counts().await, [1, 1, 1], "the range has room for four");
+        let released = cidr("n1").await;
+        for name in ["n4", "n1"] {
+            cluster.delete(&format!("{NODES}/{name}"), "Background").await;
+        }
+        cluster.advance(1).await;
+        assert_eq!([cidr("n5").await, cidr("n6").await], [released, Value::Null]);
+        assert_eq!(counts().await, [1, 1, 1]);
     });
 }
