@@ -14,9 +14,9 @@
 
 mod agent;
 pub mod core;
-mod desired_count;
 mod kubelet;
 pub mod runtime;
+mod settings;
 mod simulated_nodes;
 
 pub use kubelet::Kubelet;

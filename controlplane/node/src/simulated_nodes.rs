@@ -15,8 +15,8 @@ use keelson_schema::Object;
 use crate::agent::Agents;
 use crate::core::addresses::node_address;
 use crate::core::node::NodeConfig;
-use crate::desired_count::DesiredCount;
 use crate::runtime::{DOMAIN, Simulated};
+use crate::settings::{Settings, SettingsSource};
 
 /// Beyond that they would share addresses of pods.
 pub const NODES_MAX: u32 = 16_384;
@@ -31,7 +31,7 @@ const PREFIX: &str = "simulated-";
 pub struct Options {
     /// How many, where the cluster has no ConfigMap `kube-system/simulated-nodes` that says it.
     pub count: u32,
-    /// Zones, to which they belong in turn. Without any they have no zone.
+    /// Zones, to which they belong in turn, unless that ConfigMap names others. Without any they have no zone.
     pub zones: Vec<String>,
     /// Cores of each.
     pub cpu: u32,
@@ -53,7 +53,7 @@ pub struct SimulatedNodes {
     nodes: Cache<Node>,
     runtime: Arc<Simulated>,
     agents: Arc<Agents>,
-    desired: DesiredCount,
+    settings: SettingsSource,
     options: Options,
 }
 
@@ -74,49 +74,58 @@ impl SimulatedNodes {
         let (pods, nodes) = (informers.cache(), informers.cache());
         let runtime = Arc::new(Simulated::new(Arc::clone(&clock), pods.clone(), nodes.clone()));
         let admin = admin(&api);
-        let wanted = DesiredCount::new(admin.clone(), &informers, &clock);
+        let settings = SettingsSource::new(admin.clone(), &informers, &clock);
         let agents = Agents::new(api, clock, admin, pods, nodes.clone(), runtime.clone());
-        SimulatedNodes { informers, nodes, runtime, agents, desired: wanted, options }
+        SimulatedNodes { informers, nodes, runtime, agents, settings, options }
     }
 
     /// Runs the nodes; never returns.
     pub fn run(&self) -> BoxFuture<'_, ()> {
-        let all = future::join3(self.informers.run(), self.agents.run(), self.keep_count());
+        let all = future::join3(self.informers.run(), self.agents.run(), self.follow_settings());
         Box::pin(all.map(drop))
     }
 
-    /// Has as many nodes as are wanted; never returns.
-    async fn keep_count(&self) {
-        let usual = self.options.count;
+    /// Has the nodes that are wanted; never returns.
+    async fn follow_settings(&self) {
+        let usual = Settings {
+            count: self.options.count,
+            zones: self.options.zones.clone(),
+            has_normal_events: true,
+        };
         self.nodes.synced().await;
         // If the ConfigMap is invalid, the count of the earlier process stays.
-        let current = self.simulated().iter().map(|(number, _)| *number).max().unwrap_or(usual);
-        let mut count = self.desired.next(usual, current).await;
-        self.resize(0, count);
-        self.remove_others(count);
+        let count = self.simulated().iter().map(|(number, _)| *number).max().unwrap_or(usual.count);
+        let mut current = self.settings.next(&usual, &Settings { count, ..usual.clone() }).await;
+        self.change(&Settings { count: 0, ..current.clone() }, &current);
+        self.remove_others(current.count);
         loop {
-            let wanted = self.desired.next(usual, count).await;
-            self.resize(count, wanted);
-            count = wanted;
+            let wanted = self.settings.next(&usual, &current).await;
+            self.change(&current, &wanted);
+            current = wanted;
         }
     }
 
-    /// Adds nodes, or takes the last ones away, with their objects.
-    fn resize(&self, current: u32, wanted: u32) {
-        for number in current..wanted {
-            let description = self.describe(number);
+    /// Moves nodes to other zones, adds nodes, or takes the last ones away, with their objects.
+    fn change(&self, current: &Settings, wanted: &Settings) {
+        self.agents.set_normal_events(wanted.has_normal_events);
+        if current.zones != wanted.zones {
+            (0..current.count.min(wanted.count))
+                .for_each(|number| self.agents.add(self.describe(number, &wanted.zones)));
+        }
+        for number in current.count..wanted.count {
+            let description = self.describe(number, &wanted.zones);
             self.runtime.boot(&description.name, number);
             self.agents.add(description);
         }
-        for number in wanted..current {
+        for number in wanted.count..current.count {
             let name = name(number).into();
             self.agents.remove(&name);
             self.runtime.power_off(&name);
         }
     }
 
-    fn describe(&self, number: u32) -> NodeConfig {
-        let Options { zones, cpu, memory_mib, pods, .. } = &self.options;
+    fn describe(&self, number: u32, zones: &[String]) -> NodeConfig {
+        let Options { cpu, memory_mib, pods, .. } = &self.options;
         let mut labels = vec![(format!("{DOMAIN}/{LABEL}"), "true".to_owned())];
         if !zones.is_empty() {
             let zone = &zones[number as usize % zones.len()];

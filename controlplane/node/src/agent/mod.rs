@@ -3,23 +3,28 @@
 //! # Invariants
 //! - Pods are watched once for all nodes.
 //! - Shared queues schedule every sync of a pod or node, so an idle pod costs only its state.
+//! - A node with the annotation [`SILENT`] writes nothing, like a machine that is cut off.
 
 pub(crate) mod events;
+mod inherited;
 pub(crate) mod nodes;
 pub(crate) mod pods;
 mod references;
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures::future;
 use keelson_client::views::{NamespacedName, Node, Pod};
-use keelson_client::{Api, ApiError, Cache, Client, Clock, Subscription, User, WorkQueue};
+use keelson_client::{Api, ApiError, Cache, Client, Clock, EventType, Subscription, User, WorkQueue};
 use parking_lot::{Mutex, RwLock};
 
 use crate::core::node::NodeConfig;
 use crate::runtime::Simulated;
-use events::Events;
+use events::{Events, NewEvent};
+use inherited::Inherited;
 use nodes::Registration;
 use pods::PodWorker;
 
@@ -27,8 +32,13 @@ use pods::PodWorker;
 pub(crate) const AGENT: &str = "kubelet/v1.37.0";
 /// Concurrent pod syncs, over all nodes.
 const WORKERS: usize = 64;
-/// Heartbeats have their own workers, so that busy pods cannot delay them.
-const NODE_WORKERS: usize = 16;
+/// Heartbeats have their own workers, so that busy pods cannot delay them. 5,000 nodes renew 500 Leases a second, and on a busy
+/// server each renewal takes half a second.
+const NODE_WORKERS: usize = 256;
+/// The head start of the Leases when Nodes are taken over: they are cheaper than the status, and keep the nodes Ready.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(1);
+/// The annotation of a Node that silences it, with the value `true`.
+const SILENT: &str = "simulation.keelson.dev/silent";
 
 pub(crate) struct Agents {
     /// For the runtime's asynchronous reports.
@@ -44,7 +54,9 @@ pub(crate) struct Agents {
     heartbeats: WorkQueue<HeartbeatKey>,
     agents: RwLock<HashMap<Arc<str>, Arc<Agent>>>,
     pod_workers: Mutex<HashMap<NamespacedName, PodWorker>>,
+    inherited: Mutex<Inherited>,
     events: Events,
+    has_normal_events: AtomicBool,
 }
 
 /// One node.
@@ -52,6 +64,8 @@ struct Agent {
     config: NodeConfig,
     client: Client,
     registration: Mutex<Registration>,
+    /// Whether it has left out work since its last status check.
+    was_silent: AtomicBool,
 }
 
 /// The heartbeats of a node: its status and its Lease.
@@ -82,7 +96,9 @@ impl Agents {
             clock,
             agents: RwLock::default(),
             pod_workers: Mutex::default(),
+            inherited: Mutex::default(),
             events: Events::default(),
+            has_normal_events: AtomicBool::new(true),
         })
     }
 
@@ -91,11 +107,26 @@ impl Agents {
         let name = Arc::clone(&description.name);
         let user = User::new(&format!("system:node:{name}"), ["system:nodes".to_owned()]);
         let client = Client::new(Arc::clone(&self.api), user, AGENT);
-        let agent = Agent { config: description, client, registration: Mutex::default() };
+        let agent = Agent {
+            config: description,
+            client,
+            registration: Mutex::default(),
+            was_silent: AtomicBool::new(false),
+        };
         self.agents.write().insert(Arc::clone(&name), Arc::new(agent));
         // Those that an earlier process has run.
-        self.pods.on_node(&name).iter().for_each(|pod| self.queue.add(pod.metadata.key()));
-        self.heartbeats.add(HeartbeatKey::Node(name));
+        self.pods.on_node(&name).iter().for_each(|pod| self.queue_found(pod));
+        if self.nodes.get("", &name).is_some() {
+            self.heartbeats.add(HeartbeatKey::Lease(Arc::clone(&name)));
+            self.heartbeats.add_after(HeartbeatKey::Node(name), TAKEOVER_DELAY);
+        } else {
+            self.heartbeats.add(HeartbeatKey::Node(name));
+        }
+    }
+
+    /// Sets whether the nodes record Events of the type `Normal`.
+    pub(crate) fn set_normal_events(&self, has_them: bool) {
+        self.has_normal_events.store(has_them, Ordering::Relaxed);
     }
 
     /// Removes a node and its Node object. Its pods are cleaned up as after the loss of a machine.
@@ -115,7 +146,13 @@ impl Agents {
         let pods = async {
             // With a partial cache, IPs and host ports in use would be allocated again.
             self.pods.synced().await;
-            self.queue.run(WORKERS, async |pod| self.sync_pod(&pod).await).await;
+            let sync = async |pod| {
+                let done = self.sync_pod(&pod).await;
+                let next = self.inherited.lock().synced(&pod);
+                next.into_iter().for_each(|next| self.queue.add(next));
+                done
+            };
+            self.queue.run(WORKERS, sync).await;
         };
         future::join(heartbeats, pods).await;
     }
@@ -136,6 +173,28 @@ impl Agents {
                 self.sync_lease(name).await;
                 Ok(())
             }
+        }
+    }
+
+    /// Queues a pod that is seen for the first time. One that runs well is in no hurry.
+    fn queue_found(&self, pod: &Pod) {
+        let key = pod.metadata.key();
+        let is_steady = pod.is_ready() && !pod.metadata.is_deleting();
+        let due = if is_steady { self.inherited.lock().add(key) } else { Some(key) };
+        due.into_iter().for_each(|key| self.queue.add(key));
+    }
+
+    /// Whether a node is to leave out its work; it then makes up for that after the silence.
+    fn keeps_silent(&self, agent: &Agent) -> bool {
+        let node = self.nodes.get("", &agent.config.name);
+        let is_silent = node.is_some_and(|node| node.metadata.annotations.get(SILENT) == Some("true"));
+        agent.was_silent.fetch_or(is_silent, Ordering::Relaxed);
+        is_silent
+    }
+
+    async fn record(&self, agent: &Agent, event: NewEvent<'_>) {
+        if matches!(event.kind, EventType::Warning) || self.has_normal_events.load(Ordering::Relaxed) {
+            self.events.record(&agent.client, &agent.config.name, &*self.clock, event).await;
         }
     }
 

@@ -1,6 +1,7 @@
 //! Nodes in the API: registration, status and Lease.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use keelson_client::views::{Node, View};
@@ -36,6 +37,13 @@ impl Agents {
                 .ignore_not_found()
                 .map(drop);
         };
+        if self.keeps_silent(&agent) {
+            self.heartbeats.add_after(HeartbeatKey::Node(Arc::clone(name)), PERIOD);
+            return Ok(());
+        }
+        if agent.was_silent.swap(false, Ordering::Relaxed) {
+            self.pods.on_node(name).iter().for_each(|pod| self.queue.add(pod.metadata.key()));
+        }
         let is_registered = agent.registration.lock().uid.is_some();
         let done =
             if is_registered { self.sync_node_status(&agent).await } else { self.register(&agent).await };
@@ -51,27 +59,35 @@ impl Agents {
         let name = &agent.config.name;
         let now = self.clock.now();
         let wanted = agent.config.object(now);
-        let node = match agent.client.create("/api/v1/nodes", &wanted).await {
-            Err(error) if error.is_already_exists() => {
-                let node: Value = agent.client.get(&Node::path("", name)).await?;
-                if let Some(labels) = changed_labels(&node, &wanted) {
-                    agent
-                        .client
-                        .patch(&Node::path("", name), &json!({ "metadata": { "labels": labels } }))
-                        .await?;
-                }
-                // The Node predates this process: report its status at once.
-                self.patch_node_status(agent, &node).await?;
-                node
-            }
-            node => {
-                let node = node?;
-                agent.registration.lock().heartbeat.mark_reported(0, now);
-                node
-            }
+        let path = Node::path("", name);
+        let known = match self.nodes.get("", name) {
+            Some(_) => agent.client.find(&path).await?,
+            None => None,
         };
-        agent.registration.lock().uid = node["metadata"]["uid"].as_str().map(Into::into);
-        self.heartbeats.add(HeartbeatKey::Lease(Arc::clone(name)));
+        let (node, is_new) = match known {
+            Some(node) => (node, false),
+            None => match agent.client.create("/api/v1/nodes", &wanted).await {
+                Err(error) if error.is_already_exists() => (agent.client.get(&path).await?, false),
+                node => (node?, true),
+            },
+        };
+        if is_new {
+            agent.registration.lock().heartbeat.mark_reported(0, now);
+        } else {
+            if let Some(labels) = changed_labels(&node, &wanted) {
+                agent.client.patch(&path, &json!({ "metadata": { "labels": labels } })).await?;
+            }
+            // The Node predates this process: report its status at once.
+            self.patch_node_status(agent, &node).await?;
+        }
+        let has_lease = {
+            let mut registration = agent.registration.lock();
+            registration.uid = node["metadata"]["uid"].as_str().map(Into::into);
+            registration.lease.is_some()
+        };
+        if !has_lease {
+            self.heartbeats.add(HeartbeatKey::Lease(Arc::clone(name)));
+        }
         let about = json!({ "kind": "Node", "name": **name, "uid": node["metadata"]["uid"] });
         let new_event = NewEvent {
             involved_object: about,
@@ -80,7 +96,7 @@ impl Agents {
             message: "Starting kubelet.",
             at: None,
         };
-        self.events.record(&agent.client, name, &*self.clock, new_event).await;
+        self.record(agent, new_event).await;
         Ok(())
     }
 
@@ -113,7 +129,10 @@ impl Agents {
     /// Renews the Lease of a node.
     pub(super) async fn sync_lease(&self, name: &Arc<str>) {
         let Some(agent) = self.agent(name) else { return };
-        let done = renew(&agent.client, name, &agent.registration, &*self.clock).await;
+        let done = match self.keeps_silent(&agent) {
+            true => Ok(()),
+            false => renew(&agent.client, name, &agent.registration, &*self.clock).await,
+        };
         if let Err(error) = &done {
             tracing::debug!(node = &**name, %error, "cannot renew the Lease");
             agent.registration.lock().lease = None;

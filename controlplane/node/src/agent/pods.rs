@@ -83,6 +83,7 @@ impl Agents {
                 return;
             }
             Some(known) => known.changes = known.changes.wrapping_add(1),
+            None if old.is_none() => return self.queue_found(new),
             None => {}
         }
         self.queue.add(key);
@@ -95,6 +96,9 @@ impl Agents {
             self.pod_workers.lock().remove(key);
             return Ok(());
         };
+        if self.keeps_silent(&agent) {
+            return Ok(());
+        }
         let Some(changes) = self.pending_changes(key, &view) else { return Ok(()) };
         let path = PodView::path(&key.namespace, &key.name);
         // If the pod was deleted or recreated, its event is on the way.
@@ -125,7 +129,7 @@ impl Agents {
             let (reason, message) = (&event.reason, &event.message);
             let new_event =
                 NewEvent { involved_object: about, kind: event.kind(), reason, message, at: None };
-            self.events.record(&agent.client, &agent.config.name, &*self.clock, new_event).await;
+            self.record(&agent, new_event).await;
         }
         done
     }

@@ -4,6 +4,7 @@ mod kubelet;
 mod machine;
 mod recording;
 mod replay;
+mod scale;
 
 use std::pin::pin;
 use std::sync::Arc;
