@@ -275,7 +275,7 @@ fn a_list_is_read_in_short_turns_and_a_burst_of_changes_in_one() {
     let mut running = pin!(informers.run());
     let watch = script.watch();
     let pods: Cache<Pod> = informers.cache();
-    let send = |kind, base| {
+    let send = |kind, base: u64| {
         (1..=500).for_each(|at| watch.unbounded_send(line(kind, &at.to_string(), base + at)).unwrap())
     };
     send("ADDED", 0);

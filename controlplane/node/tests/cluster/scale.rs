@@ -127,7 +127,7 @@ fn leases_do_not_wait_for_each_other_at_a_slow_server() {
         let api = Slow::new(&cluster, 25_000);
         let nodes = nodes_at(&cluster, api.clone(), count(100));
         let story = pin!(async {
-            cluster.advance(300).await;
+            cluster.advance(301).await;
             api.requests.lock().clear();
             cluster.advance(35).await;
             assert_eq!(api.places(&Method::PUT, "/leases/").len(), 100);
