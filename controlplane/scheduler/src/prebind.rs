@@ -17,11 +17,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::core::Binding;
-use crate::plugins::node_affinity::NodeSelectorTerms;
+use crate::plugins::volume_binding::reaches;
 use crate::volumes::{ClaimBinding, Volumes};
-
-/// Upstream's `bindTimeoutSeconds`.
-const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(crate) struct Prebinds {
@@ -32,25 +29,27 @@ pub(crate) struct Prebinds {
 #[derive(Debug)]
 struct Prebind {
     binding: Binding,
+    /// `bindTimeoutSeconds`.
+    timeout: Duration,
     /// Once the choices are written: the resource version of each write, and the deadline.
     written: Option<(Vec<u64>, Duration)>,
 }
 
 impl Prebinds {
-    pub(crate) fn add(&mut self, binding: Binding) {
-        self.pods.insert(binding.pod.metadata.uid.clone(), Prebind { binding, written: None });
+    pub(crate) fn add(&mut self, binding: Binding, timeout: Duration) {
+        self.pods.insert(binding.pod.metadata.uid.clone(), Prebind { binding, timeout, written: None });
     }
 
     /// Starts the wait of a pod, if it still exists.
     pub(crate) fn written(&mut self, pod: &Uid, versions: Vec<u64>, now: Duration) {
         if let Some(prebind) = self.pods.get_mut(pod).filter(|prebind| prebind.written.is_none()) {
-            prebind.written = Some((versions, now + TIMEOUT));
-            self.deadlines.insert((now + TIMEOUT, pod.clone()));
+            prebind.written = Some((versions, now + prebind.timeout));
+            self.deadlines.insert((now + prebind.timeout, pod.clone()));
         }
     }
 
     pub(crate) fn remove(&mut self, pod: &Uid) -> Option<Binding> {
-        let Prebind { binding, written } = self.pods.remove(pod)?;
+        let Prebind { binding, written, .. } = self.pods.remove(pod)?;
         if let Some((_, deadline)) = written {
             self.deadlines.remove(&(deadline, pod.clone()));
         }
@@ -79,7 +78,7 @@ impl Prebinds {
     /// # Errors
     /// The reason why they never will be for this node.
     pub(crate) fn is_ready(&self, pod: &Uid, node: Option<&Node>, volumes: &Volumes) -> Result<bool, String> {
-        let Some(Prebind { binding, written: Some((versions, _)) }) = self.pods.get(pod) else {
+        let Some(Prebind { binding, written: Some((versions, _)), .. }) = self.pods.get(pod) else {
             return Ok(false);
         };
         let name = &binding.node;
@@ -96,7 +95,7 @@ fn is_bound(binding: &ClaimBinding, version: u64, node: &Node, volumes: &Volumes
     };
     if claim.is_bound() {
         let Some(volume) = volumes.volume(&claim.spec.volume_name) else { return Ok(false) };
-        if volume.required_nodes().is_some_and(|nodes| !NodeSelectorTerms::new(nodes).matches(node)) {
+        if !reaches(node, volume, volumes) {
             let name = &volume.metadata.name;
             return Err(format!(
                 "pv {name:?} node affinity doesn't match node {node_name:?}: no matching NodeSelectorTerms"

@@ -6,6 +6,9 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins/volumebinding`.
 
+mod attachable;
+pub(crate) mod migration;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
@@ -16,8 +19,14 @@ use keelson_client::views::{
 };
 use keelson_client::volume::{self, BIND_COMPLETED, Match, SELECTED_NODE};
 
-use crate::plugins::volume_binding::{Candidate, Choice, DelayedClaim, PodVolumes, Provisioning};
-use crate::plugins::volume_restrictions::is_exclusive;
+use crate::plugins::volume_binding::{
+    BoundVolume, Candidate, Choice, DelayedClaim, PodVolumes, Provisioning,
+};
+use crate::plugins::volume_restrictions::{claims_used, is_exclusive, is_restricted};
+use crate::plugins::{Plugin, volume_zone};
+use crate::profile::Profile;
+use attachable::Attachable;
+pub(crate) use attachable::Handle;
 
 /// The provisioner of classes whose volumes are made by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -39,6 +48,8 @@ pub(crate) struct Volumes {
     free: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// The others, by their `claimRef`.
     reserved: HashMap<NamespacedName, BTreeSet<Arc<str>>>,
+    /// Claims by their `volumeName`.
+    by_volume: HashMap<Box<str>, BTreeSet<NamespacedName>>,
     classes: HashMap<Arc<str>, Arc<StorageClass>>,
     drivers: HashMap<Arc<str>, Arc<CSIDriver>>,
     capacities: BTreeMap<NamespacedName, Arc<CSIStorageCapacity>>,
@@ -48,6 +59,7 @@ pub(crate) struct Volumes {
     assumed_volumes: BTreeSet<Arc<str>>,
     /// The number of pods with a node, by the claims that they mount.
     users: HashMap<NamespacedName, usize>,
+    attachable: Attachable,
 }
 
 #[derive(Debug)]
@@ -58,40 +70,90 @@ struct Assumed {
     pods: usize,
 }
 
-/// The pods whose needs an event may have changed.
+/// The pods whose needs an event may have changed, and the nodes whose room for volumes.
 #[derive(Debug, Default)]
 pub(crate) struct Affected {
     /// Those of these claims.
     pub(crate) claims: Vec<NamespacedName>,
     /// Whether claims may have new choices.
     pub(crate) has_more: bool,
+    /// The names of nodes whose drivers or attachments have changed.
+    pub(crate) nodes: Vec<Arc<str>>,
+    /// Claims that count as another volume than before, on the nodes of their pods.
+    pub(crate) recounted: Vec<NamespacedName>,
+    /// Whether the volumes or the drivers of any node may count differently.
+    pub(crate) has_all_nodes: bool,
 }
 
 impl Volumes {
-    /// Takes an object of storage as it is now, or removes it.
+    /// Takes a pod or an object of storage as it is now, or removes it.
     pub(crate) fn on_event(&mut self, object: &Object, is_present: bool) -> Affected {
-        let name = Arc::clone(&object.metadata().name);
-        match object {
-            Object::PersistentVolumeClaim(claim) => {
-                set(&mut self.claims, claim.metadata.key(), claim, is_present);
-                return Affected { claims: vec![claim.metadata.key()], has_more: false };
+        let name = || Arc::clone(&object.metadata().name);
+        let has_all_nodes = match object {
+            Object::Pod(pod) => return self.on_pod(pod, is_present),
+            Object::PersistentVolumeClaim(claim) => return self.on_claim(claim, is_present),
+            Object::PersistentVolume(volume) => return self.on_volume(volume, is_present),
+            Object::CSINode(node) => return self.on_csi_node(node, is_present),
+            Object::VolumeAttachment(attachment) => return self.on_attachment(attachment, is_present),
+            Object::StorageClass(class) => {
+                let old = set(&mut self.classes, name(), class, is_present);
+                old.as_ref().map(|old| &old.provisioner) != is_present.then_some(&class.provisioner)
             }
-            Object::PersistentVolume(volume) => {
-                let old = set(&mut self.volumes, name, volume, is_present);
-                old.iter().for_each(|old| self.index(old, false));
-                self.index(volume, is_present);
-                let claims = old.iter().chain([volume]).filter_map(|volume| volume.claim_key()).collect();
-                return Affected { claims, has_more: is_present && volume.spec.claim_ref.is_none() };
+            Object::CSIDriver(driver) => {
+                let was_required = self.must_be_installed(&driver.metadata.name);
+                set(&mut self.drivers, name(), driver, is_present);
+                was_required != self.must_be_installed(&driver.metadata.name)
             }
-            Object::StorageClass(class) => drop(set(&mut self.classes, name, class, is_present)),
-            Object::CSIDriver(driver) => drop(set(&mut self.drivers, name, driver, is_present)),
-            Object::CSIStorageCapacity(capacity) if is_present => {
-                self.capacities.insert(capacity.metadata.key(), Arc::clone(capacity));
+            Object::CSIStorageCapacity(capacity) => {
+                match is_present {
+                    true => self.capacities.insert(capacity.metadata.key(), Arc::clone(capacity)),
+                    false => self.capacities.remove(&capacity.metadata.key()),
+                };
+                false
             }
-            Object::CSIStorageCapacity(capacity) => drop(self.capacities.remove(&capacity.metadata.key())),
             _ => return Affected::default(),
+        };
+        Affected { has_more: true, has_all_nodes, ..Affected::default() }
+    }
+
+    fn on_claim(&mut self, claim: &Arc<PersistentVolumeClaim>, is_present: bool) -> Affected {
+        let key = claim.metadata.key();
+        let old = set(&mut self.claims, key.clone(), claim, is_present);
+        let (old, new) = (old.as_deref(), is_present.then_some(&**claim));
+        let mut affected = Affected { claims: vec![key.clone()], ..Affected::default() };
+        if old.and_then(|old| self.id_of(old)) != new.and_then(|new| self.id_of(new)) {
+            affected.recounted.push(key.clone());
         }
-        Affected { claims: Vec::new(), has_more: true }
+        for (claim, is_present) in [(old, false), (new, true)] {
+            let volume = claim.map(|claim| &claim.spec.volume_name).filter(|name| !name.is_empty());
+            let Some(volume) = volume else { continue };
+            // The second claim makes the volume a shared one.
+            if index(&mut self.by_volume, volume.clone(), &key, is_present) == Some(2) && is_present {
+                affected.claims.extend(self.claims_of(volume).cloned());
+            }
+        }
+        affected
+    }
+
+    fn on_volume(&mut self, volume: &Arc<PersistentVolume>, is_present: bool) -> Affected {
+        let name = &volume.metadata.name;
+        let old = set(&mut self.volumes, Arc::clone(name), volume, is_present);
+        old.iter().for_each(|old| self.index(old, false));
+        self.index(volume, is_present);
+        let reserved = old.iter().chain([volume]).filter_map(|volume| volume.claim_key());
+        let claims: BTreeSet<NamespacedName> = reserved.chain(self.claims_of(name).cloned()).collect();
+        let mut affected = Affected {
+            claims: claims.into_iter().collect(),
+            has_more: is_present && volume.spec.claim_ref.is_none(),
+            ..Affected::default()
+        };
+        self.on_source(name, [old.as_deref(), is_present.then_some(volume)], &mut affected);
+        affected
+    }
+
+    /// The claims whose `volumeName` names a volume.
+    fn claims_of(&self, volume: &str) -> impl Iterator<Item = &NamespacedName> + use<'_> {
+        self.by_volume.get(volume).into_iter().flatten()
     }
 
     fn index(&mut self, volume: &PersistentVolume, is_present: bool) {
@@ -99,7 +161,7 @@ impl Volumes {
         match volume.claim_key() {
             Some(claim) => index(&mut self.reserved, claim, name, is_present),
             None => index(&mut self.free, volume.class().into(), name, is_present),
-        }
+        };
     }
 
     pub(crate) fn claim(&self, key: &NamespacedName) -> Option<&Arc<PersistentVolumeClaim>> {
@@ -126,29 +188,87 @@ impl Volumes {
         }
     }
 
-    /// The needs of a pod's claims. The cost is linear in the free volumes of the classes of its unbound ones.
+    /// The needs of a pod under the default profile.
+    pub(crate) fn of_pod(&self, pod: &Pod) -> Result<PodVolumes, String> {
+        let mut volumes = self.needs(pod, &Profile::default())?;
+        volumes.is_taken = volumes.taken > 0;
+        Ok(volumes)
+    }
+
+    /// The needs of a pod's claims and disks, for the plugins of a profile. The cost is linear in the free volumes of the
+    /// classes of its unbound claims.
     ///
     /// # Errors
-    /// Upstream's text for a claim that no node can serve.
-    pub(crate) fn of_pod(&self, pod: &Pod) -> Result<PodVolumes, String> {
+    /// Upstream's text for a claim that no node can serve, from the first plugin that finds one.
+    pub(crate) fn needs(&self, pod: &Pod, profile: &Profile) -> Result<PodVolumes, String> {
+        let mut volumes = PodVolumes::default();
+        if pod.claims.is_empty() && pod.spec.disks.is_empty() {
+            return Ok(volumes);
+        }
+        for plugin in &profile.filters {
+            match plugin {
+                Plugin::VolumeRestrictions => self.restrictions(pod, &mut volumes)?,
+                Plugin::VolumeBinding => self.bindings(pod, &mut volumes)?,
+                Plugin::VolumeZone => self.zones(pod, &mut volumes)?,
+                _ => {}
+            }
+        }
+        // This plugin looks at the claims only in its filter, after the prefilters of the others.
+        if profile.filters.contains(&Plugin::NodeVolumeLimits) {
+            let claim = |key: NamespacedName| {
+                self.found(&key).map_err(|cause| format!("looking up PVC {key}: {cause}"))
+            };
+            let claims: Vec<_> = pod.claim_keys().map(claim).collect::<Result<_, _>>()?;
+            volumes.drivers = self.by_driver(pod, &claims);
+        }
+        if !volumes.delayed.is_empty() {
+            volumes.shape = Some(profile.volume_binding.shape.clone());
+            volumes.bind_timeout = profile.volume_binding.bind_timeout;
+        }
+        Ok(volumes)
+    }
+
+    fn found(&self, key: &NamespacedName) -> Result<&PersistentVolumeClaim, String> {
+        let claim = self.claims.get(key).map(|claim| &**claim);
+        claim.ok_or_else(|| format!("persistentvolumeclaim {:?} not found", key.name))
+    }
+
+    /// The prefilter of VolumeRestrictions.
+    fn restrictions(&self, pod: &Pod, volumes: &mut PodVolumes) -> Result<(), String> {
+        volumes.disks = pod.spec.disks.iter().filter(|disk| is_restricted(disk)).cloned().collect();
+        for key in claims_used(pod) {
+            if is_exclusive(self.found(&key)?) && !volumes.exclusive.contains(&key) {
+                volumes.exclusive.push(key);
+            }
+        }
+        volumes.taken = volumes.exclusive.iter().filter(|claim| self.users.contains_key(claim)).count();
+        // Upstream then skips the filter, so nominated pods do not count either. Without the names the pod shares its class.
+        if volumes.taken == 0 && volumes.disks.is_empty() {
+            volumes.exclusive.clear();
+        }
+        Ok(())
+    }
+
+    /// The prefilter of VolumeBinding.
+    fn bindings(&self, pod: &Pod, volumes: &mut PodVolumes) -> Result<(), String> {
         let found =
             pod.claims.iter().zip(pod.claim_keys()).map(|(wanted, key)| self.usable(pod, wanted, &key));
         let claims: Vec<&PersistentVolumeClaim> = found.collect::<Result<_, _>>()?;
-        let (mut volumes, mut missing) = (PodVolumes::default(), None);
         for (index, claim) in claims.iter().enumerate() {
             // A pod may mount a claim twice.
             if pod.claims[..index].iter().any(|earlier| earlier.name == claim.metadata.name) {
                 continue;
             }
-            volumes.is_taken |= is_exclusive(claim) && self.users.contains_key(&claim.metadata.key());
             let name = &*claim.spec.volume_name;
             let class = self.classes.get(claim.class().unwrap_or_default());
             if !name.is_empty()
                 && (claim.is_bound() || claim.metadata.annotations.get(BIND_COMPLETED).is_some())
             {
                 match self.volumes.get(name) {
-                    Some(volume) => volumes.bound.extend(volume.required_nodes().cloned()),
-                    None => missing = missing.or(Some(name)),
+                    // The filter stops at a missing volume.
+                    _ if volumes.lacks_volume => {}
+                    Some(volume) => volumes.bound.extend(BoundVolume::of(volume)),
+                    None => volumes.lacks_volume = true,
                 }
             } else if let Some(class) =
                 class.filter(|class| class.waits_for_first_consumer() && name.is_empty())
@@ -159,7 +279,32 @@ impl Volumes {
             }
         }
         volumes.delayed.sort_by_key(|claim| claim.request);
-        missing.map_or(Ok(volumes), |name| Err(format!("persistentvolume {name:?} not found")))
+        Ok(())
+    }
+
+    /// The prefilter of VolumeZone, which skips ephemeral volumes.
+    fn zones(&self, pod: &Pod, volumes: &mut PodVolumes) -> Result<(), String> {
+        for key in claims_used(pod) {
+            let claim = self.found(&key)?;
+            let (name, class) = (&*claim.spec.volume_name, claim.class().unwrap_or_default());
+            if !name.is_empty() {
+                let volume =
+                    self.volumes.get(name).ok_or_else(|| format!("persistentvolume {name:?} not found"))?;
+                volumes.zones.extend(volume_zone::topologies(volume));
+                continue;
+            }
+            return Err(match self.classes.get(class) {
+                Some(class) if class.waits_for_first_consumer() => continue,
+                Some(_) => "PersistentVolume had no name".to_owned(),
+                None if class.is_empty() => {
+                    "PersistentVolumeClaim had no pv name and storageClass name".to_owned()
+                }
+                None => format!("storageclass.storage.k8s.io {class:?} not found"),
+            });
+        }
+        volumes.zones.sort();
+        volumes.zones.dedup();
+        Ok(())
     }
 
     fn usable(
@@ -305,18 +450,21 @@ fn set<K: Eq + Hash, V>(
     if is_present { all.insert(key, Arc::clone(object)) } else { all.remove(&key) }
 }
 
-fn index<K: Eq + Hash>(
-    index: &mut HashMap<K, BTreeSet<Arc<str>>>,
+/// Adds or removes a member of a key's set; returns the new size of the set, or none if nothing changed.
+fn index<K: Eq + Hash, V: Ord + Clone>(
+    index: &mut HashMap<K, BTreeSet<V>>,
     key: K,
-    name: &Arc<str>,
+    member: &V,
     is_present: bool,
-) {
+) -> Option<usize> {
     if is_present {
-        index.entry(key).or_default().insert(Arc::clone(name));
-    } else if let Some(names) = index.get_mut(&key) {
-        names.remove(name);
-        if names.is_empty() {
-            index.remove(&key);
-        }
+        let members = index.entry(key).or_default();
+        return members.insert(member.clone()).then_some(members.len());
     }
+    let members = index.get_mut(&key)?;
+    let size = members.remove(member).then_some(members.len());
+    if members.is_empty() {
+        index.remove(&key);
+    }
+    size
 }

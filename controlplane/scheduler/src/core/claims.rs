@@ -80,7 +80,7 @@ impl Core {
         let claims = self.volumes.assume(&pod, &name, &chosen);
         let binding = Binding { pod, node: name, claims };
         if !binding.claims.is_empty() {
-            self.prebinds.add(binding.clone());
+            self.prebinds.add(binding.clone(), self.classes.get(class).volumes.bind_timeout);
         }
         binding
     }

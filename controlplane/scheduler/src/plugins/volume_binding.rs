@@ -2,18 +2,25 @@
 //! for their first consumer.
 //!
 //! # Invariants
-//! - [`PodVolumes`] names no claim, so the pods of a StatefulSet are of one class.
+//! - [`PodVolumes`] names only contested claims and shared volumes, so the pods of a StatefulSet are of one class.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins/volumebinding` (`binder.go`, `scorer.go`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use keelson_client::Selector;
-use keelson_client::views::{Node, NodeSelector, TopologySelectorTerm};
+use keelson_client::views::{
+    Disk, NamespacedName, Node, NodeSelector, PersistentVolume, TopologySelectorTerm,
+};
 
-use super::SCORE_MAX;
 use super::node_affinity::NodeSelectorTerms;
+use super::node_volume_limits::DriverVolumes;
+use super::volume_zone::Topology;
+use crate::profile::Shape;
+use crate::volumes::Volumes;
+use crate::volumes::migration::{self, InTree};
 
 /// Its share in the sum of scores.
 pub(crate) const WEIGHT: i64 = 1;
@@ -21,16 +28,83 @@ pub(crate) const WEIGHT: i64 = 1;
 const NODE_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
 const BIND_CONFLICT: &str = "node(s) didn't find available persistent volumes to bind";
 const NOT_ENOUGH_SPACE: &str = "node(s) did not have enough free storage";
+const NO_VOLUME: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
 
-/// The needs of a pod's claims, as of one moment.
+/// The needs of a pod's claims and disks, as of one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct PodVolumes {
-    /// The nodes that reach each bound volume, where they are limited.
-    pub(crate) bound: Vec<Arc<NodeSelector>>,
+    /// The bound volumes that only some nodes reach.
+    pub(crate) bound: Vec<BoundVolume>,
+    /// Whether a claim is bound to a volume that does not exist.
+    pub(crate) lacks_volume: bool,
     /// The claims that wait for their first consumer, smallest first.
     pub(crate) delayed: Vec<DelayedClaim>,
     /// Whether a pod with a node has one of its ReadWriteOncePod claims.
     pub(crate) is_taken: bool,
+    /// The score by the use of storage; none without delayed claims.
+    pub(crate) shape: Option<Shape>,
+    /// The longest wait for the delayed claims.
+    pub(crate) bind_timeout: Duration,
+    /// Its ReadWriteOncePod claims; empty if none is taken and it has no disks.
+    pub(crate) exclusive: Vec<NamespacedName>,
+    /// The number of those that a pod with a node uses.
+    pub(crate) taken: usize,
+    /// The disks in its spec that can conflict with those of other pods.
+    pub(crate) disks: Vec<Disk>,
+    /// The zones and regions of its bound volumes.
+    pub(crate) zones: Vec<Topology>,
+    /// The volumes that count against the limits of nodes.
+    pub(crate) drivers: Vec<DriverVolumes>,
+}
+
+/// The nodes that reach a bound volume.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct BoundVolume {
+    /// None for all.
+    nodes: Option<Arc<NodeSelector>>,
+    /// Its in-tree plugin, and the selector for the nodes on which that is migrated to CSI.
+    migrated: Option<(&'static InTree, NodeSelector)>,
+}
+
+impl BoundVolume {
+    /// None if all nodes reach the volume.
+    pub(crate) fn of(volume: &PersistentVolume) -> Option<BoundVolume> {
+        let nodes = volume.required_nodes().cloned();
+        let migrated =
+            migration::of_volume(volume).and_then(|(plugin, _)| Some((plugin, plugin.nodes(volume)?)));
+        (nodes.is_some() || migrated.is_some()).then_some(BoundVolume { nodes, migrated })
+    }
+}
+
+/// Whether a node reaches a bound volume.
+pub(crate) fn reaches(node: &Node, volume: &PersistentVolume, volumes: &Volumes) -> bool {
+    BoundVolume::of(volume).is_none_or(|bound| Reach::new(&bound).has(node, volumes))
+}
+
+/// [`BoundVolume`] with parsed selectors.
+#[derive(Debug)]
+struct Reach {
+    nodes: Option<NodeSelectorTerms>,
+    migrated: Option<(&'static InTree, NodeSelectorTerms)>,
+}
+
+impl Reach {
+    fn new(volume: &BoundVolume) -> Reach {
+        Reach {
+            nodes: volume.nodes.as_deref().map(NodeSelectorTerms::new),
+            migrated: volume
+                .migrated
+                .as_ref()
+                .map(|(plugin, nodes)| (*plugin, NodeSelectorTerms::new(nodes))),
+        }
+    }
+
+    fn has(&self, node: &Node, volumes: &Volumes) -> bool {
+        let migrated = self.migrated.as_ref().filter(|(plugin, _)| {
+            volumes.csi_node(&node.metadata.name).is_some_and(|drivers| plugin.is_migrated_on(drivers))
+        });
+        migrated.map(|(_, terms)| terms).or(self.nodes.as_ref()).is_none_or(|terms| terms.matches(node))
+    }
 }
 
 /// A claim that is bound when its pod gets a node.
@@ -79,9 +153,13 @@ pub(crate) enum Choice<'a> {
 /// [`PodVolumes`] with parsed selectors.
 #[derive(Debug, Default)]
 pub(crate) struct VolumeBinding {
-    bound: Vec<NodeSelectorTerms>,
+    bound: Vec<Reach>,
+    lacks_volume: bool,
     /// With the nodes of each candidate.
     delayed: Vec<(DelayedClaim, Vec<Option<NodeSelectorTerms>>)>,
+    shape: Option<Shape>,
+    /// The longest wait for the delayed claims.
+    pub(crate) bind_timeout: Duration,
 }
 
 impl VolumeBinding {
@@ -91,15 +169,28 @@ impl VolumeBinding {
             (claim.clone(), nodes.collect())
         };
         VolumeBinding {
-            bound: volumes.bound.iter().map(|nodes| NodeSelectorTerms::new(nodes)).collect(),
+            bound: volumes.bound.iter().map(Reach::new).collect(),
+            lacks_volume: volumes.lacks_volume,
             delayed: volumes.delayed.iter().map(parse).collect(),
+            shape: volumes.shape.clone(),
+            bind_timeout: volumes.bind_timeout,
         }
     }
 
     /// The reasons against a node; none if it fits.
     pub(crate) fn reasons(&self, node: &Node) -> impl Iterator<Item = &'static str> + use<> {
-        let is_reached = self.bound.iter().all(|terms| terms.matches(node));
-        (!is_reached).then_some(NODE_CONFLICT).into_iter().chain(self.choose(node).err())
+        self.reasons_on(node, &Volumes::default())
+    }
+
+    /// The reasons against a node; none if it fits.
+    pub(crate) fn reasons_on(
+        &self,
+        node: &Node,
+        volumes: &Volumes,
+    ) -> impl Iterator<Item = &'static str> + use<> {
+        let is_reached = self.bound.iter().all(|reach| reach.has(node, volumes));
+        let missing = (is_reached && self.lacks_volume).then_some(NO_VOLUME);
+        [(!is_reached).then_some(NODE_CONFLICT), self.choose(node).err(), missing].into_iter().flatten()
     }
 
     /// A volume for each delayed claim.
@@ -134,9 +225,10 @@ impl VolumeBinding {
         Ok(chosen)
     }
 
-    /// The share of the capacity that stays free, 0 to 100, as the mean over the classes: of the existing volumes if any is
-    /// chosen, or else of the node's published space.
+    /// The shape's score for the share of the capacity that the claims take, as the mean over the classes: of the existing
+    /// volumes if any is chosen, or else of the node's published space.
     pub(crate) fn score(&self, node: &Node) -> i64 {
+        let Some(shape) = &self.shape else { return 0 };
         let chosen = self.choose(node).unwrap_or_default();
         let has_existing = chosen.iter().any(|(_, choice)| matches!(choice, Choice::Existing(_)));
         let mut classes: BTreeMap<&str, (i128, i128)> = BTreeMap::new();
@@ -149,14 +241,14 @@ impl VolumeBinding {
             };
             classes.insert(&claim.class, (requested + i128::from(claim.request), capacity));
         }
-        let full = i128::from(SCORE_MAX);
-        let free = |(requested, capacity): &(i128, i128)| {
-            if requested > capacity || *capacity == 0 { 0 } else { full - requested * full / capacity }
+        let score = |(requested, capacity): &(i128, i128)| {
+            let percent = (requested * 100).checked_div(*capacity).and_then(|used| i64::try_from(used).ok());
+            shape.score(percent.unwrap_or(100).min(100))
         };
         let (sum, count) =
-            classes.values().fold((0_i128, 0_i128), |(sum, count), class| (sum + free(class), count + 1));
+            classes.values().fold((0_i64, 0_i64), |(sum, count), class| (sum + score(class), count + 1));
         // Rounded half up.
-        (2 * sum + count).checked_div(2 * count).and_then(|mean| i64::try_from(mean).ok()).unwrap_or_default()
+        (2 * sum + count).checked_div(2 * count).unwrap_or_default()
     }
 }
 
