@@ -35,6 +35,9 @@ enum Subcommands {
     Attack(kubernetes::AttackOptions),
     /// Write the page of a comparison again, from its raw figures.
     Report(compare::ReportOptions),
+    /// Compare the scheduler with kube-scheduler on upstream's scheduler_perf cases.
+    #[command(subcommand)]
+    Scheduler(kubernetes::scheduler::Command),
 }
 
 #[derive(Args)]
@@ -72,6 +75,8 @@ pub enum BenchError {
     Call(#[from] CallError),
     #[error(transparent)]
     Compare(#[from] compare::CompareError),
+    #[error(transparent)]
+    Scheduler(#[from] kubernetes::scheduler::SchedulerError),
     #[error("write {path}: {source}")]
     Output { path: PathBuf, source: std::io::Error },
 }
@@ -106,6 +111,7 @@ pub fn run(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> 
             }
             Subcommands::Attack(options) => Ok(kubernetes::attack(options).await?),
             Subcommands::Report(options) => Ok(compare::report(&options)?),
+            Subcommands::Scheduler(command) => Ok(kubernetes::scheduler::run(command).await?),
         }
     });
     match result {

@@ -130,6 +130,28 @@ metrics! {
     TenEstablishedMs = "ten_established_ms", "ms until ten are established", Milliseconds, Lower;
     /// From the loss of the leader to the next acknowledged write.
     LeaderLossMs = "leader_loss_ms", "no writes for ms", Milliseconds, Lower;
+    /// Nodes of a scheduler's case.
+    Nodes = "nodes", "nodes", Count, Higher;
+    /// Pods whose scheduling is measured.
+    PodsMeasured = "pods_measured", "measured pods", Count, Higher;
+    /// Measured pods bound per second.
+    PodsPerS = "pods_per_s", "pods/s", Count, Higher;
+    /// Pods bound per second of the scheduler's CPU time.
+    PodsPerCpuS = "pods_per_scheduler_cpu_s", "pods/CPU-second", Count, Higher;
+    /// Highest resident memory of the scheduler.
+    SchedulerPeak = "scheduler_peak_bytes", "peak MiB", Mebibytes, Lower;
+    /// `Scheduled` events as a percentage of the bindings.
+    EventsWritten = "scheduled_events_percent", "% of events written", Fraction, Higher;
+    /// Standard deviation of the nodes' use, in percentage points.
+    NodeUseDeviation = "node_use_deviation_points", "deviation of node use", Fraction, Lower;
+    /// Nodes that have a pod.
+    NodesUsed = "nodes_used", "nodes used", Count, Lower;
+    /// Measured pods in the fullest zone less those in the emptiest.
+    ZoneSkew = "zone_skew", "zone skew", Count, Lower;
+    /// Measured pods that were not bound when the run ended.
+    PodsPending = "pods_pending", "left pending", Count, Lower;
+    /// Pods that were preempted.
+    Victims = "victims", "victims", Count, Lower;
 }
 
 impl Metric {

@@ -43,6 +43,12 @@ impl Prepared {
         self
     }
 
+    /// The same with a response of another media type.
+    pub(super) fn accepting(mut self, media_type: &'static str) -> Self {
+        self.request.headers_mut().insert(ACCEPT, HeaderValue::from_static(media_type));
+        self
+    }
+
     /// The same from the user with this token.
     pub(super) fn by(mut self, token: &str) -> Self {
         let bearer = HeaderValue::from_str(&format!("Bearer {token}")).expect("tokens are plain text");

@@ -10,6 +10,7 @@ mod deploy;
 mod events;
 mod hostile;
 mod objects;
+pub mod scheduler;
 mod servers;
 
 use std::cell::Cell;
