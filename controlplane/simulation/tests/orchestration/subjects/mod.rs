@@ -5,6 +5,7 @@
 
 mod autoscaling;
 mod jobs;
+mod placement;
 mod sets;
 mod volumes;
 
@@ -25,6 +26,7 @@ pub(crate) const ALL: &[NewSubject] = &[
     || Box::new(autoscaling::Autoscaling::default()),
     || Box::new(sets::Sets::default()),
     || Box::new(volumes::Volumes::default()),
+    || Box::new(placement::Placement::default()),
 ];
 
 /// A family of controllers in the simulation.
