@@ -7,6 +7,7 @@
 #   bench/compare.sh --profile kubernetes  the API server beside kube-apiserver with etcd, ten minutes
 #   bench/compare.sh --profile deployments from the creation of a Deployment until its pods are ready, beside the real control plane
 #   bench/compare.sh --profile definitions from the creation of a CRD until it is established, beside kube-apiserver with etcd
+#   bench/compare.sh --profile scheduler   the scheduler beside kube-scheduler on upstream's cases: see bench/scheduler.sh
 #   bench/compare.sh --rows put-1,T9       these rows again; the others stay as they are in the raw figures
 #   bench/compare.sh --also old=/usr/bin/etcd
 # Servers are pinned to core 0 and the load generator to core 1, so that the client's own cost does not hide the
@@ -30,10 +31,11 @@ data=${KEELSON_BENCH_OUT:-bench/report}
 mkdir -p "$data"
 profile=quick
 chosen=
+help=
 previous=
 for argument in "$@"; do
   case $argument in
-    -h | --help) exec "$keelson" bench compare --help ;;
+    -h | --help) help=yes ;;
     --profile=*) profile=${argument#--profile=} ;;
     --rows | --rows=*) chosen=yes ;;
   esac
@@ -42,6 +44,8 @@ for argument in "$@"; do
   fi
   previous=$argument
 done
+[ "$profile" != scheduler ] || exec bench/scheduler.sh "$keelson" "$@"
+[ -z "$help" ] || exec "$keelson" bench compare --help
 etcd=$(tests/peers/build.sh etcd)
 against="etcd=$etcd"
 apiserver=

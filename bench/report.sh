@@ -20,13 +20,18 @@ section() {
   name=benchmarks
   [ "$1" = quick ] || name=$name-$1
   [ -f "$data/$name.csv" ] || return 0
-  "$keelson" bench report --csv "$data/$name.csv" --profile "$1" --table "$table" --plots "$out/$name"
+  if [ "$1" = scheduler ]; then
+    "$keelson" bench scheduler report --csv "$data/$name.csv" > "$table"
+  else
+    "$keelson" bench report --csv "$data/$name.csv" --profile "$1" --table "$table" --plots "$out/$name"
+  fi
   printf '\n'
   case $1 in
     full) printf '# With the data the targets are stated for\n\n' ;;
     kubernetes) printf '# The API server beside kube-apiserver with etcd\n\n' ;;
     deployments) printf '# The control plane beside the real one\n\n' ;;
     definitions) printf '# CustomResourceDefinitions beside kube-apiserver with etcd\n\n' ;;
+    scheduler) printf '# The scheduler beside kube-scheduler\n\n[Method and rows](benchmarks-scheduler.md).\n\n' ;;
   esac
   cat "$data/$name.about"
   printf '\n'
@@ -42,6 +47,7 @@ section() {
   section kubernetes
   section deployments
   section definitions
+  section scheduler
   echo
   cat bench/report/benchmarks.tail.md
 } > "$out/benchmarks.md"
