@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future;
-use keelson_client::{Api, ApiError, Client, Clock, Informers, LeaderElector, User};
+use keelson_client::{Api, ApiError, Client, Clock, Informers, LeaderElection, LeaderElector, User};
 use keelson_controllers::{Controllers, local_path};
 use keelson_inprocess::InProcess;
 pub use keelson_node::NODES_MAX;
 use keelson_node::SimulatedNodes;
 use keelson_scheduler::Scheduler;
+pub use keelson_scheduler::config::{ConfigurationFile, LeaderElectionSettings};
 use serde_json::json;
 
 use crate::ambient::SystemClock;
@@ -37,14 +38,12 @@ pub struct Components {
     api: Arc<dyn Api>,
     clock: Arc<dyn Clock>,
     informers: Arc<Informers>,
-    /// Whether they run by default, in the server's process. The scheduler then yields to a kube-scheduler.
-    is_in_process: bool,
 }
 
 impl Components {
     /// Clients of a server in this process.
     pub fn in_process(control_plane: &ControlPlane) -> Components {
-        Components { is_in_process: true, ..Components::new(Arc::new(InProcess(control_plane.server()))) }
+        Components::new(Arc::new(InProcess(control_plane.server())))
     }
 
     /// Clients of any server.
@@ -52,7 +51,7 @@ impl Components {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         // The controllers' user may read everything.
         let informers = Informers::new(keelson_controllers::client(Arc::clone(&api)), Arc::clone(&clock));
-        Components { api, clock, informers, is_in_process: false }
+        Components { api, clock, informers }
     }
 
     /// The controller manager.
@@ -61,12 +60,12 @@ impl Components {
         Controllers::new(client, Arc::clone(&self.informers), Arc::clone(&self.clock), options)
     }
 
-    /// The scheduler; `identity` is this process's name in leader election.
-    pub fn scheduler(&self, identity: &str) -> Scheduler {
-        let informers = Some(Arc::clone(&self.informers));
+    /// The scheduler of a server, which yields to a kube-scheduler; `identity` is this process's name in leader election.
+    pub fn scheduler(&self, identity: &str, file: ConfigurationFile) -> Scheduler {
         let options = keelson_scheduler::Options {
-            informers,
-            yields_to_upstream: self.is_in_process,
+            informers: Some(Arc::clone(&self.informers)),
+            yields_to_upstream: true,
+            configuration: file.configuration,
             ..keelson_scheduler::Options::new(identity)
         };
         Scheduler::new(Arc::clone(&self.api), Arc::clone(&self.clock), options)
@@ -166,6 +165,23 @@ impl Components {
         }
         Ok(())
     }
+}
+
+/// The scheduler as a process of its own, with its own caches and the election that the file describes.
+pub fn standalone_scheduler(api: Arc<dyn Api>, identity: &str, file: ConfigurationFile) -> Scheduler {
+    let settings = file.leader_election;
+    let options = keelson_scheduler::Options {
+        configuration: file.configuration,
+        leader_election: settings.leader_elect.then_some(LeaderElection {
+            namespace: settings.resource_namespace,
+            name: settings.resource_name,
+            lease_duration: settings.lease_duration,
+            renew_deadline: settings.renew_deadline,
+            retry_period: settings.retry_period,
+        }),
+        ..keelson_scheduler::Options::new(identity)
+    };
+    Scheduler::new(api, Arc::new(SystemClock), options)
 }
 
 /// A component that runs under leader election.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future;
 use keelson_controllers::{Options, local_path};
-use keelson_controlplane::components::{CLUSTER_CIDR, Component, Components};
+use keelson_controlplane::components::{CLUSTER_CIDR, Component, Components, ConfigurationFile};
 use keelson_controlplane::machine;
 use keelson_controlplane::serve::ControlPlane;
 use keelson_edge::clock;
@@ -21,6 +21,13 @@ use crate::server::StartError;
 
 /// A store without a quorum must not keep the program from stopping.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The content of `--scheduler-config`, or the defaults.
+pub(super) fn scheduler_file(config: &ApiServer) -> Result<ConfigurationFile, StartError> {
+    let Some(path) = &config.scheduler_config else { return Ok(ConfigurationFile::default()) };
+    crate::config::scheduler::read_file(path)
+        .map_err(|error| StartError::new(format!("--scheduler-config: {error}"), error.remedy()))
+}
 
 #[derive(Default)]
 pub(super) struct Running {
@@ -33,6 +40,7 @@ impl Running {
     pub(super) fn start(
         control_plane: &ControlPlane,
         config: &ApiServer,
+        scheduler: ConfigurationFile,
         address: SocketAddr,
         trusted: &Path,
         authority: &Path,
@@ -66,7 +74,7 @@ impl Running {
             running.tasks.push(tokio::spawn(clients.install_local_path(has_nodes, alias)));
         }
         if config.schedules {
-            running.spawn(clients.scheduler(&identity));
+            running.spawn(clients.scheduler(&identity, scheduler));
         }
         if config.nodes > 0 {
             let real_ones = config.up.filter(|_| config.node.real.is_none()).map(|_| "sudo keelson up");

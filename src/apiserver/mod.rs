@@ -29,6 +29,7 @@ use keelson_apiserver::store::Store;
 use keelson_apiserver::store::remote::EventsApart;
 use keelson_controlplane::bootstrap::Bootstrap;
 use keelson_controlplane::certificates::{self, Certificates};
+use keelson_controlplane::components::ConfigurationFile;
 use keelson_controlplane::dialer::ClusterDialer;
 use keelson_controlplane::registration::Registration;
 use keelson_controlplane::serve::{ControlPlane, Settings};
@@ -82,6 +83,8 @@ pub(crate) struct Port {
     /// The generated certificates; `None` if the configuration supplies all that are needed.
     certificates: Option<Certificates>,
     tls: Arc<ServerTls>,
+    /// The content of `--scheduler-config`.
+    scheduler: ConfigurationFile,
 }
 
 /// An API that is served.
@@ -101,6 +104,7 @@ pub(crate) struct Api {
 impl Port {
     /// Finds or makes the certificates and binds the port.
     pub(crate) fn open(config: &ApiServer) -> Result<Port, StartError> {
+        let scheduler = components::scheduler_file(config)?;
         let needs_none = config.as_upstream && config.serving_cert.is_some() && config.client_ca.is_some();
         let certificates = if needs_none { None } else { Some(certificates(config)?) };
         phases::done("certificates");
@@ -136,7 +140,7 @@ impl Port {
         let port =
             listeners.iter().find_map(Listener::local_address).map_or(config.port, |bound| bound.port());
         phases::done("port of the API");
-        Ok(Port { config: config.clone(), listeners, port, certificates, tls })
+        Ok(Port { config: config.clone(), listeners, port, certificates, tls, scheduler })
     }
 
     /// Serves the objects of `store`.
@@ -205,8 +209,14 @@ impl Port {
             kubeconfig.welcome();
             phases::done("kubeconfig");
             let (trusted, signer) = (kubeconfig.authority(), &certificates.ca);
-            let running =
-                components::Running::start(&control_plane, &self.config, advertised, trusted, signer);
+            let running = components::Running::start(
+                &control_plane,
+                &self.config,
+                self.scheduler,
+                advertised,
+                trusted,
+                signer,
+            );
             clients = Some(running?);
             if let Some(node) = &self.config.node.real {
                 real_node::start(&control_plane, &self.config, node, &kubeconfig).await?;

@@ -4,10 +4,13 @@
 //! - The component is the same code that runs in-process with our API server.
 //! - It acts as the user of the kubeconfig.
 
+mod scheduler;
+
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
@@ -16,6 +19,7 @@ use keelson_controllers::Options;
 use keelson_controllers::signing::{ClusterSigner, SigningRequest};
 use keelson_controlplane::components::{Component, Components, NODES_MAX};
 use keelson_controlplane::machine;
+use keelson_edge::clock;
 use keelson_kubeconfig::Connection;
 use serde_json::Value;
 
@@ -23,11 +27,14 @@ use super::report;
 use crate::config::apiserver::check_controllers;
 use crate::config::effective::Logging;
 use crate::config::setting::Setting;
-use crate::config::{autoscaler, table};
+use crate::config::{ConfigError, autoscaler, table};
 use crate::{lifecycle, logging};
 
 /// All controllers except those that need the cluster's signing keys, which only its servers have.
 const WITHOUT_KEYS: &str = "-certificatesigningrequest-signing-controller,-serviceaccount-token-controller,*";
+
+/// An API server that does not respond must not keep the program from stopping.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The commands.
 pub(super) fn trees() -> [Command; 3] {
@@ -69,12 +76,7 @@ pub(super) fn trees() -> [Command; 3] {
                 .help("CIDRs from which the nodes' pod CIDRs are allocated, one per IP family"),
         )
         .args(table::AUTOSCALER.settings.iter().map(flag)),
-        command(
-            "scheduler",
-            "Run the scheduler against an external API server",
-            "Leader election uses the Lease kube-system/kube-scheduler, shared with any kube-scheduler.\n\n\
-             Example:\n  keelson scheduler --kubeconfig=admin.conf",
-        ),
+        scheduler::tree(),
         command(
             "simulated-nodes",
             "Simulate nodes and their pods against an external API server",
@@ -94,19 +96,6 @@ pub(super) fn trees() -> [Command; 3] {
 
 /// Runs one of them until it is asked to stop.
 pub(super) fn run(name: &str, matches: &ArgMatches) -> ExitCode {
-    let text = |name: &str| matches.get_one::<String>(name).cloned().unwrap_or_default();
-    let list = |name: &str| -> Vec<String> {
-        text(name).split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-    };
-    let connection = match Connection::read(Path::new(&text("kubeconfig")), None) {
-        Ok(connection) => connection,
-        Err(error) => return report::usage(&report::chain(&error), "give another --kubeconfig", 1),
-    };
-    let known_by = String::from_utf8_lossy(&connection.ca).into_owned();
-    let api = match Https::new(connection) {
-        Ok(api) => Arc::new(api),
-        Err(error) => return report::usage(&report::chain(&error), "correct the kubeconfig", 1),
-    };
     // As in servers: JSON unless stderr is a terminal.
     let json = !std::io::stderr().is_terminal();
     let logging =
@@ -119,39 +108,61 @@ pub(super) fn run(name: &str, matches: &ArgMatches) -> ExitCode {
         return report::usage("cannot start a runtime", "check the limit of open files", 1);
     };
     runtime.block_on(async {
-        let clients = Components::new(api);
-        // Two processes on one machine need distinct leader election identities.
+        // Two processes on one machine need distinct leader election identities, and in containers they have the same process ID.
         let machine = machine::names().into_iter().next().unwrap_or_default();
-        let identity = format!("{machine}_{}", std::process::id());
-        let component: Box<dyn Component> = match name {
-            "controllers" => {
-                let enabled = list("controllers");
-                if let Err(error) = check_controllers(&enabled) {
-                    return report::config(&error);
-                }
-                let autoscaler = match autoscaler::from_flags(|name| matches.get_one::<String>(name).cloned())
-                {
-                    Ok(autoscaler) => autoscaler,
-                    Err(error) => return report::config(&error),
-                };
-                let controllers = clients.controllers(Options {
-                    identity,
-                    signer: Arc::new(Keyless { known_by }),
-                    enabled,
-                    cluster_cidrs: list("cluster-cidr"),
-                });
-                Box::new(controllers.with_autoscaler(autoscaler))
-            }
-            "scheduler" => Box::new(clients.scheduler(&identity)),
-            _ => Box::new(clients.nodes(&identity, matches.get_one("nodes").copied().unwrap_or(1))),
+        let identity = format!("{machine}_{:016x}", rand::random::<u64>());
+        let component = match name {
+            "scheduler" => scheduler::component(matches, &identity),
+            _ => component(name, matches, identity),
+        };
+        let component = match component {
+            Ok(component) => component,
+            Err(error) => return report::config(&error),
         };
         tokio::select! {
             () = component.run() => {}
             () = lifecycle::stop_requested() => {}
         }
-        component.resign().await;
+        if clock::within(RELEASE_TIMEOUT, component.resign()).await.is_none() {
+            tracing::info!("could not release the leader lease; it will expire");
+        }
         lifecycle::finish()
     })
+}
+
+/// The controllers or the simulated nodes.
+fn component(name: &str, matches: &ArgMatches, identity: String) -> Result<Box<dyn Component>, ConfigError> {
+    let text = |name: &str| matches.get_one::<String>(name).cloned().unwrap_or_default();
+    let list = |name: &str| -> Vec<String> {
+        text(name).split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    };
+    let connection = read_kubeconfig(Path::new(&text("kubeconfig")))?;
+    let known_by = String::from_utf8_lossy(&connection.ca).into_owned();
+    let clients = Components::new(connect(connection)?);
+    if name != "controllers" {
+        return Ok(Box::new(clients.nodes(&identity, matches.get_one("nodes").copied().unwrap_or(1))));
+    }
+    let enabled = list("controllers");
+    check_controllers(&enabled)?;
+    let autoscaler = autoscaler::from_flags(|name| matches.get_one::<String>(name).cloned())?;
+    let controllers = clients.controllers(Options {
+        identity,
+        signer: Arc::new(Keyless { known_by }),
+        enabled,
+        cluster_cidrs: list("cluster-cidr"),
+    });
+    Ok(Box::new(controllers.with_autoscaler(autoscaler)))
+}
+
+fn read_kubeconfig(path: &Path) -> Result<Connection, ConfigError> {
+    Connection::read(path, None)
+        .map_err(|error| ConfigError::contradiction(report::chain(&error), "give another --kubeconfig"))
+}
+
+fn connect(connection: Connection) -> Result<Arc<Https>, ConfigError> {
+    Https::new(connection)
+        .map(Arc::new)
+        .map_err(|error| ConfigError::contradiction(report::chain(&error), "correct the kubeconfig"))
 }
 
 /// A signer that has the root CA bundle but no keys.

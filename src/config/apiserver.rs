@@ -31,6 +31,7 @@ use super::join::{self, Join};
 use super::kubernetes_gates::KubernetesGates;
 use super::protection::{self, Protection};
 use super::quorum::{self, Quorum};
+use super::scheduler;
 use super::serving::{self, Serving};
 use super::table;
 use super::url::{Scheme, Url};
@@ -79,6 +80,8 @@ pub struct ApiServer {
     pub serves_metrics: bool,
     /// Whether the scheduler runs.
     pub schedules: bool,
+    /// `--scheduler-config`.
+    pub scheduler_config: Option<PathBuf>,
     /// How many simulated nodes there are.
     pub nodes: u32,
     /// The node on this machine that runs real containers.
@@ -301,6 +304,7 @@ pub(super) fn read(
         serves_metrics: !controllers.is_empty() && !read.switch("disable-metrics-api"),
         controllers,
         schedules: !as_upstream && !read.switch("disable-scheduler"),
+        scheduler_config: if as_upstream { None } else { scheduler::path(given, remarks) },
         nodes: match (as_upstream, first_steps && !given.is_set("nodes")) {
             (true, _) => 0,
             (_, true) => 1,

@@ -36,6 +36,7 @@ pub mod log_rotation;
 pub mod print;
 pub mod protection;
 pub mod quorum;
+pub(crate) mod scheduler;
 pub mod serving;
 pub mod setting;
 mod suggest;

@@ -10,5 +10,6 @@ mod program;
 mod quorum;
 mod refusals;
 mod running;
+mod scheduler;
 mod secrets;
 mod up;

@@ -119,6 +119,13 @@ pub(super) const CONTROLLERS: Group = Group {
              Lease.",
         ),
         Setting::new(
+            "scheduler-config",
+            Kind::Path,
+            "",
+            "KubeSchedulerConfiguration file with the profiles of the built-in scheduler; give every server the same. Its \
+             leaderElection and clientConnection have no effect here.",
+        ),
+        Setting::new(
             "disable-metrics-api",
             Kind::Switch,
             "false",
