@@ -1,6 +1,11 @@
 //! The reader of a KubeSchedulerConfiguration against a recording of upstream's.
 //!
-//! `tests/fixtures/kubernetes/README.md` says how to record it.
+//! To record it again, after a change of the cases or of the release:
+//!
+//! ```sh
+//! cases=$PWD/tests/fixtures/kubernetes/scheduler-configurations
+//! go -C tests/peers/scheduler run ./configuration <$cases.txt >$cases.jsonl
+//! ```
 
 use std::sync::Arc;
 use std::time::Duration;
