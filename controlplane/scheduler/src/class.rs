@@ -1,203 +1,161 @@
-//! Equivalence classes of pods, and the cached per-node plugin results of each ([`Columns`]).
+//! Equivalence classes of pending pods.
 //!
 //! # Invariants
 //! - The pods of a class are equal in everything that a plugin reads.
-//! - Columns equal a fresh computation. The most recently used classes keep theirs; others recompute them.
+//! - The most recently searched classes keep their [`Columns`]; others make them anew.
 //! - A class is keyed by the addresses of its interned parts. Equal parts at two addresses make two classes, which only costs
 //!   memory.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use keelson_client::views::{Affinity, Node, Pod, PodSpec};
+use keelson_client::views::{Affinity, Labels, Node, Pod, PodSpec, Uid};
 use slab::Slab;
 
-use crate::nodes::{Nodes, Slot};
+use crate::columns::Columns;
+use crate::nodes::{Nodes, Resident, Slot};
 use crate::plugins::node_affinity::NodeAffinity;
+use crate::plugins::node_resources_balanced_allocation::BalancedAllocation;
+use crate::plugins::node_resources_fit::Fit;
 use crate::plugins::volume_binding::{PodVolumes, VolumeBinding};
 use crate::plugins::{
-    Plugin, node_name, node_ports, node_resources_fit, node_unschedulable, taint_toleration,
+    Plugin, PluginSet, node_declared_features, node_name, node_unschedulable, taint_toleration, volume_zone,
 };
+use crate::profile::Profile;
 use crate::requests::PodRequests;
+use crate::topology::{PodIndex, Relations};
+use crate::volumes::Volumes;
 
-/// As many classes keep their columns, of some 20 bytes a node each.
-const SEARCHED_MAX: usize = 32;
+/// As many classes keep their columns, of 24 bytes a node and up to 20 more for each rule.
+const SEARCHED_MAX: usize = 128;
 /// Below this many classes, empty ones are not swept.
 const SWEPT_FROM: usize = 64;
 
 pub(crate) type ClassId = usize;
 
+/// The key of a class.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Demands {
+    /// The addresses of the spec, which names the profile, and of the affinity.
+    parts: [usize; 2],
+    volumes: PodVolumes,
+    /// The reason why the pods are unschedulable on any node.
+    blocked: Option<Arc<str>>,
+    relations: Relations,
+    /// A pod with a nomination, or with preemptions behind it, is a class of its own.
+    nominee: Option<Uid>,
+}
+
+impl Demands {
+    /// `volumes` are the needs of the pod's claims, or its reason to wait for them.
+    pub(crate) fn new(
+        pod: &Pod,
+        volumes: Result<PodVolumes, String>,
+        relations: Relations,
+        is_nominee: bool,
+    ) -> Demands {
+        let (volumes, mut blocked) = match volumes {
+            Ok(volumes) => (volumes, None),
+            Err(reason) => (PodVolumes::default(), Some(reason)),
+        };
+        if !pod.spec.resource_claims.is_empty() {
+            blocked = Some("spec.resourceClaims is not supported yet".to_owned());
+        }
+        let affinity = pod.affinity.as_ref().map_or(0, |affinity| Arc::as_ptr(affinity).addr());
+        Demands {
+            parts: [Arc::as_ptr(&pod.spec).addr(), affinity],
+            volumes,
+            blocked: blocked.map(Arc::from),
+            relations,
+            nominee: is_nominee.then(|| pod.metadata.uid.clone()),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Class {
+    demands: Arc<Demands>,
+    pub(crate) profile: Arc<Profile>,
+    /// The profile's filters.
+    pub(crate) filters: PluginSet,
     pub(crate) spec: Arc<PodSpec>,
     /// Held so that its address, by which the class is found, stays its own.
     _affinity: Option<Arc<Affinity>>,
     /// The node that the pods name.
     pub(crate) node_name: Option<Arc<str>>,
     pub(crate) requests: PodRequests,
+    pub(crate) fit: Fit,
+    pub(crate) balanced: Option<BalancedAllocation>,
     pub(crate) node_affinity: NodeAffinity,
+    /// The profile's `addedAffinity`.
+    pub(crate) added_affinity: NodeAffinity,
     pub(crate) volumes: VolumeBinding,
-    /// Whether another pod has one of their ReadWriteOncePod claims.
-    is_claim_taken: bool,
-    /// Why the pods are unschedulable on any node.
-    pub(crate) blocked: Option<Arc<str>>,
 }
 
 impl Class {
-    /// The class of a pod with these [`demands`].
-    pub(crate) fn new(pod: &Pod, (volumes, blocked): Demands) -> Class {
+    /// The class of a pod with these demands.
+    pub(crate) fn new(pod: &Pod, profile: &Arc<Profile>, demands: Demands) -> Class {
+        let requests = PodRequests::of(&pod.spec);
+        let rules = pod.affinity.as_ref().map(|affinity| &affinity.node_affinity);
         Class {
-            requests: PodRequests::of(&pod.spec),
-            node_affinity: NodeAffinity::new(&pod.spec.node_selector, pod.affinity.as_deref()),
-            volumes: VolumeBinding::new(&volumes),
-            is_claim_taken: volumes.is_taken,
+            profile: Arc::clone(profile),
+            filters: profile.filters.iter().copied().collect(),
             spec: Arc::clone(&pod.spec),
-            node_name: pod.node_name.clone(),
             _affinity: pod.affinity.clone(),
-            blocked,
+            node_name: pod.node_name.clone(),
+            fit: Fit::new(&requests, &profile.node_resources_fit),
+            balanced: BalancedAllocation::new(&requests, &profile.balanced_resources),
+            requests,
+            node_affinity: NodeAffinity::new(&pod.spec.node_selector, rules),
+            added_affinity: NodeAffinity::new(&Labels::default(), Some(&profile.added_affinity)),
+            volumes: VolumeBinding::new(&demands.volumes),
+            demands: Arc::new(demands),
         }
     }
 
-    /// The first plugin that rejects a node whatever pods it has.
-    fn rejected_by(&self, node: &Node) -> Option<Plugin> {
+    pub(crate) fn relations(&self) -> &Relations {
+        &self.demands.relations
+    }
+
+    /// The needs of the pods' volumes.
+    pub(crate) fn needs(&self) -> &PodVolumes {
+        &self.demands.volumes
+    }
+
+    /// The reason why the pods are unschedulable on any node.
+    pub(crate) fn blocked(&self) -> Option<&str> {
+        self.demands.blocked.as_deref()
+    }
+
+    /// The only pod of the class, if it has or had a nomination.
+    pub(crate) fn nominee(&self) -> Option<&Uid> {
+        self.demands.nominee.as_ref()
+    }
+
+    /// Whether the pods may preempt others.
+    pub(crate) fn may_preempt(&self) -> bool {
+        self.profile.preemption.is_some() && *self.spec.preemption_policy != *"Never"
+    }
+
+    /// The filters that reject a node whatever pods it has.
+    pub(crate) fn rejected_by(&self, node: &Node, volumes: &Volumes) -> PluginSet {
         let tolerations = &self.spec.tolerations;
-        if !node_name::fits(self.node_name.as_deref(), &node.metadata.name) {
-            Some(Plugin::NodeName)
-        } else if !node_unschedulable::fits(tolerations, node) {
-            Some(Plugin::NodeUnschedulable)
-        } else if !taint_toleration::fits(tolerations, &node.spec.taints) {
-            Some(Plugin::TaintToleration)
-        } else if !self.node_affinity.fits(node) {
-            Some(Plugin::NodeAffinity)
-        } else if self.is_claim_taken {
-            Some(Plugin::VolumeRestrictions)
-        } else if self.volumes.reasons(node).next().is_some() {
-            Some(Plugin::VolumeBinding)
-        } else {
-            None
-        }
+        let checks = [
+            (Plugin::NodeName, node_name::fits(self.node_name.as_deref(), &node.metadata.name)),
+            (Plugin::NodeUnschedulable, node_unschedulable::fits(tolerations, node)),
+            (Plugin::TaintToleration, taint_toleration::fits(tolerations, &node.spec.taints)),
+            (Plugin::NodeAffinity, self.added_affinity.fits(node) && self.node_affinity.fits(node)),
+            (Plugin::VolumeBinding, self.volumes.reasons_on(node, volumes).next().is_none()),
+            (Plugin::VolumeZone, volume_zone::fits(self.needs(), node)),
+            (Plugin::NodeDeclaredFeatures, node_declared_features::fits(&self.spec, node)),
+        ];
+        let failed = checks.into_iter().filter(|(plugin, fits)| !fits && self.filters.contains(*plugin));
+        failed.map(|(plugin, _)| plugin).collect()
     }
 
-    /// Whether ports and resources are free on a node.
-    pub(crate) fn has_room(&self, nodes: &Nodes, slot: Slot) -> bool {
-        node_resources_fit::fits(&self.requests, nodes, slot)
-            && node_ports::fits(&self.requests.ports, &nodes.ports[slot])
-    }
-
-    /// Whether a pod of this class fits a node as it is now.
-    pub(crate) fn fits(&self, nodes: &Nodes, slot: Slot) -> bool {
-        self.blocked.is_none()
-            && self.has_room(nodes, slot)
-            && nodes.node[slot].as_ref().is_some_and(|node| self.rejected_by(node).is_none())
-    }
-}
-
-/// The needs of a pod's claims, and the reason why it cannot be tried.
-pub(crate) type Demands = (PodVolumes, Option<Arc<str>>);
-
-/// The requirements of a pod beyond its spec. `volumes` are the needs of its claims, or its reason to wait for them.
-pub(crate) fn demands(pod: &Pod, volumes: Result<PodVolumes, String>) -> Demands {
-    let unsupported = unsupported(pod).map(|field| format!("{field} is not supported yet"));
-    let (volumes, blocked) = match volumes {
-        Ok(volumes) => (volumes, unsupported),
-        Err(reason) => (PodVolumes::default(), unsupported.or(Some(reason))),
-    };
-    (volumes, blocked.map(Arc::from))
-}
-
-/// The field of a pod that demands something that is not built yet.
-fn unsupported(pod: &Pod) -> Option<&'static str> {
-    let affinity = pod.affinity.as_deref();
-    let is_hard = |constraint: &str| constraint == "DoNotSchedule";
-    let has = |required: Option<&Vec<_>>| required.is_some_and(|terms| !terms.is_empty());
-    if affinity.is_some_and(|affinity| has(affinity.pod_affinity.required.as_ref())) {
-        Some("spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution")
-    } else if affinity.is_some_and(|affinity| has(affinity.pod_anti_affinity.required.as_ref())) {
-        Some("spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution")
-    } else if pod.spec.topology_spread_constraints.iter().any(|one| is_hard(&one.when_unsatisfiable)) {
-        Some("spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule")
-    } else if !pod.spec.resource_claims.is_empty() {
-        Some("spec.resourceClaims")
-    } else {
-        None
-    }
-}
-
-/// Per-node plugin results for one class that do not depend on the nodes' pods.
-#[derive(Debug, Default)]
-pub(crate) struct Columns {
-    /// [`Nodes::static_version`] of the last look at all nodes.
-    version: u64,
-    /// Version of the images, and number of nodes, of the last look at them.
-    images: (u64, usize),
-    /// [`Nodes::changed`] by slot, as of the last look at it.
-    checked: Vec<u64>,
-    /// The plugin that rejects a node.
-    pub(crate) rejected_by: Vec<Option<Plugin>>,
-    /// Raw score of TaintToleration.
-    pub(crate) taints: Vec<i32>,
-    /// Raw score of NodeAffinity.
-    pub(crate) affinity: Vec<i32>,
-    /// Score of ImageLocality.
-    pub(crate) image: Vec<i8>,
-    /// Score of VolumeBinding.
-    pub(crate) volumes: Vec<i8>,
-}
-
-impl Columns {
-    /// Looks again at nodes that have changed.
-    pub(crate) fn refresh(&mut self, class: &Class, nodes: &Nodes) {
-        if self.version != nodes.static_version || self.checked.len() != nodes.len() {
-            self.checked.resize(nodes.len(), 0);
-            self.rejected_by.resize(nodes.len(), None);
-            self.taints.resize(nodes.len(), 0);
-            self.affinity.resize(nodes.len(), 0);
-            self.image.resize(nodes.len(), 0);
-            self.volumes.resize(nodes.len(), 0);
-            // Each pod of a DaemonSet names its node, and is a class of its own.
-            let named = class.node_affinity.names.as_ref();
-            let named =
-                named.map(|names| names.iter().filter_map(|name| nodes.slot(name)).collect::<Vec<_>>());
-            for &slot in named.as_deref().unwrap_or(nodes.order()) {
-                if self.checked[slot] != nodes.changed[slot] {
-                    self.check(class, nodes, slot);
-                }
-            }
-            self.version = nodes.static_version;
-        }
-        let images = (nodes.images.version, nodes.order().len());
-        if self.images != images {
-            self.image.fill(0);
-            for (slot, score) in nodes.images.scores(&class.spec, images.1) {
-                self.image[slot] = i8::try_from(score).expect("a score is at most 100");
-            }
-            self.images = images;
-        }
-    }
-
-    fn check(&mut self, class: &Class, nodes: &Nodes, slot: Slot) {
-        let Some(node) = &nodes.node[slot] else { return };
-        let taints = taint_toleration::score(&class.spec.tolerations, &node.spec.taints);
-        self.rejected_by[slot] = class.rejected_by(node);
-        self.taints[slot] = i32::try_from(taints).unwrap_or(i32::MAX);
-        self.affinity[slot] = i32::try_from(class.node_affinity.score(node)).unwrap_or(i32::MAX);
-        self.volumes[slot] = i8::try_from(class.volumes.score(node)).unwrap_or(i8::MAX);
-        self.checked[slot] = nodes.changed[slot];
-    }
-}
-
-/// The addresses of a class's spec and affinity, and its demands.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Key {
-    parts: [usize; 2],
-    demands: Demands,
-}
-
-impl Key {
-    fn of(pod: &Pod, demands: &Demands) -> Key {
-        let spec = Arc::as_ptr(&pod.spec).addr();
-        let affinity = pod.affinity.as_ref().map_or(0, |affinity| Arc::as_ptr(affinity).addr());
-        Key { parts: [spec, affinity], demands: demands.clone() }
+    /// Whether a class may have a second pod. Each pod of a DaemonSet names its node, and is a class of its own.
+    fn is_shared(&self) -> bool {
+        self.nominee().is_none() && self.node_affinity.names.as_ref().is_none_or(|names| names.len() > 1)
     }
 }
 
@@ -205,11 +163,11 @@ impl Key {
 #[derive(Debug, Default)]
 pub(crate) struct Classes {
     entries: Slab<ClassEntry>,
-    ids: HashMap<Key, ClassId>,
+    ids: HashMap<Arc<Demands>, ClassId>,
     /// Those with columns, the last searched for at the end.
     searched: VecDeque<ClassId>,
-    /// Empty columns for blocked classes; never read.
-    none: Columns,
+    /// Those with a fit error.
+    waiting: BTreeSet<ClassId>,
     swept_at: usize,
 }
 
@@ -225,21 +183,23 @@ struct ClassEntry {
 /// The last attempt of a class, which found no node. None has come free since, or this would be gone.
 #[derive(Clone, Debug)]
 pub(crate) struct FitError {
-    /// [`Nodes::version`] at that time.
-    pub(crate) version: u64,
+    /// [`Nodes::version`] at that time; none if the message can change without the nodes.
+    pub(crate) version: Option<u64>,
     /// Message of the condition.
     pub(crate) message: Arc<str>,
+    /// By slot, whether other pods' topology was the reason; empty if it never was.
+    pub(crate) by_topology: Box<[bool]>,
 }
 
 impl Classes {
     /// Adds a pod to its class; [`Self::leave`] removes it.
-    pub(crate) fn join(&mut self, pod: &Pod, demands: Demands) -> ClassId {
-        let key = Key::of(pod, &demands);
-        let id = match self.ids.get(&key) {
+    pub(crate) fn join(&mut self, pod: &Pod, profile: &Arc<Profile>, demands: Demands) -> ClassId {
+        let id = match self.ids.get(&demands) {
             Some(id) => *id,
             None => {
                 self.sweep();
-                let class = Class::new(pod, demands);
+                let class = Class::new(pod, profile, demands);
+                let key = Arc::clone(&class.demands);
                 let id = self.entries.insert(ClassEntry { class, columns: None, fit_error: None, pods: 0 });
                 self.ids.insert(key, id);
                 id
@@ -252,6 +212,9 @@ impl Classes {
     /// Removes a pod from its class.
     pub(crate) fn leave(&mut self, id: ClassId) {
         self.entries[id].pods -= 1;
+        if self.entries[id].pods == 0 {
+            self.set_fit_error(id, None);
+        }
     }
 
     pub(crate) fn get(&self, id: ClassId) -> &Class {
@@ -259,26 +222,38 @@ impl Classes {
     }
 
     /// How the last attempt of a class failed.
-    pub(crate) fn fit_error(&mut self, id: ClassId) -> &mut Option<FitError> {
-        &mut self.entries[id].fit_error
+    pub(crate) fn fit_error(&self, id: ClassId) -> Option<&FitError> {
+        self.entries[id].fit_error.as_ref()
     }
 
-    /// Clears the fit errors of the classes that fit a node now, and returns those classes.
-    pub(crate) fn reopen(&mut self, nodes: &Nodes, slot: Slot) -> Vec<ClassId> {
-        let mut opened = Vec::new();
-        for (id, held) in &mut self.entries {
-            if held.pods > 0 && held.fit_error.is_some() && held.class.fits(nodes, slot) {
-                held.fit_error = None;
-                opened.push(id);
-            }
-        }
+    pub(crate) fn set_fit_error(&mut self, id: ClassId, fit_error: Option<FitError>) {
+        match fit_error {
+            Some(_) => self.waiting.insert(id),
+            None => self.waiting.remove(&id),
+        };
+        self.entries[id].fit_error = fit_error;
+    }
+
+    /// Clears the fit errors that may be out of date, and returns their classes.
+    pub(crate) fn reopen(&mut self, is_outdated: impl Fn(&Class, &FitError) -> bool) -> Vec<ClassId> {
+        let is_opened =
+            |id: &ClassId| self.fit_error(*id).is_some_and(|error| is_outdated(self.get(*id), error));
+        let opened: Vec<ClassId> = self.waiting.iter().copied().filter(is_opened).collect();
+        opened.iter().for_each(|id| self.set_fit_error(*id, None));
         opened
     }
 
-    /// A class with columns as of now.
-    pub(crate) fn searched(&mut self, id: ClassId, nodes: &Nodes) -> (&Class, &Columns) {
-        if self.entries[id].class.blocked.is_some() {
-            return (&self.entries[id].class, &self.none);
+    /// Runs a search with a class and its columns.
+    pub(crate) fn search<T>(
+        &mut self,
+        id: ClassId,
+        nodes: &Nodes,
+        index: &PodIndex,
+        search: impl FnOnce(&Class, &mut Columns) -> T,
+    ) -> T {
+        let class = &self.entries[id].class;
+        if !class.is_shared() || class.blocked().is_some() {
+            return search(class, &mut Columns::new(class, nodes, index));
         }
         if self.searched.back() != Some(&id) {
             self.searched.retain(|held| *held != id);
@@ -290,20 +265,34 @@ impl Classes {
             }
         }
         let ClassEntry { class, columns, .. } = &mut self.entries[id];
-        let columns = columns.get_or_insert_default();
-        columns.refresh(class, nodes);
-        (class, columns)
+        search(class, columns.get_or_insert_with(|| Box::new(Columns::new(class, nodes, index))))
     }
 
-    /// Forgets classes without pods, once there are twice as many classes as after the last time.
+    /// Adds a pod to the counts of all columns, or with the `sign` -1 removes it.
+    pub(crate) fn count(&mut self, slot: Slot, resident: &Resident, sign: i64) {
+        self.for_each_searched(|class, columns| columns.tally.count(class, slot, resident, sign));
+    }
+
+    /// Lets the counts of all columns follow a node that has come, changed or gone.
+    pub(crate) fn move_node(&mut self, nodes: &Nodes, slot: Slot) {
+        self.for_each_searched(|class, columns| columns.tally.move_node(class, nodes, slot));
+    }
+
+    pub(crate) fn for_each_searched(&mut self, mut visit: impl FnMut(&Class, &mut Columns)) {
+        for id in &self.searched {
+            let ClassEntry { class, columns, .. } = &mut self.entries[*id];
+            visit(class, columns.as_mut().expect("a searched class has columns"));
+        }
+    }
+
+    /// Forgets classes without pods or columns, once there are twice as many classes as after the last time.
     fn sweep(&mut self) {
         if self.entries.len() < self.swept_at.max(SWEPT_FROM) {
             return;
         }
-        let Classes { entries: held, ids, searched, swept_at, .. } = self;
-        held.retain(|_, held| held.pods > 0);
+        let Classes { entries: held, ids, swept_at, .. } = self;
+        held.retain(|_, held| held.pods > 0 || held.columns.is_some());
         ids.retain(|_, id| held.contains(*id));
-        searched.retain(|id| held.contains(*id));
         *swept_at = held.len() * 2;
     }
 }

@@ -1,15 +1,19 @@
 //! Decides which pod goes to which node.
 //!
-//! Informer events go in; bindings and reports come out.
+//! Informer events go in; bindings, preemptions and reports come out.
 //!
 //! # Invariants
 //! - Time is given with each call; there is no IO and no randomness.
 //! - A pod takes its share of a node from the decision on, until it is gone or its binding fails.
-//! - A class with a fit error fits no node: whenever a node gets room, the classes that fit it now are retried.
+//! - A class with a fit error fits no node: whenever that may have changed, it is tried again.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler` (`schedule_one.go`, `eventhandlers.go`).
 
+mod assigned;
 mod claims;
+mod nominations;
+mod reports;
+mod retries;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -18,19 +22,25 @@ use std::time::Duration;
 use keelson_client::Event;
 use keelson_client::views::{NamespacedName, Node, Object, Pod, Uid};
 
-use crate::class::{Class, ClassId, Classes, Columns, FitError, demands};
-use crate::framework::{Explanation, Search};
-use crate::nodes::{Nodes, Slot};
+use self::assigned::Assigned;
+use self::nominations::Nomination;
+pub use self::nominations::Preemption;
+pub use self::reports::Report;
+use self::reports::Reported;
+use crate::class::{Class, ClassId, Classes, Demands, FitError};
+use crate::columns::Columns;
+use crate::framework::{Explanation, Failure, Miss, Search};
+use crate::nodes::{Change, Nodes, Slot};
+use crate::plugins::pod_topology_spread::DO_NOT_SCHEDULE;
 use crate::plugins::scheduling_gates::is_gated;
 use crate::prebind::Prebinds;
+use crate::preemption::{Barred, Budgets, Outcome};
+use crate::profile::{Configuration, Profile};
 use crate::queue::Queue;
 use crate::requests::Usage;
+use crate::topology::{PodIndex, Relations, Selectors};
 use crate::volumes::{ClaimBinding, Volumes};
 
-/// Pods with another `schedulerName` are none of ours.
-const SCHEDULER_NAME: &str = "default-scheduler";
-/// An unchanged message is reported again after this time, since Events expire after an hour.
-const REPEATED_AFTER: Duration = Duration::from_secs(30 * 60);
 /// After so many unschedulable pods in a row other tasks get to run, such as the renewal of the leader lease.
 const FAILURES_PER_YIELD: usize = 64;
 
@@ -46,37 +56,19 @@ pub struct Binding {
     pub claims: Vec<ClaimBinding>,
 }
 
-/// Why a pod waits.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// The pod.
-    pub pod: Arc<Pod>,
-    /// Reason of the condition: `Unschedulable` or `SchedulerError`.
-    pub reason: &'static str,
-    /// Message of the condition and of the event.
-    pub message: Arc<str>,
-    /// Whether the message differs from that of the last report.
-    pub is_changed: bool,
-}
-
-/// A pod that takes its share of a node.
+/// The state of a cluster as a scheduler needs it, and the decisions on its pending pods.
 #[derive(Debug)]
-struct Assigned {
-    slot: Slot,
-    usage: Arc<Usage>,
-    /// The claims that it mounts.
-    claims: Box<[NamespacedName]>,
-    /// Its binding is on the way.
-    is_assumed: bool,
-}
-
-#[derive(Debug, Default)]
 pub struct Core {
-    /// `percentageOfNodesToScore`.
-    percentage: usize,
-    /// Where the next search begins.
+    /// At least one.
+    profiles: Vec<Arc<Profile>>,
+    /// The place at which the next search for a node begins.
     start: usize,
+    /// The same for victims.
+    preemption_offset: usize,
     nodes: Nodes,
+    index: PodIndex,
+    selectors: Selectors,
+    budgets: Budgets,
     classes: Classes,
     queue: Queue,
     volumes: Volumes,
@@ -91,46 +83,82 @@ pub struct Core {
     prebinds: Prebinds,
     /// Pods whose claims have been bound for their nodes.
     prebound: VecDeque<Binding>,
+    nominations: HashMap<Uid, Nomination>,
+    preemptions: VecDeque<Preemption>,
     /// Pods with something to report.
     reports: VecDeque<Uid>,
     reported: HashMap<Uid, Reported>,
 }
 
-/// The last report about a pending pod.
-#[derive(Debug)]
-struct Reported {
-    reason: &'static str,
-    message: Arc<str>,
-    at: Duration,
-    is_changed: bool,
-    is_pending: bool,
-    /// The write conflicted, since the cached pod is stale.
-    is_stale: bool,
+impl Default for Core {
+    fn default() -> Core {
+        Core::configured(&Configuration::default())
+    }
 }
 
 impl Core {
-    /// A scheduler of an empty cluster. `percentage_of_nodes_to_score` ends a search when so many nodes are feasible; 100 looks
-    /// at all nodes, 0 adapts the percentage to their number.
+    /// A scheduler of an empty cluster, with the default profile. `percentage_of_nodes_to_score` ends a search when so many nodes
+    /// are feasible; 100 looks at all nodes, 0 adapts the percentage to their number.
     pub fn new(percentage_of_nodes_to_score: usize) -> Core {
-        Core { percentage: percentage_of_nodes_to_score, ..Core::default() }
+        let profiles = vec![Profile { percentage_of_nodes_to_score, ..Profile::default() }];
+        Core::configured(&Configuration { profiles, ..Configuration::default() })
     }
 
-    /// Takes an event of the resources that the scheduler watches: pods, nodes, and those of storage.
+    /// A scheduler of an empty cluster.
+    ///
+    /// # Panics
+    /// Without a profile.
+    pub fn configured(configuration: &Configuration) -> Core {
+        assert!(!configuration.profiles.is_empty(), "a configuration has a profile");
+        Core {
+            profiles: configuration.profiles.iter().cloned().map(Arc::new).collect(),
+            start: 0,
+            preemption_offset: 0,
+            nodes: Nodes::default(),
+            index: PodIndex::default(),
+            selectors: Selectors::default(),
+            budgets: Budgets::default(),
+            classes: Classes::default(),
+            queue: Queue::new(configuration),
+            volumes: Volumes::default(),
+            assigned: HashMap::new(),
+            usages: HashSet::new(),
+            usages_swept_at: 0,
+            claimants: BTreeMap::new(),
+            has_more_storage: false,
+            prebinds: Prebinds::default(),
+            prebound: VecDeque::new(),
+            nominations: HashMap::new(),
+            preemptions: VecDeque::new(),
+            reports: VecDeque::new(),
+            reported: HashMap::new(),
+        }
+    }
+
+    /// Takes an event of the resources that the scheduler watches.
     pub fn on_event(&mut self, event: &Event, now: Duration) {
-        match event {
-            Event::Applied { new: Object::Pod(pod), .. } => self.apply_pod(pod, now),
-            Event::Applied { new: Object::Node(node), .. } => self.apply_node(node, now),
-            Event::Deleted(Object::Pod(pod)) => self.delete_pod(&pod.metadata.uid, now),
-            Event::Deleted(Object::Node(node)) => {
-                self.nodes.delete(&node.metadata.name);
-                self.prebinds
-                    .on_node(&node.metadata.name)
-                    .iter()
-                    .for_each(|pod| self.check_prebind(pod, now));
+        let (object, is_present) = match event {
+            Event::Applied { new, .. } => (new, true),
+            Event::Deleted(old) => (old, false),
+            Event::Synced => return,
+        };
+        match object {
+            Object::Pod(pod) => {
+                self.apply_storage(object, is_present, now);
+                match is_present {
+                    true => self.apply_pod(pod, now),
+                    false => self.delete_pod(&pod.metadata.uid, now),
+                }
             }
-            Event::Applied { new: object, .. } => self.apply_storage(object, true, now),
-            Event::Deleted(object) => self.apply_storage(object, false, now),
-            Event::Synced => {}
+            Object::Node(node) if is_present => self.apply_node(node, now),
+            Object::Node(node) => self.delete_node(&node.metadata.name, now),
+            Object::PodDisruptionBudget(budget) => self.budgets.on_event(budget, is_present),
+            Object::Namespace(_)
+            | Object::Service(_)
+            | Object::ReplicationController(_)
+            | Object::ReplicaSet(_)
+            | Object::StatefulSet(_) => self.apply_selector(object, is_present, now),
+            _ => self.apply_storage(object, is_present, now),
         }
     }
 
@@ -144,19 +172,18 @@ impl Core {
             let uid = self.queue.pop(now)?;
             let (pod, class) = self.refresh_class(&uid, now);
             debug_assert!(!pod.metadata.is_deleting(), "a terminating pod is not queued");
-            match self.decide(&pod, class) {
+            match self.decide(&pod, class, now) {
                 Ok(slot) => {
-                    let usage = self.usage(&pod);
-                    self.nodes.add_pod(&Arc::clone(&self.nodes.name[slot]), &usage);
-                    let assumed =
-                        Assigned { slot, usage, claims: pod.claim_keys().collect(), is_assumed: true };
-                    self.volumes.add_user(&assumed.claims);
-                    assert!(self.assigned.insert(uid, assumed).is_none(), "a pod has one node");
+                    assert!(!self.assigned.contains_key(&uid), "a pod has one node");
+                    self.assign(&pod, &Arc::clone(&self.nodes.name[slot]), true, now);
+                    self.nominate(&pod, None, now);
                     self.relay(class, now);
                     return Some(self.with_claims(pod, class, slot));
                 }
                 Err(message) => {
-                    self.queue.add_unschedulable(&uid, now);
+                    if !self.is_preempting(&uid) {
+                        self.queue.add_unschedulable(&uid, now);
+                    }
                     self.queue_report(uid, "Unschedulable", message, now);
                 }
             }
@@ -181,59 +208,13 @@ impl Core {
             self.unassign(pod, now);
         }
         let Some(queued) = self.queue.get(pod).map(|queued| Arc::clone(&queued.pod)) else { return };
+        self.nominate(&queued, None, now);
         // A change of class afterwards would end its back-off.
         self.refresh_class(pod, now);
         self.queue.failed(pod, now);
         self.queue_report(pod.clone(), "SchedulerError", message.into(), now);
         // It may have changed while it was in flight.
         self.apply_pod(&queued, now);
-    }
-
-    /// The next report to write.
-    pub fn next_report(&mut self) -> Option<Report> {
-        while let Some(uid) = self.reports.pop_front() {
-            let (Some(reported), Some(queued)) = (self.reported.get_mut(&uid), self.queue.get(&uid)) else {
-                continue;
-            };
-            // It has found a node since.
-            if self.assigned.contains_key(&uid) {
-                self.reported.remove(&uid);
-                continue;
-            }
-            reported.is_pending = false;
-            return Some(Report {
-                pod: Arc::clone(&queued.pod),
-                reason: reported.reason,
-                message: Arc::clone(&reported.message),
-                is_changed: std::mem::take(&mut reported.is_changed),
-            });
-        }
-        None
-    }
-
-    /// A report was not written. The next attempt of the pod makes another.
-    pub fn not_reported(&mut self, pod: &Uid) {
-        self.reported.remove(pod);
-    }
-
-    /// A report conflicted at this resource version. It is repeated once the cache has a newer one.
-    pub fn mark_stale(&mut self, pod: &Uid, version: u64) {
-        let (Some(reported), Some(queued)) = (self.reported.get_mut(pod), self.queue.get(pod)) else {
-            return;
-        };
-        (reported.is_changed, reported.is_stale) = (true, true);
-        if queued.pod.metadata.resource_version != version {
-            self.report_again(pod);
-        }
-    }
-
-    fn report_again(&mut self, pod: &Uid) {
-        if let Some(reported) = self.reported.get_mut(pod).filter(|reported| reported.is_stale) {
-            reported.is_stale = false;
-            if !std::mem::replace(&mut reported.is_pending, true) {
-                self.reports.push_back(pod.clone());
-            }
-        }
     }
 
     /// When [`Self::next_binding`] has something to do next, if no event comes before.
@@ -245,46 +226,98 @@ impl Core {
         self.queue.next_wakeup().into_iter().chain(deadline).min()
     }
 
-    /// How a pod would be decided on now. Nothing changes.
+    /// How a pod would be decided on now; by the first profile if none has its `schedulerName`. Nothing changes.
     pub fn explain(&self, pod: &Pod) -> Explanation {
-        let class = Class::new(pod, demands(pod, self.volumes.of_pod(pod)));
-        let mut columns = Columns::default();
-        columns.refresh(&class, &self.nodes);
-        let search =
-            Search { nodes: &self.nodes, class: &class, columns: &columns, percentage: self.percentage };
-        search.explain(self.start, pod.status.nominated_node_name.as_deref())
+        self.inspect(pod, |search, columns| search.explain(columns, self.start))
     }
 
-    fn decide(&mut self, pod: &Pod, class: ClassId) -> Result<Slot, Arc<str>> {
-        let version = self.nodes.version();
-        let nominated = pod.status.nominated_node_name.as_deref();
-        if let Some(fit_error) = self.classes.fit_error(class)
-            && fit_error.version == version
+    /// Every check that a pod fails on each node, or the reason that holds for all nodes. Nothing changes.
+    pub(crate) fn misses(&self, pod: &Pod) -> Result<Vec<(Arc<Node>, Vec<Miss>)>, String> {
+        self.inspect(pod, |search, columns| search.misses(columns))
+    }
+
+    /// A pod that waits for a node.
+    pub fn pending(&self, pod: &Uid) -> Option<&Arc<Pod>> {
+        self.queue.get(pod).map(|queued| &queued.pod)
+    }
+
+    /// A number that is equal for pending pods that are alike. It may be given again once they are gone.
+    pub fn class_of(&self, pod: &Uid) -> Option<usize> {
+        self.queue.get(pod).map(|queued| queued.class)
+    }
+
+    fn inspect<T>(&self, pod: &Pod, look: impl FnOnce(&Search<'_>, &mut Columns) -> T) -> T {
+        let profile = self.profile(pod).unwrap_or(&self.profiles[0]);
+        let class = Class::new(pod, profile, self.demands(pod, profile));
+        let Core { nodes, volumes, budgets, .. } = self;
+        let preemptor = &self.preemptor(pod, None);
+        let search = Search { nodes, volumes, budgets, class: &class, pod: &pod.metadata.uid, preemptor };
+        look(&search, &mut Columns::new(&class, nodes, &self.index))
+    }
+
+    /// The node for a pod in flight, or the message of its condition. Without a node, it may have become a preemptor.
+    fn decide(&mut self, pod: &Arc<Pod>, id: ClassId, now: Duration) -> Result<Slot, Arc<str>> {
+        if let Some(fit_error) = self.classes.fit_error(id)
+            && fit_error.version == Some(self.nodes.version())
         {
             return Err(Arc::clone(&fit_error.message));
         }
-        let (found, columns) = self.classes.searched(class, &self.nodes);
-        let search = Search { nodes: &self.nodes, class: found, columns, percentage: self.percentage };
-        let decision = search.run(&mut self.start, nominated).map_err(Arc::<str>::from);
-        *self.classes.fit_error(class) =
-            decision.as_ref().err().map(|message| FitError { version, message: Arc::clone(message) });
-        decision
+        self.classes.set_fit_error(id, None);
+        let preemptor = &self.preemptor(pod, Some(now));
+        let Core { nodes, volumes, budgets, start, .. } = self;
+        let decision = self.classes.search(id, nodes, &self.index, |class, columns| {
+            Search { nodes, volumes, budgets, class, pod: &pod.metadata.uid, preemptor }.run(columns, start)
+        });
+        let Failure { message, by_topology, preemption } = match decision {
+            Ok(slot) => return Ok(slot),
+            Err(failure) => failure,
+        };
+        let message = Arc::<str>::from(message);
+        // A bar ends with time.
+        let version = (preemptor.barred == Barred::None).then(|| self.nodes.version());
+        let fit_error = FitError { version, message: Arc::clone(&message), by_topology };
+        match preemption {
+            Outcome::Found { candidates, chosen } => {
+                self.preemption_offset = self.preemption_offset.wrapping_add(candidates.len());
+                self.preempt(Arc::clone(pod), candidates[chosen].victims(&self.nodes), fit_error, now);
+            }
+            Outcome::NoCandidate => {
+                self.nominate(pod, None, now);
+                self.classes.set_fit_error(id, Some(fit_error));
+            }
+            Outcome::NotEligible => self.classes.set_fit_error(id, Some(fit_error)),
+        }
+        Err(message)
     }
 
-    fn queue_report(&mut self, pod: Uid, reason: &'static str, message: Arc<str>, now: Duration) {
-        let known = self.reported.get(&pod);
-        let is_same = known.is_some_and(|known| known.message == message && known.reason == reason);
-        if known.is_some_and(|known| is_same && now < known.at + REPEATED_AFTER) {
-            return;
+    /// The profile of a pod, if it is one of ours.
+    fn profile(&self, pod: &Pod) -> Option<&Arc<Profile>> {
+        self.profiles.iter().find(|profile| profile.scheduler_name == pod.spec.scheduler_name)
+    }
+
+    fn demands(&self, pod: &Pod, profile: &Profile) -> Demands {
+        let relations = Relations::of(pod, profile, &self.selectors, &self.index);
+        let is_nominee = self.nominations.contains_key(&pod.metadata.uid);
+        Demands::new(pod, self.volumes.needs(pod, profile), relations, is_nominee)
+    }
+
+    /// Adds one of our pods to the class that it has now.
+    fn join(&mut self, pod: &Pod) -> ClassId {
+        let profile = Arc::clone(self.profile(pod).expect("a queued pod has a profile"));
+        let demands = self.demands(pod, &profile);
+        self.classes.join(pod, &profile, demands)
+    }
+
+    /// Puts a pod in flight into the class that claims, selectors and other pods' terms give it now.
+    fn refresh_class(&mut self, uid: &Uid, now: Duration) -> (Arc<Pod>, ClassId) {
+        let pod = Arc::clone(&self.queue.get(uid).expect("a pod in flight is in the queue").pod);
+        let class = self.join(&pod);
+        let previous = self.queue.set_class(uid, class);
+        self.classes.leave(previous);
+        if previous != class {
+            self.relay(previous, now);
         }
-        let is_pending = known.is_some_and(|known| known.is_pending);
-        // An unreported change stays a change.
-        let is_changed = !is_same || known.is_some_and(|known| known.is_changed);
-        if !is_pending {
-            self.reports.push_back(pod.clone());
-        }
-        let new = Reported { reason, message, at: now, is_changed, is_pending: true, is_stale: false };
-        self.reported.insert(pod, new);
+        (pod, class)
     }
 
     fn apply_pod(&mut self, pod: &Arc<Pod>, now: Duration) {
@@ -292,13 +325,14 @@ impl Core {
         match &pod.node_name {
             _ if pod.is_terminal() => self.delete_pod(uid, now),
             Some(node) => {
-                self.assign(pod, node, now);
+                self.assign(pod, node, false, now);
                 self.dequeue(uid, now);
             }
             None if self.assigned.contains_key(uid) => self.queue.update(Arc::clone(pod)),
-            None if pod.metadata.is_deleting() || is_gated(&pod.spec) => self.dequeue(uid, now),
-            None if *pod.spec.scheduler_name == *SCHEDULER_NAME => self.enqueue(pod, now),
-            None => {}
+            None => match self.profile(pod).map(|profile| profile.honors_gates && is_gated(&pod.spec)) {
+                Some(false) if !pod.metadata.is_deleting() => self.enqueue(pod, now),
+                _ => self.dequeue(uid, now),
+            },
         }
     }
 
@@ -308,12 +342,37 @@ impl Core {
     }
 
     fn apply_node(&mut self, node: &Arc<Node>, now: Duration) {
-        let is_first = self.nodes.order().is_empty();
-        if let Some(slot) = self.nodes.apply(node) {
-            self.reopen(slot, now);
+        let is_first = self.nodes.is_empty();
+        let Some((slot, change)) = self.nodes.apply(node) else { return };
+        if change == Change::Static {
+            self.classes.move_node(&self.nodes, slot);
         }
+        self.retry_after_node(slot, change == Change::Static, now);
         // The message that there are no nodes is out of date.
         if is_first {
+            self.queue.wake_all(now);
+        }
+    }
+
+    fn delete_node(&mut self, name: &Arc<str>, now: Duration) {
+        if let Some(slot) = self.nodes.delete(name) {
+            self.classes.move_node(&self.nodes, slot);
+            self.retry_after_node(slot, true, now);
+        }
+        self.prebinds.on_node(name).iter().for_each(|pod| self.check_prebind(pod, now));
+    }
+
+    /// Takes a namespace, a Service or an owner of pods. A pod whose rules change with it finds its new class when it is tried.
+    fn apply_selector(&mut self, object: &Object, is_present: bool, now: Duration) {
+        if !self.selectors.on_event(object, is_present) {
+            return;
+        }
+        let mut defaults =
+            self.profiles.iter().flat_map(|profile| profile.default_constraints.iter().flatten());
+        if matches!(object, Object::Namespace(_)) {
+            self.reopen(now, |class, _, _| !class.relations().hard.is_empty());
+        } else if defaults.any(|constraint| *constraint.when_unsatisfiable == *DO_NOT_SCHEDULE) {
+            // The pods of one class may differ in the labels that the selector reads.
             self.queue.wake_all(now);
         }
     }
@@ -321,22 +380,35 @@ impl Core {
     /// Adds a pending pod, or takes it as it is now. One whose demands have changed is tried again.
     fn enqueue(&mut self, pod: &Arc<Pod>, now: Duration) {
         let uid = &pod.metadata.uid;
-        let class = self.classes.join(pod, demands(pod, self.volumes.of_pod(pod)));
-        if self.queue.get(uid).is_some_and(|queued| queued.class == class) {
+        self.observe_nomination(pod, now);
+        if self.is_preempting(uid) {
+            return self.queue.update(Arc::clone(pod));
+        }
+        let class = self.join(pod);
+        if self.class_of(uid) == Some(class) {
             self.classes.leave(class);
             self.queue.update(Arc::clone(pod));
-            self.report_again(uid);
-            return;
+        } else {
+            self.leave_queue(uid, now);
+            for claim in pod.claim_keys() {
+                self.claimants.entry(claim).or_default().insert(uid.clone());
+            }
+            self.queue.add(Arc::clone(pod), class, now);
         }
-        self.dequeue(uid, now);
-        for claim in pod.claim_keys() {
-            self.claimants.entry(claim).or_default().insert(uid.clone());
-        }
-        self.queue.add(Arc::clone(pod), class, now);
+        self.report_again(uid);
     }
 
+    /// Forgets a pod that no longer waits for a node.
     fn dequeue(&mut self, uid: &Uid, now: Duration) {
-        let Some(queued) = self.queue.remove(uid) else { return };
+        if self.leave_queue(uid, now) {
+            self.forget_nomination(uid, now);
+            self.reported.remove(uid);
+        }
+    }
+
+    /// Removes a pod from the queue and its class; returns whether it was there.
+    fn leave_queue(&mut self, uid: &Uid, now: Duration) -> bool {
+        let Some(queued) = self.queue.remove(uid) else { return false };
         for claim in queued.pod.claim_keys() {
             if let Some(claimants) = self.claimants.get_mut(&claim) {
                 claimants.remove(uid);
@@ -346,65 +418,9 @@ impl Core {
             }
         }
         self.end_prebind(uid, now);
-        self.reported.remove(uid);
         self.classes.leave(queued.class);
         self.relay(queued.class, now);
-    }
-
-    /// Gives a pod its share of a node, and takes back what it had.
-    fn assign(&mut self, pod: &Arc<Pod>, node: &Arc<str>, now: Duration) {
-        let uid = &pod.metadata.uid;
-        let usage = self.usage(pod);
-        if let Some(held) = self.assigned.get_mut(uid)
-            && self.nodes.name[held.slot] == *node
-            && held.usage == usage
-        {
-            held.is_assumed = false;
-            return;
-        }
-        // The new share goes first: the node keeps its slot.
-        let slot = self.nodes.add_pod(node, &usage);
-        let new = Assigned { slot, usage, claims: pod.claim_keys().collect(), is_assumed: false };
-        self.volumes.add_user(&new.claims);
-        if let Some(old) = self.assigned.insert(uid.clone(), new) {
-            self.release(old, uid, now);
-        }
-    }
-
-    fn unassign(&mut self, uid: &Uid, now: Duration) {
-        if let Some(old) = self.assigned.remove(uid) {
-            self.release(old, uid, now);
-        }
-    }
-
-    /// Gives other pods the share and the claims that a pod had.
-    fn release(&mut self, Assigned { slot, usage, claims, .. }: Assigned, pod: &Uid, now: Duration) {
-        self.nodes.remove_pod(slot, &usage);
-        self.reopen(slot, now);
-        self.volumes.remove_user(&claims);
-        claims.iter().for_each(|claim| self.retry_claimants(claim, Some(pod), now));
-    }
-
-    /// The usage of a pod, shared with equal ones.
-    fn usage(&mut self, pod: &Pod) -> Arc<Usage> {
-        let usage = Usage::of(pod);
-        if let Some(known) = self.usages.get(&usage) {
-            return Arc::clone(known);
-        }
-        if self.usages.len() >= self.usages_swept_at {
-            self.usages.retain(|known| Arc::strong_count(known) > 1);
-            self.usages_swept_at = (self.usages.len() * 2).max(1024);
-        }
-        let new = Arc::new(usage);
-        self.usages.insert(Arc::clone(&new));
-        new
-    }
-
-    /// Has classes tried again that fit a node now.
-    fn reopen(&mut self, slot: Slot, now: Duration) {
-        for class in self.classes.reopen(&self.nodes, slot) {
-            self.queue.wake(class, now);
-        }
+        true
     }
 
     /// Keeps one pod of a class due while the class may fit a node: its pods are tried one after the other, and the first failure

@@ -1,6 +1,6 @@
 //! Finds nodes for pods, as kube-scheduler does.
 //!
-//! - [`Core`] decides: events go in, bindings and reports come out. It is pure: time is given to it, and it needs no randomness.
+//! - [`Core`] decides: events go in, bindings, preemptions and reports come out. It is pure: time is given to it, and it needs no randomness.
 //! - [`Scheduler`] watches the API, writes the bindings, and reports why a pod is pending.
 //!
 //! # Invariants
@@ -8,7 +8,7 @@
 //!   (`controlplane/scheduler/tests/upstream`).
 //! - A pod that requires an unsupported feature stays pending, and its condition names the feature.
 //!
-//! **Absent on purpose:** profiles, extenders, preemption, limits and zone labels of volumes.
+//! **Absent on purpose:** extenders, plugins outside upstream's tree, dynamic resource allocation.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler`.
 
@@ -16,6 +16,7 @@
 #![allow(dead_code)]
 
 mod class;
+mod columns;
 pub mod config;
 mod core;
 mod events;
@@ -24,19 +25,21 @@ mod node_tree;
 mod nodes;
 mod plugins;
 mod prebind;
+mod preemption;
 mod profile;
 mod queue;
 mod requests;
 mod scheduler;
+mod topology;
 mod volumes;
 pub mod why;
 
-pub use crate::core::{Binding, Core, Report};
-pub use framework::{Explanation, NodeExplanation, Verdict};
+pub use crate::core::{Binding, Core, Preemption, Report};
+pub use framework::{Explanation, NodeExplanation, Verdict, Victims};
 pub use plugins::Plugin;
 pub use profile::{
-    Configuration, DefaultPreemptionArgs, InterPodAffinityArgs, NodeResourcesFitArgs, Profile, ScoringStrategy,
-    Shape, VolumeBindingArgs,
+    Configuration, DefaultPreemptionArgs, InterPodAffinityArgs, NodeResourcesFitArgs, Profile,
+    ScoringStrategy, Shape, VolumeBindingArgs,
 };
 pub use scheduler::*;
 pub use volumes::ClaimBinding;

@@ -52,6 +52,10 @@ impl NodeTree {
         is_moved
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.zones.is_empty()
+    }
+
     /// All nodes: the first of each zone, then the second of each, and so on.
     pub(crate) fn list(&self) -> Vec<Slot> {
         let longest = self.zones.iter().map(|(_, slots)| slots.len()).max().unwrap_or_default();

@@ -1,23 +1,57 @@
 //! The node cache, in columns: a vector for each property, with a slot for each node.
 //!
 //! # Invariants
-//! - A node keeps its slot as long as it exists or has pods.
+//! - A node keeps its slot as long as it exists or has pods or nominees.
 //! - Its sums are those of its pods. Amounts wrap as in Go, so a pod that is removed leaves no trace.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/backend/cache`, `framework.NodeInfo`.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use keelson_client::views::Node;
+use keelson_client::views::{Node, Pod, Uid};
 
 use crate::node_tree::NodeTree;
 use crate::plugins::image_locality::Images;
 use crate::plugins::node_ports::HostPort;
-use crate::requests::{Resource, Usage};
+use crate::requests::{Resource, ResourceName, Usage};
+use crate::topology::{Domains, TermId};
 
 /// The index of a node in every column.
 pub(crate) type Slot = usize;
+
+/// A pod on a node, or nominated for it.
+#[derive(Clone, Debug)]
+pub(crate) struct Resident {
+    pub(crate) pod: Arc<Pod>,
+    pub(crate) usage: Arc<Usage>,
+    /// The affinity terms that it holds.
+    pub(crate) terms: Box<[TermId]>,
+}
+
+impl Resident {
+    /// Takes a newer state of the pod if it is the same to all sums and counts; returns whether it is.
+    pub(crate) fn follow(&mut self, new: &Arc<Pod>) -> bool {
+        let old = &self.pod;
+        let is_same = old.metadata.labels == new.metadata.labels
+            && old.metadata.is_deleting() == new.metadata.is_deleting()
+            && old.affinity == new.affinity
+            && (Usage::has_same_inputs(old, new) || *self.usage == Usage::of(new));
+        if is_same {
+            self.pod = Arc::clone(new);
+        }
+        is_same
+    }
+}
+
+/// The part of a node that has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// Its resources or images.
+    Room,
+    /// Its labels, taints, features or cordon, or it is new.
+    Static,
+}
 
 /// Amounts of each node.
 #[derive(Debug, Default)]
@@ -62,9 +96,17 @@ impl Amounts {
         held.retain(|(_, amount)| *amount != 0);
     }
 
-    /// The amount of a scalar resource.
-    pub(crate) fn scalar(&self, slot: Slot, name: &str) -> i64 {
-        self.scalars[slot].iter().find(|(held, _)| **held == *name).map_or(0, |(_, amount)| *amount)
+    /// The amount of one resource.
+    #[inline]
+    pub(crate) fn get(&self, slot: Slot, name: &ResourceName) -> i64 {
+        match name {
+            ResourceName::Cpu => self.cpu[slot],
+            ResourceName::Memory => self.memory[slot],
+            ResourceName::EphemeralStorage => self.ephemeral_storage[slot],
+            ResourceName::Scalar(name) => {
+                self.scalars[slot].iter().find(|(held, _)| held == name).map_or(0, |(_, amount)| *amount)
+            }
+        }
     }
 }
 
@@ -77,13 +119,14 @@ pub(crate) struct Nodes {
     slots: HashMap<Arc<str>, Slot>,
     free: Vec<Slot>,
     tree: NodeTree,
-    order: Vec<Slot>,
+    /// Made when it is needed, since thousands of nodes come at once.
+    order: OnceLock<Vec<Slot>>,
     /// Grows with every change.
     version: u64,
-    /// [`Self::version`] as of the last change of a node's spec, labels or name.
-    pub(crate) static_version: u64,
-    /// The same by node.
+    /// [`Self::version`] as of a node's last [`Change::Static`].
     pub(crate) changed: Vec<u64>,
+    /// The same for any change of the node, its pods or its nominees.
+    pub(crate) touched: Vec<u64>,
     /// Names; empty for a free slot.
     pub(crate) name: Vec<Arc<str>>,
     /// None for a node whose pods were observed before it, or outlive it.
@@ -98,14 +141,18 @@ pub(crate) struct Nodes {
     pub(crate) non_zero_cpu: Vec<i64>,
     /// Reserved memory, with defaults for pods without requests.
     pub(crate) non_zero_memory: Vec<i64>,
-    /// Number of pods.
-    pub(crate) pods: Vec<i64>,
+    /// The pods, bound or assumed.
+    pub(crate) residents: Vec<Vec<Resident>>,
+    /// The pending pods that are nominated for it; they are in no sum.
+    pub(crate) nominees: Vec<Vec<Resident>>,
     /// Host ports of pods.
     pub(crate) ports: Vec<Vec<HostPort>>,
     /// Number of pods by priority.
     priorities: Vec<Vec<(i32, u32)>>,
     /// Images by name.
     pub(crate) images: Images,
+    /// The values of labels.
+    pub(crate) domains: Domains,
 }
 
 impl Nodes {
@@ -116,7 +163,7 @@ impl Nodes {
 
     /// Nodes in the order of the search.
     pub(crate) fn order(&self) -> &[Slot] {
-        &self.order
+        self.order.get_or_init(|| self.tree.list())
     }
 
     /// Number of slots, free ones included.
@@ -129,13 +176,40 @@ impl Nodes {
         self.slots.get(name).copied()
     }
 
+    /// The same, if the node exists.
+    pub(crate) fn existing(&self, name: &str) -> Option<Slot> {
+        self.slot(name).filter(|slot| self.node[*slot].is_some())
+    }
+
+    /// Whether no node exists.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tree.is_empty()
+    }
+
+    /// The amount of a resource that is not requested yet.
+    #[inline]
+    pub(crate) fn free(&self, slot: Slot, name: &ResourceName) -> i64 {
+        self.allocatable.get(slot, name).wrapping_sub(self.requested.get(slot, name))
+    }
+
+    /// The number of pods that a node still takes.
+    pub(crate) fn free_pods(&self, slot: Slot) -> i64 {
+        self.pods_max[slot].saturating_sub(self.residents[slot].len() as i64)
+    }
+
+    /// The pods of a node.
+    pub(crate) fn pods(&self, slot: Slot) -> impl Iterator<Item = &Pod> + Clone {
+        self.residents[slot].iter().map(|resident| &*resident.pod)
+    }
+
     /// Takes a node as it is now. Returns its slot if something that the scheduler looks at has changed.
-    pub(crate) fn apply(&mut self, node: &Arc<Node>) -> Option<Slot> {
+    pub(crate) fn apply(&mut self, node: &Arc<Node>) -> Option<(Slot, Change)> {
         let slot = self.slot_or_new(&node.metadata.name);
         let old = self.node[slot].replace(Arc::clone(node));
         let is_static = |old: &Node| {
             old.spec.unschedulable == node.spec.unschedulable
                 && old.spec.taints == node.spec.taints
+                && old.status.declared_features == node.status.declared_features
                 && old.metadata.labels == node.metadata.labels
         };
         let is_same = old.as_deref().is_some_and(is_static);
@@ -152,7 +226,7 @@ impl Nodes {
             }
         };
         if is_moved {
-            self.order = self.tree.list();
+            self.order.take();
         }
         if !has_same_images {
             self.images.remove(slot, old.as_deref());
@@ -160,28 +234,44 @@ impl Nodes {
         }
         self.allocatable.set(slot, &Resource::of(node.status.allocatable.iter()));
         self.pods_max[slot] = node.status.allocatable.get("pods").unwrap_or_default();
-        self.version += 1;
-        if !is_same {
-            (self.static_version, self.changed[slot]) = (self.version, self.version);
+        self.touch(slot);
+        if is_same {
+            return Some((slot, Change::Room));
         }
+        // The new labels go first: a value that stays keeps its number.
+        self.domains.add(slot, &node.metadata.labels);
+        old.iter().for_each(|old| self.domains.remove(&old.metadata.labels));
+        self.changed[slot] = self.version;
+        Some((slot, Change::Static))
+    }
+
+    /// Has a node looked at again, since something outside it has changed that the filters read.
+    pub(crate) fn invalidate(&mut self, slot: Slot) {
+        self.touch(slot);
+        self.changed[slot] = self.version;
+    }
+
+    /// The same for all nodes.
+    pub(crate) fn invalidate_all(&mut self) {
+        (0..self.len()).for_each(|slot| self.invalidate(slot));
+    }
+
+    /// Removes a node, and returns its slot. Its pods keep that until they are gone, too.
+    pub(crate) fn delete(&mut self, name: &str) -> Option<Slot> {
+        let slot = self.slot(name)?;
+        let node = self.node[slot].take()?;
+        self.tree.remove(slot, &node);
+        self.order.take();
+        self.images.remove(slot, Some(&node));
+        self.domains.remove(&node.metadata.labels);
+        self.touch(slot);
+        self.free_if_unused(slot);
         Some(slot)
     }
 
-    /// Removes a node. Its pods keep the slot until they are gone, too.
-    pub(crate) fn delete(&mut self, name: &str) {
-        let Some(slot) = self.slot(name) else { return };
-        let Some(node) = self.node[slot].take() else { return };
-        self.tree.remove(slot, &node);
-        self.order = self.tree.list();
-        self.images.remove(slot, Some(&node));
-        self.version += 1;
-        (self.static_version, self.changed[slot]) = (self.version, self.version);
-        self.free_if_unused(slot);
-    }
-
-    /// Adds a pod to a node, which may be unknown yet. Returns the slot.
-    pub(crate) fn add_pod(&mut self, node: &Arc<str>, usage: &Usage) -> Slot {
-        let slot = self.slot_or_new(node);
+    /// Adds a pod to a node, which may be unknown yet. Returns the slot, and the pod's place among its residents.
+    pub(crate) fn add_pod(&mut self, node: &Arc<str>, resident: Resident) -> (Slot, usize) {
+        let (slot, usage) = (self.slot_or_new(node), &resident.usage);
         self.count(slot, usage, 1);
         self.ports[slot].extend_from_slice(&usage.ports);
         let priorities = &mut self.priorities[slot];
@@ -189,11 +279,14 @@ impl Nodes {
             Some((_, count)) => *count += 1,
             None => priorities.push((usage.priority, 1)),
         }
-        slot
+        self.residents[slot].push(resident);
+        (slot, self.residents[slot].len() - 1)
     }
 
-    /// Removes a pod that [`Self::add_pod`] added with the same usage.
-    pub(crate) fn remove_pod(&mut self, slot: Slot, usage: &Usage) {
+    /// Removes the pod at a place, which the node's last pod takes.
+    pub(crate) fn remove_pod(&mut self, slot: Slot, place: usize) -> Resident {
+        let resident = self.residents[slot].swap_remove(place);
+        let usage = &resident.usage;
         self.count(slot, usage, -1);
         for port in &usage.ports {
             let held = &mut self.ports[slot];
@@ -208,6 +301,35 @@ impl Nodes {
             priorities.swap_remove(at);
         }
         self.free_if_unused(slot);
+        resident
+    }
+
+    /// Nominates a node, which may be unknown, for a pod. Returns the slot.
+    pub(crate) fn add_nominee(&mut self, node: &Arc<str>, nominee: Resident) -> Slot {
+        let slot = self.slot_or_new(node);
+        self.nominees[slot].push(nominee);
+        self.touch(slot);
+        slot
+    }
+
+    pub(crate) fn nominee(&mut self, slot: Slot, pod: &Uid) -> &mut Resident {
+        let found = self.nominees[slot].iter_mut().find(|nominee| nominee.pod.metadata.uid == *pod);
+        found.expect("a nominated pod is among the nominees of its node")
+    }
+
+    /// The reverse of [`Self::add_nominee`].
+    pub(crate) fn remove_nominee(&mut self, slot: Slot, pod: &Uid) -> Resident {
+        let place = self.nominees[slot].iter().position(|nominee| nominee.pod.metadata.uid == *pod);
+        let nominee =
+            self.nominees[slot].remove(place.expect("a nominated pod is among the nominees of its node"));
+        self.touch(slot);
+        self.free_if_unused(slot);
+        nominee
+    }
+
+    /// The pods of a node that are of lower priority.
+    pub(crate) fn below(&self, slot: Slot, priority: i32) -> impl Iterator<Item = &Resident> {
+        self.residents[slot].iter().filter(move |resident| resident.usage.priority < priority)
     }
 
     /// Whether a node has a pod of lower priority.
@@ -220,9 +342,12 @@ impl Nodes {
         let [cpu, memory] = usage.non_zero;
         add(&mut self.non_zero_cpu[slot], cpu, sign);
         add(&mut self.non_zero_memory[slot], memory, sign);
-        self.pods[slot] += sign;
+        self.touch(slot);
+    }
+
+    fn touch(&mut self, slot: Slot) {
         self.version += 1;
-        assert!(self.pods[slot] >= 0, "a pod is removed once");
+        self.touched[slot] = self.version;
     }
 
     fn slot_or_new(&mut self, name: &Arc<str>) -> Slot {
@@ -231,15 +356,16 @@ impl Nodes {
         }
         let slot = self.free.pop().unwrap_or_else(|| {
             self.changed.push(0);
+            self.touched.push(0);
+            self.residents.push(Vec::new());
+            self.nominees.push(Vec::new());
             self.name.push(Arc::default());
             self.node.push(None);
             self.allocatable.push();
             self.requested.push();
             self.ports.push(Vec::new());
             self.priorities.push(Vec::new());
-            for column in
-                [&mut self.pods_max, &mut self.non_zero_cpu, &mut self.non_zero_memory, &mut self.pods]
-            {
+            for column in [&mut self.pods_max, &mut self.non_zero_cpu, &mut self.non_zero_memory] {
                 column.push(0);
             }
             self.name.len() - 1
@@ -250,7 +376,7 @@ impl Nodes {
     }
 
     fn free_if_unused(&mut self, slot: Slot) {
-        if self.node[slot].is_none() && self.pods[slot] == 0 {
+        if self.node[slot].is_none() && self.residents[slot].is_empty() && self.nominees[slot].is_empty() {
             self.slots.remove(&*std::mem::take(&mut self.name[slot]));
             self.free.push(slot);
         }

@@ -66,6 +66,11 @@ pub struct Profile {
 impl Profile {
     /// The name of the default profile, and the default of `spec.schedulerName`.
     pub const DEFAULT_NAME: &str = "default-scheduler";
+
+    /// The weight of a plugin's score; 0 if it does not score.
+    pub fn weight(&self, plugin: Plugin) -> i64 {
+        self.scores.iter().find(|(held, _)| *held == plugin).map_or(0, |(_, weight)| *weight)
+    }
 }
 
 impl Default for Profile {

@@ -4,7 +4,7 @@
 //! - A pod is in one sub-queue: active, backing off after a rejection or an error, unschedulable, or in flight.
 //! - The active pod of highest priority that has waited longest is tried next. When none is active, one that backs off after a
 //!   rejection is.
-//! - Back-off is one second after the first failure in a row and doubles up to ten; it ends with a whole second.
+//! - Back-off doubles with each failure in a row, by default from one second up to ten; it ends with a whole second.
 //! - An unschedulable pod is tried again when its class is woken, at the latest after five minutes.
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/backend/queue`.
@@ -17,9 +17,8 @@ use keelson_client::views::{Pod, Uid};
 
 use crate::class::ClassId;
 use crate::plugins::priority_sort::{SortKey, sort_key};
+use crate::profile::Configuration;
 
-const BACKOFF_FIRST: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
 const UNSCHEDULABLE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// A pod in the queue.
@@ -56,20 +55,40 @@ impl Queued {
     }
 
     /// When the back-off ends; in the past for a pod that has never failed.
-    fn ready_at(&self) -> Duration {
+    fn ready_at(&self, Backoff { first, max }: Backoff) -> Duration {
         let failures = if self.errors > 0 { self.errors } else { self.unschedulable_count };
         match failures.checked_sub(1) {
             None => Duration::ZERO,
             Some(doublings) => {
-                let backoff = BACKOFF_FIRST.saturating_mul(1 << doublings.min(10)).min(BACKOFF_MAX);
+                let backoff = first.saturating_mul(1 << doublings.min(31)).min(max);
                 Duration::from_secs((self.since + backoff).as_secs() + 1)
             }
         }
     }
 }
 
+/// The shortest and the longest back-off.
+#[derive(Clone, Copy, Debug)]
+struct Backoff {
+    first: Duration,
+    max: Duration,
+}
+
+impl Backoff {
+    fn of(configuration: &Configuration) -> Backoff {
+        Backoff { first: configuration.pod_initial_backoff, max: configuration.pod_max_backoff }
+    }
+}
+
+impl Default for Backoff {
+    fn default() -> Backoff {
+        Backoff::of(&Configuration::default())
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
+    limits: Backoff,
     pods: HashMap<Uid, Queued>,
     active: BTreeMap<SortKey, Uid>,
     backoff: BTreeMap<(Duration, SortKey), Uid>,
@@ -83,6 +102,10 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
+    pub(crate) fn new(configuration: &Configuration) -> Queue {
+        Queue { limits: Backoff::of(configuration), ..Queue::default() }
+    }
+
     /// Adds a pod, which is tried as soon as possible.
     pub(crate) fn add(&mut self, pod: Arc<Pod>, class: ClassId, now: Duration) {
         self.count += 1;
@@ -144,7 +167,7 @@ impl Queue {
     pub(crate) fn failed(&mut self, uid: &Uid, now: Duration) {
         let Some(queued) = self.pods.get_mut(uid) else { return };
         (queued.errors, queued.since) = (queued.errors + 1, now);
-        let ready_at = queued.ready_at();
+        let ready_at = queued.ready_at(self.limits);
         self.put(uid, SubQueue::ErrorBackoff(ready_at));
     }
 
@@ -201,7 +224,7 @@ impl Queue {
     }
 
     fn activate(&mut self, uid: &Uid, now: Duration) {
-        let ready_at = self.pods[uid].ready_at();
+        let ready_at = self.pods[uid].ready_at(self.limits);
         self.take(uid);
         self.put(uid, if ready_at <= now { SubQueue::Active } else { SubQueue::Backoff(ready_at) });
     }

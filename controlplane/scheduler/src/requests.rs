@@ -54,16 +54,62 @@ impl Resource {
         found
     }
 
-    /// Whether no resource is requested.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.cpu == 0 && self.memory == 0 && self.ephemeral_storage == 0 && self.scalars.is_empty()
+    /// The amount of one resource.
+    pub(crate) fn get(&self, name: &ResourceName) -> i64 {
+        match name {
+            ResourceName::Cpu => self.cpu,
+            ResourceName::Memory => self.memory,
+            ResourceName::EphemeralStorage => self.ephemeral_storage,
+            ResourceName::Scalar(name) => self.scalar(name),
+        }
+    }
+
+    /// All amounts, in the order of upstream's checks.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ResourceName, i64)> {
+        let named = [ResourceName::Cpu, ResourceName::Memory, ResourceName::EphemeralStorage];
+        let scalars =
+            self.scalars.iter().map(|(name, amount)| (ResourceName::Scalar(Arc::clone(name)), *amount));
+        named.into_iter().zip([self.cpu, self.memory, self.ephemeral_storage]).chain(scalars)
     }
 
     /// The amount of a scalar resource.
-    #[cfg(test)]
     pub(crate) fn scalar(&self, name: &str) -> i64 {
         let at = self.scalars.binary_search_by(|(held, _)| (**held).cmp(name));
         at.map_or(0, |at| self.scalars[at].1)
+    }
+}
+
+/// A resource, which finds its column without a comparison of names if it is a usual one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ResourceName {
+    Cpu,
+    Memory,
+    EphemeralStorage,
+    Scalar(Arc<str>),
+}
+
+impl ResourceName {
+    pub(crate) fn new(name: &Arc<str>) -> ResourceName {
+        match &**name {
+            CPU => ResourceName::Cpu,
+            MEMORY => ResourceName::Memory,
+            EPHEMERAL_STORAGE => ResourceName::EphemeralStorage,
+            _ => ResourceName::Scalar(Arc::clone(name)),
+        }
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        match self {
+            ResourceName::Cpu => CPU,
+            ResourceName::Memory => MEMORY,
+            ResourceName::EphemeralStorage => EPHEMERAL_STORAGE,
+            ResourceName::Scalar(name) => name,
+        }
+    }
+
+    /// Whether it bears on the scores of a pod that requests this amount: a scalar one only if there is any.
+    pub(crate) fn is_scored(&self, amount: i64) -> bool {
+        amount != 0 || !matches!(self, ResourceName::Scalar(_))
     }
 }
 
@@ -113,6 +159,14 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
+    /// Whether two states of a pod agree in all that [`Self::of`] reads.
+    pub(crate) fn has_same_inputs(one: &Pod, other: &Pod) -> bool {
+        Arc::ptr_eq(&one.spec, &other.spec)
+            && one.status.container_resources == other.status.container_resources
+            && one.status.pod_resources == other.status.pod_resources
+            && one.condition("PodResizePending") == other.condition("PodResizePending")
+    }
+
     /// Usage of a pod. During a resize it is the maximum of desired, allocated and actual resources.
     pub(crate) fn of(pod: &Pod) -> Usage {
         let status = Status {

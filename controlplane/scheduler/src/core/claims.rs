@@ -10,7 +10,7 @@ use std::time::Duration;
 use keelson_client::views::{NamespacedName, Object, Pod, Uid};
 
 use super::{Binding, Core};
-use crate::class::{ClassId, demands};
+use crate::class::ClassId;
 use crate::nodes::Slot;
 use crate::volumes::Affected;
 
@@ -54,22 +54,6 @@ impl Core {
         // A pod may have been deleted since.
         std::iter::from_fn(|| self.prebound.pop_front())
             .find(|binding| self.queue.get(&binding.pod.metadata.uid).is_some())
-    }
-
-    /// Puts a pod in flight into the class that its claims give it now.
-    pub(super) fn refresh_class(&mut self, uid: &Uid, now: Duration) -> (Arc<Pod>, ClassId) {
-        let queued = self.queue.get(uid).expect("a pod in flight is in the queue");
-        let pod = Arc::clone(&queued.pod);
-        if pod.claims.is_empty() {
-            return (pod, queued.class);
-        }
-        let class = self.classes.join(&pod, demands(&pod, self.volumes.of_pod(&pod)));
-        let previous = self.queue.set_class(uid, class);
-        self.classes.leave(previous);
-        if previous != class {
-            self.relay(previous, now);
-        }
-        (pod, class)
     }
 
     /// The binding of a pod, with assumed choices for its delayed claims.

@@ -10,9 +10,6 @@ use keelson_client::views::{Node, PodSpec};
 use super::SCORE_MAX;
 use crate::nodes::Slot;
 
-/// Its share in the sum of scores.
-pub(crate) const WEIGHT: i64 = 1;
-
 const MIB: i64 = 1 << 20;
 /// Images below this size count for nothing.
 const SIZE_MIN: i64 = 23 * MIB;

@@ -7,6 +7,7 @@
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins`.
 
 pub(crate) mod image_locality;
+pub(crate) mod inter_pod_affinity;
 pub(crate) mod node_affinity;
 pub(crate) mod node_declared_features;
 pub(crate) mod node_name;
@@ -15,6 +16,7 @@ pub(crate) mod node_resources_balanced_allocation;
 pub(crate) mod node_resources_fit;
 pub(crate) mod node_unschedulable;
 pub(crate) mod node_volume_limits;
+pub(crate) mod pod_topology_spread;
 pub(crate) mod priority_sort;
 pub(crate) mod scheduling_gates;
 pub(crate) mod taint_toleration;
@@ -88,6 +90,35 @@ impl Plugin {
 impl fmt::Display for Plugin {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(self.name())
+    }
+}
+
+/// Some plugins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PluginSet(u16);
+
+impl PluginSet {
+    pub(crate) fn contains(self, plugin: Plugin) -> bool {
+        self.0 & 1 << plugin as u16 != 0
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl FromIterator<Plugin> for PluginSet {
+    fn from_iter<I: IntoIterator<Item = Plugin>>(plugins: I) -> PluginSet {
+        PluginSet(plugins.into_iter().fold(0, |set, plugin| set | 1 << plugin as u16))
+    }
+}
+
+/// A function of raw scores that remembers its last results. Thousands of nodes have a few raw scores, and each needs a division.
+pub(crate) fn memoized(normalize: impl Fn(i64) -> i64) -> impl FnMut(i64) -> i64 {
+    let mut known = [None; 32];
+    move |raw| match &mut known[(raw & 31) as usize] {
+        Some((held, score)) if *held == raw => *score,
+        entry => entry.insert((raw, normalize(raw))).1,
     }
 }
 

@@ -6,14 +6,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) use keelson_client::views::NodeSelectorTerms;
-use keelson_client::views::{Affinity, Labels, Node, NodeSelector, NodeSelectorTerm, ParsedTerm};
+use keelson_client::views::{
+    Labels, Node, NodeSelector, NodeSelectorTerm, ParsedTerm, PreferredSchedulingTerm, Rules,
+};
 
 /// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) didn't match Pod's node affinity/selector";
+/// The same by the profile's `addedAffinity`.
+pub(crate) const ENFORCED: &str = "node(s) didn't match scheduler-enforced node affinity";
 /// Reason where the terms of a pod exclude each other.
 pub(crate) const CONFLICT: &str = "pod affinity terms conflict";
-/// Its share in the sum of scores.
-pub(crate) const WEIGHT: i64 = 2;
 
 const NAME: &str = "metadata.name";
 
@@ -27,9 +29,11 @@ pub(crate) struct NodeAffinity {
 }
 
 impl NodeAffinity {
-    /// The terms of a pod.
-    pub(crate) fn new(selector: &Labels, affinity: Option<&Affinity>) -> NodeAffinity {
-        let rules = affinity.map(|affinity| &affinity.node_affinity);
+    /// The terms of a pod or a profile.
+    pub(crate) fn new(
+        selector: &Labels,
+        rules: Option<&Rules<NodeSelector, PreferredSchedulingTerm>>,
+    ) -> NodeAffinity {
         let required = rules.and_then(|rules| rules.required.as_ref());
         let preferred = rules.map(|rules| rules.preferred.as_slice()).unwrap_or_default();
         let preferred = preferred.iter().filter(|term| term.weight != 0);

@@ -15,8 +15,8 @@ const ALL_ADDRESSES: &str = "0.0.0.0";
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct HostPort {
     address: Arc<str>,
-    protocol: Arc<str>,
-    port: u16,
+    pub(crate) protocol: Arc<str>,
+    pub(crate) port: u16,
 }
 
 impl HostPort {
@@ -31,6 +31,11 @@ impl HostPort {
 /// Whether none of the wanted ports is taken.
 pub(crate) fn fits(wanted: &[HostPort], held: &[HostPort]) -> bool {
     !wanted.iter().any(|wanted| held.iter().any(|held| wanted.conflicts(held)))
+}
+
+/// The number of pairs that cannot be in use at once.
+pub(crate) fn conflicts(wanted: &[HostPort], held: &[HostPort]) -> i64 {
+    wanted.iter().map(|wanted| held.iter().filter(|held| wanted.conflicts(held)).count() as i64).sum()
 }
 
 /// The host ports of sidecars and containers. Source: `pkg/scheduler/util` (`GetHostPorts`).

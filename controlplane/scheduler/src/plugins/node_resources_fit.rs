@@ -1,80 +1,78 @@
-//! NodeResourcesFit: rejects nodes without room, and prefers those with the most (LeastAllocated).
-
-use std::borrow::Cow;
+//! NodeResourcesFit: rejects nodes without room, and scores the others by their use.
 
 use super::SCORE_MAX;
 use crate::nodes::{Nodes, Slot};
-use crate::requests::PodRequests;
+use crate::profile::{NodeResourcesFitArgs, ScoringStrategy};
+use crate::requests::{PodRequests, ResourceName};
 
-/// Its share in the sum of scores.
-pub(crate) const WEIGHT: i64 = 1;
+/// Reason of a rejection by the number of pods.
+pub(crate) const TOO_MANY_PODS: &str = "Too many pods";
 
-/// Whether a node has room.
-pub(crate) fn fits(wanted: &PodRequests, nodes: &Nodes, slot: Slot) -> bool {
-    let PodRequests { resource, .. } = wanted;
-    let (allocatable, requested) = (&nodes.allocatable, &nodes.requested);
-    let fits = |wanted: i64, all: &[i64], taken: &[i64]| {
-        wanted <= 0 || wanted <= all[slot].wrapping_sub(taken[slot])
-    };
-    nodes.pods[slot] < nodes.pods_max[slot]
-        && fits(resource.cpu, &allocatable.cpu, &requested.cpu)
-        && fits(resource.memory, &allocatable.memory, &requested.memory)
-        && fits(resource.ephemeral_storage, &allocatable.ephemeral_storage, &requested.ephemeral_storage)
-        && resource.scalars.iter().all(|(name, wanted)| {
-            *wanted <= 0
-                || *wanted <= allocatable.scalar(slot, name).wrapping_sub(requested.scalar(slot, name))
-        })
+/// The requests of a pod, as the plugin's arguments see them.
+#[derive(Debug, Default)]
+pub(crate) struct Fit {
+    /// The amounts that a node must have free.
+    pub(crate) wanted: Vec<(ResourceName, i64)>,
+    /// The scored resources, with the pod's amount and their weight.
+    scored: Vec<(ResourceName, i64, i64)>,
 }
 
-/// Why a node has no room.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Insufficient {
-    /// A reason for each resource that is short.
-    pub(crate) reasons: Vec<Cow<'static, str>>,
-    /// The pod would not even fit an empty node.
-    pub(crate) is_unresolvable: bool,
-}
-
-/// The resources that a node lacks; none if it has room.
-pub(crate) fn insufficient(wanted: &PodRequests, nodes: &Nodes, slot: Slot) -> Insufficient {
-    let mut found = Insufficient::default();
-    if nodes.pods[slot] >= nodes.pods_max[slot] {
-        found.reasons.push("Too many pods".into());
-    }
-    let resource = &wanted.resource;
-    if resource.is_empty() {
-        return found;
-    }
-    let mut compare = |wanted: i64, all: i64, taken: i64, reason: &dyn Fn() -> Cow<'static, str>| {
-        if wanted > 0 && wanted > all.wrapping_sub(taken) {
-            found.reasons.push(reason());
-            found.is_unresolvable |= wanted > all;
-        }
-    };
-    let (all, taken) = (&nodes.allocatable, &nodes.requested);
-    compare(resource.cpu, all.cpu[slot], taken.cpu[slot], &|| "Insufficient cpu".into());
-    compare(resource.memory, all.memory[slot], taken.memory[slot], &|| "Insufficient memory".into());
-    let (storage, taken_storage) = (all.ephemeral_storage[slot], taken.ephemeral_storage[slot]);
-    compare(resource.ephemeral_storage, storage, taken_storage, &|| "Insufficient ephemeral-storage".into());
-    for (name, wanted) in &resource.scalars {
-        compare(*wanted, all.scalar(slot, name), taken.scalar(slot, name), &|| {
-            format!("Insufficient {name}").into()
+impl Fit {
+    pub(crate) fn new(requests: &PodRequests, args: &NodeResourcesFitArgs) -> Fit {
+        let is_ignored = |name: &ResourceName| {
+            let Some((group, _)) = name.as_str().split_once('/') else { return false };
+            !name.as_str().contains("kubernetes.io/")
+                && (args.ignored_resources.iter().any(|ignored| **ignored == *name.as_str())
+                    || args.ignored_resource_groups.iter().any(|ignored| **ignored == *group))
+        };
+        let scored = args.resources.iter().filter_map(|(name, weight)| {
+            let name = ResourceName::new(name);
+            let amount = match name {
+                ResourceName::Cpu => requests.non_zero[0],
+                ResourceName::Memory => requests.non_zero[1],
+                _ => requests.resource.get(&name),
+            };
+            name.is_scored(amount).then_some((name, amount, *weight))
         });
+        let wanted = requests.resource.iter().filter(|(name, amount)| *amount > 0 && !is_ignored(name));
+        Fit { wanted: wanted.collect(), scored: scored.collect() }
     }
-    found
-}
 
-/// Score: the mean share of cores and memory that stays free.
-pub(crate) fn score(wanted: &PodRequests, nodes: &Nodes, slot: Slot) -> i64 {
-    let [cpu, memory] = wanted.non_zero;
-    let shares = [
-        (nodes.allocatable.cpu[slot], nodes.non_zero_cpu[slot].wrapping_add(cpu)),
-        (nodes.allocatable.memory[slot], nodes.non_zero_memory[slot].wrapping_add(memory)),
-    ];
-    let (mut sum, mut count) = (0, 0);
-    for (all, taken) in shares.into_iter().filter(|(all, _)| *all != 0) {
-        let free = if taken > all { 0 } else { all.wrapping_sub(taken).wrapping_mul(SCORE_MAX) / all };
-        (sum, count) = (sum + free, count + 1);
+    /// Whether a node has room.
+    pub(crate) fn fits(&self, nodes: &Nodes, slot: Slot) -> bool {
+        nodes.free_pods(slot) > 0
+            && self.wanted.iter().all(|(name, amount)| *amount <= nodes.free(slot, name))
     }
-    if count == 0 { 0 } else { sum / count }
+
+    /// Score: the weighted mean of the scores of the resources that the node has.
+    pub(crate) fn score(&self, strategy: &ScoringStrategy, nodes: &Nodes, slot: Slot) -> i64 {
+        let (mut sum, mut weights) = (0, 0);
+        for (name, amount, weight) in &self.scored {
+            let all = nodes.allocatable.get(slot, name);
+            if all == 0 {
+                continue;
+            }
+            let taken = match name {
+                ResourceName::Cpu => nodes.non_zero_cpu[slot],
+                ResourceName::Memory => nodes.non_zero_memory[slot],
+                _ => nodes.requested.get(slot, name),
+            };
+            let taken = taken.wrapping_add(*amount).min(all);
+            let share = |part: i64| part.wrapping_mul(SCORE_MAX) / all;
+            let score = match strategy {
+                ScoringStrategy::LeastAllocated => share(all.wrapping_sub(taken)),
+                ScoringStrategy::MostAllocated => share(taken),
+                ScoringStrategy::RequestedToCapacityRatio(shape) => match shape.score(share(taken)) {
+                    0 => continue,
+                    score => score,
+                },
+            };
+            (sum, weights) = (score.wrapping_mul(*weight).wrapping_add(sum), weights + weight);
+        }
+        match strategy {
+            _ if weights == 0 => 0,
+            ScoringStrategy::RequestedToCapacityRatio(_) => (sum as f64 / weights as f64).round() as i64,
+            _ => sum / weights,
+        }
+    }
 }

@@ -4,8 +4,6 @@ use keelson_client::views::{Taint, Toleration};
 
 /// Reason of a rejection.
 pub(crate) const REASON: &str = "node(s) had untolerated taint(s)";
-/// Its share in the sum of scores.
-pub(crate) const WEIGHT: i64 = 3;
 
 /// Whether a pod may run on a node.
 pub(crate) fn fits(tolerations: &[Toleration], taints: &[Taint]) -> bool {
