@@ -171,14 +171,15 @@ impl Usage {
     pub(crate) fn of(pod: &Pod) -> Usage {
         let status = Status {
             given: &pod.status.container_resources,
+            whole: pod.status.pod_resources.as_deref(),
             is_infeasible: pod
                 .condition("PodResizePending")
                 .is_some_and(|pending| pending.reason() == "Infeasible"),
         };
         let requests = sum(&pod.spec, Some(status), &[], true);
-        let defaults: &[_] = match pod_level(&pod.spec).next() {
-            None => &NON_ZERO,
-            Some(_) => &NON_ZERO.into_iter().filter(|(name, _)| !requests.has(name)).collect::<Vec<_>>(),
+        let defaults: &[_] = match has_pod_level_requests(&pod.spec) {
+            false => &NON_ZERO,
+            true => &NON_ZERO.into_iter().filter(|(name, _)| !requests.has(name)).collect::<Vec<_>>(),
         };
         let non_zero = sum(&pod.spec, Some(status), defaults, true);
         Usage {
@@ -194,6 +195,8 @@ impl Usage {
 #[derive(Clone, Copy)]
 struct Status<'a> {
     given: &'a [ContainerResources],
+    /// Those of the pod as a whole.
+    whole: Option<&'a ContainerResources>,
     /// The node can never grant the pending resize.
     is_infeasible: bool,
 }
@@ -203,6 +206,10 @@ struct Status<'a> {
 struct Amounts(Vec<(Arc<str>, i64)>);
 
 impl Amounts {
+    fn of(list: &ResourceList) -> Amounts {
+        Amounts(list.iter().map(|(name, amount)| (Arc::clone(name), amount)).collect())
+    }
+
     fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(held, _)| **held == *name)
     }
@@ -231,10 +238,29 @@ impl Amounts {
     }
 }
 
-/// Pod-level requests of the supported resources.
-fn pod_level(spec: &PodSpec) -> impl Iterator<Item = (&Arc<str>, i64)> {
-    let is_supported = |name: &str| name == CPU || name == MEMORY || name.starts_with(HUGE_PAGES);
-    spec.resources.requests.iter().filter(move |(name, _)| is_supported(name))
+/// Whether a resource can be requested for a pod as a whole.
+fn is_pod_level(name: &str) -> bool {
+    name == CPU || name == MEMORY || name.starts_with(HUGE_PAGES)
+}
+
+fn has_pod_level_requests(spec: &PodSpec) -> bool {
+    spec.resources.requests.iter().any(|(name, _)| is_pod_level(name))
+}
+
+/// The pod-level requests; during a resize the maximum of desired, allocated and actual ones.
+fn pod_level(spec: &PodSpec, status: Option<Status<'_>>) -> Amounts {
+    let mut amounts = Amounts::of(&spec.resources.requests);
+    if let Some(Status { whole: Some(whole), is_infeasible, .. }) = status
+        && let Some(actual) = &whole.resources
+    {
+        if is_infeasible {
+            amounts = Amounts::default();
+        }
+        amounts.max(&Amounts::of(&actual.requests));
+        whole.allocated_resources.iter().for_each(|allocated| amounts.max(&Amounts::of(allocated)));
+    }
+    amounts.0.retain(|(name, _)| is_pod_level(name));
+    amounts
 }
 
 /// Total requests of a pod. `defaults` replace missing requests of containers; `has_pod_level` lets pod-level requests replace
@@ -242,7 +268,17 @@ fn pod_level(spec: &PodSpec) -> impl Iterator<Item = (&Arc<str>, i64)> {
 fn sum(spec: &PodSpec, status: Option<Status<'_>>, defaults: &[(&str, i64)], has_pod_level: bool) -> Amounts {
     let desired = |container: &Container| Some(container.resources.requests.clone());
     let mut total = aggregate(spec, defaults, desired);
-    if let Some(Status { given, is_infeasible }) = status.filter(|status| !status.given.is_empty()) {
+    if let Some(Status { whole: Some(whole), is_infeasible, .. }) = status
+        && let (Some(allocated), Some(actual)) = (&whole.allocated_resources, &whole.resources)
+        && actual.requests.iter().len() > 0
+    {
+        if is_infeasible {
+            total = Amounts::default();
+        }
+        total.max(&Amounts::of(allocated));
+        total.max(&Amounts::of(&actual.requests));
+    } else if let Some(Status { given, is_infeasible, .. }) = status.filter(|status| !status.given.is_empty())
+    {
         let of = |container: &Container| given.iter().find(|given| given.name == container.name);
         let wanted = |container: &Container| desired(container).filter(|_| !is_infeasible);
         let allocated = |container: &Container| of(container)?.allocated_resources.clone();
@@ -258,8 +294,8 @@ fn sum(spec: &PodSpec, status: Option<Status<'_>>, defaults: &[(&str, i64)], has
             actual(one).or_else(|| allocated(one)).or_else(|| wanted(one))
         }));
     }
-    for (name, amount) in pod_level(spec).filter(|_| has_pod_level) {
-        total.merge(name, amount, |_, pod| pod);
+    if has_pod_level && has_pod_level_requests(spec) {
+        pod_level(spec, status).0.iter().for_each(|(name, amount)| total.merge(name, *amount, |_, pod| pod));
     }
     for (name, amount) in spec.overhead.iter() {
         total.merge(name, amount, i64::saturating_add);
@@ -275,7 +311,7 @@ fn aggregate(
 ) -> Amounts {
     let of = |container: &Container| {
         let requests = requests(container).unwrap_or_default();
-        let mut amounts = Amounts(requests.iter().map(|(name, amount)| (Arc::clone(name), amount)).collect());
+        let mut amounts = Amounts::of(&requests);
         let missing = defaults.iter().filter(|(name, _)| requests.get(name).is_none());
         amounts.0.extend(missing.map(|(name, amount)| (Arc::from(*name), *amount)));
         amounts

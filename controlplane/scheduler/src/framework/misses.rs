@@ -164,7 +164,7 @@ fn of_rule(
         }
         all
     };
-    let pods = || match culprits.entry(at).or_insert_with(all).get(&places[slot].domain) {
+    let mut pods = || match culprits.entry(at).or_insert_with(all).get(&places[slot].domain) {
         Some(pods) if !pods.is_empty() => pods.clone(),
         _ => with
             .residents(filter.nodes, slot)
