@@ -120,7 +120,7 @@ impl Scheduler {
 
     /// Schedules pods for one term; never returns.
     async fn schedule(&self) {
-        let core = Core::new(self.options.configuration.profiles[0].percentage_of_nodes_to_score);
+        let core = Core::configured(&self.options.configuration);
         let watches = Watches::new(core, &self.informers, &self.writer.client, &self.clock);
         let _subscriptions = watches.subscribe().await;
         // Caches of its own were filled just now.

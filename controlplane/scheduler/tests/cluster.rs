@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,8 +10,8 @@ use futures::StreamExt;
 use futures::future::{self, Either};
 use http::{Request, Response};
 use keelson_client::views::{Node, Pod};
-use keelson_client::{Api, ApiError, Body, Client, Clock, Informers, User};
-use keelson_scheduler::{Options, Scheduler};
+use keelson_client::{Api, ApiError, Body, Client, Clock, Informers, LeaderElection, User};
+use keelson_scheduler::{Configuration, Options, Profile, Scheduler};
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -311,5 +311,306 @@ fn a_new_leader_knows_what_the_last_one_bound() {
             future::select(Box::pin(two.run()), Box::pin(later)).await;
         };
         future::select(Box::pin(informers.run()), Box::pin(story)).await;
+    });
+}
+
+/// Runs a scheduler while a story is told.
+async fn beside(scheduler: &Scheduler, story: impl Future<Output = ()>) {
+    future::select(Box::pin(scheduler.run()), Box::pin(story)).await;
+}
+
+/// Makes a pod whose priority class is named by its value.
+async fn make_ranked_pod(cluster: &Cluster, name: &str, cpu: &str, priority: i32) {
+    let mut class = object("scheduling.k8s.io/v1", "PriorityClass", &format!("p{priority}"));
+    class["value"] = priority.into();
+    let (status, _) = cluster.send("POST", "/apis/scheduling.k8s.io/v1/priorityclasses", class).await;
+    assert!(matches!(status, 201 | 409));
+    let spec = json!({ "containers": container(cpu), "priorityClassName": format!("p{priority}") });
+    make_pod(cluster, name, spec).await;
+}
+
+async fn pod(cluster: &Cluster, name: &str) -> Value {
+    cluster.get(&format!("{PODS}/{name}")).await
+}
+
+async fn is_terminating(cluster: &Cluster, name: &str) -> bool {
+    pod(cluster, name).await["metadata"]["deletionTimestamp"].is_string()
+}
+
+async fn nominated_node(cluster: &Cluster, name: &str) -> Value {
+    pod(cluster, name).await["status"]["nominatedNodeName"].clone()
+}
+
+/// Ends a pod, as its kubelet would.
+async fn remove(cluster: &Cluster, name: &str) {
+    let path = format!("{PODS}/{name}?gracePeriodSeconds=0");
+    assert_eq!(cluster.send("DELETE", &path, Value::Null).await.0, 200);
+}
+
+async fn events_for(cluster: &Cluster, reason: &str) -> Vec<Value> {
+    let events = cluster.get("/apis/events.k8s.io/v1/namespaces/default/events?limit=5000").await;
+    events["items"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .filter(|event| event["reason"] == reason)
+        .cloned()
+        .collect()
+}
+
+/// A node of two CPUs with the pods `victim` and `spared`, of one CPU each.
+async fn fill_node(cluster: &Cluster) {
+    make_node(cluster, "one", "2").await;
+    make_ranked_pod(cluster, "victim", "1", 1).await;
+    make_ranked_pod(cluster, "spared", "1", 1000).await;
+    cluster.advance(1).await;
+    assert_eq!(bound(cluster, &["victim", "spared"]).await, 2);
+}
+
+#[test]
+fn a_victim_is_marked_and_deleted_and_its_preemptor_nominated() {
+    tell(|cluster| async move {
+        fill_node(&cluster).await;
+        make_ranked_pod(&cluster, "urgent", "1", 100).await;
+        cluster.advance(30).await;
+
+        let (victim, urgent) = (pod(&cluster, "victim").await, pod(&cluster, "urgent").await);
+        assert_eq!(victim["metadata"]["deletionGracePeriodSeconds"], 30);
+        let conditions = victim["status"]["conditions"].as_array().unwrap();
+        let marked = conditions.iter().find(|condition| condition["type"] == "DisruptionTarget").unwrap();
+        assert_eq!(
+            [&marked["status"], &marked["reason"], &marked["message"]],
+            [
+                "True",
+                "PreemptionByScheduler",
+                "default-scheduler: preempting to accommodate a higher priority pod"
+            ]
+        );
+        assert_eq!(condition(&cluster, "victim").await["status"], "True", "other conditions stay");
+        assert!(!is_terminating(&cluster, "spared").await);
+        let uid = urgent["metadata"]["uid"].as_str().unwrap();
+        let [event] = &events_for(&cluster, "Preempted").await[..] else { panic!("one Event") };
+        assert_eq!(
+            [&event["type"], &event["action"], &event["regarding"]["name"], &event["note"]],
+            ["Normal", "Preempting", "victim", &format!("Preempted by pod {uid} on node one")]
+        );
+        assert_eq!([&event["related"]["kind"], &event["related"]["uid"]], ["Pod", uid]);
+        assert_eq!(urgent["status"]["nominatedNodeName"], "one");
+        assert_eq!(node_of(&cluster, "urgent").await, "", "the victim has its room until it is gone");
+        assert!(events_for(&cluster, "SchedulingAdvice").await.is_empty());
+
+        remove(&cluster, "victim").await;
+        cluster.advance(11).await;
+        assert_eq!(node_of(&cluster, "urgent").await, "one");
+    });
+}
+
+#[test]
+fn a_pod_of_higher_priority_takes_a_nomination_away() {
+    tell(|cluster| async move {
+        fill_node(&cluster).await;
+        make_ranked_pod(&cluster, "urgent", "1", 100).await;
+        cluster.advance(5).await;
+        assert_eq!(nominated_node(&cluster, "urgent").await, "one");
+        make_ranked_pod(&cluster, "more-urgent", "1", 200).await;
+        cluster.advance(15).await;
+        assert_eq!(nominated_node(&cluster, "more-urgent").await, "one");
+        assert_eq!(nominated_node(&cluster, "urgent").await, Value::Null);
+        assert_eq!(
+            events_for(&cluster, "Preempted").await.len(),
+            1,
+            "a terminating pod is not evicted again"
+        );
+
+        remove(&cluster, "victim").await;
+        cluster.advance(11).await;
+        assert_eq!([node_of(&cluster, "more-urgent").await, node_of(&cluster, "urgent").await], ["one", ""]);
+    });
+}
+
+#[test]
+fn a_new_leader_keeps_the_nominations_of_the_last() {
+    Cluster::run(|cluster| async move {
+        make_account(&cluster).await;
+        let scheduler = |name: &str| Scheduler::new(cluster.api(), cluster.world.clone(), Options::new(name));
+        let first = scheduler("a");
+        beside(&first, async {
+            make_node(&cluster, "one", "2").await;
+            make_ranked_pod(&cluster, "victim", "1", 1).await;
+            cluster.advance(1).await;
+            make_ranked_pod(&cluster, "urgent", "2", 100).await;
+            cluster.advance(5).await;
+        })
+        .await;
+        first.release_lease().await;
+        // It fits beside the victim, and its priority is below that of the nominated pod.
+        make_ranked_pod(&cluster, "small", "1", 1).await;
+        beside(&scheduler("b"), async {
+            cluster.advance(30).await;
+            assert_eq!(node_of(&cluster, "small").await, "");
+            assert_eq!(nominated_node(&cluster, "urgent").await, "one");
+            assert_eq!(events_for(&cluster, "Preempted").await.len(), 1);
+            remove(&cluster, "victim").await;
+            cluster.advance(11).await;
+            assert_eq!([node_of(&cluster, "urgent").await, node_of(&cluster, "small").await], ["one", ""]);
+        })
+        .await;
+    });
+}
+
+/// An API at which the requests of one method, and with a text in their path, wait at a gate, or fail a few times.
+struct Obstructed {
+    api: Arc<dyn Api>,
+    requests: (&'static str, &'static str),
+    is_open: watch::Sender<bool>,
+    failures: AtomicUsize,
+}
+
+impl Obstructed {
+    fn new(cluster: &Cluster, requests: (&'static str, &'static str), failures: usize) -> Arc<Obstructed> {
+        let is_open = watch::Sender::new(true);
+        Arc::new(Obstructed { api: cluster.api(), requests, is_open, failures: failures.into() })
+    }
+}
+
+#[async_trait]
+impl Api for Obstructed {
+    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+        if request.method() == self.requests.0 && request.uri().path().contains(self.requests.1) {
+            self.is_open.subscribe().wait_for(|is_open| *is_open).await.expect("the story goes on");
+            if self.failures.load(Ordering::Relaxed) > 0 {
+                self.failures.fetch_sub(1, Ordering::Relaxed);
+                return Ok(Response::builder()
+                    .status(429)
+                    .body(Body::Full("too many requests".into()))
+                    .unwrap());
+            }
+        }
+        self.api.round_trip(request).await
+    }
+}
+
+#[test]
+fn a_preemption_that_fails_is_tried_again() {
+    Cluster::run(|cluster| async move {
+        make_account(&cluster).await;
+        let api = Obstructed::new(&cluster, ("DELETE", "/victim"), 2);
+        beside(&Scheduler::new(api.clone(), cluster.world.clone(), Options::new("one")), async {
+            fill_node(&cluster).await;
+            make_ranked_pod(&cluster, "urgent", "1", 100).await;
+            cluster.advance(30).await;
+            assert_eq!(api.failures.load(Ordering::Relaxed), 0);
+            assert!(is_terminating(&cluster, "victim").await);
+            assert_eq!(events_for(&cluster, "Preempted").await.len(), 1);
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_new_pod_with_the_name_of_a_victim_is_left_alone() {
+    for method in ["PATCH", "DELETE"] {
+        Cluster::run(|cluster| async move {
+            make_account(&cluster).await;
+            let api = Obstructed::new(&cluster, (method, "/victim"), 0);
+            api.is_open.send_replace(false);
+            beside(&Scheduler::new(api.clone(), cluster.world.clone(), Options::new("one")), async {
+                fill_node(&cluster).await;
+                make_ranked_pod(&cluster, "urgent", "1", 100).await;
+                cluster.advance(1).await;
+                remove(&cluster, "victim").await;
+                make_pod(&cluster, "victim", json!({ "containers": container("1"), "nodeName": "other" }))
+                    .await;
+                api.is_open.send_replace(true);
+                cluster.advance(11).await;
+                assert!(!is_terminating(&cluster, "victim").await, "{method}");
+                assert_eq!(pod(&cluster, "victim").await["status"]["conditions"], Value::Null, "{method}");
+                assert!(events_for(&cluster, "Preempted").await.is_empty(), "{method}");
+                assert_eq!(node_of(&cluster, "urgent").await, "one", "{method}");
+            })
+            .await;
+        });
+    }
+}
+
+#[test]
+fn events_wait_for_a_busy_server_without_delaying_bindings() {
+    Cluster::run(|cluster| async move {
+        make_account(&cluster).await;
+        let api = Obstructed::new(&cluster, ("POST", "/events"), 100);
+        api.is_open.send_replace(false);
+        beside(&Scheduler::new(api.clone(), cluster.world.clone(), Options::new("one")), async {
+            make_node(&cluster, "one", "4").await;
+            make_node(&cluster, "two", "4").await;
+            // The longest name leaves no room for the suffix of an Event's.
+            let names: Vec<String> =
+                (0..199).map(|pod| format!("pod-{pod}")).chain(["a".repeat(253)]).collect();
+            for name in &names {
+                make_pod(&cluster, name, json!({ "containers": container("10m") })).await;
+            }
+            cluster.advance(5).await;
+            assert_eq!(bound(&cluster, &names.iter().map(String::as_str).collect::<Vec<_>>()).await, 200);
+            api.is_open.send_replace(true);
+            cluster.advance(15).await;
+            assert_eq!(events_for(&cluster, "Scheduled").await.len(), 200);
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_profile_reports_under_its_name_with_another_lease_or_none() {
+    const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces";
+    let own = LeaderElection {
+        namespace: "default".to_owned(),
+        lease_duration: std::time::Duration::from_secs(40),
+        ..LeaderElection::new("kube-scheduler")
+    };
+    for leader_election in [None, Some(own)] {
+        Cluster::run(|cluster| async move {
+            make_account(&cluster).await;
+            make_node(&cluster, "one", "4").await;
+            make_pod(&cluster, "ours", json!({ "containers": container("1"), "schedulerName": "packer" }))
+                .await;
+            make_pod(&cluster, "theirs", json!({ "containers": container("1") })).await;
+            let profiles = vec![Profile { scheduler_name: "packer".into(), ..Profile::default() }];
+            let configuration = Configuration { profiles, ..Configuration::default() };
+            let is_elected = leader_election.is_some();
+            let options = Options { configuration, leader_election, ..Options::new("one") };
+            beside(&Scheduler::new(cluster.api(), cluster.world.clone(), options), cluster.advance(20)).await;
+
+            assert_eq!([node_of(&cluster, "ours").await, node_of(&cluster, "theirs").await], ["one", ""]);
+            let [event] = &events_for(&cluster, "Scheduled").await[..] else { panic!("one Event") };
+            assert_eq!(
+                [&event["reportingController"], &event["reportingInstance"]],
+                ["packer", "packer-one"]
+            );
+            assert!(!cluster.exists(&format!("{LEASES}/kube-system/leases/kube-scheduler")).await);
+            let (_, lease) =
+                cluster.send("GET", &format!("{LEASES}/default/leases/kube-scheduler"), Value::Null).await;
+            assert_eq!(lease["spec"]["leaseDurationSeconds"].as_u64(), is_elected.then_some(40));
+            assert!(cluster.forbidden.lock().is_empty(), "it may do what it does");
+        });
+    }
+}
+
+#[test]
+fn a_pod_that_waits_for_its_volume_names_its_node() {
+    tell(|cluster| async move {
+        make_node(&cluster, "one", "4").await;
+        let mut class = object("storage.k8s.io/v1", "StorageClass", "late");
+        class["provisioner"] = "example.com/disks".into();
+        class["volumeBindingMode"] = "WaitForFirstConsumer".into();
+        cluster.create("/apis/storage.k8s.io/v1/storageclasses", class).await;
+        let mut claim = object("v1", "PersistentVolumeClaim", "data");
+        claim["spec"] = json!({
+            "storageClassName": "late", "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } },
+        });
+        cluster.create("/api/v1/namespaces/default/persistentvolumeclaims", claim).await;
+        let volumes = json!([{ "name": "data", "persistentVolumeClaim": { "claimName": "data" } }]);
+        make_pod(&cluster, "waiting", json!({ "containers": container("1"), "volumes": volumes })).await;
+        cluster.advance(5).await;
+        assert_eq!(nominated_node(&cluster, "waiting").await, "one");
+        assert_eq!(node_of(&cluster, "waiting").await, "");
     });
 }

@@ -17,12 +17,13 @@ use keelson_client::ApiError;
 
 use super::watches::Shared;
 use super::writes::Writer;
-use crate::core::{Binding, Core, Report};
+use crate::core::{Binding, Core, Preemption, Report};
 use crate::events::Record;
-use crate::prebind;
 
 /// Reports in flight. Few, so that they do not delay bindings.
 const REPORTS_MAX: usize = 16;
+/// Preemptions in flight.
+const PREEMPTIONS_MAX: usize = 16;
 /// Events in flight, besides those in the places that bindings leave free.
 const EVENTS_MIN: usize = 16;
 /// From so many waiting Events on, bindings get a quarter of their places.
@@ -38,6 +39,7 @@ enum Done {
     /// The resource versions of the changed claims and volumes.
     Claims(Binding, Result<Vec<u64>, ApiError>),
     Report(Report, Result<(), ApiError>),
+    Preemption(Preemption, Result<(), ApiError>),
     Event,
 }
 
@@ -46,6 +48,7 @@ enum Done {
 struct InFlight {
     bindings: usize,
     reports: usize,
+    preemptions: usize,
     events: usize,
 }
 
@@ -94,6 +97,7 @@ impl<'a> Dispatcher<'a> {
         finished.drain(..).for_each(|done| self.finish(core, done, now));
         self.start_bindings(core, now);
         self.start_reports(core);
+        self.start_preemptions(core);
         self.start_events();
         // At the limit of bindings in flight, the next response ends the wait.
         let next = core.next_wakeup().filter(|_| self.may_bind());
@@ -120,7 +124,7 @@ impl<'a> Dispatcher<'a> {
                 })
             } else {
                 Box::pin(async move {
-                    let versions = prebind::write(&writer.client, &binding).await;
+                    let versions = writer.prebind(&binding).await;
                     Done::Claims(binding, versions)
                 })
             });
@@ -136,6 +140,19 @@ impl<'a> Dispatcher<'a> {
             self.requests.push(Box::pin(async move {
                 let result = writer.report(&report).await;
                 Done::Report(report, result)
+            }));
+        }
+    }
+
+    fn start_preemptions(&mut self, core: &mut Core) {
+        let writer = self.writer;
+        while self.in_flight.preemptions < PREEMPTIONS_MAX
+            && let Some(preemption) = core.next_preemption()
+        {
+            self.in_flight.preemptions += 1;
+            self.requests.push(Box::pin(async move {
+                let result = writer.preempt(&preemption).await;
+                Done::Preemption(preemption, result)
             }));
         }
     }
@@ -190,6 +207,13 @@ impl<'a> Dispatcher<'a> {
                 } else {
                     core.not_reported(&pod.metadata.uid);
                 }
+            }
+            Done::Preemption(Preemption { pod, node, .. }, result) => {
+                self.in_flight.preemptions -= 1;
+                if let Err(error) = &result {
+                    tracing::warn!(pod = %pod.metadata.key(), node = &*node, %error, "cannot preempt pods");
+                }
+                core.preempted(&pod.metadata.uid, result.map_err(|error| error.message), now);
             }
             Done::Event => self.in_flight.events -= 1,
         }

@@ -8,14 +8,19 @@
 
 use std::sync::Arc;
 
+use futures::stream::{self, StreamExt, TryStreamExt};
 use keelson_client::backoff::Backoff;
 use keelson_client::views::{Metadata, Pod, Uid, View};
-use keelson_client::{ApiError, Client, Clock};
+use keelson_client::{ApiError, Client, Clock, DeleteOptions};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::core::{Binding, Report};
+use crate::core::{Binding, Preemption, Report};
 use crate::events::{Events, Record};
+use crate::prebind;
+
+/// Pods that one preemption writes to at once.
+const PODS_IN_FLIGHT: usize = 4;
 
 pub(super) struct Writer {
     /// Writes as the leader.
@@ -52,16 +57,79 @@ impl Writer {
         }
     }
 
+    /// Writes the choices for a pod's claims; returns their resource versions. The wait for them may be long, so the pod's
+    /// nominated node tells autoscalers and the next leader where it goes.
+    pub(super) async fn prebind(&self, binding: &Binding) -> Result<Vec<u64>, ApiError> {
+        let Binding { pod, node, .. } = binding;
+        if pod.status.nominated_node_name.as_ref() != Some(node) {
+            let (metadata, status) =
+                (json!({ "uid": pod.metadata.uid }), json!({ "nominatedNodeName": node }));
+            if let Err(error) = self.patch_status(pod, metadata, status).await {
+                tracing::debug!(pod = %pod.metadata.key(), %error, "cannot set the nominated node");
+            }
+        }
+        prebind::write(&self.client, binding).await
+    }
+
     /// Reports why a pod is pending, in its status and in an Event.
     pub(super) async fn report(&self, report: &Report) -> Result<(), ApiError> {
-        let Report { pod, reason, message, is_changed, .. } = report;
+        let Report { pod, reason, message, is_changed, nominated_node } = report;
         if *is_changed {
             let condition = self.condition(pod, ["PodScheduled", "False", reason, message]);
-            let status = json!({ "conditions": [condition] });
+            let status = json!({ "conditions": [condition], "nominatedNodeName": nominated_node });
             self.patch_unchanged(pod, status).await?;
         }
         self.events.write(Record::failed(pod, Arc::clone(message), self.clock.now())).await;
         Ok(())
+    }
+
+    /// Clears the displaced nominations and evicts the victims; the first failure ends it.
+    pub(super) async fn preempt(&self, preemption: &Preemption) -> Result<(), ApiError> {
+        let (displaced, victims) = (&preemption.displaced, &preemption.victims);
+        let clear = |at: usize| self.clear_nomination(&displaced[at]);
+        stream::iter(0..displaced.len()).for_each_concurrent(PODS_IN_FLIGHT, clear).await;
+        let evict = |at: usize| self.evict(&victims[at], preemption);
+        stream::iter(0..victims.len()).map(Ok).try_for_each_concurrent(PODS_IN_FLIGHT, evict).await
+    }
+
+    /// A failure does no harm: the pod is tried again, and its report says where it is nominated then.
+    async fn clear_nomination(&self, pod: &Pod) {
+        if pod.status.nominated_node_name.is_some()
+            && let Err(error) = self.patch_unchanged(pod, json!({ "nominatedNodeName": null })).await
+        {
+            tracing::debug!(pod = %pod.metadata.key(), %error, "cannot clear the nominated node");
+        }
+    }
+
+    async fn evict(&self, victim: &Pod, Preemption { pod, node, .. }: &Preemption) -> Result<(), ApiError> {
+        if victim.metadata.is_deleting() {
+            return Ok(());
+        }
+        let (path, uid) = (path_of(victim), &victim.metadata.uid);
+        let message = format!("{}: preempting to accommodate a higher priority pod", pod.spec.scheduler_name);
+        let condition =
+            self.condition(victim, ["DisruptionTarget", "True", "PreemptionByScheduler", &message]);
+        let delete = async {
+            self.patch_status(victim, json!({ "uid": uid }), json!({ "conditions": [condition] })).await?;
+            self.client
+                .delete(&path, &DeleteOptions { uid: Some(uid.clone()), ..DeleteOptions::default() })
+                .await
+        };
+        match delete.await {
+            Ok(()) => {
+                let (victim_key, preemptor) = (victim.metadata.key(), pod.metadata.key());
+                tracing::info!(victim = %victim_key, %preemptor, node = &**node, "preempted pod");
+                self.events.write(Record::preempted(victim, pod, Arc::clone(node), self.clock.now())).await;
+                Ok(())
+            }
+            Err(error) if error.is_not_found() => Ok(()),
+            // So servers refuse the UID of a pod that another of its name has replaced.
+            Err(error) if matches!(error.code, 409 | 422) => match self.client.find::<Pod>(&path).await? {
+                Some(found) if found.metadata.uid == *uid => Err(error),
+                _ => Ok(()),
+            },
+            Err(error) => Err(error),
+        }
     }
 
     /// Patches the status of a pod that is as the cache shows it. Another scheduler may have found a node for it meanwhile.
