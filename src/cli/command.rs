@@ -56,6 +56,7 @@ pub(super) fn tree() -> Command {
             secrets(),
             status(),
             doctor(),
+            super::why::tree(),
             controllers,
             scheduler,
             simulated_nodes,

@@ -27,6 +27,7 @@ mod status;
 mod store;
 mod token;
 mod upgrade;
+mod why;
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
@@ -128,6 +129,7 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
         },
         Some(("down", matches)) => agent::down(matches),
         Some(("token", matches)) => token::run(matches),
+        Some(("why", matches)) => why::run(matches),
         Some(("leave", matches)) => leave::run(matches),
         Some(("man", matches)) => shell::man(matches),
         Some(("snapshot", matches)) => snapshot::run(matches),
