@@ -10,7 +10,7 @@ use crate::topology::{PodIndex, Tally};
 use crate::volumes::Volumes;
 
 /// The results that depend on nothing but the node and its pods.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Row {
     /// [`Nodes::touched`] as of the last look at the node.
     seen: u64,
@@ -96,6 +96,7 @@ fn check(row: &mut Row, class: &Class, nodes: &Nodes, volumes: &Volumes, slot: S
             || needs.taken == 0
                 && (!volume_restrictions::has_disks(needs)
                     || volume_restrictions::disks_fit(needs, nodes.pods(slot))));
+    (row.fit, row.balanced) = (0, 0);
     if row.is_open {
         row.fit = narrow(class.fit.score(&class.profile.node_resources_fit.strategy, nodes, slot));
         row.balanced = class.balanced.as_ref().map_or(0, |balanced| narrow(balanced.score(nodes, slot)));

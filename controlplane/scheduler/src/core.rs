@@ -29,7 +29,7 @@ pub use self::reports::Report;
 use self::reports::Reported;
 use crate::class::{Class, ClassId, Classes, Demands, FitError};
 use crate::columns::Columns;
-use crate::framework::{Explanation, Failure, Miss, Search};
+use crate::framework::{Explanation, Failure, Misses, Search};
 use crate::nodes::{Change, Nodes, Slot};
 use crate::plugins::pod_topology_spread::DO_NOT_SCHEDULE;
 use crate::plugins::scheduling_gates::is_gated;
@@ -232,7 +232,7 @@ impl Core {
     }
 
     /// Every check that a pod fails on each node, or the reason that holds for all nodes. Nothing changes.
-    pub(crate) fn misses(&self, pod: &Pod) -> Result<Vec<(Arc<Node>, Vec<Miss>)>, String> {
+    pub(crate) fn misses(&self, pod: &Pod) -> Result<Misses, String> {
         self.inspect(pod, |search, columns| search.misses(columns))
     }
 
@@ -432,6 +432,9 @@ impl Core {
     }
 }
 
+#[cfg(test)]
+#[path = "core/properties_test.rs"]
+mod properties;
 #[cfg(test)]
 #[path = "core_test.rs"]
 mod tests;

@@ -1,206 +1,11 @@
-//! Properties of the core under random events.
+//! The core in single situations.
 
-use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::*;
 
-/// A random event.
-#[derive(Clone, Debug)]
-enum Step {
-    /// Adds or changes a node: cores, zone, cordoned, tainted.
-    Node(usize, u8, u8, bool, bool),
-    DeleteNode(usize),
-    /// Adds a pending pod: cores, priority, host port, zone, toleration.
-    Pod(usize, u8, i32, bool, Option<u8>, bool),
-    DeletePod(usize),
-    /// Another component gives a pod to a node.
-    Assign(usize, usize),
-    /// The oldest binding in flight ends well, or not.
-    End(bool),
-    Pass(u64),
-}
-
-fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let step = prop_oneof![
-        3 => (0..6_usize, 0..5_u8, 0..2_u8, any::<bool>(), any::<bool>())
-            .prop_map(|(node, cores, zone, cordoned, tainted)| Step::Node(node, cores, zone, cordoned, tainted)),
-        1 => (0..6_usize).prop_map(Step::DeleteNode),
-        8 => (0..20_usize, 0..4_u8, 0..2_i32, prop::bool::weighted(0.2), prop::option::weighted(0.3, 0..2_u8), any::<bool>())
-            .prop_map(|(pod, cores, priority, port, zone, tolerates)| Step::Pod(pod, cores, priority, port, zone, tolerates)),
-        3 => (0..20_usize).prop_map(Step::DeletePod),
-        1 => (0..20_usize, 0..6_usize).prop_map(|(pod, node)| Step::Assign(pod, node)),
-        6 => prop::bool::weighted(0.7).prop_map(Step::End),
-        2 => (0..20_u64).prop_map(Step::Pass),
-    ];
-    prop::collection::vec(step, 1..80)
-}
-
 fn read<T: serde::de::DeserializeOwned>(object: Value) -> Arc<T> {
     Arc::new(serde_json::from_value(object).expect("an object"))
-}
-
-/// The core, and the API as the steps make it.
-#[derive(Default)]
-struct World {
-    core: Core,
-    now: Duration,
-    pods: HashMap<usize, Value>,
-    created: usize,
-    in_flight: VecDeque<Binding>,
-}
-
-impl World {
-    fn event(&mut self, event: Event) {
-        self.core.on_event(&event, self.now);
-    }
-
-    fn apply_pod(&mut self, number: usize) {
-        let pod: Arc<Pod> = read(self.pods[&number].clone());
-        self.event(Event::Applied { old: None, new: Object::Pod(pod) });
-    }
-
-    fn step(&mut self, step: &Step) {
-        match *step {
-            Step::Node(node, cores, zone, unschedulable, is_tainted) => {
-                let taints =
-                    if is_tainted { json!([{ "key": "t", "effect": "NoSchedule" }]) } else { json!([]) };
-                let node: Arc<Node> = read(json!({
-                    "metadata": { "name": format!("n{node}"), "labels": { "topology.kubernetes.io/zone": zone.to_string() } },
-                    "spec": { "unschedulable": unschedulable, "taints": taints },
-                    "status": { "allocatable": { "cpu": cores.to_string(), "memory": "8Gi", "pods": "4" } },
-                }));
-                self.event(Event::Applied { old: None, new: Object::Node(node) });
-            }
-            Step::DeleteNode(node) => {
-                let node: Arc<Node> = read(json!({ "metadata": { "name": format!("n{node}") } }));
-                self.event(Event::Deleted(Object::Node(node)));
-            }
-            Step::Pod(number, cores, priority, has_port, zone, tolerates) => {
-                if self.pods.contains_key(&number) {
-                    return;
-                }
-                self.created += 1;
-                let mut spec = json!({
-                    "schedulerName": "default-scheduler",
-                    "priority": priority,
-                    "containers": [{ "name": "c", "resources": { "requests": { "cpu": cores.to_string() } } }],
-                });
-                if has_port {
-                    spec["containers"][0]["ports"] = json!([{ "containerPort": 80, "hostPort": 80 }]);
-                }
-                if let Some(zone) = zone {
-                    spec["nodeSelector"] = json!({ "topology.kubernetes.io/zone": zone.to_string() });
-                }
-                if tolerates {
-                    spec["tolerations"] = json!([{ "operator": "Exists" }]);
-                }
-                let metadata = json!({ "name": format!("p{number}"), "namespace": "d", "uid": format!("u{}", self.created) });
-                self.pods.insert(number, json!({ "metadata": metadata, "spec": spec }));
-                self.apply_pod(number);
-            }
-            Step::DeletePod(number) => {
-                if let Some(pod) = self.pods.remove(&number) {
-                    self.event(Event::Deleted(Object::Pod(read(pod))));
-                }
-            }
-            Step::Assign(number, node) => {
-                if let Some(pod) = self.pods.get_mut(&number).filter(|pod| pod["spec"]["nodeName"].is_null())
-                {
-                    pod["spec"]["nodeName"] = format!("n{node}").into();
-                    self.apply_pod(number);
-                }
-            }
-            Step::End(is_done) => self.end(is_done),
-            Step::Pass(seconds) => self.now += Duration::from_secs(seconds),
-        }
-    }
-
-    /// The API answers a binding: it is rejected for a pod that has a node or is gone.
-    fn end(&mut self, is_done: bool) {
-        let Some(Binding { pod, node, .. }) = self.in_flight.pop_front() else { return };
-        let uid = pod.metadata.uid.to_string();
-        let found = self.pods.iter_mut().find(|(_, pod)| pod["metadata"]["uid"] == *uid);
-        let free = found.filter(|(_, pod)| pod["spec"]["nodeName"].is_null());
-        match free {
-            Some((number, pod)) if is_done => {
-                pod["spec"]["nodeName"] = (*node).into();
-                let number = *number;
-                // The event may come before the answer.
-                if number % 2 == 0 {
-                    self.apply_pod(number);
-                }
-                self.core.bound(&Uid::new(&uid), self.now);
-                self.apply_pod(number);
-            }
-            _ => self.core.not_bound(&Uid::new(&uid), "refused", self.now),
-        }
-    }
-
-    /// Takes all decisions, and checks each against the node that it chose.
-    fn drain(&mut self) {
-        while let Some(binding) = self.core.next_binding(self.now) {
-            let nodes = &self.core.nodes;
-            let slot = nodes.slot(&binding.node).expect("the node exists");
-            // A node that shrank takes pods that request nothing.
-            let is_free = binding.pod.spec.containers[0].resources.requests.get("cpu") == Some(0);
-            let has_room = nodes.requested.cpu[slot] <= nodes.allocatable.cpu[slot];
-            assert!(is_free || has_room, "a node has room for its pods");
-            assert!(nodes.pods[slot] <= nodes.pods_max[slot]);
-            let is_twice =
-                self.in_flight.iter().any(|other| other.pod.metadata.uid == binding.pod.metadata.uid);
-            assert!(!is_twice, "a pod is bound once");
-            self.in_flight.push_back(binding);
-        }
-    }
-
-    /// Compares sums with a recount, and looks for a pod that waits though a node would take it.
-    fn check(&self) {
-        let Core { nodes, assigned, classes, queue, .. } = &self.core;
-        for slot in 0..nodes.len() {
-            let here = || assigned.values().filter(|pod| pod.slot == slot).map(|pod| &pod.usage);
-            assert_eq!(nodes.pods[slot], i64::try_from(here().count()).unwrap());
-            assert_eq!(nodes.requested.cpu[slot], here().map(|usage| usage.resource.cpu).sum::<i64>());
-            assert_eq!(nodes.non_zero_cpu[slot], here().map(|usage| usage.non_zero[0]).sum::<i64>());
-            assert_eq!(nodes.non_zero_memory[slot], here().map(|usage| usage.non_zero[1]).sum::<i64>());
-            assert_eq!(nodes.ports[slot].len(), here().map(|usage| usage.ports.len()).sum::<usize>());
-        }
-        for pod in self.pods.values().filter(|pod| pod["spec"]["nodeName"].is_null()) {
-            let uid = Uid::new(pod["metadata"]["uid"].as_str().unwrap());
-            let queued = queue.get(&uid).expect("a pending pod is in the queue");
-            if !assigned.contains_key(&uid) && !queue.is_after_error(&uid) {
-                let class = classes.get(queued.class);
-                let fitting = nodes.order().iter().find(|slot| class.fits(nodes, **slot));
-                assert_eq!(fitting, None, "{uid} waits though a node has room");
-            }
-        }
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 500,
-        rng_seed: RngSeed::Fixed(1),
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
-
-    #[test]
-    fn pods_wait_only_while_no_node_has_room(steps in steps()) {
-        let mut world = World { core: Core::new(100), ..World::default() };
-        for step in &steps {
-            world.step(step);
-            world.drain();
-            world.check();
-        }
-        // Once all answers are there, every pod that fits has a node.
-        while !world.in_flight.is_empty() {
-            world.end(true);
-            world.drain();
-            world.check();
-        }
-    }
 }
 
 fn node(name: &str, cores: u8) -> Event {
@@ -224,36 +29,81 @@ fn message(core: &mut Core) -> String {
 
 #[test]
 fn what_is_not_supported_yet_is_named() {
-    let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": {} });
-    let required = json!({ "requiredDuringSchedulingIgnoredDuringExecution": [term] });
-    let spread = |when: &str| json!([{ "maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": when }]);
-    for (spec, expected) in [
-        (
-            json!({ "affinity": { "podAffinity": required } }),
-            "spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution",
-        ),
-        (
-            json!({ "affinity": { "podAntiAffinity": required } }),
-            "spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution",
-        ),
-        (
-            json!({ "topologySpreadConstraints": spread("DoNotSchedule") }),
-            "spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule",
-        ),
-        (json!({ "resourceClaims": [{ "name": "gpu" }] }), "spec.resourceClaims"),
-    ] {
-        let mut core = Core::new(100);
-        core.on_event(&node("n", 4), Duration::ZERO);
-        core.on_event(&pod("p", &spec), Duration::ZERO);
-        let begin = format!("0/1 nodes are available: {expected} is not supported yet. preemption: ");
-        assert!(message(&mut core).starts_with(&begin), "{expected}");
-    }
-    let preferred = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 1, "podAffinityTerm": term }] });
-    let wishes = json!({ "affinity": { "podAntiAffinity": preferred }, "topologySpreadConstraints": spread("ScheduleAnyway") });
     let mut core = Core::new(100);
     core.on_event(&node("n", 4), Duration::ZERO);
-    core.on_event(&pod("p", &wishes), Duration::ZERO);
-    assert!(core.next_binding(Duration::ZERO).is_some(), "preferences hold nobody up");
+    core.on_event(&pod("p", &json!({ "resourceClaims": [{ "name": "gpu" }] })), Duration::ZERO);
+    let begin = "0/1 nodes are available: spec.resourceClaims is not supported yet. preemption: ";
+    assert!(message(&mut core).starts_with(begin));
+}
+
+fn sized(name: &str, cores: u8, priority: i32, node: Option<&str>) -> Event {
+    let containers = json!([{ "name": "c", "resources": { "requests": { "cpu": cores.to_string() } } }]);
+    pod(
+        name,
+        &json!({ "containers": containers, "priority": priority, "nodeName": node.unwrap_or_default() }),
+    )
+}
+
+fn deleted(event: Event) -> Event {
+    let Event::Applied { new, .. } = event else { unreachable!("events are made as applied") };
+    Event::Deleted(new)
+}
+
+#[test]
+fn a_preemptor_waits_for_its_victims_and_holds_their_room() {
+    let (mut core, now) = (Core::new(100), Duration::ZERO);
+    for event in
+        [node("n", 4), sized("a", 2, 0, Some("n")), sized("b", 2, 0, Some("n")), sized("high", 4, 9, None)]
+    {
+        core.on_event(&event, now);
+    }
+    assert_eq!(core.next_binding(now), None);
+    assert_eq!(core.next_report().unwrap().nominated_node.as_deref(), Some("n"));
+    assert_eq!(core.next_preemption().unwrap().victims.len(), 2);
+    core.preempted(&Uid::new("high"), Ok(()), now);
+    core.on_event(&deleted(sized("a", 2, 0, Some("n"))), now);
+    core.on_event(&sized("small", 1, 0, None), now);
+    // The cache does not show the second victim as terminating, and five minutes pass.
+    let later = Duration::from_secs(400);
+    assert_eq!((core.next_binding(later), core.next_preemption()), (None, None));
+    core.on_event(&deleted(sized("b", 2, 0, Some("n"))), later);
+    assert_eq!(&*core.next_binding(later).unwrap().pod.metadata.name, "high");
+    assert_eq!(core.next_binding(later), None);
+}
+
+#[test]
+fn a_refilled_node_is_given_up_for_an_hour() {
+    let (mut core, now) = (Core::new(100), Duration::ZERO);
+    for event in [node("n", 4), sized("low-0", 4, 0, Some("n")), sized("high", 4, 9, None)] {
+        core.on_event(&event, now);
+    }
+    for round in 0..3 {
+        assert_eq!(core.next_binding(now), None);
+        assert!(core.next_preemption().is_some(), "round {round}");
+        core.preempted(&Uid::new("high"), Ok(()), now);
+        core.on_event(&deleted(sized(&format!("low-{round}"), 4, 0, Some("n"))), now);
+        core.on_event(&sized(&format!("low-{}", round + 1), 4, 0, Some("n")), now);
+    }
+    assert!(message(&mut core).ends_with("(check for a second scheduler)."));
+    assert_eq!(core.next_preemption(), None);
+    assert_eq!(core.next_binding(Duration::from_secs(3600)), None);
+    assert!(core.next_preemption().is_some());
+}
+
+#[test]
+fn labels_that_nothing_selects_make_no_class() {
+    let mut core = Core::new(100);
+    let term = json!({ "topologyKey": "zone", "labelSelector": { "matchLabels": { "app": "web" } } });
+    let affinity = json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [term] } });
+    core.on_event(&pod("holder", &json!({ "affinity": affinity, "nodeName": "n" })), Duration::ZERO);
+    let classes = [("0", "web"), ("1", "web"), ("2", "db")].map(|(index, app)| {
+        let labels = json!({ "index": index, "app": app });
+        let metadata = json!({ "name": index, "namespace": "d", "uid": index, "labels": labels });
+        let pod = json!({ "metadata": metadata, "spec": { "schedulerName": "default-scheduler" } });
+        core.on_event(&Event::Applied { old: None, new: Object::Pod(read(pod)) }, Duration::ZERO);
+        core.class_of(&Uid::new(index)).unwrap()
+    });
+    assert!(classes[0] == classes[1] && classes[1] != classes[2]);
 }
 
 #[test]

@@ -16,9 +16,9 @@ use crate::requests::Usage;
 /// A pod that takes its share of a node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Assigned {
-    slot: Slot,
+    pub(super) slot: Slot,
     /// Its place among the node's residents.
-    place: usize,
+    pub(super) place: usize,
     /// Its binding is on the way.
     pub(super) is_assumed: bool,
 }

@@ -131,11 +131,18 @@ impl Core {
         let displaced: Vec<Arc<Pod>> = lower.map(|nominee| Arc::clone(&nominee.pod)).collect();
         for other in &displaced {
             self.nominate(other, None, now);
+            self.not_reported(&other.metadata.uid);
             self.reopen(now, |class, _, _| class.nominee() == Some(&other.metadata.uid));
         }
         // Events during the deletions clear the error of the pod's own class, as they do for a waiting one.
         let (_, class) = self.refresh_class(&uid, now);
         self.classes.set_fit_error(class, Some(FitError { version: None, ..fit_error }));
+        // A pod that waits for its claims does not run yet, so it only goes back to the queue.
+        let (waiting, victims): (Vec<_>, _) =
+            victims.into_iter().partition(|victim| self.prebinds.node_of(&victim.metadata.uid).is_some());
+        for victim in waiting {
+            self.claims_not_written(&victim.metadata.uid, "preempted", now);
+        }
         self.preemptions.push_back(Preemption { pod, node, victims, displaced });
     }
 

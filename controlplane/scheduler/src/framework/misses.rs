@@ -61,6 +61,9 @@ pub(crate) enum Miss {
     },
 }
 
+/// Nodes with their misses.
+pub(crate) type Misses = Vec<(Arc<Node>, Vec<Miss>)>;
+
 /// Some of the counted pods, by hard rule and domain; a rule's are collected when it is first broken.
 type Culprits = HashMap<usize, HashMap<u32, Vec<Arc<Pod>>>>;
 
@@ -69,7 +72,7 @@ impl Search<'_> {
     ///
     /// # Errors
     /// The reason that holds for all nodes.
-    pub(crate) fn misses(&self, columns: &mut Columns) -> Result<Vec<(Arc<Node>, Vec<Miss>)>, String> {
+    pub(crate) fn misses(&self, columns: &mut Columns) -> Result<Misses, String> {
         self.eligible()?;
         columns.refresh(self.class, self.nodes, self.volumes, self.nodes.order());
         let (filter, mut culprits) = (self.filter(columns), Culprits::new());

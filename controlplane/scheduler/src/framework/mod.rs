@@ -14,7 +14,7 @@ use keelson_client::views::Uid;
 
 pub use self::explain::{Explanation, NodeExplanation, Verdict, Victims};
 pub(crate) use self::filter::{Filter, Reason, Trial};
-pub(crate) use self::misses::Miss;
+pub(crate) use self::misses::{Miss, Misses};
 use crate::class::Class;
 use crate::columns::Columns;
 use crate::nodes::{Nodes, Slot};

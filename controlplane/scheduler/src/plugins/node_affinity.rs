@@ -78,6 +78,7 @@ fn names(selector: &NodeSelector) -> Option<BTreeSet<Arc<str>>> {
 
 #[cfg(test)]
 mod tests {
+    use keelson_client::views::Affinity;
     use serde_json::{Value, json};
 
     use super::*;
@@ -91,7 +92,7 @@ mod tests {
             json!({ "requiredDuringSchedulingIgnoredDuringExecution": { "nodeSelectorTerms": terms } });
         let affinity: Affinity =
             serde_json::from_value(json!({ "nodeAffinity": rules })).expect("an affinity");
-        NodeAffinity::new(&Labels::default(), Some(&affinity))
+        NodeAffinity::new(&Labels::default(), Some(&affinity.node_affinity))
     }
 
     #[test]
@@ -145,7 +146,7 @@ mod tests {
         let rules =
             json!({ "nodeAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": preferred } });
         let affinity: Affinity = serde_json::from_value(rules).expect("an affinity");
-        let affinity = NodeAffinity::new(&Labels::default(), Some(&affinity));
+        let affinity = NodeAffinity::new(&Labels::default(), Some(&affinity.node_affinity));
         assert_eq!(affinity.score(&node("a", &json!({ "a": "", "c": "" }))), 14);
     }
 }

@@ -139,6 +139,12 @@ impl PodIndex {
         }
     }
 
+    /// Whether nothing is left of any pod.
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.groups.is_empty() && self.terms.is_empty() && self.ids.is_empty() && self.by_namespace.is_empty()
+    }
+
     /// The terms that select a pod whose namespace has these labels: id, role and topology key.
     pub(crate) fn selecting<'a>(
         &'a self,
