@@ -188,13 +188,6 @@ impl Volumes {
         }
     }
 
-    /// The needs of a pod under the default profile.
-    pub(crate) fn of_pod(&self, pod: &Pod) -> Result<PodVolumes, String> {
-        let mut volumes = self.needs(pod, &Profile::default())?;
-        volumes.is_taken = volumes.taken > 0;
-        Ok(volumes)
-    }
-
     /// The needs of a pod's claims and disks, for the plugins of a profile. The cost is linear in the free volumes of the
     /// classes of its unbound claims.
     ///

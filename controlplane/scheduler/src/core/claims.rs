@@ -2,8 +2,10 @@
 //!
 //! # Invariants
 //! - A decision rests on the storage as it is then. So an event that only takes choices away need not reach the pods.
+//! - The results for a node are dropped whenever its drivers, its attachments or the volumes of its pods change.
 //! - A pod that waits for its claims stays in flight and keeps its share of the node, but holds no request open.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +30,7 @@ impl Core {
         }
     }
 
+    /// Takes an object of storage, or the volumes of a pod.
     pub(super) fn apply_storage(&mut self, object: &Object, is_present: bool, now: Duration) {
         let affected = self.volumes.on_event(object, is_present);
         for claim in &affected.claims {
@@ -36,6 +39,14 @@ impl Core {
             }
         }
         self.retry(&affected, None, now);
+        if affected.has_all_nodes {
+            return self.retry_all(now);
+        }
+        let pods = affected.recounted.iter().flat_map(|claim| self.volumes.pods_of(claim));
+        let nodes = pods.filter_map(|pod| Some(Arc::clone(&self.nodes.name[self.assigned.get(pod)?.slot])));
+        for node in nodes.chain(affected.nodes).collect::<BTreeSet<_>>() {
+            self.node_storage_changed(&node, now);
+        }
     }
 
     /// The next pod whose claims have been bound; first the work that events and the time have left.

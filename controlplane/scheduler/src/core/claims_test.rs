@@ -1,14 +1,19 @@
-//! Claims that wait for their first consumer, and claims for one pod alone.
+//! Claims that wait for their first consumer, claims for one pod alone, and the events that end a pod's wait for a node.
+
+use std::any::type_name;
+use std::collections::HashMap;
 
 use keelson_client::Event;
 use keelson_client::views::{
-    CSIDriver, CSIStorageCapacity, Node, PersistentVolume, PersistentVolumeClaim, StorageClass,
+    CSIDriver, CSINode, CSIStorageCapacity, Node, PersistentVolume, PersistentVolumeClaim, StorageClass,
+    VolumeAttachment,
 };
 use keelson_client::volume::SELECTED_NODE;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::profile::{Configuration, Profile, Shape, VolumeBindingArgs};
 
 const NOW: Duration = Duration::ZERO;
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -18,11 +23,17 @@ const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bin
 struct World {
     core: Core,
     version: u64,
+    /// By type and name.
+    objects: HashMap<(&'static str, String), Object>,
 }
 
 impl World {
     fn new(provisioner: &str) -> World {
-        let mut world = World { core: Core::new(100), version: 0 };
+        World::with(Core::new(100), provisioner)
+    }
+
+    fn with(core: Core, provisioner: &str) -> World {
+        let mut world = World { core, version: 0, objects: HashMap::new() };
         for name in ["a", "b"] {
             let status = json!({ "allocatable": { "cpu": "4", "memory": "8Gi", "pods": "10" } });
             world
@@ -42,11 +53,12 @@ impl World {
 
     fn apply<T: DeserializeOwned + Into<Object>>(&mut self, name: &str, object: Value) {
         let new = self.object::<T>(name, object);
+        self.objects.insert((type_name::<T>(), name.to_owned()), new.clone());
         self.core.on_event(&Event::Applied { old: None, new }, NOW);
     }
 
-    fn delete<T: DeserializeOwned + Into<Object>>(&mut self, name: &str) {
-        let gone = self.object::<T>(name, json!({}));
+    fn delete<T>(&mut self, name: &str) {
+        let gone = self.objects.remove(&(type_name::<T>(), name.to_owned())).expect("the object exists");
         self.core.on_event(&Event::Deleted(gone), NOW);
     }
 
@@ -84,6 +96,25 @@ impl World {
             claim["spec"]["volumeName"] = volume.into();
             claim["status"]["phase"] = "Bound".into();
         });
+    }
+
+    /// A claim that is bound to a volume of the driver `csi`; all three have one name.
+    fn csi_volume(&mut self, name: &str) {
+        let spec = json!({ "csi": { "driver": "csi", "volumeHandle": name } });
+        self.apply::<PersistentVolume>(name, json!({ "spec": spec }));
+        self.bind(name, name);
+    }
+
+    /// The limit of the driver `csi` on a node.
+    fn limit(&mut self, node: &str, count: i32) {
+        let drivers = json!([{ "name": "csi", "allocatable": { "count": count } }]);
+        self.apply::<CSINode>(node, json!({ "spec": { "drivers": drivers } }));
+    }
+
+    /// The node of the next binding after any back-off; empty for none.
+    fn later(&mut self) -> String {
+        let binding = self.core.next_binding(Duration::from_secs(20));
+        binding.map(|binding| binding.node.to_string()).unwrap_or_default()
     }
 
     fn pod(&mut self, name: &str, claims: &[&str]) {
@@ -266,4 +297,86 @@ fn a_read_write_once_pod_claim_serves_one_pod_at_a_time() {
     assert_eq!(world.report(), format!("2 {}", crate::plugins::volume_restrictions::REASON));
     world.delete::<Pod>("p");
     assert_eq!(world.next(), "q a");
+}
+
+#[test]
+fn each_event_that_makes_room_for_a_volume_wakes_its_pod() {
+    type Relief = (fn(&mut World), &'static str);
+    let reliefs: [Relief; 8] = [
+        (|_| {}, ""),
+        (|world| world.limit("a", 2), "a"),
+        (|world| world.delete::<CSINode>("b"), "b"),
+        (|world| world.delete::<Pod>("p"), "a"),
+        (|world| world.delete::<PersistentVolumeClaim>("first"), "a"),
+        (|world| world.delete::<VolumeAttachment>("attachment"), "b"),
+        (|world| world.delete::<PersistentVolume>("attached"), "b"),
+        (
+            |world| {
+                let spec = json!({ "csi": { "driver": "csi", "volumeHandle": "second" } });
+                world.apply::<PersistentVolume>("first", json!({ "spec": spec }));
+            },
+            "a",
+        ),
+    ];
+    for (number, (relieve, node)) in reliefs.into_iter().enumerate() {
+        let mut world = World::new(NO_PROVISIONER);
+        ["a", "b"].into_iter().for_each(|node| world.limit(node, 1));
+        ["first", "second", "attached"].into_iter().for_each(|name| world.csi_volume(name));
+        let spec =
+            json!({ "attacher": "csi", "nodeName": "b", "source": { "persistentVolumeName": "attached" } });
+        world.apply::<VolumeAttachment>("attachment", json!({ "spec": spec }));
+        world.pod("p", &["first"]);
+        world.pod("q", &["second"]);
+        assert_eq!(world.next(), "p a");
+        assert_eq!(world.report(), "2 node(s) exceed max volume count");
+        relieve(&mut world);
+        assert_eq!(world.later(), node, "relief {number}");
+    }
+}
+
+#[test]
+fn pods_with_a_volume_each_are_one_class_and_see_a_lowered_limit() {
+    let mut world = World::new(NO_PROVISIONER);
+    for name in ["p", "q"] {
+        world.csi_volume(name);
+        world.pod(name, &[name]);
+    }
+    assert_eq!(world.core.class_of(&"p".into()), world.core.class_of(&"q".into()));
+    assert_eq!(world.next(), "p a");
+    world.limit("b", 0);
+    assert_eq!(world.next(), "q a", "the emptier node has no room");
+}
+
+#[test]
+fn a_pod_waits_until_its_driver_is_installed_or_no_longer_asks_for_that() {
+    let reliefs: [fn(&mut World); 2] =
+        [|world| world.limit("a", 1), |world| world.delete::<CSIDriver>("csi")];
+    for relieve in reliefs {
+        let mut world = World::new(NO_PROVISIONER);
+        world.apply::<CSIDriver>("csi", json!({ "spec": { "preventPodSchedulingIfMissing": true } }));
+        world.csi_volume("c");
+        world.pod("p", &["c"]);
+        assert_eq!(world.report(), "2 csi CSI driver is not installed on the node");
+        relieve(&mut world);
+        assert_eq!(world.later(), "a");
+    }
+}
+
+#[test]
+fn a_profile_sets_the_wait_for_claims_and_the_score_of_volumes() {
+    let shape = Shape(vec![(0, 0), (100, 10)]);
+    let volume_binding = VolumeBindingArgs { bind_timeout: Duration::from_secs(7), shape };
+    let packing = Profile { volume_binding, ..Profile::default() };
+    for (profile, binding, seconds) in [(Profile::default(), "p a c=large", 600), (packing, "p b c=right", 7)]
+    {
+        let configuration = Configuration { profiles: vec![profile], ..Configuration::default() };
+        let mut world = World::with(Core::configured(&configuration), NO_PROVISIONER);
+        world.volume("large", "9Gi", "a", "");
+        world.volume("right", "2Gi", "b", "");
+        world.claim("c", |_| {});
+        world.pod("p", &["c"]);
+        assert_eq!(world.next(), binding);
+        assert_eq!(world.next(), "");
+        assert_eq!(world.core.next_wakeup(), Some(Duration::from_secs(seconds)));
+    }
 }

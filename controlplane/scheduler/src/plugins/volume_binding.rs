@@ -22,9 +22,6 @@ use crate::profile::Shape;
 use crate::volumes::Volumes;
 use crate::volumes::migration::{self, InTree};
 
-/// Its share in the sum of scores.
-pub(crate) const WEIGHT: i64 = 1;
-
 const NODE_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
 const BIND_CONFLICT: &str = "node(s) didn't find available persistent volumes to bind";
 const NOT_ENOUGH_SPACE: &str = "node(s) did not have enough free storage";
@@ -39,8 +36,6 @@ pub(crate) struct PodVolumes {
     pub(crate) lacks_volume: bool,
     /// The claims that wait for their first consumer, smallest first.
     pub(crate) delayed: Vec<DelayedClaim>,
-    /// Whether a pod with a node has one of its ReadWriteOncePod claims.
-    pub(crate) is_taken: bool,
     /// The score by the use of storage; none without delayed claims.
     pub(crate) shape: Option<Shape>,
     /// The longest wait for the delayed claims.
@@ -175,11 +170,6 @@ impl VolumeBinding {
             shape: volumes.shape.clone(),
             bind_timeout: volumes.bind_timeout,
         }
-    }
-
-    /// The reasons against a node; none if it fits.
-    pub(crate) fn reasons(&self, node: &Node) -> impl Iterator<Item = &'static str> + use<> {
-        self.reasons_on(node, &Volumes::default())
     }
 
     /// The reasons against a node; none if it fits.
