@@ -7,6 +7,7 @@
 //!
 //! Source: k8s.io/kubernetes `cmd/kube-scheduler/app`, `pkg/scheduler/scheduler.go`.
 
+mod advice;
 mod dispatch;
 mod watches;
 mod writes;

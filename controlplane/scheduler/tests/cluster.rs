@@ -67,13 +67,13 @@ async fn node_of(cluster: &Cluster, pod: &str) -> String {
     cluster.get(&format!("{PODS}/{pod}")).await["spec"]["nodeName"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Reasons and notes of the events about a pod.
+/// Reasons and notes of the events about a pod, without advice.
 async fn events(cluster: &Cluster, pod: &str) -> Vec<(String, String)> {
     // A page: the server remembers long lists in a task of tokio, which is not here.
     let events = cluster.get("/apis/events.k8s.io/v1/namespaces/default/events?limit=1000").await;
     let text = |event: &Value, name: &str| event[name].as_str().unwrap_or_default().to_owned();
     let all = events["items"].as_array().expect("a list").iter();
-    all.filter(|event| event["regarding"]["name"] == pod)
+    all.filter(|event| event["regarding"]["name"] == pod && event["reason"] != "SchedulingAdvice")
         .map(|event| (text(event, "reason"), text(event, "note")))
         .collect()
 }
@@ -612,5 +612,38 @@ fn a_pod_that_waits_for_its_volume_names_its_node() {
         cluster.advance(5).await;
         assert_eq!(nominated_node(&cluster, "waiting").await, "one");
         assert_eq!(node_of(&cluster, "waiting").await, "");
+    });
+}
+
+/// Five computations a second, after ten at once, would serve thirty pods in these four seconds.
+#[test]
+fn advice_is_computed_once_for_equal_pods_and_at_a_limited_rate() {
+    tell(|cluster| async move {
+        make_node(&cluster, "small", "1").await;
+        for pod in 0..100 {
+            make_pod(&cluster, &format!("equal-{pod}"), json!({ "containers": container("8") })).await;
+        }
+        cluster.advance(6).await;
+        let advised = events_for(&cluster, "SchedulingAdvice").await;
+        assert_eq!(advised.len(), 100);
+        assert!(
+            advised.iter().all(|event| event["note"].as_str().unwrap().contains("cpu")),
+            "{}",
+            advised[0]
+        );
+
+        for pod in 0..100 {
+            let spec = json!({ "containers": container(&(10 + pod).to_string()) });
+            make_pod(&cluster, &format!("distinct-{pod}"), spec).await;
+        }
+        cluster.advance(6).await;
+        let advised = events_for(&cluster, "SchedulingAdvice").await.len() - 100;
+        assert!((10..=31).contains(&advised), "{advised}");
+        make_pod(&cluster, "latest", json!({ "containers": container("9") })).await;
+        cluster.advance(4).await;
+        let advised = events_for(&cluster, "SchedulingAdvice").await;
+        assert!(advised.iter().any(|event| event["regarding"]["name"] == "latest"), "the newest first");
+        cluster.advance(60).await;
+        assert_eq!(events_for(&cluster, "SchedulingAdvice").await.len(), 201);
     });
 }

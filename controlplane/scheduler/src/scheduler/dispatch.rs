@@ -15,6 +15,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use keelson_client::ApiError;
 
+use super::advice::Adviser;
 use super::watches::Shared;
 use super::writes::Writer;
 use crate::core::{Binding, Core, Preemption, Report};
@@ -58,6 +59,7 @@ pub(super) struct Dispatcher<'a> {
     requests: FuturesUnordered<BoxFuture<'a, Done>>,
     in_flight: InFlight,
     backlog: VecDeque<Record>,
+    adviser: Adviser,
     /// The timer, and when it ends. It is replaced only by an earlier one: ending too early costs one idle turn.
     timer: Option<(Duration, BoxFuture<'static, ()>)>,
 }
@@ -70,6 +72,7 @@ impl<'a> Dispatcher<'a> {
             requests: FuturesUnordered::new(),
             in_flight: InFlight::default(),
             backlog: VecDeque::new(),
+            adviser: Adviser::default(),
             timer: None,
         }
     }
@@ -98,9 +101,17 @@ impl<'a> Dispatcher<'a> {
         self.start_bindings(core, now);
         self.start_reports(core);
         self.start_preemptions(core);
+        while let Some((pod, advice)) = self.adviser.next(core, now) {
+            self.record(Record::advice(&pod, advice, self.writer.clock.now()));
+        }
         self.start_events();
         // At the limit of bindings in flight, the next response ends the wait.
-        let next = core.next_wakeup().filter(|_| self.may_bind());
+        let next = core
+            .next_wakeup()
+            .filter(|_| self.may_bind())
+            .into_iter()
+            .chain(self.adviser.next_wakeup())
+            .min();
         if let Some(at) = next.filter(|at| self.timer.as_ref().is_none_or(|(set, _)| at < set)) {
             self.timer = Some((at, self.writer.clock.sleep(at.saturating_sub(now))));
         }
@@ -117,6 +128,7 @@ impl<'a> Dispatcher<'a> {
             && let Some(binding) = core.next_binding(now)
         {
             self.in_flight.bindings += 1;
+            self.adviser.remove(&binding.pod.metadata.uid);
             self.requests.push(if binding.claims.is_empty() {
                 Box::pin(async move {
                     let result = writer.bind(&binding).await;
@@ -198,9 +210,15 @@ impl<'a> Dispatcher<'a> {
                     Err(error) => core.claims_not_written(&pod.metadata.uid, &error.message, now),
                 }
             }
-            Done::Report(Report { pod, .. }, result) => {
+            Done::Report(Report { pod, reason, message, nominated_node, .. }, result) => {
                 self.in_flight.reports -= 1;
-                let Err(error) = result else { return };
+                let Err(error) = result else {
+                    // A nominated pod only waits for its victims.
+                    return match (reason, nominated_node) {
+                        ("Unschedulable", None) => self.adviser.add(&pod.metadata.uid, message, now),
+                        _ => self.adviser.remove(&pod.metadata.uid),
+                    };
+                };
                 tracing::debug!(pod = %pod.metadata.key(), %error, "cannot update the PodScheduled condition");
                 if error.is_conflict() {
                     core.mark_stale(&pod.metadata.uid, pod.metadata.resource_version);
