@@ -2,6 +2,7 @@
 //!
 //! - [`Core`] decides: events go in, bindings, preemptions and reports come out. It is pure: time is given to it, and it needs no randomness.
 //! - [`Scheduler`] watches the API, writes the bindings, and reports why a pod is pending.
+//! - [`config`] reads a KubeSchedulerConfiguration; [`why`] explains a pod's state to people.
 //!
 //! # Invariants
 //! - The same cluster gives the same decisions as upstream's scheduler with one thread
