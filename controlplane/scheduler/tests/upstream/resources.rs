@@ -1,75 +1,27 @@
-//! Clusters from a seed.
+//! Nodes and pods that differ in all that one node alone decides: resources, taints, labels, ports and images.
 //!
 //! # Invariants
-//! - The same seed gives the same cluster.
 //! - Objects are such as an API server accepts and completes. A pod names one node at most, since upstream searches several in
 //!   random order.
 
 use serde_json::{Value, json};
 
-const ZONE: &str = "topology.kubernetes.io/zone";
+use crate::random::Random;
+
+pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
-const GPU: &str = "example.com/gpu";
-const IMAGES: [&str; 6] =
+pub(crate) const GPU: &str = "example.com/gpu";
+pub(crate) const IMAGES: [&str; 6] =
     ["nginx", "redis:7", "registry.example.com:5000/team/app", "busybox:1.36", "quay.io/a/b:v2", "postgres"];
 const MIB: u64 = 1 << 20;
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.next() % end
-    }
-
-    fn percent(&mut self, chance: u64) -> bool {
-        self.below(100) < chance
-    }
-
-    fn pick<T: Copy>(&mut self, from: &[T]) -> T {
-        from[usize::try_from(self.next() % from.len() as u64).expect("an index")]
-    }
-
-    /// Up to `count` values.
-    fn some<T>(&mut self, count: u64, mut value: impl FnMut(&mut Random) -> T) -> Vec<T> {
-        (0..self.below(count + 1)).map(|_| value(self)).collect()
-    }
-}
-
-/// Nodes, assigned pods and pending ones, as `tests/peers/scheduler` reads them.
-pub(crate) fn cluster(seed: u64) -> Value {
-    let mut random = Random(seed);
-    let is_large = random.percent(3);
-    let count = if is_large { 100 + random.below(150) } else { 1 + random.below(14) };
-    let percentage = if is_large { random.pick(&[0, 50, 100, 100]) } else { 100 };
-    let nodes: Vec<Value> = (0..count).map(|number| node(&mut random, number)).collect();
-    let mut assigned = Vec::new();
-    for node in 0..count {
-        for _ in 0..random.below(if is_large { 2 } else { 5 }) {
-            let mut pod = pod(&mut random, &format!("assigned-{}", assigned.len()), count);
-            pod["spec"]["nodeName"] = name(node).into();
-            pod["spec"]["priority"] = random.pick(&[0, 0, 0, 10]).into();
-            assigned.push(pod);
-        }
-    }
-    let pending: Vec<Value> =
-        (0..8).map(|number| pod(&mut random, &format!("pending-{number}"), count)).collect();
-    json!({ "nodes": nodes, "assigned": assigned, "pending": pending, "percentage": percentage })
-}
-
-fn name(node: u64) -> String {
+/// The name of the node with this number.
+pub(crate) fn name(node: u64) -> String {
     format!("node-{node}")
 }
 
-fn node(random: &mut Random, number: u64) -> Value {
+/// A node of any size.
+pub(crate) fn node(random: &mut Random, number: u64) -> Value {
     let mut labels = json!({ "kubernetes.io/hostname": name(number) });
     if random.percent(70) {
         labels[ZONE] = random.pick(&["a", "b", "c"]).into();
@@ -99,16 +51,21 @@ fn node(random: &mut Random, number: u64) -> Value {
         allocatable["hugepages-2Mi"] = random.pick(&["0", "64Mi"]).into();
     }
     let taints = if random.percent(70) { Vec::new() } else { random.some(4, taint) };
-    let images = random.some(6, |random| {
+    json!({
+        "kind": "Node",
+        "metadata": { "name": name(number), "labels": labels },
+        "spec": { "unschedulable": random.percent(8), "taints": taints },
+        "status": { "allocatable": allocatable, "images": images(random) },
+    })
+}
+
+/// The `status.images` of a node.
+pub(crate) fn images(random: &mut Random) -> Vec<Value> {
+    random.some(6, |random| {
         let image = random.pick(&IMAGES);
         // Nodes list images with their tag.
         let tagged = if image.rfind(':') > image.rfind('/') { image.to_owned() } else { format!("{image}:latest") };
         json!({ "names": [tagged, format!("{image}@sha256:0")], "sizeBytes": random.pick(&[5, 22, 24, 187, 640, 1500]) * MIB + 12_345 })
-    });
-    json!({
-        "metadata": { "name": name(number), "labels": labels },
-        "spec": { "unschedulable": random.percent(8), "taints": taints },
-        "status": { "allocatable": allocatable, "images": images },
     })
 }
 
@@ -120,7 +77,8 @@ fn taint(random: &mut Random) -> Value {
     })
 }
 
-fn pod(random: &mut Random, name: &str, nodes: u64) -> Value {
+/// The `spec` of a pod in a cluster of so many nodes.
+pub(crate) fn spec(random: &mut Random, nodes: u64) -> Value {
     let containers: Vec<Value> =
         (0..random.pick(&[1, 1, 1, 2, 3])).map(|number| container(random, number)).collect();
     let mut spec = json!({
@@ -157,10 +115,11 @@ fn pod(random: &mut Random, name: &str, nodes: u64) -> Value {
         let terms: Vec<Value> = random.some(2, term);
         rules["requiredDuringSchedulingIgnoredDuringExecution"] = json!({ "nodeSelectorTerms": terms });
     } else if random.percent(5) {
-        let field = json!({ "key": "metadata.name", "operator": "In", "values": [self::name(random.below(nodes + 1))] });
+        let field =
+            json!({ "key": "metadata.name", "operator": "In", "values": [name(random.below(nodes + 1))] });
         let mut fields = vec![field];
         if random.percent(20) {
-            fields.push(json!({ "key": "metadata.name", "operator": "In", "values": [self::name(0)] }));
+            fields.push(json!({ "key": "metadata.name", "operator": "In", "values": [name(0)] }));
         }
         rules["requiredDuringSchedulingIgnoredDuringExecution"] =
             json!({ "nodeSelectorTerms": [{ "matchFields": fields }] });
@@ -173,7 +132,7 @@ fn pod(random: &mut Random, name: &str, nodes: u64) -> Value {
     if rules != json!({}) {
         spec["affinity"] = json!({ "nodeAffinity": rules });
     }
-    json!({ "metadata": { "name": name, "namespace": "default", "uid": name }, "spec": spec })
+    spec
 }
 
 fn container(random: &mut Random, number: u64) -> Value {
@@ -224,7 +183,8 @@ fn toleration(random: &mut Random) -> Value {
     })
 }
 
-fn term(random: &mut Random) -> Value {
+/// A term of a node selector.
+pub(crate) fn term(random: &mut Random) -> Value {
     let expressions: Vec<Value> = (0..1 + random.below(2))
         .map(|_| {
             let (key, values) = random.pick(&[
