@@ -26,6 +26,8 @@ pub(crate) struct Ours {
     core: Core,
     now: Duration,
     pending: BTreeMap<Uid, Arc<Pod>>,
+    /// The number of preemptions for the pod that was queued last.
+    preemptions: usize,
 }
 
 impl Ours {
@@ -36,7 +38,7 @@ impl Ours {
                 .unwrap_or_else(|error| panic!("{file}: {error}"))
         };
         let core = Core::configured(&file.map(parse).unwrap_or_default());
-        Ours { core, now: Duration::ZERO, pending: BTreeMap::new() }
+        Ours { core, now: Duration::ZERO, pending: BTreeMap::new(), preemptions: 0 }
     }
 
     /// Applies or deletes an object.
@@ -80,8 +82,11 @@ impl Ours {
         let is_first = others.iter().all(|other| other.spec.priority <= pod.spec.priority);
         match (upstreams.node.as_str(), others.is_empty()) {
             ("", true) => self.refuse(pod, upstreams),
-            // The core would go on to the others.
-            ("", false) => Ok(()),
+            // The core would go on to the others. The next step brings the pod as upstream has it.
+            ("", false) => {
+                self.tell(Object::Pod(pod), false);
+                Ok(())
+            }
             (node, _) if is_first => self.bind(pod, &others, node),
             (node, _) => {
                 let bound = Pod { node_name: Some(node.into()), ..Pod::clone(&pod) };
@@ -123,6 +128,7 @@ impl Ours {
         self.now += PAUSE;
         same("the binding", &self.core.next_binding(self.now).map(|binding| binding.node), &None)?;
         let preemption = self.core.next_preemption();
+        self.preemptions = usize::from(preemption.is_some()) + if is_new { 0 } else { self.preemptions };
         if let Some(preemption) = &preemption {
             self.core.preempted(&pod.metadata.uid, Ok(()), self.now);
             compare_choice(Some(&preemption.node), upstreams)?;
@@ -143,8 +149,9 @@ impl Ours {
             None if is_new => return Err("  the pod waits without a report\n".to_owned()),
             None => before,
         };
-        // It took another of equal nodes, or was not due. The next step brings the pod as upstream has it.
-        if nominated != upstreams.nomination(before) {
+        // It took another of equal nodes, was not due, or nears the bound on preemptions that upstream does not have. The next step
+        // brings the pod as upstream has it.
+        if nominated != upstreams.nomination(before) || self.preemptions > 1 {
             self.tell(Object::Pod(pod), false);
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! One case: the same steps go to upstream and to one core, and their answers are compared.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use serde_json::{Value, json};
 
 use crate::oracle::{Case, Decision, Oracle};
@@ -46,7 +48,10 @@ impl Session<'_> {
         configuration["apiVersion"] = "kubescheduler.config.k8s.io/v1".into();
         configuration["kind"] = "KubeSchedulerConfiguration".into();
         self.requests = format!(r#"{{"configuration":{configuration},"steps":["#);
-        self.ours = Ours::new(Some(&configuration));
+        self.follow(&configuration, |ours| {
+            *ours = Ours::new(Some(&configuration));
+            Ok(())
+        });
     }
 
     /// Plays a whole request of `tests/peers/scheduler`. A pod that finds no node is deleted.
@@ -81,8 +86,19 @@ impl Session<'_> {
     fn change(&mut self, verb: &str, object: &Value) {
         let text = object.to_string();
         self.requests.extend(["{\"", verb, "\":", &text, "},"]);
+        self.follow(object, |ours| {
+            ours.change(object["kind"].as_str().expect("a kind"), &text, verb == "apply");
+            Ok(())
+        });
+    }
+
+    /// Has the core take a step. A panic counts as a difference, so that the other cases are still compared and recorded.
+    fn follow(&mut self, object: &Value, step: impl FnOnce(&mut Ours) -> Result<(), String>) {
         if self.difference.is_none() {
-            self.ours.change(object["kind"].as_str().expect("a kind"), &text, verb == "apply");
+            let result = catch_unwind(AssertUnwindSafe(|| step(&mut self.ours)));
+            let lines = result.unwrap_or_else(|_| Err("  a panic\n".to_owned())).err();
+            let number = self.case.decisions.len();
+            self.difference = lines.map(|lines| format!("question {number}: {object}\n{lines}"));
         }
     }
 
@@ -106,11 +122,7 @@ impl Session<'_> {
         self.requests +=
             &format!("{}]}}\n", json!({ "ask": pod, "place": is_placed, "brief": self.is_brief }));
         let decision = self.oracle.answer(&self.requests[self.sent..]);
-        if self.difference.is_none() {
-            let compared = self.ours.compare(&pod.to_string(), is_placed, &decision);
-            let number = self.case.decisions.len();
-            self.difference = compared.err().map(|lines| format!("question {number}: {pod}\n{lines}"));
-        }
+        self.follow(pod, |ours| ours.compare(&pod.to_string(), is_placed, &decision));
         self.sent = self.requests.len();
         self.requests += r#"{"continued":true,"steps":["#;
         self.case.decisions.push_back(decision.clone());
