@@ -31,6 +31,9 @@ use tonic::Status;
 
 /// Keys read on the serving thread at most: some hundred microseconds.
 const INLINE_KEYS_MAX: usize = 64;
+/// Revisions whose changed keys are read on the serving thread at most; the same time. On a busy server hundreds pass between two
+/// turns of the thread, and off the thread each request of a turn would read them again, where on it only the first does.
+const INLINE_REVISIONS_MAX: u64 = 1024;
 
 /// The [`Store`] of the member in this process. Cheap to clone.
 #[derive(Clone)]
@@ -129,7 +132,7 @@ impl Store for LocalStore {
         let (view, revision) = self.view(at).await?;
         let range = KeyRange { key: Bytes::copy_from_slice(keys.start().as_bytes()), end: keys.end() };
         let read = move || view.changed(&range, signed(after)).map_err(errors::from_read);
-        let is_short = revision.saturating_sub(after) <= INLINE_KEYS_MAX as u64;
+        let is_short = revision.saturating_sub(after) <= INLINE_REVISIONS_MAX;
         let changed = if is_short { read() } else { self.state.read_in_process(read).await };
         let changed = changed.map_err(|status| failed(&status, revision))?;
         Ok(changed.map(|found| Found { found, revision }))
