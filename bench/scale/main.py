@@ -32,7 +32,7 @@ def parse():
     ]
     for name, default, text in numbers:
         parser.add_argument(f"--{name}", type=int, default=default, metavar="N", help=text)
-    parser.add_argument("--node-events", choices=["all", "warnings"], default="warnings", help="the Events that the nodes record")
+    parser.add_argument("--brief", action="store_true", help="the nodes write no Normal Events, and no status before a pod runs")
     parser.add_argument("--server-flag", action="append", default=[], metavar="FLAG", help="a flag for all servers; may be repeated")
     parser.add_argument("--out", type=Path, metavar="FILE", help="the results in Markdown, rewritten after each phase")
     parser.add_argument("--keelson", required=True, help=argparse.SUPPRESS)

@@ -121,7 +121,9 @@ class Run:
         options = self.options
         self.watch("/api/v1/nodes", self.seen.on_node)
         zones = ",".join(f"zone-{number + 1}" for number in range(options.zones))
-        data = {"nodes": str(options.nodes), "zones": zones, "events": options.node_events}
+        data = {"nodes": str(options.nodes), "zones": zones}
+        if options.brief:
+            data |= {"events": "warnings", "statuses": "lasting"}
         self.api.send("POST", SETTINGS, {"metadata": {"name": "simulated-nodes"}, "data": data})
         self.wait("nodes", lambda: len(self.seen.healthy) < options.nodes and f"{len(self.seen.healthy)} of {options.nodes}")
         self.report.check(True, "nodes Ready and without taints", f"{options.nodes:,} in {options.zones} zones")

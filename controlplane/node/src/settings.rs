@@ -26,6 +26,8 @@ pub(crate) struct Settings {
     pub(crate) zones: Vec<String>,
     /// The key `events`: `all`, or else `warnings`.
     pub(crate) has_normal_events: bool,
+    /// The key `statuses`: `all`, or else `lasting`, which leaves out the first status of a pod that starts at once.
+    pub(crate) has_first_status: bool,
 }
 
 /// The watch of the ConfigMap.
@@ -72,6 +74,9 @@ impl SettingsSource {
             count: self.read(&map, "nodes", count, both.map(|one| one.count)).await,
             zones: self.read(&map, "zones", zones, both.map(|one| one.zones.clone())).await,
             has_normal_events: self.read(&map, "events", events, both.map(|one| one.has_normal_events)).await,
+            has_first_status: self
+                .read(&map, "statuses", statuses, both.map(|one| one.has_first_status))
+                .await,
         }
     }
 
@@ -116,9 +121,17 @@ fn zones(text: &str) -> Result<Vec<String>, String> {
 }
 
 fn events(text: &str) -> Result<bool, String> {
+    is_all(text, "warnings")
+}
+
+fn statuses(text: &str) -> Result<bool, String> {
+    is_all(text, "lasting")
+}
+
+fn is_all(text: &str, other: &str) -> Result<bool, String> {
     match text {
         "all" => Ok(true),
-        "warnings" => Ok(false),
-        _ => Err("\"all\" or \"warnings\"".to_owned()),
+        _ if text == other => Ok(false),
+        _ => Err(format!("\"all\" or {other:?}")),
     }
 }

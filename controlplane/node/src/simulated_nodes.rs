@@ -91,6 +91,7 @@ impl SimulatedNodes {
             count: self.options.count,
             zones: self.options.zones.clone(),
             has_normal_events: true,
+            has_first_status: true,
         };
         self.nodes.synced().await;
         // If the ConfigMap is invalid, the count of the earlier process stays.
@@ -107,7 +108,7 @@ impl SimulatedNodes {
 
     /// Moves nodes to other zones, adds nodes, or takes the last ones away, with their objects.
     fn change(&self, current: &Settings, wanted: &Settings) {
-        self.agents.set_normal_events(wanted.has_normal_events);
+        self.agents.set_detail(wanted);
         if current.zones != wanted.zones {
             (0..current.count.min(wanted.count))
                 .for_each(|number| self.agents.add(self.describe(number, &wanted.zones)));

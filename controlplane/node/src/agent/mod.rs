@@ -23,6 +23,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::core::node::NodeConfig;
 use crate::runtime::Simulated;
+use crate::settings::Settings;
 use events::{Events, NewEvent};
 use inherited::Inherited;
 use nodes::Registration;
@@ -56,7 +57,9 @@ pub(crate) struct Agents {
     pod_workers: Mutex<HashMap<NamespacedName, PodWorker>>,
     inherited: Mutex<Inherited>,
     events: Events,
+    /// As in [`Settings`].
     has_normal_events: AtomicBool,
+    has_first_status: AtomicBool,
 }
 
 /// One node.
@@ -99,6 +102,7 @@ impl Agents {
             inherited: Mutex::default(),
             events: Events::default(),
             has_normal_events: AtomicBool::new(true),
+            has_first_status: AtomicBool::new(true),
         })
     }
 
@@ -124,9 +128,10 @@ impl Agents {
         }
     }
 
-    /// Sets whether the nodes record Events of the type `Normal`.
-    pub(crate) fn set_normal_events(&self, has_them: bool) {
-        self.has_normal_events.store(has_them, Ordering::Relaxed);
+    /// Sets which Events and statuses the nodes write.
+    pub(crate) fn set_detail(&self, settings: &Settings) {
+        self.has_normal_events.store(settings.has_normal_events, Ordering::Relaxed);
+        self.has_first_status.store(settings.has_first_status, Ordering::Relaxed);
     }
 
     /// Removes a node and its Node object. Its pods are cleaned up as after the loss of a machine.

@@ -1,5 +1,6 @@
 //! The pod sync: reads the pod, steps its state machine, passes the actions to the runtime, and patches the status.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -274,6 +275,8 @@ impl PodSync<'_> {
         let uid = Uid::new(&self.pod.metadata.uid);
         let inbox: Arc<dyn Reports> =
             Arc::new(Inbox { agents: Weak::clone(&agents.own), key: key.clone(), uid });
+        let mut skips_report =
+            self.object["status"]["startTime"].is_null() && !agents.has_first_status.load(Ordering::Relaxed);
         loop {
             let now = agents.clock.now();
             let turn = machine.sync(&self.pod, agents.due(key), now);
@@ -302,7 +305,8 @@ impl PodSync<'_> {
                 known.next = next;
                 known.next_sync().is_some_and(|at| at <= uptime)
             };
-            if turn.must_report || !has_more {
+            let is_skipped = std::mem::take(&mut skips_report);
+            if (turn.must_report && !is_skipped) || !has_more {
                 self.patch_status(machine).await?;
             }
             if !has_more {

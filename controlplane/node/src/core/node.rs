@@ -99,6 +99,8 @@ impl NodeConfig {
         let handler = |name: &str| json!({ "name": name, "features": { "recursiveReadOnlyMounts": true, "userNamespaces": true } });
         status["runtimeHandlers"] = json!([handler(""), handler("runc")]);
         status["features"] = json!({ "supplementalGroupsPolicy": true });
+        // As a kubelet with default gates; without it the scheduler keeps pods with such restart rules away.
+        status["declaredFeatures"] = json!(["RestartAllContainersOnContainerExits"]);
         if !images.is_empty() {
             let image = |(image, size): &(Arc<Image>, u64)| json!({ "names": [image.id, image.name], "sizeBytes": size });
             status["images"] = images.iter().take(IMAGES_MAX).map(image).collect();

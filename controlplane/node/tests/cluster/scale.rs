@@ -164,3 +164,34 @@ fn a_takeover_serves_leases_and_new_pods_first() {
         assert!(young[0] < old[64], "a new pod waits for few");
     });
 }
+
+#[test]
+fn a_pod_that_starts_at_once_can_do_without_its_first_status() {
+    for (statuses, writes) in [("all", 2), ("lasting", 1)] {
+        tell(count(0), |cluster, _| async move {
+            let api = Slow::new(&cluster, 0);
+            let nodes = nodes_at(&cluster, api.clone(), count(1));
+            let mut map = object("v1", "ConfigMap", "simulated-nodes");
+            map["data"] = json!({ "statuses": statuses });
+            cluster.create(MAPS, map).await;
+            let story = pin!(async {
+                cluster.advance(1).await;
+                run(&cluster, "web", "Always", json!({})).await;
+                run(
+                    &cluster,
+                    "waiting",
+                    "Always",
+                    json!({ "envFrom": [{ "secretRef": { "name": "none" } }] }),
+                )
+                .await;
+                cluster.advance(1).await;
+                assert_eq!(status(&cluster, "web").await["phase"], "Running");
+                assert_eq!(api.places(&Method::PATCH, "/pods/web/status").len(), writes);
+                let waiting =
+                    status(&cluster, "waiting").await["containerStatuses"][0]["state"]["waiting"].clone();
+                assert_eq!(waiting["reason"], "CreateContainerConfigError");
+            });
+            future::select(nodes.run(), story).await;
+        });
+    }
+}
