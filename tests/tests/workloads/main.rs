@@ -21,6 +21,7 @@ mod services;
 mod sets;
 mod statefulsets;
 mod volumes;
+mod why;
 
 use std::time::Duration;
 

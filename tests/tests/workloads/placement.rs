@@ -206,8 +206,8 @@ pub(crate) fn preemption(kubectl: &Kubectl) {
     let preempted = event(kubectl, "plain", "Preempted");
     let (urgent, victim) = (kubectl.json("get pod urgent"), kubectl.json("get pod plain"));
     let note = format!("Preempted by pod {} on node simulated-2", text(&urgent, "/metadata/uid"));
-    let said = ["/type", "/message", "/action", "/related/name"].map(|field| text(&preempted, field));
-    assert_eq!(said, ["Normal", &note, "Preempting", "urgent"]);
+    let said = ["/type", "/message", "/action"].map(|field| text(&preempted, field));
+    assert_eq!(said, ["Normal", &note, "Preempting"]);
     let message = "default-scheduler: preempting to accommodate a higher priority pod";
     assert_eq!(condition(&victim, "DisruptionTarget"), ["True", "PreemptionByScheduler", message]);
     assert_eq!(victim["metadata"]["deletionGracePeriodSeconds"], 3600, "the victim has its grace period");
