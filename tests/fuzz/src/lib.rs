@@ -57,6 +57,7 @@ pub static TARGETS: &[Target] = &[
     targets::ctl_lines::TARGET,
     targets::redaction::TARGET,
     targets::patterns::TARGET,
+    targets::scheduler_configuration::TARGET,
     targets::schedules::TARGET,
     targets::resource_metrics::TARGET,
     targets::container_logs::TARGET,

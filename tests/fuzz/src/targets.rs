@@ -18,6 +18,7 @@ pub mod proxy_settings;
 pub mod redaction;
 pub mod requests;
 pub mod resource_metrics;
+pub mod scheduler_configuration;
 pub mod schedules;
 pub mod settings;
 pub mod tokens;
