@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
-use keelson_client::views::{DaemonSet, Deployment, Job, Node, Pod, ReplicaSet, StatefulSet, View};
+use keelson_client::views::{DaemonSet, Deployment, Job, Pod, ReplicaSet, StatefulSet, View};
 use keelson_join::Error;
 use keelson_scheduler::Configuration;
 use keelson_scheduler::config::ConfigurationFile;
@@ -100,7 +100,7 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
     };
     agent::block_on(&agent::warnings(), work, |answer| {
         report::print(&match matches.get_one::<String>("output").map(String::as_str) {
-            Some("json") => format!("{:#}\n", serde_json::json!(answer)),
+            Some("json") => serde_json::to_string_pretty(&answer).expect("it has only texts as keys") + "\n",
             _ => answer.to_string(),
         })
     })
@@ -168,10 +168,13 @@ async fn answer(
             format!("give its namespace with -n; kubectl get {kind}s -A lists all"),
         ));
     };
-    let mut nodes: Vec<Node> = Vec::new();
-    for (node, is_new) in imagined.nodes(&api).await? {
-        assumed.push(format!("the {} node {}", if is_new { "new" } else { "changed" }, node.metadata.name));
-        nodes.push(node);
+    let nodes = imagined.nodes(&api).await?;
+    for (is_new, word) in [(true, "new"), (false, "changed")] {
+        match nodes.iter().filter(|(_, one)| *one == is_new).collect::<Vec<_>>().as_slice() {
+            [] => {}
+            [(node, _)] => assumed.push(format!("the {word} node {}", node.metadata.name)),
+            several => assumed.push(format!("{} {word} nodes", several.len())),
+        }
     }
 
     let leases = api.leases(file.as_ref().map(|file| &file.leader_election)).await;
@@ -179,12 +182,15 @@ async fn answer(
     let configuration = file.map(|file| file.configuration).unwrap_or_default();
     let snapshot = api.snapshot(None).await?;
     let mut cluster = Cluster::new(&configuration, snapshot.objects);
-    nodes.into_iter().for_each(|node| cluster.imagine(node));
+    nodes.into_iter().for_each(|(node, _)| cluster.imagine(node));
     let mut answer = if is_pod {
         let pod: Pod = view(&object)?;
         let mut answer = cluster.pod(&pod, &circumstances);
         // Two snapshots of a large cluster need not be in memory at once.
         drop(cluster);
+        if matches!(answer.state, State::Fits | State::WouldPreempt) && answer.assumed.is_empty() {
+            answer.notes.extend(last_refusal(&object).into_iter().flatten());
+        }
         if answer.state == State::Bound {
             answer.notes.extend(waiting_containers(&object));
             if !pod.is_ready() && answer.next.is_empty() {
@@ -216,6 +222,17 @@ async fn score_as_of_binding(api: &Api, configuration: &Configuration, pod: &Pod
         _ => "The API no longer serves the revision of its binding.",
     };
     answer.notes.push(note.to_owned());
+}
+
+/// The scheduler's last word on a pod that could have a node.
+fn last_refusal(pod: &Value) -> Option<[String; 2]> {
+    let conditions = pod["status"]["conditions"].as_array()?;
+    let refusal = conditions.iter().find(|one| one["type"] == "PodScheduled" && one["status"] == "False")?;
+    Some([
+        format!("The scheduler last said: {}", refusal["message"].as_str()?),
+        "It may not have tried again yet. If it runs with a configuration file, pass that with --config."
+            .to_owned(),
+    ])
 }
 
 /// A sentence for each container that waits.

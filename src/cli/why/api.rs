@@ -28,7 +28,8 @@ use crate::join::folder::Folder;
 
 /// As an API server's own limit for a request.
 const REQUEST_TIME: Duration = Duration::from_secs(60);
-const PAGE: usize = 2000;
+/// As client-go's pager.
+const PAGE: usize = 500;
 /// Pods that have ended take no room.
 const UNFINISHED: &str = "&fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed";
 /// The Lease of a server's built-in scheduler.

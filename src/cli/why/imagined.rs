@@ -11,6 +11,7 @@ use bytes::Bytes;
 use keelson_client::views::{Node, View};
 use keelson_join::Error;
 use keelson_kinds::defaults::Defaults;
+use keelson_kinds::quota::Quantity;
 use keelson_kinds::strategy::{Strategy, StrategyContext};
 use keelson_kinds::validate::{self, Rules};
 use keelson_merge::strategic;
@@ -77,7 +78,8 @@ impl Imagined {
                     "imagine fewer nodes",
                 ));
             }
-            imagined.add(&path.display().to_string(), &bytes)?;
+            let name = if path.as_os_str() == "-" { "stdin".into() } else { path.to_string_lossy() };
+            imagined.add(&name, &bytes)?;
         }
         Ok(imagined)
     }
@@ -95,6 +97,9 @@ impl Imagined {
         for (at, object) in objects.into_iter().enumerate() {
             let place = if has_several { format!("{file}, object {}", at + 1) } else { file.to_owned() };
             let document = Document { place, object };
+            if let Some(fault) = bad_quantity(&document.object, "") {
+                return Err(document.error(fault, "write an amount such as 2, 500m or 4Gi"));
+            }
             match document.object["kind"].as_str() {
                 _ if !document.object.is_object() => return Err(document.error("it is not a mapping", FORMS)),
                 _ if ["metadata", "spec", "status"]
@@ -235,6 +240,25 @@ fn changed_node(document: &Document, old: Option<&Value>) -> Result<Value, Error
     }
     kind.validate(&node, old.as_ref()).map_err(document.invalid())?;
     Ok(node)
+}
+
+/// The first amount of a resource that is not a quantity. The decoder's error names neither field nor value.
+fn bad_quantity(value: &Value, path: &str) -> Option<String> {
+    const LISTS: [&str; 5] = [".requests", ".limits", ".overhead", ".allocatable", ".capacity"];
+    match value {
+        Value::Array(items) => {
+            items.iter().enumerate().find_map(|(at, item)| bad_quantity(item, &format!("{path}[{at}]")))
+        }
+        Value::Object(fields) if LISTS.iter().any(|list| path.ends_with(list)) => {
+            let is_bad = |amount: &Value| amount.as_str().is_some_and(|text| Quantity::parse(text).is_none());
+            let (name, amount) = fields.iter().find(|(name, amount)| *name != "$patch" && is_bad(amount))?;
+            Some(format!("{}.{name}: {amount} is not a quantity", &path[1..]))
+        }
+        Value::Object(fields) => {
+            fields.iter().find_map(|(name, field)| bad_quantity(field, &format!("{path}.{name}")))
+        }
+        _ => None,
+    }
 }
 
 /// A pod without what the server has added since its creation, or at it from `matchLabelKeys`.

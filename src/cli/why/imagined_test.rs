@@ -43,7 +43,8 @@ fn documents_come_in_every_spelling() {
 
 #[test]
 fn a_fault_is_named_with_its_place() {
-    let cases: [(&[u8], &str); 7] = [
+    let cases: [(&[u8], &str); 8] = [
+        (b"spec: {overhead: {cpu: lots}}", "f: spec.overhead.cpu: \"lots\" is not a quantity"),
         (b"# nothing\n", "f has no object"),
         (b"\xff\x00", "f is not a text"),
         (b"[1]", "f: it is not a mapping"),

@@ -240,7 +240,12 @@ impl Cluster {
         } else if survey.is_empty() {
             self.blocked(answer, pod, "");
         } else {
-            answer.set(State::Unschedulable, format!("is pending: 0 of {all} fit"));
+            let verdict = if survey.len() == 1 {
+                "the only node does not fit".to_owned()
+            } else {
+                format!("0 of {all} fit")
+            };
+            answer.set(State::Unschedulable, format!("is pending: {verdict}"));
             answer.remedies = self.remedies(&survey, pod);
             if answer.remedies.is_empty() {
                 answer
