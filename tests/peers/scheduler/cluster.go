@@ -25,7 +25,6 @@ import (
 	"k8s.io/kubernetes/pkg/scheduler/apis/config/scheme"
 	"k8s.io/kubernetes/pkg/scheduler/apis/config/validation"
 	"k8s.io/kubernetes/pkg/scheduler/backend/cache"
-	"k8s.io/kubernetes/pkg/scheduler/framework"
 	"k8s.io/kubernetes/pkg/scheduler/framework/plugins/names"
 )
 
@@ -180,11 +179,10 @@ func (c *cluster) changeNode(node *v1.Node, exists bool) error {
 func (c *cluster) changePod(pod *v1.Pod, exists bool) error {
 	pods := c.factory.Core().V1().Pods()
 	if old, missing := pods.Lister().Pods(pod.Namespace).Get(pod.Name); missing == nil {
-		c.sched.SchedulingQueue.DeleteNominatedPodIfExists(old)
-		if old.Spec.NodeName != "" {
-			if err := c.sched.Cache.RemovePod(c.logger, old); err != nil {
-				return err
-			}
+		if old.Spec.NodeName == "" {
+			c.sched.SchedulingQueue.Delete(c.logger, old)
+		} else if err := c.sched.Cache.RemovePod(c.logger, old); err != nil {
+			return err
 		}
 	}
 	if !exists {
@@ -197,11 +195,8 @@ func (c *cluster) changePod(pod *v1.Pod, exists bool) error {
 		return c.sched.Cache.AddPod(c.logger, pod)
 	}
 	if pod.Status.NominatedNodeName != "" && c.sched.Profiles.HandlesSchedulerName(pod.Spec.SchedulerName) {
-		info, err := framework.NewPodInfo(pod)
-		if err != nil {
-			return err
-		}
-		c.sched.SchedulingQueue.AddNominatedPod(c.logger, info, nil)
+		// Filters read nominated pods from the queue; nothing takes them out of it.
+		c.sched.SchedulingQueue.Add(c.ctx, pod)
 	}
 	return nil
 }
