@@ -208,7 +208,7 @@ class Run:
         # Nodes belong to the zones in turn.
         self.silent = {f"simulated-{number + 1}" for number in range(options.silent)}
         for name in self.silent:
-            self.api.send("PATCH", f"/api/v1/nodes/{name}", {"metadata": {"annotations": {"simulation.keelson.dev/silent": "true"}}})
+            self.api.send("PATCH", f"/api/v1/nodes/{name}", {"metadata": {"labels": {"simulation.keelson.dev/silent": "true"}}})
 
         def step():
             there = [pod for pod in seen.pods.values() if pod.node in self.silent]

@@ -3,7 +3,7 @@
 //! # Invariants
 //! - Pods are watched once for all nodes.
 //! - Shared queues schedule every sync of a pod or node, so an idle pod costs only its state.
-//! - A node with the annotation [`SILENT`] writes nothing, like a machine that is cut off.
+//! - A node with the label [`SILENT`] writes nothing, like a machine that is cut off.
 
 pub(crate) mod events;
 mod inherited;
@@ -38,7 +38,7 @@ const WORKERS: usize = 64;
 const NODE_WORKERS: usize = 256;
 /// The head start of the Leases when Nodes are taken over: they are cheaper than the status, and keep the nodes Ready.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(1);
-/// The annotation of a Node that silences it, with the value `true`.
+/// The label of a Node that silences it, with the value `true`.
 const SILENT: &str = "simulation.keelson.dev/silent";
 
 pub(crate) struct Agents {
@@ -192,7 +192,7 @@ impl Agents {
     /// Whether a node is to leave out its work; it then makes up for that after the silence.
     fn keeps_silent(&self, agent: &Agent) -> bool {
         let node = self.nodes.get("", &agent.config.name);
-        let is_silent = node.is_some_and(|node| node.metadata.annotations.get(SILENT) == Some("true"));
+        let is_silent = node.is_some_and(|node| node.metadata.labels.get(SILENT) == Some("true"));
         agent.was_silent.fetch_or(is_silent, Ordering::Relaxed);
         is_silent
     }

@@ -96,7 +96,8 @@ fn a_config_map_says_the_zones_and_which_events_are_recorded() {
 #[test]
 fn a_silent_node_writes_nothing_and_catches_up_afterwards() {
     tell(count(2), |cluster, _| async move {
-        let silence = |value: Value| json!({ "metadata": { "annotations": { "simulation.keelson.dev/silent": value } } });
+        let silence =
+            |value: Value| json!({ "metadata": { "labels": { "simulation.keelson.dev/silent": value } } });
         run(&cluster, "old", "Always", json!({})).await;
         cluster.advance(1).await;
         cluster.patch(NODE, silence("true".into())).await;
