@@ -7,12 +7,12 @@
 //! - Nothing relies on pointer identity: interning only saves memory and speeds up comparisons, so any other `Arc` is valid too.
 
 use std::borrow::Borrow;
-use std::collections::HashSet;
 use std::fmt;
 use std::hash::Hash;
 use std::marker::PhantomData;
 use std::sync::{Arc, LazyLock};
 
+use hashbrown::HashSet;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Error, Unexpected, Visitor};
@@ -43,7 +43,7 @@ impl<T: ?Sized> Default for Pool<T> {
 /// The one copy of a value.
 pub(crate) fn intern<T: Interned + ?Sized>(value: impl Borrow<T> + Into<Arc<T>>) -> Arc<T> {
     let mut held = T::pool().0.lock();
-    if let Some(known) = held.values.get(value.borrow()) {
+    if let Some(known) = held.values.get::<T>(value.borrow()) {
         return Arc::clone(known);
     }
     if held.values.len() >= held.swept_at {

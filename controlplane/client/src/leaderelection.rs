@@ -24,6 +24,9 @@ use crate::watched::Watched;
 const NAMESPACE: &str = "kube-system";
 /// The longest wait after a renewal that failed.
 const RETRY_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// Among failures in a row to acquire the Lease: the first that is a warning, and the distance to the next.
+const FIRST_WARNED: u64 = 3;
+const WARNED_EVERY: u64 = 30;
 
 /// The Lease and the times of an election; upstream's `LeaderElectionConfiguration`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,33 +119,51 @@ impl LeaderElector {
 
     /// Releases the Lease, so that other candidates need not wait for it to expire.
     pub async fn release(&self) {
-        let Ok(Some(observed)) = self.read(None).await else { return };
-        if holder(&observed.object) == self.identity {
-            let mut object = observed.object;
+        // A renewal that was cancelled in flight can land between the read and the update.
+        for _ in 0..2 {
+            let Ok(Some(ObservedLease { mut object, .. })) = self.read(None).await else { return };
+            if holder(&object) != self.identity {
+                return;
+            }
             object["spec"]["holderIdentity"] = "".into();
             object["spec"]["leaseDurationSeconds"] = 1.into();
-            // If this fails, the Lease expires.
-            drop(self.client.update(&self.path(), &object).await);
+            // After any other failure, the Lease expires.
+            if !self.client.update(&self.path(), &object).await.is_err_and(|error| error.is_conflict()) {
+                return;
+            }
         }
     }
 
     /// Waits until the Lease is acquired.
     async fn acquire(&self) -> ObservedLease {
-        let mut seen = None;
+        let (mut seen, mut failures) = (None, 0_u64);
         loop {
             match self.try_acquire(seen).await {
                 Ok((observed, true)) => return observed,
-                Ok((observed, false)) => seen = Some((observed.version, observed.since)),
-                Err(error) if matches!(error.code, 403 | 404) => tracing::warn!(
-                    lease = self.lease(),
-                    namespace = self.election.namespace,
-                    %error,
-                    "cannot acquire leader lease; its namespace must exist, and this user must be allowed to get, create and update it"
-                ),
-                Err(error) => tracing::debug!(%error, "cannot acquire leader lease"),
+                Ok((observed, false)) => (seen, failures) = (Some((observed.version, observed.since)), 0),
+                Err(error) => {
+                    failures += 1;
+                    self.log_failure(&error, failures);
+                }
             }
             self.clock.sleep(self.election.retry_period).await;
         }
+    }
+
+    /// Logs the last of some failures in a row. Single ones are normal: a lost race, or a server that is starting.
+    fn log_failure(&self, error: &ApiError, failures: u64) {
+        if failures % WARNED_EVERY != FIRST_WARNED {
+            return tracing::debug!(%error, "cannot acquire leader lease");
+        }
+        let remedy = match error.code {
+            0 => "check the server's address and certificate authority",
+            401 => "check the credentials",
+            403 => "allow this user to get, create and update the Lease",
+            404 => "create the Lease's namespace",
+            _ => "see the API server's log",
+        };
+        let (lease, namespace) = (self.lease(), &self.election.namespace);
+        tracing::warn!(lease, namespace, %error, remedy, "cannot acquire leader lease");
     }
 
     /// Returns when the Lease is lost or the renew deadline passes.

@@ -647,3 +647,21 @@ fn advice_is_computed_once_for_equal_pods_and_at_a_limited_rate() {
         assert_eq!(events_for(&cluster, "SchedulingAdvice").await.len(), 201);
     });
 }
+
+#[test]
+fn a_lease_that_changes_during_its_release_is_released() {
+    const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler";
+    Cluster::run(|cluster| async move {
+        let api = Obstructed::new(&cluster, ("PUT", "/leases/"), 0);
+        let scheduler = Scheduler::new(api.clone(), cluster.world.clone(), Options::new("one"));
+        beside(&scheduler, cluster.advance(1)).await;
+        api.is_open.send_replace(false);
+        let late_renewal = async {
+            cluster.advance(1).await;
+            cluster.patch(LEASE, json!({ "spec": { "renewTime": "2026-01-02T03:04:07.000000Z" } })).await;
+            api.is_open.send_replace(true);
+        };
+        future::join(scheduler.release_lease(), late_renewal).await;
+        assert_eq!(cluster.get(LEASE).await["spec"]["holderIdentity"], "");
+    });
+}
