@@ -5,7 +5,9 @@
 
 use crate::class::Class;
 use crate::nodes::{Nodes, Slot};
-use crate::plugins::{Plugin, PluginSet, node_ports, taint_toleration, volume_restrictions};
+use crate::plugins::{
+    Plugin, PluginSet, node_ports, node_volume_limits, taint_toleration, volume_restrictions,
+};
 use crate::topology::{PodIndex, Tally};
 use crate::volumes::Volumes;
 
@@ -20,7 +22,7 @@ pub(crate) struct Row {
     pub(crate) affinity: i32,
     /// The filters that reject the node whatever pods it has.
     pub(crate) rejected_by: PluginSet,
-    /// Whether none does, and resources, ports, disks and claims are free.
+    /// Whether none does, and resources, ports, attachments, disks and claims are free.
     pub(crate) is_open: bool,
     /// Whether the node has nominated pods.
     pub(crate) has_nominees: bool,
@@ -92,6 +94,9 @@ fn check(row: &mut Row, class: &Class, nodes: &Nodes, volumes: &Volumes, slot: S
     row.is_open = row.rejected_by.is_empty()
         && (is_off(Plugin::NodeResourcesFit) || class.fit.fits(nodes, slot))
         && (is_off(Plugin::NodePorts) || node_ports::fits(&class.requests.ports, &nodes.ports[slot]))
+        && (is_off(Plugin::NodeVolumeLimits)
+            || !node_volume_limits::applies(needs)
+            || node_volume_limits::fits(needs, volumes, node, nodes.pods(slot)))
         && (is_off(Plugin::VolumeRestrictions)
             || needs.taken == 0
                 && (!volume_restrictions::has_disks(needs)

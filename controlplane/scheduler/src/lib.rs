@@ -13,9 +13,6 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler`.
 
-// The engine is on its way.
-#![allow(dead_code)]
-
 mod class;
 mod columns;
 pub mod config;

@@ -19,7 +19,7 @@ use crate::plugins::{
     node_resources_fit, node_unschedulable, node_volume_limits, pod_topology_spread, taint_toleration,
     volume_restrictions, volume_zone,
 };
-use crate::topology::Effect;
+use crate::topology::{Counts, Effect, Rule};
 use crate::volumes::Volumes;
 
 /// The refusal of a node by one plugin.
@@ -177,8 +177,6 @@ pub(crate) struct Filter<'a> {
     volumes: &'a Volumes,
     /// By hard rule.
     lowest: Vec<Lowest>,
-    /// Whether the pod has volumes that count against the limits of nodes.
-    is_limited: bool,
 }
 
 impl<'a> Filter<'a> {
@@ -192,9 +190,7 @@ impl<'a> Filter<'a> {
         let rules = class.relations().hard.iter().zip(&columns.tally.hard);
         let lowest =
             rules.map(|(rule, counts)| rule.spread().map(|it| Lowest::of(it, counts)).unwrap_or_default());
-        let is_limited =
-            class.filters.contains(Plugin::NodeVolumeLimits) && node_volume_limits::applies(class.needs());
-        Filter { nodes, class, columns, pod, volumes, lowest: lowest.collect(), is_limited }
+        Filter { nodes, class, columns, pod, volumes, lowest: lowest.collect() }
     }
 
     /// Whether a node passes all filters.
@@ -204,14 +200,7 @@ impl<'a> Filter<'a> {
         if !row.is_open || (0..self.lowest.len()).any(|at| self.violation(at, slot, &[]).is_some()) {
             return false;
         }
-        if row.has_nominees {
-            return self.rejection(slot, &Trial::default()).is_none();
-        }
-        // As the node is, the limits know the number of its pods without a look at them.
-        !self.is_limited || {
-            let pods = self.nodes.pods(slot);
-            node_volume_limits::rejection(self.class.needs(), self.volumes, self.node(slot), pods).is_none()
-        }
+        !row.has_nominees || self.rejection(slot, &Trial::default()).is_none()
     }
 
     /// The first plugin that rejects a node in a trial.
@@ -333,7 +322,16 @@ impl<'a> Filter<'a> {
                 (!has_pods && !is_first()).then_some(Violation::Affinity)
             }
             Effect::AntiAffinity { .. } => has_pods.then_some(Violation::AntiAffinity),
-            Effect::ExistingAntiAffinity => has_pods.then_some(Violation::ExistingAntiAffinity),
+            Effect::ExistingAntiAffinity => {
+                // Upstream skips the plugin for a pod without required terms that no placed pod repels, whatever nominees ask.
+                let needs_plugin = |(rule, counts): (&Rule, &Counts)| match rule.effect {
+                    Effect::Spread(_) => false,
+                    Effect::ExistingAntiAffinity => counts.total > 0,
+                    _ => true,
+                };
+                (has_pods && rules.iter().zip(tally).any(needs_plugin))
+                    .then_some(Violation::ExistingAntiAffinity)
+            }
             Effect::Score(_) => unreachable!("a hard rule does not score"),
         }
     }
