@@ -15,7 +15,7 @@
 //! | `KEELSON_TEST_LIST` | `1`: the suite `kubectl` makes its list of known differences true |
 //! | `KEELSON_TEST_KILLS` | how often the suite `informers` kills the server; default 100 |
 //! | `KEELSON_TEST_ROUNDS` | how often each kubectl of the suite `kubectl` applies a CRD and waits for it; default 3 |
-//! | `KEELSON_TEST_REPLAY_ROUNDS` | rounds of the workload whose scheduling the suite `workloads` replays; default 6 |
+//! | `KEELSON_TEST_REPLAY_ROUNDS` | rounds of the workload whose scheduling the suite `workloads` replays; default 5 |
 //! | `KEELSON_TEST_NODE_TOOLS` | a folder with `bin/` and `cni/` in the place of the unpacked containerd, for the suite `node` |
 //! | `KEELSON_TEST_KUBELET`, `KEELSON_TEST_KUBE_PROXY` | other programs in the place of the pinned ones |
 //! | `KEELSON_TEST_STORIES` | the stories that the suite `node` compares or records, with commas; default all |

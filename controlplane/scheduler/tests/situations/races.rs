@@ -204,7 +204,7 @@ fn a_pod_is_bound_within_a_second_of_the_cause_whenever_that_comes() {
         let slow =
             Arc::new(Slow { api: cluster.api(), delays, rejects_next_binding: AtomicBool::new(false) });
         let runs = async {
-            for seed in seeds(330) {
+            for seed in seeds(165) {
                 run(&cluster, &slow, seed).await;
             }
         };

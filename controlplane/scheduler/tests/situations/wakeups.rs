@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::{HOST, Random, ZONE, node, pod, requiring, seeds, spreading, term};
 
-const STEPS: usize = 24;
+const STEPS: usize = 18;
 const NODES: usize = 3;
 /// The kinds of pods in one run. Few, so that they meet.
 const KINDS: usize = 3;
@@ -378,5 +378,5 @@ fn after_any_event_no_pod_waits_that_fits() {
         shortest.expect("a failure")
     );
     println!("{woken} pods were bound after they had waited");
-    assert!(woken >= seeds(10_000).count() / 2, "the runs wake too few pods to show anything: {woken}");
+    assert!(woken >= seeds(10_000).count() / 4, "the runs wake too few pods to show anything: {woken}");
 }

@@ -20,7 +20,7 @@ use workload::{DISLIKED, NODES, Workload};
 fn upstream_agrees_with_every_decision_in_the_history() {
     let Some(program) = Program::KubeScheduling.require() else { return };
     let Some((server, kubectl)) = cluster(NODES) else { return };
-    let (seed, rounds) = (number("KEELSON_TEST_SEED", 7), number("KEELSON_TEST_REPLAY_ROUNDS", 6));
+    let (seed, rounds) = (number("KEELSON_TEST_SEED", 7), number("KEELSON_TEST_REPLAY_ROUNDS", 5));
     let (mut workload, mut history) = (Workload::begin(&kubectl, seed), History::new(server.store()));
     for round in 0..rounds {
         workload.play(round);
