@@ -9,7 +9,7 @@ use keelson_client::views::{Node, PodSpec};
 pub(crate) const REASON: &str = "node(s) didn't match Pod's required features";
 
 /// The names of the features that a pod needs.
-pub(crate) fn required(spec: &PodSpec) -> impl Iterator<Item = &'static str> + use<> {
+fn required(spec: &PodSpec) -> impl Iterator<Item = &'static str> + use<> {
     let containers = || spec.containers.iter().chain(&spec.init_containers);
     let features = [
         ("RestartAllContainersOnContainerExits", containers().any(|one| one.restarts_all_containers)),
@@ -20,11 +20,6 @@ pub(crate) fn required(spec: &PodSpec) -> impl Iterator<Item = &'static str> + u
         ),
     ];
     features.into_iter().filter_map(|(name, is_needed)| is_needed.then_some(name))
-}
-
-/// Whether a pod needs any feature.
-pub(crate) fn applies(spec: &PodSpec) -> bool {
-    required(spec).next().is_some()
 }
 
 /// Whether a node declares all that a pod needs.
@@ -69,7 +64,7 @@ mod tests {
             json!({ "hostNetwork": true }),
             json!({ "hostUsers": false }),
         ] {
-            assert!(!applies(&spec(pod.clone())), "{pod}");
+            assert!(required(&spec(pod.clone())).next().is_none(), "{pod}");
         }
     }
 }
