@@ -189,6 +189,8 @@ pub(crate) struct FitError {
     pub(crate) message: Arc<str>,
     /// By slot, whether other pods' topology was the reason; empty if it never was.
     pub(crate) by_topology: Box<[bool]>,
+    /// The nominated node of the class's only pod.
+    pub(crate) nominated: Option<Slot>,
 }
 
 impl Classes {

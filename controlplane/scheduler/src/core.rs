@@ -275,7 +275,7 @@ impl Core {
         let message = Arc::<str>::from(message);
         // A bar ends with time.
         let version = (preemptor.barred == Barred::None).then(|| self.nodes.version());
-        let fit_error = FitError { version, message: Arc::clone(&message), by_topology };
+        let fit_error = FitError { version, message: Arc::clone(&message), by_topology, nominated: None };
         match preemption {
             Outcome::Found { candidates, chosen } => {
                 self.preemption_offset = self.preemption_offset.wrapping_add(candidates.len());
@@ -285,7 +285,10 @@ impl Core {
                 self.nominate(pod, None, now);
                 self.classes.set_fit_error(id, Some(fit_error));
             }
-            Outcome::NotEligible => self.classes.set_fit_error(id, Some(fit_error)),
+            Outcome::NotEligible => {
+                let nominated = self.nominated_slot(&pod.metadata.uid);
+                self.classes.set_fit_error(id, Some(FitError { nominated, ..fit_error }));
+            }
         }
         Err(message)
     }

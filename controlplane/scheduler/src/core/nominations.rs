@@ -83,7 +83,11 @@ impl Core {
 
     /// The name of a pod's nominated node.
     pub(super) fn nominated_node(&self, pod: &Uid) -> Option<Arc<str>> {
-        Some(Arc::clone(&self.nodes.name[self.nominations.get(pod)?.slot?]))
+        Some(Arc::clone(&self.nodes.name[self.nominated_slot(pod)?]))
+    }
+
+    pub(super) fn nominated_slot(&self, pod: &Uid) -> Option<Slot> {
+        self.nominations.get(pod)?.slot
     }
 
     /// A pod's part in earlier preemptions; for a pod that is not queued, by its status. Without `now` nothing has expired.
@@ -126,17 +130,17 @@ impl Core {
         nomination.history.push((Arc::clone(&node), now));
         (nomination.is_in_flight, nomination.is_own) = (true, true);
 
-        let nominees = &self.nodes.nominees[nomination.slot.expect("the pod is nominated")];
+        let nominated = nomination.slot;
+        let nominees = &self.nodes.nominees[nominated.expect("the pod is nominated")];
         let lower = nominees.iter().filter(|nominee| nominee.usage.priority < pod.spec.priority);
         let displaced: Vec<Arc<Pod>> = lower.map(|nominee| Arc::clone(&nominee.pod)).collect();
         for other in &displaced {
             self.nominate(other, None, now);
             self.not_reported(&other.metadata.uid);
-            self.reopen(now, |class, _, _| class.nominee() == Some(&other.metadata.uid));
         }
         // Events during the deletions clear the error of the pod's own class, as they do for a waiting one.
         let (_, class) = self.refresh_class(&uid, now);
-        self.classes.set_fit_error(class, Some(FitError { version: None, ..fit_error }));
+        self.classes.set_fit_error(class, Some(FitError { version: None, nominated, ..fit_error }));
         // A pod that waits for its claims does not run yet, so it only goes back to the queue.
         let (waiting, victims): (Vec<_>, _) =
             victims.into_iter().partition(|victim| self.prebinds.node_of(&victim.metadata.uid).is_some());
@@ -162,7 +166,7 @@ impl Core {
     /// Gives a pod a nominated node, or none.
     pub(super) fn nominate(&mut self, pod: &Arc<Pod>, node: Option<&Arc<str>>, now: Duration) {
         let uid = &pod.metadata.uid;
-        let old = self.nominations.get(uid).and_then(|nomination| nomination.slot);
+        let old = self.nominated_slot(uid);
         let is_same_node = old.map(|slot| &self.nodes.name[slot]) == node;
         if is_same_node && old.is_none_or(|slot| self.nodes.nominee(slot, uid).follow(pod)) {
             return;
@@ -176,6 +180,11 @@ impl Core {
         }
         if nomination.slot.is_none() && !nomination.is_own {
             self.nominations.remove(uid);
+        }
+        // Its last attempt rested on the previous nomination.
+        if let Some(class) = self.class_of(uid).filter(|class| self.classes.get(*class).nominee().is_some()) {
+            self.classes.set_fit_error(class, None);
+            self.queue.wake(class, now);
         }
     }
 
@@ -193,12 +202,6 @@ impl Core {
         let nominee = self.nodes.remove_nominee(slot, pod);
         self.index.release(&nominee.terms);
         self.retry_after_removal(slot, &nominee, now);
-    }
-}
-
-impl Nomination {
-    pub(super) fn slot(&self) -> Option<Slot> {
-        self.slot
     }
 }
 

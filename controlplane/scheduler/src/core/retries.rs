@@ -5,7 +5,9 @@
 //!   all their pods.
 //! - An event costs a look at one node for each waiting class.
 
+use std::cell::Cell;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use keelson_client::views::Uid;
@@ -23,6 +25,8 @@ pub(super) struct Hints<'a> {
     nodes: &'a Nodes,
     volumes: &'a Volumes,
     nominations: &'a HashMap<Uid, Nomination>,
+    /// The address of a spec that has no room on the event's node.
+    too_large: Cell<Option<usize>>,
 }
 
 impl Core {
@@ -32,7 +36,12 @@ impl Core {
         now: Duration,
         is_outdated: impl Fn(&Class, &FitError, &Hints<'_>) -> bool,
     ) {
-        let hints = Hints { nodes: &self.nodes, volumes: &self.volumes, nominations: &self.nominations };
+        let hints = Hints {
+            nodes: &self.nodes,
+            volumes: &self.volumes,
+            nominations: &self.nominations,
+            too_large: Cell::new(None),
+        };
         for class in self.classes.reopen(|class, fit_error| is_outdated(class, fit_error, &hints)) {
             self.queue.wake(class, now);
         }
@@ -56,21 +65,23 @@ impl Core {
     pub(super) fn retry_after_node(&mut self, slot: Slot, is_moved: bool, now: Duration) {
         self.reopen(now, |class, fit_error, hints| {
             is_moved && !class.relations().hard.is_empty()
-                || hints.nomination(class).is_some_and(|nomination| nomination.slot() == Some(slot))
+                || fit_error.nominated == Some(slot)
                 || hints.may_have_room(class, fit_error, slot)
         });
     }
 
     /// After a pod has come to a node.
     pub(super) fn retry_after_addition(&mut self, slot: Slot, resident: &Resident, now: Duration) {
-        self.reopen(now, |class, _, hints| is_counted(class, resident) || hints.is_due(class, slot));
+        self.reopen(now, |class, fit_error, hints| {
+            is_counted(class, resident) || hints.is_due(class, fit_error, slot)
+        });
     }
 
     /// After a pod has left a node, or its nomination has.
     pub(super) fn retry_after_removal(&mut self, slot: Slot, resident: &Resident, now: Duration) {
         self.reopen(now, |class, fit_error, hints| {
             is_counted(class, resident)
-                || hints.is_due(class, slot)
+                || hints.is_due(class, fit_error, slot)
                 || hints.may_have_room(class, fit_error, slot)
         });
     }
@@ -82,34 +93,39 @@ fn is_counted(class: &Class, resident: &Resident) -> bool {
 }
 
 impl Hints<'_> {
-    fn nomination(&self, class: &Class) -> Option<&Nomination> {
-        self.nominations.get(class.nominee()?).filter(|nomination| nomination.slot().is_some())
-    }
-
     /// Whether this is the nominated node of a class, and the victims are gone: the pod fits now, or needs another node.
-    fn is_due(&self, class: &Class, slot: Slot) -> bool {
-        let nomination = self.nomination(class).filter(|nomination| nomination.slot() == Some(slot));
-        nomination.is_some() && !awaits_victims(self.nodes, slot, nomination, class.spec.priority)
+    fn is_due(&self, class: &Class, fit_error: &FitError, slot: Slot) -> bool {
+        fit_error.nominated == Some(slot) && {
+            let nomination = class.nominee().and_then(|pod| self.nominations.get(pod));
+            !awaits_victims(self.nodes, slot, nomination, class.spec.priority)
+        }
     }
 
     /// Whether a node passes the filters that read only itself, if need be after a preemption.
     fn may_have_room(&self, class: &Class, fit_error: &FitError, slot: Slot) -> bool {
+        // A pod that is nominated elsewhere takes this node only as it is, so one look serves all such pods of a spec.
+        let spec = Some(Arc::as_ptr(&class.spec).addr())
+            .filter(|_| fit_error.nominated.is_some_and(|own| own != slot));
+        if spec.is_some() && spec == self.too_large.get() {
+            return false;
+        }
         let (nodes, priority) = (self.nodes, class.spec.priority);
         let Some(node) = nodes.node[slot].as_ref().filter(|_| class.blocked().is_none()) else {
             return false;
         };
         let mut trial = Trial::default();
-        // A nominated pod waits for its victims, and takes another node only if that has room as it is.
-        if class.may_preempt() && nodes.has_below(slot, priority) && self.nomination(class).is_none() {
+        if fit_error.nominated.is_none() && class.may_preempt() && nodes.has_below(slot, priority) {
             nodes.below(slot, priority).for_each(|resident| trial.remove(class, resident));
         } else if fit_error.by_topology.get(slot) == Some(&true) {
             return false;
         }
         let trial = trial.with_nominees(class, class.nominee(), &nodes.nominees[slot]).unwrap_or(trial);
-        let has_room =
-            || trial.free_pods(nodes, slot) > 0 && trial.short(class, nodes, slot).next().is_none();
-        (!class.filters.contains(Plugin::NodeResourcesFit) || has_room())
-            && (!class.filters.contains(Plugin::NodePorts) || trial.has_ports(class, nodes, slot))
+        let has_room = trial.free_pods(nodes, slot) > 0 && trial.short(class, nodes, slot).next().is_none();
+        if class.filters.contains(Plugin::NodeResourcesFit) && !has_room {
+            self.too_large.set(spec.or(self.too_large.get()));
+            return false;
+        }
+        (!class.filters.contains(Plugin::NodePorts) || trial.has_ports(class, nodes, slot))
             && class.rejected_by(node, self.volumes).is_empty()
     }
 }
