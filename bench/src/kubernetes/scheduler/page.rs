@@ -17,6 +17,9 @@ const CHANCE_POINTS: f64 = 0.1;
 /// The skew between zones that the cases' constraints and the default constraints allow.
 const SKEW_ALLOWED: f64 = 5.0;
 
+/// The percentage of events that counts as all: those of churn may be on their way when a run ends.
+const EVENTS_ALL: f64 = 99.0;
+
 /// The figures of one row.
 struct Pair<'a> {
     row: &'a Row,
@@ -44,12 +47,17 @@ impl Pair<'_> {
 
     fn ratio(&self) -> Option<f64> {
         let (ours, theirs) = self.both(Metric::PodsPerCpuS).filter(|_| self.is_comparable())?;
-        (theirs > 0.0).then(|| ours / theirs)
+        // Rounded down, so that a ratio just below its floor is not shown as the floor.
+        (theirs > 0.0).then(|| (10.0 * ours / theirs).floor() / 10.0)
     }
 
-    /// A run of ours that did not finish reaches nothing.
+    /// A run of ours that did not finish, or that saved time by dropping events, reaches nothing.
     fn reaches_floor(&self) -> bool {
-        !self.is_partial(OURS) && self.ratio().is_some_and(|ratio| ratio >= self.row.floor_and_goal().0)
+        let drops_events =
+            self.both(Metric::EventsWritten).is_some_and(|(ours, theirs)| ours < theirs.min(EVENTS_ALL));
+        !self.is_partial(OURS)
+            && !drops_events
+            && self.ratio().is_some_and(|ratio| ratio >= self.row.floor_and_goal().0)
     }
 
     /// `None` if kube-scheduler's placement is incomplete and so says nothing.
@@ -209,10 +217,12 @@ mod tests {
     }
 
     #[test]
-    fn runs_that_are_cut_off_or_differ_in_size_prove_less() {
+    fn runs_that_are_cut_off_drop_events_or_differ_in_size_prove_less() {
         let fast = (Metric::PodsPerCpuS, 900.0, 100.0);
         assert_eq!(judge(BASIC, &[fast, (Metric::PodsPending, 1.0, 0.0)]), (false, Some(false)));
         assert_eq!(judge(BASIC, &[fast, (Metric::PodsPending, 0.0, 1.0)]), (true, None));
+        assert_eq!(judge(BASIC, &[fast, (Metric::EventsWritten, 90.0, 100.0)]), (false, Some(true)));
+        assert_eq!(judge(BASIC, &[fast, (Metric::EventsWritten, 90.0, 80.0)]), (true, Some(true)));
         assert_eq!(judge(BASIC, &[fast, (Metric::Nodes, 5.0, 500.0)]), (false, None));
     }
 
