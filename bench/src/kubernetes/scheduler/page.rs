@@ -45,8 +45,12 @@ impl Pair<'_> {
         self.median(scheduler, Metric::PodsPending).is_some_and(|pending| pending > 0.0)
     }
 
+    /// A partial run of kube-scheduler is credited with all pods for the CPU time that it had used: it may have done most
+    /// of their work, such as preemptions, without a binding to show for it. The ratio is then a lower bound.
     fn ratio(&self) -> Option<f64> {
         let (ours, theirs) = self.both(Metric::PodsPerCpuS).filter(|_| self.is_comparable())?;
+        let measured = self.median(THEIRS, Metric::PodsMeasured)?;
+        let theirs = theirs * measured / (measured - self.median(THEIRS, Metric::PodsPending).unwrap_or(0.0));
         // Rounded down, so that a ratio just below its floor is not shown as the floor.
         (theirs > 0.0).then(|| (10.0 * ours / theirs).floor() / 10.0)
     }
@@ -130,13 +134,14 @@ pub(super) fn tables(rows: &[Row], results: &Results) -> String {
 fn speed(pairs: &[Pair]) -> String {
     let head = ["nodes", "measured pods", "pods/s", "pods/CPU-second", "ratio", "floor (goal)", "reached"];
     table("Speed", &head, pairs, |pair| {
+        let bound = if pair.is_partial(THEIRS) { "at least " } else { "" };
         let (floor, goal) = pair.row.floor_and_goal();
         vec![
             pair.size(Metric::Nodes),
             pair.size(Metric::PodsMeasured),
             pair.cell(Metric::PodsPerS),
             pair.cell(Metric::PodsPerCpuS),
-            pair.ratio().map_or("-".to_owned(), |ratio| format!("**{ratio:.1}**")),
+            pair.ratio().map_or("-".to_owned(), |ratio| format!("{bound}**{ratio:.1}**")),
             format!("{floor} ({goal})"),
             mark(Some(pair.reaches_floor())),
         ]
@@ -221,6 +226,7 @@ mod tests {
         let fast = (Metric::PodsPerCpuS, 900.0, 100.0);
         assert_eq!(judge(BASIC, &[fast, (Metric::PodsPending, 1.0, 0.0)]), (false, Some(false)));
         assert_eq!(judge(BASIC, &[fast, (Metric::PodsPending, 0.0, 1.0)]), (true, None));
+        assert_eq!(judge(BASIC, &[fast, (Metric::PodsPending, 0.0, 5.0)]), (false, None));
         assert_eq!(judge(BASIC, &[fast, (Metric::EventsWritten, 90.0, 100.0)]), (false, Some(true)));
         assert_eq!(judge(BASIC, &[fast, (Metric::EventsWritten, 90.0, 80.0)]), (true, Some(true)));
         assert_eq!(judge(BASIC, &[fast, (Metric::Nodes, 5.0, 500.0)]), (false, None));
@@ -251,7 +257,7 @@ mod tests {
         ];
         let text = tables(&ROWS[..2], &results(BASIC, &figures));
         for line in [
-            "| `SchedulingBasic` | 5 | 10 | 900 / 200 (partial) | 800 / 200 | **4.0** | 5 (10) | **no** |",
+            "| `SchedulingBasic` | 5 | 10 | 900 / 200 (partial) | 800 / 200 | at least **2.8** | 5 (10) | **no** |",
             "Floor not reached: `SchedulingBasic`.",
             "Placement not compared: `SchedulingBasic`.",
             "Not measured: `SchedulingPodAntiAffinity`.",

@@ -69,8 +69,6 @@ pub(super) const ROWS: &[Row] = &[
     row("SchedulingPreferredPodAffinity", AFFINITY, "5000Nodes_5000Pods", 10).full().packed(),
     row("TopologySpreading", SPREADING, "5000Nodes_5000Pods", 10).full(),
     row("PreemptionBasic", PREEMPTION, "1000Nodes", 2).full(),
-    row("SchedulingBasic-large", MISC, "5000Nodes_50000Pods", 10),
-    Row { is_backlog: true, ..row("SchedulingBasic-backlog", MISC, "5000Nodes_50000Pods", 10) },
     row("SchedulingDaemonset", MISC, "15000Nodes", 30),
     row("SchedulingWithMixedChurn", MISC, "5000Nodes_10000Pods", 10),
     row("SchedulingWhileGated", MISC, "1Node_10000GatedPods", 10).timed(),
@@ -90,7 +88,6 @@ pub(super) const ROWS: &[Row] = &[
     row("SchedulingGatedPodsWithPodAffinityImpactForThroughput", AFFINITY, "1Node_10000GatedPods", 10),
     row("PreferredTopologySpreading", SPREADING, "5000Nodes_5000Pods", 10),
     row("DefaultTopologySpreading", SPREADING, "5000Nodes_10000Pods", 10),
-    row("DefaultTopologySpreading-large", SPREADING, "5000Nodes_50000Pods", 10),
     row("SchedulingWithNodeInclusionPolicy", SPREADING, "5000Nodes", 10),
     row("SchedulingSecrets", VOLUMES, "5000Nodes_10000Pods", 10),
     row("SchedulingInTreePVs", VOLUMES, "5000Nodes_2000Pods", 10),
@@ -98,14 +95,18 @@ pub(super) const ROWS: &[Row] = &[
     row("SchedulingCSIPVs", VOLUMES, "5000Nodes_5000Pods", 10),
     row("PreemptionPVs", VOLUMES, "1000Nodes", 2),
     row("NodeDeclaredFeaturesEnabled-20", FEATURES, "5000Nodes20DeclaredFeatures", 10),
-    row("NodeDeclaredFeaturesEnabled-40", FEATURES, "5000Nodes40DeclaredFeatures", 10),
-    row("NodeDeclaredFeaturesEnabled-100", FEATURES, "5000Nodes100DeclaredFeatures", 10),
     // These have few nodes, and their time is that of updates and deletions at 100 a second.
     row("EventHandlingPodDelete", EVENTS, "50Nodes_500Pods", 2).timed(),
     row("EventHandlingPodUpdate", EVENTS, "1Node_1000Pods", 10).timed(),
     row("EventHandlingNodeAdd", EVENTS, "100Nodes_1000Pods", 4).timed(),
     row("EventHandlingPodAdd", EVENTS, "1000Pods", 4).timed(),
     row("EventHandlingNodeUpdate", EVENTS, "100Nodes_1000Pods", 4).timed(),
+    // Long variants of rows above come last, so that an interrupted comparison has every case.
+    row("SchedulingBasic-large", MISC, "5000Nodes_50000Pods", 10),
+    Row { is_backlog: true, ..row("SchedulingBasic-backlog", MISC, "5000Nodes_50000Pods", 10) },
+    row("DefaultTopologySpreading-large", SPREADING, "5000Nodes_50000Pods", 10),
+    row("NodeDeclaredFeaturesEnabled-40", FEATURES, "5000Nodes40DeclaredFeatures", 10),
+    row("NodeDeclaredFeaturesEnabled-100", FEATURES, "5000Nodes100DeclaredFeatures", 10),
 ];
 
 const fn row(id: &'static str, folder: &'static str, workload: &'static str, divisor: usize) -> Row {
