@@ -51,10 +51,15 @@ if [ ! -f "$name.csv" ]; then
 fi
 echo "- $(date -u +%Y-%m-%d), commit $(git rev-parse --short HEAD): \`bench/compare.sh --profile scheduler${*:+ $*}\`" >> "$name.about"
 
+# An interrupted run must not leave its data in memory.
+memory=$(mktemp -d /dev/shm/keelson-bench-XXXXXX)
+trap 'rm -rf "$memory"' EXIT
+trap 'exit 130' INT TERM
+
 # The network has only a loopback device, so that nothing reaches the invented nodes' or Services' addresses.
 status=0
 unshare --map-root-user --net sh -c 'ip link set lo up && exec "$@"' sh \
   taskset -c 0 "$keelson" bench scheduler compare --keelson "$keelson" --kube-scheduler "$theirs" --cases "$cases" \
-  --server-cores 0 --scheduler-cores 1 --directory /dev/shm --csv "$name.csv" "$@" || status=$?
+  --server-cores 0 --scheduler-cores 1 --directory "$memory" --csv "$name.csv" "$@" || status=$?
 bench/report.sh "$keelson"
 exit $status
