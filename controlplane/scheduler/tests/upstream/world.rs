@@ -3,6 +3,8 @@
 //! # Invariants
 //! - The steps depend on the seed and on upstream's answers alone.
 //! - Pods of one node have distinct start times, and one at most has none: upstream would order equal ones by chance.
+//! - No two pods of a node have host ports from the start: upstream frees a port with the first of its holders that leaves.
+//! - On nodes that change, an image has one size: of several, upstream keeps one that depends on the order of all updates.
 //! - At most 100 nodes are candidates for preemption; beyond that upstream takes a random sample.
 
 use serde_json::{Value, json};
@@ -147,7 +149,10 @@ impl World<'_, '_> {
             let cpu =
                 if self.is_crowded { random.pick(&["2", "3", "4"]) } else { random.pick(&["8", "8", "16"]) };
             let pods = if self.is_crowded && random.percent(15) { "4" } else { "110" };
-            let images = if random.percent(35) { resources::images(random) } else { Vec::new() };
+            let mut images = if random.percent(35) { resources::images(random) } else { Vec::new() };
+            for image in &mut images {
+                image["sizeBytes"] = (image["names"][0].as_str().expect("a name").len() * 40_000_000).into();
+            }
             json!({
                 "kind": "Node",
                 "metadata": { "name": name, "labels": relations::node_labels(random, &name) },
@@ -229,6 +234,11 @@ impl World<'_, '_> {
     fn assigned(&mut self, node: u64) -> Value {
         let mut pod = self.pod();
         pod["spec"]["nodeName"] = resources::name(node).into();
+        let has_ports = |pod: &Value| pod["spec"]["containers"][0].get("ports").is_some();
+        let is_beside = |other: &&Value| other["spec"]["nodeName"] == pod["spec"]["nodeName"];
+        if has_ports(&pod) && self.pods.iter().filter(is_beside).any(has_ports) {
+            pod["spec"]["containers"][0]["ports"] = json!([]);
+        }
         if self.is_crowded {
             pod["spec"]["priority"] =
                 self.random.pick(&[-2_000_000_000, -10, -10, 0, 0, 0, 10, 10, 100, 1000]).into();
