@@ -140,8 +140,8 @@ impl Invariant for OneDaemonPerNode {
 }
 
 /// No more than `maxUnavailable` slots lack a ready pod because their controller deleted it. Evictions, scaling and tainted nodes
-/// do not count. Nor does a daemon that a late watch may still show as unready: old unavailable ones go beyond the limit, as upstream.
-/// Otherwise a stale cache is no excuse, since a controller knows its own deletions.
+/// do not count. Nor does a daemon or a pod of a parallel set that a late watch may still show as unready: old unavailable ones go
+/// beyond the limit, as upstream. Otherwise a stale cache is no excuse, since a controller knows its own deletions.
 #[derive(Default)]
 struct UpdatesWithinLimits {
     /// The ready pods of each slot: their uids, and since when.
@@ -183,7 +183,7 @@ impl UpdatesWithinLimits {
         let is_deleted = changed.is_deleting && !is_evicted;
         let was_unwanted =
             self.unwanted.get(&slot).is_none_or(|unwanted| unwanted.values(change.at).any(|is| *is));
-        let may_seem_unready = changed.app == DAEMON && change.at < since + LATE_MAX;
+        let may_seem_unready = changed.app != ORDERED && change.at < since + LATE_MAX;
         if !is_deleted || was_unwanted || may_seem_unready || !ready.is_empty() {
             return Ok(());
         }
