@@ -113,6 +113,15 @@ fn preemption_is_upstreams() {
 }
 
 #[test]
+fn the_choice_among_a_hundred_candidates_is_upstreams() {
+    let mix = Mix { affinity: 15, spreading: 15, crowded: 100, large: 100, is_packed: true, ..plain() };
+    let play = |random: &mut Random, session: &mut Session| world::play(random, session, mix);
+    let answers = compare("candidates", 10, play, &[PREEMPTS, "\"violations\":1"], &[]);
+    let most = answers.split("\"candidates\":").map(|one| one.matches("\"victims\":").count()).max();
+    assert_eq!(most, Some(100));
+}
+
+#[test]
 fn decisions_stay_upstreams_while_the_cluster_changes() {
     let mix = Mix { affinity: 50, spreading: 40, crowded: 20, changes: 4, questions: 40, ..plain() };
     let scorers = ["InterPodAffinity", "PodTopologySpread", "ImageLocality"];
@@ -129,14 +138,15 @@ fn generated(family: &str, cases: u64, mix: Mix, texts: &[&str], scorers: &[&str
     compare(family, cases, |random, session| world::play(random, session, mix), texts, scorers);
 }
 
-/// Plays the cases of a family. Upstream's answers must have each of the texts, and many different scores of each scorer.
+/// Plays the cases of a family, and returns upstream's answers. They must have each of the texts, and many different scores of each
+/// scorer.
 fn compare(
     family: &str,
     cases: u64,
     play: impl Fn(&mut Random, &mut Session),
     texts: &[&str],
     scorers: &[&str],
-) {
+) -> String {
     let word = |name| std::env::var(name).unwrap_or_default();
     let command = word("KEELSON_SCHEDULING");
     let (mut oracle, mut recorded, seed) = match command.as_str() {
@@ -177,6 +187,7 @@ fn compare(
     if command != "live" {
         assert_covered(&answers, texts, scorers);
     }
+    answers
 }
 
 fn assert_covered(answers: &str, texts: &[&str], scorers: &[&str]) {

@@ -30,6 +30,8 @@ pub(crate) struct Mix {
     pub(crate) profiles: u64,
     /// The chance of many nodes.
     pub(crate) large: u64,
+    /// Whether there are 100 full, untainted nodes, on which a pod of high priority can preempt.
+    pub(crate) is_packed: bool,
     /// The most changes before a question; unless 0, a pod without a node waits and is asked about again.
     pub(crate) changes: u64,
     /// The number of questions.
@@ -64,12 +66,13 @@ pub(crate) fn play(random: &mut Random, session: &mut Session, mix: Mix) {
     let [is_varied, is_crowded, has_profiles, is_large] =
         [mix.varied, mix.crowded, mix.profiles, mix.large].map(|chance| random.percent(chance));
     let size = match (is_large, is_crowded) {
+        _ if mix.is_packed => 100,
         (true, true) => 40 + random.below(61),
         (true, false) => 100 + random.below(150),
         (false, _) if is_varied => 1 + random.below(12),
         (false, _) => 2 + random.below(7),
     };
-    let percentage = if size >= 100 { random.pick(&[0, 0, 50, 70, 100]) } else { 100 };
+    let percentage = if size >= 100 && !mix.is_packed { random.pick(&[0, 0, 50, 70, 100]) } else { 100 };
     if has_profiles {
         session.configure(profiles::configuration(random, percentage));
     } else if percentage != 100 {
@@ -143,7 +146,7 @@ impl World<'_, '_> {
 
     fn add_node(&mut self, number: u64) {
         let (random, name) = (&mut *self.random, resources::name(number));
-        let node = if self.is_varied {
+        let mut node = if self.is_varied {
             resources::node(random, number)
         } else {
             let cpu =
@@ -160,6 +163,9 @@ impl World<'_, '_> {
                 "status": { "allocatable": { "cpu": cpu, "memory": "16Gi", "pods": pods }, "images": images },
             })
         };
+        if self.mix.is_packed {
+            (node["spec"], node["status"]["allocatable"]["cpu"]) = (json!({}), "1".into());
+        }
         self.session.apply(&node);
         self.nodes.retain(|other| other["metadata"]["name"] != *name);
         self.nodes.push(node);
