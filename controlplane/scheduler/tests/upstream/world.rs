@@ -257,7 +257,11 @@ impl World<'_, '_> {
     /// A new pod without a node.
     fn pending(&mut self) -> Value {
         let mut pod = self.pod();
-        if self.is_crowded {
+        if self.mix.is_packed {
+            pod["spec"]["priority"] = self.random.pick(&[50, 2_000_000_000]).into();
+            pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] =
+                self.random.pick(&["500m", "1"]).into();
+        } else if self.is_crowded {
             pod["spec"]["priority"] = self.random.pick(&[-5, 0, 10, 50, 100, 500, 500, 2_000_000_000]).into();
         } else if self.mix.nominated > 0 {
             pod["spec"]["priority"] = self.random.pick(&[0, 0, 0, 10]).into();
