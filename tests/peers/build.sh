@@ -12,6 +12,7 @@
 #                                   kube-codec kube-testdata kube-apiserver kube-controller-manager kube-scheduler kubectl
 #                                   kubectl-1.25 kubectl-1.29 kube-peer kube-go-client kube-rust-client kube-agent kube-envtest
 #                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy coredns node-tools
+#                                   benchmark (etcd's load generator, for bench/compare.sh)
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -244,6 +245,7 @@ build() {
     etcd) build_etcd_tool etcd go.etcd.io/etcd/server/v3 ;;
     etcdctl) build_etcd_tool etcdctl go.etcd.io/etcd/etcdctl/v3 ;;
     etcdutl) build_etcd_tool etcdutl go.etcd.io/etcd/etcdutl/v3 ;;
+    benchmark) build_etcd_tool benchmark go.etcd.io/etcd/v3/tools/benchmark ;;
     kube-apiserver | kube-controller-manager | kube-scheduler | kubectl | kubelet | kube-proxy) build_kubernetes_tool "$1" ;;
     kubectl-*) build_old_kubectl "$1" ;;
     helm-*) build_helm "$1" ;;
