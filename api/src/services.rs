@@ -22,6 +22,7 @@ mod pieces;
 mod range;
 mod range_stream;
 mod recipes;
+mod unary;
 mod upgrade;
 mod watch;
 mod watch_body;

@@ -149,7 +149,7 @@ impl Serving {
         let (profiled, status) = (profiles.clone(), self.monitor.client_routes());
         // As in etcd: addresses for HTTP of its own take it away from the others.
         let with_http = config.listen.client_http_urls.is_empty();
-        let clients = Server::start(std::mem::take(&mut self.ports.clients), options, move |runtime| {
+        let clients = Server::start_lean(std::mem::take(&mut self.ports.clients), options, move |runtime| {
             let (state, replies) = app.with_lane();
             tokio::spawn(replies.run());
             let grpc = keelson_api::services::routes(state).expect("the descriptors in this binary decode");

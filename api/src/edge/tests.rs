@@ -88,7 +88,7 @@ async fn grpc_and_http_share_a_port_and_do_not_mix() {
         header_read_timeout: PATIENCE,
         ..super::default_server_options()
     };
-    let server = Server::start(listeners, options, factory).unwrap();
+    let server = Server::start_lean(listeners, options, factory).unwrap();
     let stats = Arc::clone(server.stats());
     edge::register(&registry, vec![edge::Observed { port: "client", stats: Arc::clone(&stats), tls: None }]);
     let (received, sent) = (Arc::clone(&stats), Arc::clone(&stats));

@@ -29,6 +29,11 @@ use crate::{
 /// request in it. The limit on a request's size is one on the envelope.
 const ENVELOPE_BYTES: usize = 14 + 2;
 
+/// Where the methods are served that the router answers itself.
+pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
+pub(super) const DELETE_RANGE: &str = "/etcdserverpb.KV/DeleteRange";
+pub(super) const TXN: &str = "/etcdserverpb.KV/Txn";
+
 pub(super) struct KvService(pub(super) AppState);
 
 #[tonic::async_trait]
@@ -50,66 +55,18 @@ impl Kv for KvService {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let state = &self.0;
-        let call = state.admit(&request, OnLearner::Refused)?;
-        let request = request.into_inner();
-        state.check_quota(put_cost(&request), &call).await?;
-        validate::put(&request)?;
-        check_size(state, request.encoded_len(), &call).await?;
-        let (revision, outcome) = state.propose(Command::Put(convert::put(request)), &call).await?;
-        let Outcome::Put { prev } = outcome else { return Err(unexpected(&outcome)) };
-        let header = Some(state.header(revision));
-        Ok(Response::new(PutResponse { header, prev_kv: prev.map(convert::key_value) }))
+        put(self.0.clone(), request).await.map(Response::new)
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let state = &self.0;
-        let call = state.admit(&request, OnLearner::Refused)?;
-        let request = request.into_inner();
-        validate::delete_range(&request)?;
-        check_size(state, request.encoded_len(), &call).await?;
-        let command = Command::DeleteRange(convert::delete_range(request));
-        let (revision, outcome) = state.propose(command, &call).await?;
-        let Outcome::DeleteRange { deleted, prev } = outcome else { return Err(unexpected(&outcome)) };
-        Ok(Response::new(DeleteRangeResponse {
-            header: Some(state.header(revision)),
-            deleted,
-            prev_kvs: prev.into_iter().map(convert::key_value).collect(),
-        }))
+        delete_range(self.0.clone(), request).await.map(Response::new)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let state = &self.0;
-        let call = state.admit(&request, OnLearner::Refused)?;
-        let request = request.into_inner();
-        state.check_quota(txn_cost(&request), &call).await?;
-        validate::txn(&request, state.options.txn_ops_max)?;
-        if validate::txn_is_read_only(&request) {
-            if !validate::txn_is_serializable(&request) {
-                state.linearize(&call).await?;
-            }
-            let txn = convert::txn(request);
-            let (view, caller) = state.reader(&call).await?;
-            check_txn(view.auth(), caller.as_ref(), &txn).map_err(errors::from_auth)?;
-            let revision = view.revision();
-            let began = state.clock.now();
-            let reply = state
-                .read_blocking(Size::Short, move || view.txn_read_only(&txn).map_err(errors::from_read))
-                .await;
-            if let Some(measures) = state.measures() {
-                let took = state.clock.now().saturating_sub(began);
-                measures.request("ReadonlyTxn", reply.is_ok(), took);
-            }
-            let reply = reply?;
-            return Ok(Response::new(convert::txn_response(state.header(revision), reply)));
-        }
-        check_size(state, request.encoded_len(), &call).await?;
-        let (revision, outcome) = state.propose(Command::Txn(convert::txn(request)), &call).await?;
-        let Outcome::Txn(reply) = outcome else { return Err(unexpected(&outcome)) };
-        Ok(Response::new(convert::txn_response(state.header(revision), reply)))
+        txn(self.0.clone(), request).await.map(Response::new)
     }
 
     async fn compact(
@@ -126,6 +83,66 @@ impl Kv for KvService {
         }
         Ok(Response::new(CompactionResponse { header: Some(state.header_now()) }))
     }
+}
+
+pub(super) async fn put(state: AppState, request: Request<PutRequest>) -> Result<PutResponse, Status> {
+    let call = state.admit(&request, OnLearner::Refused)?;
+    let request = request.into_inner();
+    state.check_quota(put_cost(&request), &call).await?;
+    validate::put(&request)?;
+    check_size(&state, request.encoded_len(), &call).await?;
+    let (revision, outcome) = state.propose(Command::Put(convert::put(request)), &call).await?;
+    let Outcome::Put { prev } = outcome else { return Err(unexpected(&outcome)) };
+    let header = Some(state.header(revision));
+    Ok(PutResponse { header, prev_kv: prev.map(convert::key_value) })
+}
+
+pub(super) async fn delete_range(
+    state: AppState,
+    request: Request<DeleteRangeRequest>,
+) -> Result<DeleteRangeResponse, Status> {
+    let call = state.admit(&request, OnLearner::Refused)?;
+    let request = request.into_inner();
+    validate::delete_range(&request)?;
+    check_size(&state, request.encoded_len(), &call).await?;
+    let command = Command::DeleteRange(convert::delete_range(request));
+    let (revision, outcome) = state.propose(command, &call).await?;
+    let Outcome::DeleteRange { deleted, prev } = outcome else { return Err(unexpected(&outcome)) };
+    Ok(DeleteRangeResponse {
+        header: Some(state.header(revision)),
+        deleted,
+        prev_kvs: prev.into_iter().map(convert::key_value).collect(),
+    })
+}
+
+pub(super) async fn txn(state: AppState, request: Request<TxnRequest>) -> Result<TxnResponse, Status> {
+    let call = state.admit(&request, OnLearner::Refused)?;
+    let request = request.into_inner();
+    state.check_quota(txn_cost(&request), &call).await?;
+    validate::txn(&request, state.options.txn_ops_max)?;
+    if validate::txn_is_read_only(&request) {
+        if !validate::txn_is_serializable(&request) {
+            state.linearize(&call).await?;
+        }
+        let txn = convert::txn(request);
+        let (view, caller) = state.reader(&call).await?;
+        check_txn(view.auth(), caller.as_ref(), &txn).map_err(errors::from_auth)?;
+        let revision = view.revision();
+        let began = state.clock.now();
+        let reply = state
+            .read_blocking(Size::Short, move || view.txn_read_only(&txn).map_err(errors::from_read))
+            .await;
+        if let Some(measures) = state.measures() {
+            let took = state.clock.now().saturating_sub(began);
+            measures.request("ReadonlyTxn", reply.is_ok(), took);
+        }
+        let reply = reply?;
+        return Ok(convert::txn_response(state.header(revision), reply));
+    }
+    check_size(&state, request.encoded_len(), &call).await?;
+    let (revision, outcome) = state.propose(Command::Txn(convert::txn(request)), &call).await?;
+    let Outcome::Txn(reply) = outcome else { return Err(unexpected(&outcome)) };
+    Ok(convert::txn_response(state.header(revision), reply))
 }
 
 async fn check_size(state: &AppState, encoded_bytes: usize, call: &Call) -> Result<(), Status> {

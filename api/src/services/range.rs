@@ -13,23 +13,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Extensions, HeaderMap, Request, Response, request::Parts};
+use http::{Extensions, HeaderMap, Request, Response};
 use keelson_mvcc::KeyValueRef;
 use keelson_mvcc::auth::Access;
 use keelson_mvcc::types::{KeyValue, RangeOptions, RangeReply, SortOrder, SortTarget};
 use keelson_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
-use prost::Message;
 use prost::encoding::encode_varint;
 use tonic::{Status, body::Body};
 
 use super::long_list::{self, Measured};
 use super::one_message::{self, OneMessage};
+use super::unary::{encode, receive};
 use crate::{
     backend::View,
     call::OnLearner,
     convert, errors,
     state::{AppState, Size},
-    transport, validate,
+    validate,
 };
 
 /// Where the method is served.
@@ -105,21 +105,6 @@ impl<'a> Timed<'a> {
         }
         answer
     }
-}
-
-/// The request of a call that has one.
-pub(super) async fn receive<B>(state: &AppState, request: Request<B>) -> Result<(Parts, RangeRequest), Status>
-where
-    B: http_body::Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>> + Send + 'static,
-{
-    transport::check_encoding(request.headers())?;
-    let (parts, body) = request.into_parts();
-    let mut messages = transport::messages::<RangeRequest, _>(body, state.options.message_bytes_max());
-    let message = messages.message().await?.ok_or_else(|| Status::internal("Missing request message."))?;
-    // Read to the end of the stream, or the transport would reset it.
-    messages.trailers().await?;
-    Ok((parts, message))
 }
 
 /// The answer as a message.
@@ -237,13 +222,4 @@ pub(super) fn put_row(row: KeyValueRef<'_>, bytes: usize, out: &mut Vec<u8>) {
     out.push(KVS);
     encode_varint(bytes as u64, out);
     row.encode(out);
-}
-
-/// The message with gRPC's prefix, in one buffer of the right size.
-fn encode(response: &RangeResponse) -> Result<Bytes, Status> {
-    let bytes = response.encoded_len();
-    let mut out = Vec::with_capacity(one_message::PREFIX_BYTES + bytes);
-    one_message::put_prefix(bytes, &mut out)?;
-    response.encode_raw(&mut out);
-    Ok(out.into())
 }

@@ -29,7 +29,8 @@ use tonic::{Status, body::Body};
 
 use super::one_message::{self, PREFIX_BYTES};
 use super::pieces::{Pieces, Rest};
-use super::range::{put_row, receive};
+use super::range::put_row;
+use super::unary::receive;
 use crate::{
     backend::View,
     call::OnLearner,

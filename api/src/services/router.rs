@@ -30,9 +30,17 @@ use tonic::{body::Body, service::Routes};
 use tower::Service;
 
 use super::{
-    auth::AuthService, cluster::ClusterService, election::ElectionService, keep_alive, kv::KvService,
-    lease::LeaseService, lock::LockService, maintenance::MaintenanceService, range, range_stream,
-    upgrade::UpgradeService, watch,
+    auth::AuthService,
+    cluster::ClusterService,
+    election::ElectionService,
+    keep_alive,
+    kv::{self, KvService},
+    lease::LeaseService,
+    lock::LockService,
+    maintenance::MaintenanceService,
+    range, range_stream, unary,
+    upgrade::UpgradeService,
+    watch,
 };
 use crate::{
     state::AppState,
@@ -119,13 +127,14 @@ where
     fn call(&mut self, request: Request<B>) -> ResponseFuture {
         let service = request.uri().path().trim_start_matches('/').split('/').next().unwrap_or_default();
         ResponseFuture(match service {
-            "etcdserverpb.KV" if request.uri().path() == range::PATH => {
-                Box::pin(range::call(self.state.clone(), request))
-            }
-            "etcdserverpb.KV" if request.uri().path() == range_stream::PATH => {
-                Box::pin(range_stream::call(self.state.clone(), request))
-            }
-            "etcdserverpb.KV" => self.kv.call(request),
+            "etcdserverpb.KV" => match request.uri().path() {
+                range::PATH => Box::pin(range::call(self.state.clone(), request)),
+                range_stream::PATH => Box::pin(range_stream::call(self.state.clone(), request)),
+                kv::PUT => Box::pin(unary::call(self.state.clone(), request, kv::put)),
+                kv::TXN => Box::pin(unary::call(self.state.clone(), request, kv::txn)),
+                kv::DELETE_RANGE => Box::pin(unary::call(self.state.clone(), request, kv::delete_range)),
+                _ => self.kv.call(request),
+            },
             "etcdserverpb.Watch" => {
                 let state = self.state.clone();
                 Box::pin(async move { Ok(watch::call(state, request).await) })

@@ -8,6 +8,7 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +17,12 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use super::advice;
+use super::annotated::Annotated;
 use super::gather::{Gathered, Sending};
 use super::guard::Guard;
 use super::options::{HEADERS_MAX, ServerOptions};
@@ -112,9 +113,7 @@ impl Shared {
             .max_concurrent_streams(options.streams_max)
             // Frames stay at 16 KiB. With kube-apiserver's 256 KiB the library would take only five CONTINUATION frames, and so
             // refuse 100 KiB of headers from clients that send them in frames of the default size.
-            .max_header_list_size(
-                u32::try_from(options.head_bytes_max + HTTP2_HEAD_SLACK_BYTES).unwrap_or(u32::MAX),
-            )
+            .max_header_list_size(options.http2_head_bytes_max())
             // Streams reset before they were accepted; the library's 20 ends connections of clients whose deadlines
             // expire in a burst. Each costs some hundred bytes.
             .max_pending_accept_reset_streams(256)
@@ -130,9 +129,8 @@ impl Shared {
 
 /// A stream's send buffer. The library's 400 kB times a hundred unread streams are an attack.
 const UNSENT_BYTES_MAX: usize = 32 << 10;
-/// The slack of Go's server beyond `MaxHeaderBytes`: one read buffer, and in HTTP/2 the overhead of ten fields.
+/// The slack of Go's server beyond `MaxHeaderBytes`: one read buffer.
 const HTTP1_HEAD_SLACK_BYTES: usize = 4096;
-const HTTP2_HEAD_SLACK_BYTES: usize = 320;
 /// The smallest buffer that the library accepts.
 const HTTP1_BUFFER_BYTES_MIN: usize = 8192;
 
@@ -143,6 +141,28 @@ enum Early {
     Refused(Refusal, String, &'static str),
 }
 
+/// A service, and the implementation of HTTP/2 that it is served with.
+#[derive(Clone)]
+pub(crate) struct Served<S> {
+    pub(crate) service: S,
+    pub(crate) http2: Http2<S>,
+}
+
+/// Serves an HTTP/2 connection to its end.
+pub(crate) type Http2<S> = for<'a> fn(Established<'a, S>) -> Serving<'a>;
+
+/// Completes with the end of a connection: `None` if it was closed from here.
+pub(crate) type Serving<'a> = Pin<Box<dyn Future<Output = Option<Result<(), BoxError>>> + Send + 'a>>;
+
+/// A connection before its first request.
+pub(crate) struct Established<'a, S> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) io: EdgeIo,
+    pub(crate) service: Annotated<S>,
+    pub(crate) phase: &'a mut watch::Receiver<Phase>,
+    pub(crate) supervisor: Option<&'a dyn Supervisor>,
+}
+
 /// Serves a connection to its end.
 pub(crate) async fn serve<S, B>(
     shared: Arc<Shared>,
@@ -150,7 +170,7 @@ pub(crate) async fn serve<S, B>(
     transport: Transport,
     remote: RemoteAddress,
     payer: Arc<Payer>,
-    service: S,
+    served: Served<S>,
     mut phase: watch::Receiver<Phase>,
 ) where
     S: tower::Service<Request<Incoming>, Response = Response<B>> + Clone + Send + 'static,
@@ -199,36 +219,18 @@ pub(crate) async fn serve<S, B>(
     });
     let http2 = verdict == Verdict::Http2;
     let supervisor = shared.options.supervision.as_ref().map(|supervision| (supervision.0)(http2));
-    let inner = TowerToHyperService::new(service);
-    let service = hyper::service::service_fn({
-        let (info, supervisor) = (Arc::clone(&info), supervisor.clone());
-        move |mut request: Request<Incoming>| {
-            if let Some(identity) = &info.identity {
-                request.extensions_mut().insert(Arc::clone(identity));
-            }
-            request.extensions_mut().insert(Arc::clone(&info));
-            if let Some(supervisor) = &supervisor {
-                supervisor.annotate(request.extensions_mut());
-            }
-            hyper::service::Service::call(&inner, request)
-        }
-    });
+    let service =
+        Annotated { service: served.service, info: Arc::clone(&info), supervisor: supervisor.clone() };
     let supervisor = supervisor.as_deref();
     let guard = http2.then(|| Guard::new(&shared.options.keepalive));
     let io = EdgeIo::new(stream, guard, Arc::clone(&shared.stats), info.runtime);
     let abuse = io.abuse();
     // Boxed, one or the other: a connection keeps only the state machine of its own protocol for its (long) life.
     let outcome = if http2 {
-        let io = Gathered::new(io);
-        let http2 = shared.http2(Spawner(Arc::clone(&info.payer)));
-        let connection = Box::pin(http2.serve_connection(TokioIo::new(io.clone()), service));
-        let sending = Sending { connection, io, payer: Arc::clone(&info.payer) };
-        Box::pin(drive(sending, &mut phase, supervisor, |sending| {
-            sending.connection.as_mut().graceful_shutdown()
-        }))
-        .await
+        (served.http2)(Established { shared: &shared, io, service, phase: &mut phase, supervisor }).await
     } else {
-        let connection = Box::pin(shared.http1.serve_connection(TokioIo::new(io), service).with_upgrades());
+        let connection =
+            Box::pin(shared.http1.serve_connection(TokioIo::new(io), service.into_hyper()).with_upgrades());
         Box::pin(drive(connection, &mut phase, supervisor, |connection| {
             connection.as_mut().graceful_shutdown()
         }))
@@ -241,20 +243,38 @@ pub(crate) async fn serve<S, B>(
             tracing::warn!(listener = %endpoint.name, %remote, problem = %abuse, suppressed, "connection closed");
         });
     } else if let Some(Err(error)) = outcome {
-        tracing::debug!(listener = %endpoint.name, %remote, error = %chain(&error), "connection ended");
+        tracing::debug!(listener = %endpoint.name, %remote, error = %chain(&*error), "connection ended");
     }
+}
+
+/// HTTP/2 by hyper, with a task for each stream.
+pub(crate) fn with_hyper<S, B>(established: Established<'_, S>) -> Serving<'_>
+where
+    S: tower::Service<Request<Incoming>, Response = Response<B>> + Clone + Send + 'static,
+    S::Error: Into<BoxError>,
+    S::Future: Send + 'static,
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    let Established { shared, io, service, phase, supervisor } = established;
+    let (io, payer) = (Gathered::new(io), Arc::clone(&service.info.payer));
+    let http2 = shared.http2(Spawner(Arc::clone(&payer)));
+    let connection = Box::pin(http2.serve_connection(TokioIo::new(io.clone()), service.into_hyper()));
+    let sending = Sending { connection, io, payer };
+    Box::pin(drive(sending, phase, supervisor, |sending| sending.connection.as_mut().graceful_shutdown()))
 }
 
 /// Runs a connection to its end, asking it to finish when the server or the supervisor drains; `None` when one of them closes
 /// first.
-async fn drive<C>(
+pub(super) async fn drive<C, E>(
     mut connection: C,
     phase: &mut watch::Receiver<Phase>,
     supervisor: Option<&dyn Supervisor>,
     finish: impl Fn(&mut C),
-) -> Option<hyper::Result<()>>
+) -> Option<Result<(), BoxError>>
 where
-    C: Future<Output = hyper::Result<()>> + Unpin,
+    C: Future<Output = Result<(), E>> + Unpin,
+    E: Into<BoxError>,
 {
     let never = || -> Signal<'_> { Box::pin(std::future::pending()) };
     let (mut signal, mut is_draining) =
@@ -262,7 +282,7 @@ where
     loop {
         tokio::select! {
             biased;
-            outcome = &mut connection => return Some(outcome),
+            outcome = &mut connection => return Some(outcome.map_err(Into::into)),
             () = &mut signal => {
                 if is_draining {
                     return None;
@@ -289,7 +309,7 @@ enum Who {
     Known(Arc<PeerIdentity>),
 }
 
-type Established = (Replayed<Stream>, Verdict, Who, Option<Arc<PeerIdentity>>);
+type Greeted = (Replayed<Stream>, Verdict, Who, Option<Arc<PeerIdentity>>);
 
 /// From a fresh socket to the first bytes of HTTP.
 async fn establish(
@@ -297,7 +317,7 @@ async fn establish(
     endpoint: &Endpoint,
     transport: Transport,
     remote: RemoteAddress,
-) -> Result<Established, Early> {
+) -> Result<Greeted, Early> {
     let options = &shared.options;
     let mut socket = Replayed::new(transport);
     let started = clock::now();
@@ -438,7 +458,15 @@ pub(crate) fn task_bytes(service: axum::Router) -> usize {
     let (socket, _other) = tokio::net::UnixStream::pair().expect("a socket pair");
     let phase = watch::Sender::new(Phase::Serving).subscribe();
     let (transport, payer) = (Transport::Unix(socket), Arc::<Payer>::default());
-    let task = serve(shared, endpoint, transport, RemoteAddress::Unix, payer.clone(), service, phase);
+    let task = serve(
+        shared,
+        endpoint,
+        transport,
+        RemoteAddress::Unix,
+        payer.clone(),
+        Served { service, http2: with_hyper },
+        phase,
+    );
     let task = payer.pays(task);
     std::mem::size_of_val(&task)
 }

@@ -17,11 +17,13 @@
 
 pub mod address;
 pub(crate) mod advice;
+mod annotated;
 mod authority;
 pub mod bind;
 mod connection;
 mod gather;
 mod guard;
+mod lean;
 pub mod options;
 mod pending;
 #[doc(hidden)]

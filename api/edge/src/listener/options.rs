@@ -76,6 +76,13 @@ pub struct ServerOptions {
     pub supervision: Option<Supervision>,
 }
 
+impl ServerOptions {
+    /// The limit of a header list in HTTP/2, with the slack of Go's server: the overhead of ten fields.
+    pub(super) fn http2_head_bytes_max(&self) -> u32 {
+        u32::try_from(self.head_bytes_max + 320).unwrap_or(u32::MAX)
+    }
+}
+
 /// File descriptors kept back for files and outgoing connections, as etcd does.
 const RESERVED_DESCRIPTORS: u64 = 150;
 

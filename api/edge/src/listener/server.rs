@@ -19,12 +19,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper::body::Incoming;
+use keelson_http2::RequestBody;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::bind::{ListenError, ListenSocket, Listener};
-use super::connection::{self, BoxError, RemoteAddress, Shared};
+use super::connection::{self, BoxError, Http2, RemoteAddress, Served, Shared};
+use super::lean;
 use super::options::ServerOptions;
 use super::pending::Pending;
 use super::stats::EdgeStats;
@@ -114,6 +116,49 @@ impl Server {
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
     {
+        Self::start_with(listeners, options, factory, connection::with_hyper)
+    }
+
+    /// The same, with HTTP/2 by `keelson-http2`: a small request costs far less, but its handler runs in the task of the
+    /// connection, and must not hold up the thread. The service must always be ready.
+    ///
+    /// # Errors
+    /// As [`Server::start`].
+    pub fn start_lean<F, S, B>(
+        listeners: Vec<Listener>,
+        options: ServerOptions,
+        factory: F,
+    ) -> Result<Self, ListenError>
+    where
+        F: Fn(usize) -> S + Send + Sync + 'static,
+        S: tower::Service<
+                Request<Incoming>,
+                Response = Response<B>,
+                Error: Into<BoxError>,
+                Future: Send + 'static,
+            >,
+        S: tower::Service<Request<RequestBody>, Response = Response<B>, Future: Send + 'static>,
+        S: Clone + Send + 'static,
+        B: http_body::Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<BoxError>,
+    {
+        Self::start_with(listeners, options, factory, lean::serve)
+    }
+
+    fn start_with<F, S, B>(
+        listeners: Vec<Listener>,
+        options: ServerOptions,
+        factory: F,
+        http2: Http2<S>,
+    ) -> Result<Self, ListenError>
+    where
+        F: Fn(usize) -> S + Send + Sync + 'static,
+        S: tower::Service<Request<Incoming>, Response = Response<B>> + Clone + Send + 'static,
+        S::Error: Into<BoxError>,
+        S::Future: Send + 'static,
+        B: http_body::Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<BoxError>,
+    {
         let workers = options.runtimes.max(1);
         let pending = Pending::new(options.handshakes_pending_max);
         let stats = Arc::new(EdgeStats::new(workers, Arc::clone(&pending)));
@@ -143,10 +188,10 @@ impl Server {
                 if let Some(acceptors) = acceptors {
                     tokio::spawn(acceptors.run(Arc::clone(&shared), Payer::new(&turns)));
                 }
-                let service = factory(index);
+                let served = Served { service: factory(index), http2 };
                 drop(factory);
                 tokio::select! {
-                    () = run_worker(shared, turns, service, receiver, phase) => {}
+                    () = run_worker(shared, turns, served, receiver, phase) => {}
                     () = runtime_task() => {}
                 }
                 drop(done);
@@ -238,7 +283,7 @@ where
 async fn run_worker<S, B>(
     shared: Arc<Shared>,
     turns: Arc<Turns>,
-    service: S,
+    served: Served<S>,
     mut incoming: mpsc::UnboundedReceiver<Accepted>,
     phase: watch::Receiver<Phase>,
 ) where
@@ -270,10 +315,10 @@ async fn run_worker<S, B>(
             };
             match transport {
                 Ok(transport) => {
-                    let (shared, service, phase) = (Arc::clone(&shared), service.clone(), phase.clone());
+                    let (shared, served, phase) = (Arc::clone(&shared), served.clone(), phase.clone());
                     tokio::spawn(payer.clone().pays(async move {
                         let _leaving = leaving;
-                        connection::serve(shared, endpoint, transport, remote, payer, service, phase).await;
+                        connection::serve(shared, endpoint, transport, remote, payer, served, phase).await;
                     }));
                 }
                 Err(error) => {

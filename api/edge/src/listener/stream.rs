@@ -44,10 +44,11 @@ pub(crate) enum Stream {
     Tls(Box<TlsStream<Replayed<Transport>>>),
 }
 
-/// The connection as hyper reads and writes it.
+/// The connection as HTTP reads and writes it.
 pub(crate) struct EdgeIo {
     stream: Replayed<Stream>,
-    share: Share,
+    /// `None` where the connection bounds its own turns.
+    share: Option<Share>,
     guard: Option<Guard>,
     /// Gone as soon as the first request was in order; boxed, because idle connections are many.
     repair: Option<Box<Repair>>,
@@ -184,7 +185,22 @@ impl EdgeIo {
         worker: usize,
     ) -> Self {
         let repair = guard.is_some().then(|| Box::new(Repair::new()));
-        EdgeIo { stream, share: Share::default(), guard, repair, stats, worker, abuse: Arc::default() }
+        EdgeIo { stream, share: Some(Share::default()), guard, repair, stats, worker, abuse: Arc::default() }
+    }
+
+    /// The same for a connection that bounds its own turns.
+    pub(crate) fn without_share(self) -> Self {
+        EdgeIo { share: None, ..self }
+    }
+
+    fn poll_share(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.share.as_mut().map_or(Poll::Ready(()), |share| share.poll(cx))
+    }
+
+    fn count_moved(&mut self, bytes: usize) {
+        if let Some(share) = &mut self.share {
+            share.moved(bytes);
+        }
     }
 
     /// Where the reason is left when the guard ends the connection.
@@ -227,7 +243,9 @@ impl EdgeIo {
 
 impl Steps for EdgeIo {
     fn begin(&mut self, is_shared: bool) {
-        self.share.begin(is_shared);
+        if let Some(share) = &mut self.share {
+            share.begin(is_shared);
+        }
     }
 }
 
@@ -238,8 +256,8 @@ impl AsyncRead for EdgeIo {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        ready!(self.share.poll(cx));
-        let most = self.share.read_bytes_max();
+        ready!(self.poll_share(cx));
+        let most = self.share.as_ref().map_or(usize::MAX, Share::read_bytes_max);
         if most < buf.remaining() {
             let mut part = ReadBuf::new(buf.initialize_unfilled_to(most));
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
@@ -256,11 +274,13 @@ impl AsyncRead for EdgeIo {
             }
         }
         let EdgeIo { guard: Some(guard), share, .. } = &mut *self else {
-            self.share.moved(read);
+            self.count_moved(read);
             return Poll::Ready(Ok(()));
         };
         let received = guard.received(&buf.filled()[before..]);
-        share.read(read, guard.frames as usize);
+        if let Some(share) = share {
+            share.read(read, guard.frames as usize);
+        }
         match received {
             Ok(0) => {}
             Ok(data_bytes) => {
@@ -278,9 +298,9 @@ impl AsyncRead for EdgeIo {
 
 impl AsyncWrite for EdgeIo {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.share.poll(cx));
+        ready!(self.poll_share(cx));
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf))?;
-        self.share.moved(written);
+        self.count_moved(written);
         self.count_sent(std::iter::once(buf), written);
         Poll::Ready(Ok(written))
     }
@@ -298,9 +318,9 @@ impl AsyncWrite for EdgeIo {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.share.poll(cx));
+        ready!(self.poll_share(cx));
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, bufs))?;
-        self.share.moved(written);
+        self.count_moved(written);
         self.count_sent(bufs.iter().map(|piece| &**piece), written);
         Poll::Ready(Ok(written))
     }
