@@ -11,6 +11,7 @@ use h2::{RecvStream, SendStream};
 use http::{HeaderValue, Method, Request, Uri, Version};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::gather::Gathering;
 use crate::transport::Endpoint;
 
 /// Why a call failed.
@@ -52,7 +53,7 @@ impl Connection {
     pub async fn open(endpoint: &Endpoint) -> Result<Self, CallError> {
         let socket = endpoint.connect().await?;
         let sender = match &endpoint.tls {
-            None => handshake(socket).await?,
+            None => handshake(Gathering::new(socket)).await?,
             Some(connector) => handshake(endpoint.secure(connector, socket).await?).await?,
         };
         Ok(Connection { sender, scheme: endpoint.scheme(), authority: endpoint.authority.clone() })
@@ -196,15 +197,19 @@ impl Answers {
     /// Nothing received is lost.
     pub async fn message(&mut self) -> Result<Option<Bytes>, CallError> {
         loop {
-            if let Some(prefix) = self.buffer.get(..5) {
-                let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
-                if self.buffer.len() >= 5 + length {
+            if let Some(length) = framed_length(&self.buffer) {
+                if self.buffer.len() >= length {
                     self.buffer.advance(5);
-                    return Ok(Some(self.buffer.split_to(length).freeze()));
+                    return Ok(Some(self.buffer.split_to(length - 5).freeze()));
                 }
-                self.buffer.reserve(5 + length - self.buffer.len());
+                self.buffer.reserve(length - self.buffer.len());
             }
             match self.chunk().await? {
+                // Most messages come as one chunk, and need no copy.
+                Some(mut chunk) if self.buffer.is_empty() && framed_length(&chunk) == Some(chunk.len()) => {
+                    chunk.advance(5);
+                    return Ok(Some(chunk));
+                }
                 Some(chunk) => self.buffer.extend_from_slice(&chunk),
                 None => return Ok(None),
             }
@@ -241,6 +246,12 @@ impl Answers {
             }
         }
     }
+}
+
+/// The length of the message that `bytes` begin with, its prefix included; `None` until the prefix is complete.
+fn framed_length(bytes: &[u8]) -> Option<usize> {
+    let prefix = bytes.get(..5)?;
+    Some(5 + u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize)
 }
 
 /// Everything about a call that does not change between requests.
@@ -303,21 +314,22 @@ mod tests {
             // Driven until the client is gone.
             while server.accept().await.is_some() {}
         });
-        let sender = handshake(ours).await.expect("a handshake");
+        let sender = handshake(Gathering::new(ours)).await.expect("a handshake");
         Connection { sender, scheme: "http", authority: "test:1".to_owned() }
     }
 
     #[tokio::test]
     async fn messages_are_put_together_however_they_were_cut() {
-        let pieces: Vec<&[u8]> = vec![b"\0\0\0", b"\0\x03ab", b"c\0\0\0\0\0\0\0\0\0\x02", b"de"];
+        let pieces: Vec<&[u8]> =
+            vec![b"\0\0\0", b"\0\x03ab", b"c\0\0\0\0\0\0\0\0\0\x02", b"de", b"\0\0\0\0\x01f"];
         let mut connection = answered_by(pieces.clone(), "0").await;
         let template = connection.template("/test");
         let mut stream = connection.stream(&template, Bytes::new(), true).await.expect("a stream");
-        for expected in [Some(&b"abc"[..]), Some(b""), Some(b"de"), None] {
+        for expected in [Some(&b"abc"[..]), Some(b""), Some(b"de"), Some(b"f"), None] {
             assert_eq!(stream.answers.message().await.expect("OK").as_deref(), expected);
         }
         let mut connection = answered_by(pieces, "0").await;
-        assert_eq!(connection.call_and_drop(&template, Bytes::new()).await.expect("OK"), 20);
+        assert_eq!(connection.call_and_drop(&template, Bytes::new()).await.expect("OK"), 26);
     }
 
     #[tokio::test]

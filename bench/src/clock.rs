@@ -18,6 +18,11 @@ impl Clock {
         self.0.elapsed()
     }
 
+    /// Time from the start of `earlier` to the start of this one.
+    pub fn since(&self, earlier: Clock) -> Duration {
+        self.0.saturating_duration_since(earlier.0)
+    }
+
     /// Sleeps until `due` after the start; returns at once if that has passed. May be a millisecond late.
     #[allow(clippy::disallowed_methods, reason = "a load runs by the clock")]
     pub async fn sleep_until(&self, due: Duration) {

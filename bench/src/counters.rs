@@ -32,12 +32,7 @@ pub struct Usage {
 impl Usage {
     /// Reads the counters of `pid`; `None` if there is no such process.
     pub fn of(pid: u32) -> Option<Self> {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The second field is the command in parentheses and may hold blanks; what follows it is regular.
-        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        let ticks: u64 = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
-        // USER_HZ is 100 on every Linux architecture that matters.
-        let cpu = Duration::from_millis(ticks * 10);
+        let cpu = stat_cpu(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?, OWN_TIMES)?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         let io = std::fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
         let kibibytes = |label| number_after(&status, label).map(|number: u64| number * 1024);
@@ -60,6 +55,30 @@ impl Usage {
             charged_bytes: sum.charged_bytes + usage.charged_bytes,
         })
     }
+}
+
+/// The place of a process's user and system time in its `stat`, counted from the field after the command.
+const OWN_TIMES: usize = 11;
+/// The place of those of the children that it has waited for.
+const CHILDREN_TIMES: usize = 13;
+
+/// The sum of the user and the system time at `place`.
+fn stat_cpu(stat: &str, place: usize) -> Option<Duration> {
+    // The second field is the command in parentheses and may hold blanks; what follows it is regular.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(place);
+    let ticks = fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?;
+    // USER_HZ is 100 on every Linux architecture that matters.
+    Some(Duration::from_millis(ticks * 10))
+}
+
+/// CPU time of the children of this process that have ended and were waited for.
+pub fn children_cpu() -> Option<Duration> {
+    stat_cpu(&std::fs::read_to_string("/proc/self/stat").ok()?, CHILDREN_TIMES)
+}
+
+/// CPU time of the calling thread.
+pub fn thread_cpu() -> Option<Duration> {
+    stat_cpu(&std::fs::read_to_string("/proc/thread-self/stat").ok()?, OWN_TIMES)
 }
 
 /// Lets the peak of the resident set begin again at what it is now.
@@ -146,6 +165,14 @@ mod tests {
     #[test]
     fn a_process_that_does_not_exist_has_no_usage() {
         assert!(Usage::of(u32::MAX).is_none());
+    }
+
+    #[test]
+    fn the_times_of_a_process_and_of_its_children_are_told_apart() {
+        let stat = "7 (a (b) c) S 1 7 7 0 -1 4194304 90 80 0 0 11 2 300 40 20 0 1 0 5";
+        assert_eq!(stat_cpu(stat, OWN_TIMES), Some(Duration::from_millis(130)));
+        assert_eq!(stat_cpu(stat, CHILDREN_TIMES), Some(Duration::from_millis(3400)));
+        assert_eq!(stat_cpu("7 (a) S 1", OWN_TIMES), None);
     }
 
     #[test]

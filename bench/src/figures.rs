@@ -75,6 +75,10 @@ metrics! {
     LatencyP999 = "latency_us_p999", "p99.9 ms", Microseconds, Lower;
     /// Worst latency.
     LatencyMax = "latency_us_max", "worst ms", Microseconds, Lower;
+    /// Median time of a small write with its `fdatasync` on the servers' disk, without a server.
+    BareSync = "bare_sync_us_p50", "bare sync ms", Microseconds, Lower;
+    /// Median latency less that time.
+    AboveSync = "latency_us_p50_above_bare_sync", "p50 ms above a bare sync", Microseconds, Lower;
     /// 99th percentile beside others, as a multiple of that without them.
     Slowdown = "latency_p99_beside_over_alone", "p99 as a multiple of that alone", Fraction, Lower;
     /// Events that were not delivered within the time for it.
@@ -87,6 +91,8 @@ metrics! {
     CpuPerDefinition = "server_cpu_us_per_definition", "server CPU ms/definition", Microseconds, Lower;
     /// Server CPU time per delivered event, all members.
     CpuPerEvent = "server_cpu_us_per_event", "server CPU us/event", Fraction, Lower;
+    /// CPU time of the load generator as a percentage of one core; near 100 it limits the throughput.
+    GeneratorBusy = "generator_cpu_percent", "load generator CPU %", Fraction, Lower;
     /// Bytes that reached the disk of the data directories per request, whoever wrote them.
     DiskPerOperation = "disk_bytes_per_operation", "disk bytes/request", Bytes, Lower;
     /// Bytes charged to the server processes per request. The kernel charges a whole page-cache folio when a part of it

@@ -22,6 +22,7 @@ pub mod clock;
 pub mod counters;
 pub mod data;
 pub mod figures;
+mod gather;
 pub mod progress;
 pub mod target;
 pub mod transport;

@@ -59,6 +59,10 @@ pub async fn run<C: Client>(
     }
     let mut figures = recorder.figures();
     figures.spent(before, after, recorder.done());
+    // An open loop spins until a request is due, so its CPU time says nothing about a limit.
+    if timing.pace == Pace::Closed {
+        figures.generator_busy(before, after);
+    }
     Ok(figures)
 }
 

@@ -1,8 +1,10 @@
 //! The servers under load, seen from outside.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::client::{CallError, Connection};
+use crate::clock::Clock;
 use crate::counters::{self, Usage};
 use crate::figures::{Figures, Metric};
 use crate::transport::Endpoint;
@@ -24,6 +26,12 @@ pub struct Reading {
     usage: Option<Usage>,
     syncs: Option<u64>,
     disk_bytes: Option<u64>,
+    /// The moment, and the CPU time of the load generator's thread until then.
+    generator: Option<(Clock, Duration)>,
+}
+
+fn generator() -> Option<(Clock, Duration)> {
+    Some((Clock::start(), counters::thread_cpu()?))
 }
 
 impl Target {
@@ -43,15 +51,15 @@ impl Target {
     pub async fn before(&self) -> Reading {
         let syncs = counters::syncs(&self.endpoints).await;
         counters::forget_peak(&self.pids);
-        Reading { usage: self.usage(), syncs, disk_bytes: self.disk_bytes() }
+        Reading { usage: self.usage(), syncs, disk_bytes: self.disk_bytes(), generator: generator() }
     }
 
     /// The counters after a measurement.
     pub async fn after(&self) -> Reading {
-        let usage = self.usage();
+        let (generator, usage) = (generator(), self.usage());
         let syncs = counters::syncs(&self.endpoints).await;
         self.flush().await;
-        Reading { usage, syncs, disk_bytes: self.disk_bytes() }
+        Reading { usage, syncs, disk_bytes: self.disk_bytes(), generator }
     }
 
     /// Writes out what is dirty, so that what comes later can be told from it.
@@ -89,6 +97,16 @@ impl Figures {
         }
         if let (Some(before), Some(after)) = (before.syncs, after.syncs) {
             self.set(Metric::SyncsPerOperation, per_operation(after.saturating_sub(before) as f64));
+        }
+    }
+
+    /// Adds the share of the time between two readings in which the load generator's thread ran.
+    pub fn generator_busy(&mut self, before: Reading, after: Reading) {
+        if let (Some((from, before)), Some((until, after))) = (before.generator, after.generator) {
+            self.set(
+                Metric::GeneratorBusy,
+                100.0 * after.saturating_sub(before).div_duration_f64(until.since(from)),
+            );
         }
     }
 

@@ -5,12 +5,14 @@
 //! - Runs alternate (A, B, A, B ...), so that a drift of the machine hits all.
 //! - A figure is written down as soon as it is known, so that an interrupted comparison keeps what it has.
 
+mod bare_sync;
 pub mod page;
 pub mod plot;
 pub mod results;
 pub mod rows;
 pub mod scenario;
 pub mod servers;
+pub mod tool;
 
 use std::path::{Path, PathBuf};
 
@@ -21,6 +23,7 @@ use self::results::{Results, ResultsError};
 use self::rows::{Profile, Row};
 use self::scenario::{RunError, Scenario};
 use self::servers::Program;
+use self::tool::ToolError;
 use crate::figures::Metric;
 use crate::progress::Progress;
 
@@ -30,16 +33,20 @@ pub struct CompareOptions {
     /// The keelson binary.
     #[arg(long)]
     keelson: PathBuf,
-    /// The server to compare with, as `name=path`; words after the path come before etcd's flags.
+    /// The server to compare with, as `name=path`; words after the path come before etcd's flags. Without it Keelson is
+    /// measured alone.
     #[arg(long, value_parser = Program::parse)]
-    against: Program,
+    against: Option<Program>,
+    /// etcd's load generator, for the rows `benchmark-put-*`; a whole comparison without it leaves them out.
+    #[arg(long)]
+    benchmark: Option<PathBuf>,
     /// One more server, in the same form. May be given several times.
     #[arg(long, value_parser = Program::parse)]
     also: Vec<Program>,
     /// How much is done.
     #[arg(long, value_enum, default_value_t = Profile::Quick)]
     profile: Profile,
-    /// Rows, by name, by target (T1 to T20) or by plot, separated by commas; all if not given.
+    /// Rows, by name, by target (T1 to T22), by plot or as the set `headline`, separated by commas; all if not given.
     #[arg(long, value_delimiter = ',')]
     rows: Vec<String>,
     /// Runs of each row instead of the profile's; the median counts.
@@ -92,6 +99,10 @@ pub enum CompareError {
     File { path: PathBuf, source: std::io::Error },
     #[error("no row, target or plot is called {0:?}; `keelson bench rows` shows them")]
     NoRow(String),
+    #[error("row {0} runs at a share of the other server's rate: give --against")]
+    NoPeer(&'static str),
+    #[error(transparent)]
+    Tool(#[from] ToolError),
 }
 
 /// Runs the rows asked for and writes their figures down.
@@ -100,7 +111,15 @@ pub enum CompareError {
 /// The first server that does not start or request that fails ends the comparison, except for servers given with
 /// `--also`: what they cannot do is left out.
 pub async fn run(options: CompareOptions) -> Result<(), CompareError> {
-    let rows = chosen(rows::rows(options.profile), &options.rows)?;
+    let mut rows = chosen(rows::rows(options.profile), &options.rows)?;
+    let needs_tool = |row: &Row| matches!(row.scenario, Scenario::Tool(_));
+    if options.benchmark.is_none() && rows.iter().any(needs_tool) {
+        if !options.rows.is_empty() {
+            return Err(ToolError::NotGiven.into());
+        }
+        eprintln!("benchmark-put-* left out: {}", ToolError::NotGiven);
+        rows.retain(|row| !needs_tool(row));
+    }
     let arguments: &[&str] = match options.profile {
         Profile::Quick | Profile::Full => &["store"],
         // The other one has no controllers to make the accounts of pods, and nobody who runs these.
@@ -111,8 +130,8 @@ pub async fn run(options: CompareOptions) -> Result<(), CompareError> {
     };
     let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
     let ours = Program { name: OURS.into(), binary: options.keelson.clone(), arguments };
-    let mut programs = vec![ours, options.against.clone()];
-    programs.extend(options.also.iter().cloned());
+    let mut programs = vec![ours];
+    programs.extend(options.against.iter().chain(&options.also).cloned());
     let runs = options.runs.unwrap_or(match options.profile {
         Profile::Quick | Profile::Definitions => 1,
         Profile::Kubernetes | Profile::Deployments => 3,
@@ -120,7 +139,7 @@ pub async fn run(options: CompareOptions) -> Result<(), CompareError> {
     });
     for (number, row) in rows.iter().enumerate() {
         let label = format!("row {} of {}: {}", number + 1, rows.len(), row.id);
-        let scenario = calibrated(&options, &programs[1], row).await?;
+        let scenario = calibrated(&options, row).await?;
         for run in 0..runs {
             for program in &programs {
                 match one_run(&options, scenario, program, row, &label).await {
@@ -140,8 +159,9 @@ pub async fn run(options: CompareOptions) -> Result<(), CompareError> {
 }
 
 /// The row's scenario; where its rate is a share of etcd's, etcd is asked first.
-async fn calibrated(options: &CompareOptions, etcd: &Program, row: &Row) -> Result<Scenario, CompareError> {
+async fn calibrated(options: &CompareOptions, row: &Row) -> Result<Scenario, CompareError> {
     let Some((closed, share)) = row.scenario.calibration() else { return Ok(row.scenario) };
+    let etcd = options.against.as_ref().ok_or(CompareError::NoPeer(row.id))?;
     let label = format!("{}: how much etcd can do", row.id);
     let figures = one_run(options, Scenario::Work(closed), etcd, row, &label).await?;
     // A rate of nothing would never end; the workload has failed by then anyway.
@@ -164,7 +184,9 @@ async fn one_run(
         .map_err(|source| CompareError::File { path: parent, source })?;
     let progress = Progress::new(&format!("{label}, {}", program.name));
     let cores = options.server_cores.as_deref();
-    let figures = scenario::run(scenario, program, row.nodes, directory.path(), cores, &progress).await;
+    let benchmark = options.benchmark.as_deref();
+    let figures =
+        scenario::run(scenario, program, row.nodes, directory.path(), cores, benchmark, &progress).await;
     progress.clear();
     figures.map_err(|source| CompareError::Run { row: row.id, server: program.name.clone(), source })
 }
@@ -172,7 +194,10 @@ async fn one_run(
 /// The rows that are meant by these words; all without words.
 fn chosen(rows: Vec<Row>, words: &[String]) -> Result<Vec<Row>, CompareError> {
     let meant = |row: &Row, word: &String| {
-        row.id == word || row.group == word || row.aims.iter().any(|aim| aim.target == word)
+        row.id == word
+            || row.group == word
+            || row.aims.iter().any(|aim| aim.target == word)
+            || (word == "headline" && rows::HEADLINE.contains(&row.id))
     };
     if let Some(word) = words.iter().find(|word| !rows.iter().any(|row| meant(row, word))) {
         return Err(CompareError::NoRow(word.clone()));
@@ -225,6 +250,7 @@ mod tests {
         };
         assert_eq!(ids(&["T1"]).expect("a target"), ["put-1"]);
         assert_eq!(ids(&["put-1", "leader"]).expect("names"), ["put-1", "leader-kill", "leader-stop"]);
+        assert_eq!(ids(&["headline"]).expect("a set"), rows::HEADLINE);
         assert_eq!(ids(&[]).expect("all").len(), rows::rows(Profile::Quick).len());
         assert!(matches!(ids(&["put-1", "T99"]), Err(CompareError::NoRow(word)) if word == "T99"));
     }

@@ -120,7 +120,7 @@ fn targets(text: &mut String, rows: &[&Row], results: &Results) {
 
 /// What each request cost, for all rows of requests.
 fn spent(text: &mut String, rows: &[&Row], results: &Results) {
-    const COLUMNS: [Metric; 8] = [
+    const COLUMNS: [Metric; 9] = [
         Metric::OperationsPerS,
         Metric::LatencyP50,
         Metric::LatencyP99,
@@ -129,6 +129,7 @@ fn spent(text: &mut String, rows: &[&Row], results: &Results) {
         Metric::SyncsPerOperation,
         Metric::Resident,
         Metric::PeakExtra,
+        Metric::GeneratorBusy,
     ];
     let is_shown = |row: &&Row| {
         results.servers().iter().any(|server| results.series(row.id, server, Metric::LatencyP50).is_some())

@@ -3,6 +3,7 @@
 //! # Invariants
 //! - What is shown is computed from the file alone, so that a page can be made again.
 //! - A line that is added later for the same row, server and run counts instead of the earlier one.
+//! - A first run begins its series anew, so that a median never mixes two measurements.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -103,6 +104,9 @@ impl Results {
             self.servers.push(server.to_owned());
         }
         let runs = self.values.entry((row.to_owned(), server.to_owned(), metric)).or_default();
+        if run == 0 {
+            runs.clear();
+        }
         runs.insert(run, value);
     }
 
@@ -160,6 +164,13 @@ mod tests {
         assert_eq!((series.median(), series.span()), (25.0, (10.0, 30.0)));
         assert_eq!(results.servers(), ["etcd"]);
         assert!(results.series("put-1", "etcd", Metric::LatencyP50).is_none());
+    }
+
+    #[test]
+    fn a_shorter_measurement_keeps_no_run_of_an_earlier_one() {
+        let text = "put-1,etcd,0,operations_per_s,1\nput-1,etcd,1,operations_per_s,2\nput-1,etcd,0,operations_per_s,3\n";
+        let series = Results::parse(text).expect("figures").series("put-1", "etcd", Metric::OperationsPerS);
+        assert_eq!(series.expect("measured").values(), [3.0]);
     }
 
     #[test]

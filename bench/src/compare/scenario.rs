@@ -12,7 +12,9 @@ use bytes::Bytes;
 use keelson_proto::etcdserverpb::PutRequest;
 use tokio::sync::mpsc;
 
+use super::bare_sync::BareSyncs;
 use super::servers::{Program, Servers, StartError};
+use super::tool::{self, ToolError};
 use crate::client::{CallError, Connection, frame};
 use crate::clock::{Clock, pause};
 use crate::figures::{Figures, Metric};
@@ -31,6 +33,10 @@ pub enum Scenario {
     Work(Options),
     /// A workload at this share of the rate that etcd reaches with it in a closed loop.
     AtShareOfEtcd(Options, f64),
+    /// A workload between two bare `fdatasync` loops on the same disk.
+    AboveSync(Options),
+    /// Puts by etcd's own load generator.
+    Tool(tool::Puts),
     /// Start, and look at it after a while.
     Idle(Duration),
     /// SIGKILL, then start again on what is left. With options: under their load, after their data set was written.
@@ -51,11 +57,15 @@ pub enum RunError {
     Call(#[from] CallError),
     #[error(transparent)]
     Start(#[from] StartError),
+    #[error(transparent)]
+    Tool(#[from] ToolError),
+    #[error("the bare fdatasync loop: {0}")]
+    BareSync(std::io::Error),
     #[error("no write was acknowledged within {0} s after the loss of the leader")]
     NotWritable(u64),
 }
 
-/// Runs the scenario on `nodes` fresh members.
+/// Runs the scenario on `nodes` fresh members; `benchmark` is etcd's load generator.
 ///
 /// # Errors
 /// The first failure.
@@ -65,6 +75,7 @@ pub async fn run(
     nodes: usize,
     directory: &Path,
     cores: Option<&str>,
+    benchmark: Option<&Path>,
     progress: &Progress,
 ) -> Result<Figures, RunError> {
     let start = async || Servers::start(program, nodes, directory, cores).await;
@@ -72,6 +83,21 @@ pub async fn run(
         Scenario::Kubernetes(options) => kubernetes::run(options, program, directory, cores, progress).await,
         Scenario::Work(options) | Scenario::AtShareOfEtcd(options, _) => {
             Ok(workload::run(&start().await?.target(), &options, progress).await?)
+        }
+        Scenario::AboveSync(options) => {
+            let mut syncs = BareSyncs::default();
+            syncs.measure(directory, cores).map_err(RunError::BareSync)?;
+            let servers = start().await?;
+            let mut figures = workload::run(&servers.target(), &options, progress).await?;
+            drop(servers);
+            syncs.measure(directory, cores).map_err(RunError::BareSync)?;
+            syncs.add_to(&mut figures);
+            Ok(figures)
+        }
+        Scenario::Tool(puts) => {
+            let benchmark = benchmark.ok_or(ToolError::NotGiven)?;
+            let servers = start().await?;
+            Ok(tool::run(benchmark, puts, &servers.target(), directory).await?)
         }
         Scenario::Idle(settle) => {
             let servers = start().await?;

@@ -1,7 +1,8 @@
 //! Puts, transactions and reads of single keys.
 
-use super::{AHEAD, CPU, REPORTED, Row, Size, kubernetes, row};
+use super::{AHEAD, CPU, PATTERN, REPORTED, Row, Size, kubernetes, row};
 use crate::compare::scenario::Scenario;
+use crate::compare::tool::Puts;
 use crate::data::Data;
 use crate::figures::Metric;
 use crate::pace::Pace;
@@ -9,7 +10,8 @@ use crate::workload::Kind;
 
 pub(super) fn puts(size: Size) -> Vec<Row> {
     use Metric::{
-        CpuPerOperation, DiskPerOperation, LatencyP50, LatencyP99, OperationsPerS, SyncsPerOperation,
+        AboveSync, BareSync, CpuPerOperation, DiskPerOperation, LatencyP50, LatencyP99, OperationsPerS,
+        SyncsPerOperation,
     };
     let put = |clients| Scenario::Work(size.work(Kind::Put, clients));
     let mut steady = size.work(Kind::Put, 100);
@@ -22,25 +24,33 @@ pub(super) fn puts(size: Size) -> Vec<Row> {
             "put",
             "put, 1 client",
             1,
-            put(1),
-            &[("T1", LatencyP50, 0.9), ("", OperationsPerS, AHEAD)],
-        ),
+            Scenario::AboveSync(size.work(Kind::Put, 1)),
+            &[
+                ("T1", LatencyP50, 0.9),
+                ("T22", AboveSync, 0.5),
+                ("", BareSync, REPORTED),
+                ("", OperationsPerS, AHEAD),
+            ],
+        )
+        .with_goal(AboveSync, 0.25),
         row(
             "put-100",
             "put",
             "put, 100 clients",
             1,
             put(100),
-            &[("T2", CpuPerOperation, CPU), ("T2", OperationsPerS, AHEAD)],
-        ),
+            &[("T2", CpuPerOperation, CPU), ("T2", OperationsPerS, 3.0)],
+        )
+        .with_goal(OperationsPerS, 4.0),
         row(
             "put-1000",
             "put",
             "put, 1000 clients",
             1,
             put(1000),
-            &[("T3", CpuPerOperation, CPU), ("T3", OperationsPerS, AHEAD)],
-        ),
+            &[("T3", CpuPerOperation, CPU), ("T3", OperationsPerS, 3.0)],
+        )
+        .with_goal(OperationsPerS, 4.0),
         row(
             "put-1-3n",
             "put-3-nodes",
@@ -55,16 +65,18 @@ pub(super) fn puts(size: Size) -> Vec<Row> {
             "put, 100 clients",
             3,
             put(100),
-            &[("T5", OperationsPerS, 2.0), ("T5", CpuPerOperation, CPU)],
-        ),
+            &[("T5", OperationsPerS, 3.0), ("T5", CpuPerOperation, CPU)],
+        )
+        .with_goal(OperationsPerS, 4.0),
         row(
             "put-1000-3n",
             "put-3-nodes",
             "put, 1000 clients",
             3,
             put(1000),
-            &[("T5", OperationsPerS, 2.5), ("T5", CpuPerOperation, CPU)],
-        ),
+            &[("T5", OperationsPerS, 3.0), ("T5", CpuPerOperation, CPU)],
+        )
+        .with_goal(OperationsPerS, 4.0),
         row(
             "put-70",
             "put-paced",
@@ -84,6 +96,23 @@ pub(super) fn puts(size: Size) -> Vec<Row> {
     ]
 }
 
+/// The tool takes more CPU time for a put than a server does, so the floor is on the server's CPU time.
+pub(super) fn puts_by_tool(size: Size) -> Vec<Row> {
+    use Metric::{CpuPerOperation, LatencyP50, LatencyP99, OperationsPerS};
+    let aims = [
+        ("T21", CpuPerOperation, 0.4),
+        ("", OperationsPerS, REPORTED),
+        ("", LatencyP50, REPORTED),
+        ("", LatencyP99, REPORTED),
+    ];
+    let put = |id, clients, total| {
+        let what = format!("etcd's benchmark: {total} puts, {clients} clients with a connection each");
+        let scenario = Scenario::Tool(Puts { clients, total, shape: PATTERN });
+        row(id, "benchmark-put", what, 1, scenario, &aims).with_goal(CpuPerOperation, 0.25)
+    };
+    vec![put("benchmark-put-100", 100, size.tool_puts[0]), put("benchmark-put-1000", 1000, size.tool_puts[1])]
+}
+
 pub(super) fn transactions(size: Size) -> Vec<Row> {
     use Metric::{CpuPerOperation, OperationsPerS};
     let txn = |kind, clients| {
@@ -100,7 +129,8 @@ pub(super) fn transactions(size: Size) -> Vec<Row> {
             1,
             txn(Kind::TxnCreate, 100),
             &aims,
-        ),
+        )
+        .with_goal(OperationsPerS, 3.0),
         row(
             "txn-update-100",
             "txn",
@@ -108,7 +138,8 @@ pub(super) fn transactions(size: Size) -> Vec<Row> {
             1,
             txn(Kind::TxnUpdate, 100),
             &aims,
-        ),
+        )
+        .with_goal(OperationsPerS, 3.0),
         row(
             "txn-update-1000",
             "txn",
@@ -116,7 +147,8 @@ pub(super) fn transactions(size: Size) -> Vec<Row> {
             1,
             txn(Kind::TxnUpdate, 1000),
             &aims,
-        ),
+        )
+        .with_goal(OperationsPerS, 3.0),
     ]
 }
 
@@ -197,7 +229,8 @@ pub(super) fn reads(size: Size) -> Vec<Row> {
             "200 reads a second beside 100 clients that put 16 KiB values",
             1,
             Scenario::Work(beside),
-            &[("T8", LatencyP99, 0.1), ("", WritesBeside, REPORTED)],
-        ),
+            &[("T8", LatencyP99, 0.15), ("", WritesBeside, REPORTED)],
+        )
+        .with_goal(LatencyP99, 0.1),
     ]
 }

@@ -68,6 +68,29 @@ pub struct Row {
     pub aims: Vec<Aim>,
 }
 
+impl Row {
+    /// The row with a goal for one of its figures.
+    fn with_goal(mut self, metric: Metric, goal: f64) -> Row {
+        let aim = self.aims.iter_mut().find(|aim| aim.metric == metric);
+        aim.expect("a goal is for a figure of its row").goal = Some(goal);
+        self
+    }
+}
+
+/// The rows that `--rows headline` selects: durable puts, and the figures that a change of their path can move.
+pub const HEADLINE: [&str; 10] = [
+    "put-1",
+    "put-100",
+    "put-1000",
+    "put-100-3n",
+    "put-1000-3n",
+    "benchmark-put-100",
+    "benchmark-put-1000",
+    "reads-under-writes",
+    "restart-load",
+    "lease-keep-alive",
+];
+
 /// All rows in a size.
 pub fn rows(profile: Profile) -> Vec<Row> {
     let size = match profile {
@@ -79,6 +102,7 @@ pub fn rows(profile: Profile) -> Vec<Row> {
     };
     [
         kv::puts(size),
+        kv::puts_by_tool(size),
         kv::transactions(size),
         kv::reads(size),
         sets::lists(size),
@@ -105,6 +129,8 @@ struct Size {
     churn_keys: u64,
     watchers: usize,
     crowd: usize,
+    /// Puts of etcd's load generator at 100 and at 1000 clients: enough that opening the connections is a small part.
+    tool_puts: [u64; 2],
 }
 
 impl Size {
@@ -120,6 +146,7 @@ impl Size {
         churn_keys: 2_000,
         watchers: 5_000,
         crowd: 200,
+        tool_puts: [40_000, 100_000],
     };
     const FULL: Size = Size {
         full: true,
@@ -133,6 +160,7 @@ impl Size {
         churn_keys: 20_000,
         watchers: 20_000,
         crowd: 1_000,
+        tool_puts: [100_000, 300_000],
     };
 
     /// The floor of a target that is stated for as much data as only the full profile has.
@@ -177,7 +205,7 @@ fn row(
         target,
         metric,
         floor: (floor > 0.0).then_some(floor),
-        goal: GOALS.iter().find(|goal| (goal.0, goal.1) == (target, metric)).map(|goal| goal.2),
+        goal: None,
     };
     Row { id, group, what: what.into(), nodes, scenario, aims: aims.iter().map(aim).collect() }
 }
@@ -189,18 +217,12 @@ const REPORTED: f64 = 0.0;
 /// Server CPU time per request that the throughput targets come with.
 const CPU: f64 = 0.6;
 
-/// Throughput of puts and transactions: the bar is the CPU time per request with throughput ahead, this comes after it.
-const GOALS: [(&str, Metric, f64); 3] = [
-    ("T2", Metric::OperationsPerS, 2.5),
-    ("T3", Metric::OperationsPerS, 3.0),
-    ("T4", Metric::OperationsPerS, 3.0),
-];
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::figures::Better;
 
     #[test]
     fn both_profiles_have_the_same_rows_and_names_are_unique() {
@@ -210,9 +232,20 @@ mod tests {
     }
 
     #[test]
+    fn a_goal_lies_beyond_its_floor() {
+        for row in rows(Profile::Full) {
+            for aim in &row.aims {
+                let Some(goal) = aim.goal else { continue };
+                let floor = aim.floor.expect("a goal has a floor");
+                assert_eq!(goal > floor, aim.metric.better() == Better::Higher, "{} {aim:?}", row.id);
+            }
+        }
+    }
+
+    #[test]
     fn every_target_of_the_store_has_a_row_with_a_floor() {
         let rows = rows(Profile::Full);
-        for number in 1..=20 {
+        for number in 1..=22 {
             let target = format!("T{number}");
             let found =
                 rows.iter().flat_map(|row| &row.aims).any(|aim| aim.target == target && aim.floor.is_some());

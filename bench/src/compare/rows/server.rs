@@ -82,8 +82,9 @@ pub(super) fn lifecycle(size: Size) -> Vec<Row> {
             "restart after SIGKILL in the first second of load",
             1,
             Scenario::Restart(Some(few)),
-            &[("T17", RestartMs, 0.2)],
-        ),
+            &[("T17", RestartMs, 0.3)],
+        )
+        .with_goal(RestartMs, 0.2),
         row(
             "restart-keys",
             "start",
@@ -98,8 +99,9 @@ pub(super) fn lifecycle(size: Size) -> Vec<Row> {
             "keep-alives, 1000 clients",
             1,
             keep_alive,
-            &[("T19", OperationsPerS, 2.0), ("", CpuPerOperation, REPORTED)],
-        ),
+            &[("T19", OperationsPerS, 2.5), ("", CpuPerOperation, REPORTED)],
+        )
+        .with_goal(OperationsPerS, 3.0),
         row(
             "leader-kill",
             "leader",
