@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::task::{Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
@@ -23,7 +24,7 @@ use crate::backoff::Backoff;
 use crate::client::{Client, JSON, METADATA, null_as_empty};
 use crate::clock::Clock;
 use crate::error::ApiError;
-use crate::views::{Object, Reader};
+use crate::views::{Object, PodDecoder, Reader};
 
 /// The annotation of the bookmark that ends the initial events.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
@@ -47,6 +48,8 @@ pub(crate) struct Reflector {
     /// Selectors, each behind an `&`.
     selection: String,
     reader: Reader,
+    /// The faster way for most events, in a watch of pods.
+    pods: Option<Box<PodDecoder>>,
     backoff: Backoff,
     cursor: Cursor,
     /// Changes not yet delivered.
@@ -82,6 +85,7 @@ impl Reflector {
             path,
             selection,
             reader,
+            pods: (reader == Reader::Pod).then(Box::default),
             backoff: Backoff::new(clock),
             cursor: Cursor::default(),
             ready: VecDeque::new(),
@@ -207,7 +211,8 @@ impl Reflector {
     }
 
     fn handle_line(&mut self, line: &[u8]) {
-        match self.read(line) {
+        let pod = self.pods.as_mut().and_then(|pods| pods.event(line));
+        match pod.map_or_else(|| self.read(line), |event| Ok(event.shared())) {
             Ok(event) => {
                 self.ready.extend(self.cursor.step(event));
                 // Not during the initial events, which may end in one that cannot be decoded.
@@ -337,26 +342,28 @@ impl<T: Into<Object>> List<T> {
 
 /// Splits a response into lines, however it is chunked.
 fn lines(body: Body) -> BoxStream<'static, Bytes> {
-    let pieces = match body {
+    let mut pieces = match body {
         Body::Full(bytes) => stream::once(future::ready(bytes)).boxed(),
         Body::Stream(pieces) => pieces,
     };
-    let cut = |rest: &mut BytesMut, mut piece: Bytes| {
-        let mut lines = Vec::new();
-        // A server in this process gives whole lines, and they are not copied.
-        while let Some(end) = memchr(b'\n', &piece) {
-            let line = piece.split_to(end + 1);
-            if rest.is_empty() {
-                lines.push(line);
-            } else {
-                rest.extend_from_slice(&line);
-                lines.push(rest.split().freeze());
+    let (mut begun, mut piece) = (BytesMut::new(), Bytes::new());
+    let lines = stream::poll_fn(move |context| {
+        loop {
+            if let Some(end) = memchr(b'\n', &piece) {
+                // A line within one piece is not copied.
+                let line = piece.split_to(end + 1);
+                if begun.is_empty() {
+                    return Poll::Ready(Some(line));
+                }
+                begun.extend_from_slice(&line);
+                return Poll::Ready(Some(begun.split().freeze()));
             }
+            begun.extend_from_slice(&std::mem::take(&mut piece));
+            let Some(next) = ready!(pieces.poll_next_unpin(context)) else { return Poll::Ready(None) };
+            piece = next;
         }
-        rest.extend_from_slice(&piece);
-        future::ready(Some(stream::iter(lines)))
-    };
-    pieces.scan(BytesMut::new(), cut).flatten().boxed()
+    });
+    lines.boxed()
 }
 
 #[cfg(test)]

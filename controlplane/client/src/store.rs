@@ -134,10 +134,18 @@ impl Store {
                 (slot, None)
             }
         };
-        if let Some(old) = &old {
-            self.unindex(slot, old);
+        match &old {
+            Some(old) if has_same_keys(old, &object) => {
+                if old.node_name() != object.node_name() {
+                    self.unindex_node(slot, old);
+                    self.index_node(slot, &object);
+                }
+            }
+            _ => {
+                old.iter().for_each(|old| self.unindex(slot, old));
+                self.index(slot, &object);
+            }
         }
-        self.index(slot, &object);
         old.map_or(Applied::Added, Applied::Replaced)
     }
 
@@ -167,9 +175,7 @@ impl Store {
         if let Some(owner) = metadata.controller() {
             add(self.owners.entry(owner.uid.clone()).or_default(), slot);
         }
-        if let Some(node) = object.node_name() {
-            add(self.nodes.entry(Arc::clone(node)).or_default(), slot);
-        }
+        self.index_node(slot, object);
         for claim in claims(object) {
             add(self.claims.entry(claim).or_default(), slot);
         }
@@ -177,14 +183,24 @@ impl Store {
         add(sets.entry(Arc::clone(&metadata.labels)).or_default(), slot);
     }
 
+    fn index_node(&mut self, slot: u32, object: &Object) {
+        if let Some(node) = object.node_name() {
+            add(self.nodes.entry(Arc::clone(node)).or_default(), slot);
+        }
+    }
+
+    fn unindex_node(&mut self, slot: u32, object: &Object) {
+        if let Some(node) = object.node_name() {
+            drop_from(&mut self.nodes, node, slot);
+        }
+    }
+
     fn unindex(&mut self, slot: u32, object: &Object) {
         let metadata = object.metadata();
         if let Some(owner) = metadata.controller() {
             drop_from(&mut self.owners, &owner.uid, slot);
         }
-        if let Some(node) = object.node_name() {
-            drop_from(&mut self.nodes, node, slot);
-        }
+        self.unindex_node(slot, object);
         for claim in claims(object) {
             drop_from(&mut self.claims, &claim, slot);
         }
@@ -195,6 +211,14 @@ impl Store {
             }
         }
     }
+}
+
+/// Whether two states of an object have the same keys in all indexes but that of nodes.
+fn has_same_keys(old: &Object, new: &Object) -> bool {
+    let (before, after) = (old.metadata(), new.metadata());
+    before.labels == after.labels
+        && before.owner_references == after.owner_references
+        && claims(old).eq(claims(new))
 }
 
 fn claims(object: &Object) -> impl Iterator<Item = NamespacedName> {
@@ -285,6 +309,17 @@ mod tests {
                 && store.nodes.is_empty()
                 && store.labels.is_empty()
         );
+    }
+
+    #[test]
+    fn a_pod_is_found_on_the_node_that_it_has_now() {
+        let mut store = Store::default();
+        for (version, node, expected) in [(1, "", ["", ""]), (2, "one", ["a", ""]), (3, "two", ["", "a"])] {
+            let metadata = json!({ "name": "a", "resourceVersion": version.to_string() });
+            let pod = json!({ "metadata": metadata, "spec": { "nodeName": node } });
+            store.apply(serde_json::from_value::<Pod>(pod).unwrap().into());
+            assert_eq!(["one", "two"].map(|node| names(store.on_node(node))), expected);
+        }
     }
 
     #[test]

@@ -165,11 +165,14 @@ impl fmt::Display for Uid {
             Uid::Uuid(bytes) => bytes,
             Uid::Other(text) => return out.write_str(text),
         };
-        for (at, byte) in bytes.iter().enumerate() {
-            let dash = if matches!(at, 4 | 6 | 8 | 10) { "-" } else { "" };
-            write!(out, "{dash}{byte:02x}")?;
+        let (mut text, mut at) = ([b'-'; 36], 0);
+        for byte in bytes {
+            at += usize::from(matches!(at, 8 | 13 | 18 | 23));
+            [text[at], text[at + 1]] =
+                [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
+            at += 2;
         }
-        Ok(())
+        out.write_str(str::from_utf8(&text).expect("digits and dashes"))
     }
 }
 

@@ -6,6 +6,8 @@
 //!
 //! Source: k8s.io/api `core/v1`.
 
+mod decoder;
+
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use super::disk::{AzureDiskSource, Disk, GcePersistentDiskSource, IscsiSource, R
 use super::metadata::{Labels, Metadata, NamespacedName};
 use crate::clock::Timestamp;
 use crate::interned::{intern, interned, name};
+pub(crate) use decoder::PodDecoder;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "RawPod")]
@@ -453,8 +456,19 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for SharedFields<'_, A> {
     }
 }
 
-impl From<RawPod> for Pod {
-    fn from(RawPod { metadata, spec: Spec { own, shared: mut spec }, status }: RawPod) -> Pod {
+/// The fields of a pod that come from its spec.
+#[derive(Clone)]
+struct Specified {
+    spec: Arc<PodSpec>,
+    affinity: Option<Arc<Affinity>>,
+    /// An ephemeral one has the name of its volume.
+    claims: Arc<Vec<Claim>>,
+    node_name: Option<Arc<str>>,
+    hostname: Option<Arc<str>>,
+}
+
+impl From<Spec> for Specified {
+    fn from(Spec { own, shared: mut spec }: Spec) -> Specified {
         let images = own.volumes.iter().filter_map(|volume| volume.image.as_ref());
         spec.image_volumes = images.map(|image| image.reference.clone()).collect();
         spec.disks = own.volumes.iter().filter_map(Volume::disk).collect();
@@ -462,13 +476,45 @@ impl From<RawPod> for Pod {
             Volume { persistent_volume_claim: Some(source), .. } => {
                 Some(Claim { name: source.claim_name, is_ephemeral: false })
             }
-            // Source: k8s.io/component-helpers `storage/ephemeral`.
-            Volume { ephemeral: Some(_), name, .. } => {
-                Some(Claim { name: format!("{}-{name}", metadata.name).into(), is_ephemeral: true })
-            }
+            Volume { ephemeral: Some(_), name, .. } => Some(Claim { name, is_ephemeral: true }),
             _ => None,
         };
         let claims: Vec<Claim> = own.volumes.into_iter().filter_map(claim).collect();
+        Specified {
+            spec: intern(spec),
+            affinity: own.affinity.map(intern),
+            claims: intern(claims),
+            node_name: own.node_name.some(),
+            hostname: own.hostname.some(),
+        }
+    }
+}
+
+impl From<RawPod> for Pod {
+    fn from(RawPod { metadata, spec, status }: RawPod) -> Pod {
+        let specified = Specified::from(spec);
+        let status = PodStatus::of(status, &specified.spec);
+        Pod::of(metadata, specified, status)
+    }
+}
+
+impl Pod {
+    fn of(metadata: Metadata, specified: Specified, status: PodStatus) -> Pod {
+        let Specified { spec, affinity, mut claims, node_name, hostname } = specified;
+        if claims.iter().any(|claim| claim.is_ephemeral) {
+            let mut named = claims.to_vec();
+            // Source: k8s.io/component-helpers `storage/ephemeral`.
+            for claim in named.iter_mut().filter(|claim| claim.is_ephemeral) {
+                claim.name = format!("{}-{}", metadata.name, claim.name).into();
+            }
+            claims = intern(named);
+        }
+        Pod { metadata, spec, affinity, claims, node_name, hostname, status }
+    }
+}
+
+impl PodStatus {
+    fn of(status: Status, spec: &PodSpec) -> PodStatus {
         let is_sidecar = |name: &str| {
             let is_it = |container: &&Container| *container.name == *name;
             spec.init_containers.iter().find(is_it).is_some_and(|found| &*found.restart_policy == "Always")
@@ -495,27 +541,19 @@ impl From<RawPod> for Pod {
         let (allocated_resources, resources) = (status.allocated_resources, status.resources);
         let pod_resources = (allocated_resources.is_some() || resources.is_some())
             .then(|| intern(ContainerResources { name: Arc::default(), allocated_resources, resources }));
-        Pod {
-            status: PodStatus {
-                phase: status.phase,
-                reason: status.reason.some(),
-                conditions: status.conditions,
-                pod_ips: status.pod_ips.into_iter().map(|pod| pod.ip).collect(),
-                start_time: status.start_time,
-                nominated_node_name: status.nominated_node_name.some(),
-                restarts,
-                restarts_total: u32::try_from(restarts_total).unwrap_or(u32::MAX),
-                failed_containers: intern(failed_containers),
-                finished_at,
-                container_resources: intern(given.collect::<Vec<_>>()),
-                pod_resources,
-            },
-            affinity: own.affinity.map(intern),
-            claims: intern(claims),
-            node_name: own.node_name.some(),
-            hostname: own.hostname.some(),
-            spec: intern(spec),
-            metadata,
+        PodStatus {
+            phase: status.phase,
+            reason: status.reason.some(),
+            conditions: status.conditions,
+            pod_ips: status.pod_ips.into_iter().map(|pod| pod.ip).collect(),
+            start_time: status.start_time,
+            nominated_node_name: status.nominated_node_name.some(),
+            restarts,
+            restarts_total: u32::try_from(restarts_total).unwrap_or(u32::MAX),
+            failed_containers: intern(failed_containers),
+            finished_at,
+            container_resources: intern(given.collect::<Vec<_>>()),
+            pod_resources,
         }
     }
 }
