@@ -6,13 +6,14 @@
 //! - A class is keyed by the addresses of its interned parts. Equal parts at two addresses make two classes, which only costs
 //!   memory.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use keelson_client::views::{Affinity, Labels, Node, Pod, PodSpec, Uid};
 use slab::Slab;
 
 use crate::columns::Columns;
+use crate::hash::HashMap;
 use crate::nodes::{Nodes, Resident, Slot};
 use crate::plugins::node_affinity::NodeAffinity;
 use crate::plugins::node_resources_balanced_allocation::BalancedAllocation;

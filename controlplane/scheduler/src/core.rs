@@ -15,7 +15,7 @@ mod nominations;
 mod reports;
 mod retries;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ use self::reports::Reported;
 use crate::class::{Class, ClassId, Classes, Demands, FitError};
 use crate::columns::Columns;
 use crate::framework::{Explanation, Failure, Misses, Search};
+use crate::hash::{HashMap, HashSet};
 use crate::nodes::{Change, Nodes, Slot};
 use crate::plugins::pod_topology_spread::DO_NOT_SCHEDULE;
 use crate::plugins::scheduling_gates::is_gated;
@@ -76,6 +77,8 @@ pub struct Core {
     /// Usages that pods share.
     usages: HashSet<Arc<Usage>>,
     usages_swept_at: usize,
+    /// The last one that was computed, and its pod: the next pod is mostly of the same template.
+    last_usage: Option<(Arc<Pod>, Arc<Usage>)>,
     /// Queued pods by the claims that they mount.
     claimants: BTreeMap<NamespacedName, BTreeSet<Uid>>,
     /// Whether claims may have new choices since their pods were last looked at.
@@ -121,17 +124,18 @@ impl Core {
             classes: Classes::default(),
             queue: Queue::new(configuration),
             volumes: Volumes::default(),
-            assigned: HashMap::new(),
-            usages: HashSet::new(),
+            assigned: HashMap::default(),
+            usages: HashSet::default(),
             usages_swept_at: 0,
+            last_usage: None,
             claimants: BTreeMap::new(),
             has_more_storage: false,
             prebinds: Prebinds::default(),
             prebound: VecDeque::new(),
-            nominations: HashMap::new(),
+            nominations: HashMap::default(),
             preemptions: VecDeque::new(),
             reports: VecDeque::new(),
-            reported: HashMap::new(),
+            reported: HashMap::default(),
         }
     }
 

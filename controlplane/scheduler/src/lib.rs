@@ -19,6 +19,7 @@ pub mod config;
 mod core;
 mod events;
 mod framework;
+mod hash;
 mod node_tree;
 mod nodes;
 mod plugins;

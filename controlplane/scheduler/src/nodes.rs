@@ -6,11 +6,11 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/backend/cache`, `framework.NodeInfo`.
 
-use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use keelson_client::views::{Node, Pod, Uid};
 
+use crate::hash::HashMap;
 use crate::node_tree::NodeTree;
 use crate::plugins::image_locality::Images;
 use crate::plugins::node_ports::HostPort;

@@ -9,13 +9,14 @@
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/preemption`, `framework/plugins/defaultpreemption`.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use keelson_client::Timestamp;
 use keelson_client::views::{Pod, PodDisruptionBudget};
 
 use crate::framework::{Filter, Histogram, Reason, Trial, Victims};
+use crate::hash::HashMap;
 use crate::nodes::{Nodes, Resident, Slot};
 use crate::profile::DefaultPreemptionArgs;
 use crate::topology::selects;

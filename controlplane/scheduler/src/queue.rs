@@ -9,13 +9,14 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/backend/queue`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use keelson_client::views::{Pod, Uid};
 
 use crate::class::ClassId;
+use crate::hash::HashMap;
 use crate::plugins::priority_sort::{SortKey, sort_key};
 use crate::profile::Configuration;
 

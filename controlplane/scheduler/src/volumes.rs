@@ -9,7 +9,7 @@
 mod attachable;
 pub(crate) mod migration;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use keelson_client::views::{
 };
 use keelson_client::volume::{self, BIND_COMPLETED, Match, SELECTED_NODE};
 
+use crate::hash::HashMap;
 use crate::plugins::volume_binding::{
     BoundVolume, Candidate, Choice, DelayedClaim, PodVolumes, Provisioning,
 };

@@ -76,8 +76,18 @@ impl Core {
     }
 
     /// The usage of a pod, shared with equal ones.
-    fn usage(&mut self, pod: &Pod) -> Arc<Usage> {
-        let usage = Usage::of(pod);
+    fn usage(&mut self, pod: &Arc<Pod>) -> Arc<Usage> {
+        if let Some((last, usage)) = &self.last_usage
+            && Usage::has_same_inputs(last, pod)
+        {
+            return Arc::clone(usage);
+        }
+        let usage = self.share(Usage::of(pod));
+        self.last_usage = Some((Arc::clone(pod), Arc::clone(&usage)));
+        usage
+    }
+
+    fn share(&mut self, usage: Usage) -> Arc<Usage> {
         if let Some(known) = self.usages.get(&usage) {
             return Arc::clone(known);
         }

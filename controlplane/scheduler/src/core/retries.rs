@@ -6,7 +6,6 @@
 //! - An event costs a look at one node for each waiting class.
 
 use std::cell::Cell;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use super::Core;
 use super::nominations::{Nomination, awaits_victims};
 use crate::class::{Class, FitError};
 use crate::framework::Trial;
+use crate::hash::HashMap;
 use crate::nodes::{Nodes, Resident, Slot};
 use crate::plugins::Plugin;
 use crate::volumes::Volumes;

@@ -7,12 +7,12 @@
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins/nodevolumelimits`.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use keelson_client::views::{Node, Pod};
 
 use super::volume_binding::PodVolumes;
+use crate::hash::HashSet;
 use crate::volumes::{Handle, Volumes};
 
 /// Reason of a rejection for the number of volumes.
@@ -85,13 +85,17 @@ fn has_room<'a>(
         // Two upper bounds spare most nodes the look-up of their pods' claims: one in constant time, one from the pods alone.
         let others = needed.own + needed.shared.len() + volumes.attachment_count(name);
         let is_below = |mounts: usize| mounts.saturating_add(others) <= limit;
-        if pods.size_hint().1.is_some_and(|count| is_below(count.saturating_mul(volumes.most_mounts())))
-            || is_below(pods.clone().map(|pod| pod.claims.len() + pod.spec.disks.len()).sum())
-        {
+        if pods.size_hint().1.is_some_and(|count| is_below(count.saturating_mul(volumes.most_mounts()))) {
+            return true;
+        }
+        let mounts: usize = pods.clone().map(|pod| pod.claims.len() + pod.spec.disks.len()).sum();
+        if is_below(mounts) {
             return true;
         }
         let mounted = pods.clone().flat_map(|pod| volumes.ids(pod)).filter(|id| id.driver == needed.driver);
-        let mut held: HashSet<Handle> = mounted.map(|id| id.handle).collect();
+        let mut held = HashSet::<Handle>::default();
+        held.reserve(mounts);
+        held.extend(mounted.map(|id| id.handle));
         let new = needed.own + needed.shared.iter().filter(|handle| !held.contains(handle)).count();
         held.extend(volumes.attached(name, &needed.driver));
         new == 0 || held.len() + new <= limit

@@ -5,13 +5,14 @@
 //! - Computations and Events are rate limited. The pod that failed last is served first: somebody may be watching it.
 //! - A pod that finds a node within [`DELAY`] costs nothing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use keelson_client::views::{Pod, Uid};
 
 use crate::core::Core;
+use crate::hash::HashMap;
 
 const DELAY: Duration = Duration::from_secs(2);
 /// The shares of time that a computation and an Event take from the budget: 5 and 100 a second.

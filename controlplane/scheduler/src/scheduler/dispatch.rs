@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
-use keelson_client::ApiError;
+use keelson_client::{ApiError, Timestamp};
 
 use super::advice::Adviser;
 use super::watches::Shared;
@@ -97,7 +97,10 @@ impl<'a> Dispatcher<'a> {
 
     fn turn(&mut self, core: &mut Core, finished: &mut Vec<Done>) {
         let now = self.writer.clock.uptime();
-        finished.drain(..).for_each(|done| self.finish(core, done, now));
+        if !finished.is_empty() {
+            let time = self.writer.clock.now();
+            finished.drain(..).for_each(|done| self.finish(core, done, now, time));
+        }
         self.start_bindings(core, now);
         self.start_reports(core);
         self.start_preemptions(core);
@@ -188,14 +191,14 @@ impl<'a> Dispatcher<'a> {
         self.backlog.push_back(record);
     }
 
-    fn finish(&mut self, core: &mut Core, done: Done, now: Duration) {
+    fn finish(&mut self, core: &mut Core, done: Done, now: Duration, time: Timestamp) {
         match done {
             Done::Binding(Binding { pod, node, .. }, result) => {
                 self.in_flight.bindings -= 1;
                 match result {
                     Ok(()) => {
                         core.bound(&pod.metadata.uid, now);
-                        self.record(Record::scheduled(&pod, node, self.writer.clock.now()));
+                        self.record(Record::scheduled(&pod, node, time));
                     }
                     Err(error) => {
                         tracing::info!(pod = %pod.metadata.key(), node = &*node, %error, "cannot bind pod");

@@ -4,9 +4,9 @@
 //! - The empty value has the number 0 under every key.
 //! - Another value keeps its number while a node has it.
 
-use std::collections::HashMap;
-
 use keelson_client::views::Labels;
+
+use crate::hash::HashMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Domains {

@@ -4,7 +4,7 @@
 //! # Invariants
 //! - A term is known while a pod on a node or a nominated pod holds it. Its id is never given again.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use keelson_client::Selector;
 use keelson_client::views::{Labels, Pod, PodAffinityTerm};
 
 use super::{Counted, Rule, selects};
+use crate::hash::HashMap;
 use crate::nodes::{Resident, Slot};
 
 pub(crate) type TermId = u64;
@@ -98,7 +99,7 @@ impl PodIndex {
             self.by_namespace.entry(scope).or_default().insert(id);
         }
         self.ids.insert(Arc::clone(&term), id);
-        self.terms.insert(id, Held { term, references: 1, slots: HashMap::new() });
+        self.terms.insert(id, Held { term, references: 1, slots: HashMap::default() });
         id
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins/helper` (`DefaultSelector`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use keelson_client::Selector;
@@ -10,6 +10,7 @@ use keelson_client::views::{Labels, NamespacedName, Object, Pod, PodAffinityTerm
 use keelson_kinds::selector::labels::Requirement;
 
 use super::{PodSelector, selects};
+use crate::hash::HashMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Owner {

@@ -6,7 +6,7 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins/nodevolumelimits`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use keelson_client::views::{
@@ -15,6 +15,7 @@ use keelson_client::views::{
 
 use super::migration::{self, InTree, UNCOUNTED};
 use super::{Affected, Volumes, index, set};
+use crate::hash::HashMap;
 use crate::plugins::node_volume_limits::DriverVolumes;
 
 /// A volume among those of all drivers.
