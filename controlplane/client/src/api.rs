@@ -9,6 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use http::{Request, Response};
 
@@ -22,6 +23,21 @@ pub trait Api: Send + Sync {
     /// # Errors
     /// No response arrived. An error status is a response.
     async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError>;
+
+    /// Posts an object in JSON, if the transport has a cheaper way for it now than [`Self::round_trip`]. That way carries neither
+    /// a [`User`] nor a [`Fence`], so it is for remote servers only.
+    fn try_post(&self, _path: &str, _user_agent: &str, _object: &[u8]) -> Option<BoxFuture<'static, Posted>> {
+        None
+    }
+}
+
+/// The outcome of [`Api::try_post`].
+#[derive(Debug, PartialEq, Eq)]
+pub enum Posted {
+    /// A success, an error status, or no response.
+    Done(Result<(), ApiError>),
+    /// The server has not acted on the request, so it may be sent again.
+    Unprocessed,
 }
 
 /// A response body.

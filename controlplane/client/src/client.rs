@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use crate::api::{Api, Body, Fence, User};
+use crate::api::{Api, Body, Fence, Posted, User};
 use crate::error::{ApiError, IgnoreNotFound};
 use crate::views::{Metadata, PartialObjectMetadata, Uid};
 use crate::watched::Watched;
@@ -134,9 +134,14 @@ impl Client {
 
     /// The same without decoding the response.
     pub async fn post(&self, path: &str, object: Bytes) -> Result<(), ApiError> {
-        self.send(RequestParts { method: Method::POST, body: object, ..RequestParts::get(path) })
-            .await
-            .map(drop)
+        if let Some(posted) = self.api.try_post(path, self.user_agent, &object)
+            && let Posted::Done(result) = posted.await
+        {
+            return result;
+        }
+        // Boxed, so that the futures of the cheaper way stay small.
+        let parts = RequestParts { method: Method::POST, body: object, ..RequestParts::get(path) };
+        Box::pin(self.send(parts)).await.map(drop)
     }
 
     /// Replaces an object; returns the stored object.

@@ -8,6 +8,9 @@
 //! Source: client-go `rest`, `transport`.
 
 mod link;
+mod paced;
+mod posts;
+mod session;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -15,6 +18,7 @@ use std::task::{Poll, ready};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use h2::RecvStream;
 use h2::client::SendRequest;
@@ -28,9 +32,10 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::sync::OnceCell;
 
-use crate::api::{Api, Body};
+use crate::api::{Api, Body, Posted};
 use crate::error::ApiError;
 use link::Connector;
+use posts::Posts;
 
 /// Streams per connection. A server allows a hundred, and further requests would wait for a watch to end.
 const STREAMS_MAX: usize = 64;
@@ -42,6 +47,8 @@ pub struct Https {
     connector: Connector,
     /// Each open stream holds a reference to its connection.
     links: Mutex<Vec<Arc<Link>>>,
+    /// None if the server's URL is invalid, which each request then reports.
+    posts: Option<Posts>,
     /// Without a slash at its end.
     server: String,
     token: Option<Token>,
@@ -85,9 +92,10 @@ impl Https {
             }
         };
         settings.alpn_protocols = vec![b"h2".to_vec()];
-        let connector = Connector { settings: Arc::new(settings), server_name };
+        let connector = Connector { settings: Arc::new(settings), server_name, pace: Arc::default() };
         let server = server.trim_end_matches('/').to_owned();
-        Ok(Https { connector, links: Mutex::default(), server, token })
+        let posts = Uri::try_from(&server).ok().map(|uri| Posts::new(connector.clone(), uri));
+        Ok(Https { connector, links: Mutex::default(), posts, server, token })
     }
 
     /// An open connection that has a free stream.
@@ -166,6 +174,11 @@ impl Api for Https {
         drop((sender, stream));
         let response = response.await.map_err(|error| self.error(&error))?;
         Ok(response.map(|body| pieces(body, link)))
+    }
+
+    fn try_post(&self, path: &str, user_agent: &str, object: &[u8]) -> Option<BoxFuture<'static, Posted>> {
+        let authorization = self.authorization().ok()?;
+        self.posts.as_ref()?.post(path, user_agent, authorization.as_ref().map(HeaderValue::as_bytes), object)
     }
 }
 

@@ -31,7 +31,7 @@ pub mod volume;
 mod watched;
 mod workqueue;
 
-pub use api::{Api, Body, Fence, User};
+pub use api::{Api, Body, Fence, Posted, User};
 pub use client::{Client, DeleteOptions};
 pub use clock::{Clock, Timestamp};
 pub use controller::Controller;

@@ -13,7 +13,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use keelson_client::{Api, Client, Https, User};
+use keelson_client::{Api, Client, Https, Posted, User};
 use keelson_kubeconfig::Connection;
 use rustls::ServerConfig;
 use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -31,6 +31,16 @@ async fn echo(request: Request<Incoming>) -> Result<Response<Answer>, Infallible
     if request.uri().path().ends_with("/mirror") {
         let body = request.into_body().collect().await.expect("a body").to_bytes();
         return Ok(Response::new(Either::Left(body.into())));
+    }
+    if let Some((_, status)) = request.uri().path().split_once("/status/") {
+        let status: u16 = status.parse().expect("a status");
+        let (head, body) = request.into_parts();
+        let body = body.collect().await.expect("a body").to_bytes();
+        let names = ["accept", "content-type", "content-length", "user-agent", "authorization"];
+        let values = names.map(|name| head.headers[name].to_str().expect("a text")).join(" ");
+        let message = format!("{} {} {values} {}", head.method, head.uri, String::from_utf8_lossy(&body));
+        let answer = Either::Left(json!({ "message": message }).to_string().into());
+        return Ok(Response::builder().status(status).body(answer).expect("an answer"));
     }
     let token = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let answer = json!({ "path": request.uri().path(), "by": token });
@@ -146,4 +156,59 @@ async fn a_connection_that_the_server_ends_is_replaced() {
             client.get::<Value>("/api").await.unwrap();
         }
     }
+}
+
+/// Posts on the connection for small requests, as soon as that is open.
+async fn post_small(api: &Https, path: &str, object: &[u8]) -> Posted {
+    loop {
+        match api.try_post(path, "test/v1", object) {
+            Some(posted) => return posted.await,
+            None => tokio::task::yield_now().await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn small_posts_arrive_and_end_as_other_requests_do() {
+    let (port, certificate) = serve().await;
+    let api = https(port, &certificate);
+    let client = Client::new(api.clone(), User::new("a", []), "test/v1");
+    // The bodies exceed the server's window for the connection several times.
+    for status in (200..600).filter(|status| ![204, 304].contains(status)) {
+        let (path, object) = (format!("/status/{status}"), json!("a".repeat((status - 200) * 40)));
+        let expected = client.create(&path, &object).await.map(drop);
+        assert_eq!(
+            expected.as_ref().err().map(|error| usize::from(error.code)),
+            Some(status).filter(|it| *it >= 300)
+        );
+        assert_eq!(post_small(&api, &path, object.to_string().as_bytes()).await, Posted::Done(expected));
+    }
+}
+
+#[tokio::test]
+async fn posts_succeed_beyond_the_limits_of_their_connection() {
+    let (port, certificate) = serve().await;
+    let api = https(port, &certificate);
+    let client = Client::new(api.clone(), User::new("a", []), "test/v1");
+    let post = |path, bytes| client.post(path, vec![b'1'; bytes].into());
+    assert_eq!(post_small(&api, "/status/201", b"1").await, Posted::Done(Ok(())));
+
+    let endless = || api.try_post("/watch", "test/v1", b"");
+    let mut open: Vec<_> = std::iter::from_fn(endless).collect();
+    assert_eq!(open.len(), 100);
+    post("/status/201", 1).await.unwrap();
+    open.pop();
+    post("/status/201", 100_000).await.unwrap();
+    assert_eq!(api.try_post("/status/201", "test/v1", b"1").unwrap().await, Posted::Done(Ok(())));
+}
+
+#[tokio::test]
+async fn the_connection_for_small_posts_is_replaced_when_the_server_ends_it() {
+    let (port, certificate) = serve().await;
+    let api = https(port, &certificate);
+    let client = Client::new(api.clone(), User::new("a", []), "test/v1");
+    assert_eq!(post_small(&api, "/leave", b"").await, Posted::Done(Ok(())));
+    let posts = (0..300).map(|_| client.post("/status/201", Bytes::from_static(b"1")));
+    futures::future::try_join_all(posts).await.unwrap();
+    assert_eq!(post_small(&api, "/status/201", b"1").await, Posted::Done(Ok(())));
 }

@@ -25,9 +25,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::paced::{Pace, Paced};
+
 /// Idle time before an HTTP/2 ping, and the ping's timeout; as client-go's.
-const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-const PING_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(15);
 /// The headers of a response, as in Go's client.
 const HEADER_BYTES_MAX: u32 = 10 << 20;
 /// Unread bytes of a response, and of all responses.
@@ -36,23 +38,32 @@ const CONNECTION_WINDOW_BYTES: u32 = 5 << 20;
 /// The bytes of one read from the socket. The TLS library alone takes 4 KiB, which is one or two watch events.
 const READ_BYTES: usize = 32 << 10;
 
+pub(super) type Tls = TlsStream<BufReader<Paced>>;
+
 /// Opens connections to a server.
+#[derive(Clone)]
 pub(super) struct Connector {
     pub(super) settings: Arc<ClientConfig>,
     /// The name that the server's certificate must have, if it is not that of the URL.
     pub(super) server_name: Option<String>,
+    pub(super) pace: Arc<Pace>,
 }
 
 impl Connector {
-    /// Connects to the host of a URL. The connection ends with the last of its senders and streams.
-    pub(super) async fn connect(&self, uri: &Uri) -> io::Result<SendRequest<Bytes>> {
+    /// Opens a TLS connection to the host of a URL.
+    pub(super) async fn open(&self, uri: &Uri) -> io::Result<Tls> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
         stream.set_nodelay(true)?;
         let name = ServerName::try_from(self.server_name.as_deref().unwrap_or(host).to_owned());
         let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        let stream = BufReader::with_capacity(READ_BYTES, stream);
-        let stream = Box::new(TlsConnector::from(Arc::clone(&self.settings)).connect(name, stream).await?);
+        let stream = BufReader::with_capacity(READ_BYTES, Paced::new(stream, Arc::clone(&self.pace)));
+        TlsConnector::from(Arc::clone(&self.settings)).connect(name, stream).await
+    }
+
+    /// The same with HTTP/2. The connection ends with the last of its senders and streams.
+    pub(super) async fn connect(&self, uri: &Uri) -> io::Result<SendRequest<Bytes>> {
+        let stream = Box::new(self.open(uri).await?);
         let last_read = Arc::new(Mutex::new(Instant::now()));
         let handshake = Builder::new()
             .initial_window_size(STREAM_WINDOW_BYTES)
@@ -90,7 +101,7 @@ async fn until_dead(mut pings: PingPong, last_read: &Mutex<Instant>) {
 /// A stream that notes when it last had input. It offers no vectored writes: with them the HTTP/2 library would give each body
 /// above 256 bytes a TLS record and a system call of its own.
 struct Socket {
-    stream: Box<TlsStream<BufReader<TcpStream>>>,
+    stream: Box<Tls>,
     last_read: Arc<Mutex<Instant>>,
 }
 
