@@ -47,6 +47,7 @@ pub static TARGETS: &[Target] = &[
     targets::requests::TARGET,
     targets::gateway_json::TARGET,
     targets::header_blocks::TARGET,
+    targets::http2_frames::TARGET,
     targets::certificates::TARGET,
     targets::handshakes::TARGET,
     targets::tokens::TARGET,

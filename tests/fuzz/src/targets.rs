@@ -9,6 +9,7 @@ pub mod etcd_log;
 pub mod gateway_json;
 pub mod handshakes;
 pub mod header_blocks;
+pub mod http2_frames;
 pub mod join_tokens;
 pub mod log_commands;
 pub mod member_snapshot;

@@ -28,6 +28,7 @@ use crate::tls::{PeerIdentity, ServerTls, TlsSettings};
 
 mod connector;
 mod http2_abuse;
+mod lean;
 mod lifecycle;
 mod limits;
 mod mutual_tls;
@@ -161,6 +162,21 @@ struct TestServer {
 impl TestServer {
     fn start(url: &str, tls: Option<TlsSettings>, options: ServerOptions) -> Self {
         Self::start_all(&[url], tls, options, |listener| listener)
+    }
+
+    /// A plain port with `keelson-http2`.
+    fn start_lean(options: ServerOptions) -> Self {
+        let urls = ["http://127.0.0.1:0".parse().unwrap()];
+        let listeners = Listener::bind_all(&urls, None, &BindOptions::default()).unwrap();
+        let gate = Gate::default();
+        let for_service = gate.clone();
+        let server = Server::start_lean(listeners, options, move |_| service(for_service.clone())).unwrap();
+        TestServer { server, tls: None, gate }
+    }
+
+    /// A plain port with each implementation of HTTP/2.
+    fn both(options: ServerOptions) -> [Self; 2] {
+        [Self::start("http://127.0.0.1:0", None, options.clone()), Self::start_lean(options)]
     }
 
     fn start_all(
