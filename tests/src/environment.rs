@@ -61,6 +61,7 @@ pub fn cache_folder() -> PathBuf {
 
 /// The folder of this crate in the clone.
 pub fn tests_folder() -> PathBuf {
-    // As cargo says now, where it runs this: clones share their build folder.
-    std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from)
+    // Not fixed when compiling: clones share their build folder. Cargo runs a test in its package's folder.
+    let here = || std::env::current_dir().expect("a working directory");
+    std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(here, PathBuf::from)
 }

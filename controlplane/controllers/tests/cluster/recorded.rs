@@ -4,13 +4,6 @@
 //! controllers, and each settled state is compared field by field. A controller with a file of its own has a module here, with
 //! a [`Recording`].
 
-/// The text of a file of scenarios.
-macro_rules! stories {
-    ($file:literal) => {
-        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/kubernetes/states/", $file))
-    };
-}
-
 mod autoscaling;
 mod jobs;
 mod sets;
@@ -93,14 +86,19 @@ const WORKLOADS: [&str; 5] = ["deployment", "job", "replicaset", "replicationcon
 /// Nor did this one, which would correct the phases that those stories give to claims and volumes.
 const BINDER: &str = "persistentvolume-binder";
 
-pub(crate) const STORIES: &str = stories!("controllers.json");
+pub(crate) const STORIES: &str = "controllers.json";
+
+/// The text of a file of scenarios.
+pub(crate) fn stories(file: &str) -> &'static str {
+    std::fs::read_to_string(format!("../../tests/fixtures/kubernetes/states/{file}")).unwrap().leak()
+}
 
 #[test]
 fn objects_settle_as_with_upstreams_controllers() {
     // One cluster for all of them, as when they were recorded.
     run_scenario_without(&[&WORKLOADS[..], &[BINDER]].concat(), async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
-        compare(&cluster, STORIES, &OTHERS).await;
+        compare(&cluster, stories(STORIES), &OTHERS).await;
     });
 }
 
@@ -109,7 +107,7 @@ fn services_and_nodes_settle_as_with_upstreams_controllers() {
     run_scenario_without(&WORKLOADS, async |cluster| {
         with_range(&cluster, "kubernetes", "10.96.0.0/12").await;
         cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
-        compare(&cluster, stories!("services.json"), &OTHERS).await;
+        compare(&cluster, stories("services.json"), &OTHERS).await;
     });
 }
 
@@ -129,32 +127,32 @@ fn check_except(enabled: &[&str], stories: &str, known: &[Other]) {
 
 #[test]
 fn pods_of_sets_are_made_and_deleted_as_by_upstreams_controllers() {
-    check(&["replicaset", "replicationcontroller", "resourcequota"], stories!("replicas.json"));
+    check(&["replicaset", "replicationcontroller", "resourcequota"], stories("replicas.json"));
 }
 
 #[test]
 fn deployments_roll_as_with_upstreams_controller() {
-    check(&["deployment", "replicaset", "resourcequota"], stories!("deployments.json"));
+    check(&["deployment", "replicaset", "resourcequota"], stories("deployments.json"));
 }
 
 #[test]
 fn endpoints_follow_as_with_upstreams_controllers() {
-    check(&["endpoint", "endpointslice", "endpointslicemirroring"], stories!("endpoints.json"));
+    check(&["endpoint", "endpointslice", "endpointslicemirroring"], stories("endpoints.json"));
 }
 
 #[test]
 fn nodes_are_looked_after_as_by_upstreams_controllers() {
-    check(&["nodelifecycle", "taint-eviction-controller"], stories!("nodes.json"));
+    check(&["nodelifecycle", "taint-eviction-controller"], stories("nodes.json"));
 }
 
 #[test]
 fn nodes_get_the_addresses_that_upstreams_controller_gives() {
-    check(&["nodeipam"], stories!("ipam.json"));
+    check(&["nodeipam"], stories("ipam.json"));
 }
 
 #[test]
 fn nodes_get_upstreams_ttl_annotations() {
-    check(&["ttl"], stories!("ttl.json"));
+    check(&["ttl"], stories("ttl.json"));
 }
 
 /// Tells stories to a cluster, and compares the states.

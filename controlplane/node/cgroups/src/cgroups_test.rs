@@ -171,7 +171,7 @@ fn in_world() -> Option<Driver> {
     }
     // The harness names the threads of tests after them.
     let test = std::thread::current().name().unwrap().to_owned();
-    let mut world = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/node/world"));
+    let mut world = Command::new(std::path::absolute("../../../tests/node/world").unwrap());
     let output = world
         .arg(std::env::current_exe().unwrap())
         .args(["--exact", &test])

@@ -36,7 +36,7 @@ fn text(value: &Value) -> &str {
 }
 
 fn stories() -> Vec<Story> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/fixtures/node/recorded");
+    let folder = Path::new("../../../tests/fixtures/node/recorded");
     let read = |file: &Path| {
         let lines = fs::read_to_string(file).unwrap();
         let mut entries: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

@@ -40,7 +40,7 @@ pub(crate) fn containers(status: &Value) -> impl Iterator<Item = &Value> {
 
 impl Recording {
     pub(crate) fn all() -> Vec<Recording> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/node/recorded");
+        let folder = Path::new("../../tests/fixtures/node/recorded");
         let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
         files.sort();
         let read = |file: &Path| {

@@ -103,6 +103,16 @@ fn no_path_of_one_machine_is_written_down() {
     report(findings);
 }
 
+/// Clones share their build folder, and cargo compiles such a crate again for each.
+#[test]
+fn nothing_compiled_remembers_its_clone() {
+    let findings =
+        rust().into_iter().filter(|file| file.text.contains(concat!("env!(\"CARGO_", "MANIFEST_DIR")));
+    report(
+        findings.map(|file| format!("{}: use a path relative to the package's folder", file.path)).collect(),
+    );
+}
+
 /// As a word of its own: markers are not looked for inside longer words.
 fn has_word(line: &str, marker: &str) -> bool {
     line.match_indices(marker).any(|(start, _)| {

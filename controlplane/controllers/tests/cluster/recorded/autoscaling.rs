@@ -16,7 +16,7 @@ use keelson_controllers::AutoscalerOptions;
 use keelson_simulation::{Cluster, object};
 use serde_json::json;
 
-use super::{Other, compare};
+use super::{Other, compare, stories};
 use crate::world::controllers_at;
 
 /// The period of the recording.
@@ -104,7 +104,7 @@ fn run<F: Future<Output = ()>>(
 
 #[test]
 fn targets_are_scaled_as_by_upstreams_autoscaler() {
-    run(&["v1beta2"], async |cluster| compare(&cluster, stories!("autoscaling.json"), DIFFERENCES).await);
+    run(&["v1beta2"], async |cluster| compare(&cluster, stories("autoscaling.json"), DIFFERENCES).await);
 }
 
 /// The message of the condition `ScalingActive` of an autoscaler on a metric of its namespace, which only `v1beta1` has.

@@ -1,12 +1,12 @@
 //! The controllers of volumes beside upstream's.
 
-use super::Recording;
+use super::{Recording, stories};
 
 #[test]
 fn claims_are_bound_and_volumes_reclaimed_as_by_upstreams_binder() {
     Recording {
         controllers: &["persistentvolume-binder", "pv-protection", "pvc-protection"],
-        scenarios: stories!("binder.json"),
+        scenarios: stories("binder.json"),
         differences: &[(
             "the policy Recycle",
             "/api/v1/persistentvolumes",
@@ -21,7 +21,7 @@ fn claims_are_bound_and_volumes_reclaimed_as_by_upstreams_binder() {
 fn ephemeral_volumes_get_the_claims_of_upstreams_controller() {
     Recording {
         controllers: &["ephemeral-volume", "garbagecollector", "pvc-protection"],
-        scenarios: stories!("ephemeral.json"),
+        scenarios: stories("ephemeral.json"),
         differences: &[],
     }
     .replay();
@@ -31,7 +31,7 @@ fn ephemeral_volumes_get_the_claims_of_upstreams_controller() {
 fn growing_claims_are_announced_as_by_upstreams_expander() {
     Recording {
         controllers: &["persistentvolume-expander", "persistentvolume-binder"],
-        scenarios: stories!("expander.json"),
+        scenarios: stories("expander.json"),
         differences: &[],
     }
     .replay();
@@ -42,7 +42,7 @@ fn volumes_are_attached_and_detached_as_by_upstreams_controller() {
     const IN_TREE: &str = "only CSI volumes are attached; the pod gets a warning that says so";
     Recording {
         controllers: &["attachdetach", "persistentvolume-binder"],
-        scenarios: stories!("attachments.json"),
+        scenarios: stories("attachments.json"),
         differences: &[
             (
                 "two pods of a node share an attachment",

@@ -523,7 +523,8 @@ fn of_tokens() -> Vec<Need> {
 
 /// A node's agent asks for its certificate.
 fn node_request() -> Value {
-    let stories: Vec<Value> = serde_json::from_str(crate::recorded::STORIES).unwrap();
+    let stories: Vec<Value> =
+        serde_json::from_str(crate::recorded::stories(crate::recorded::STORIES)).unwrap();
     let steps = stories.iter().flat_map(|scenario| scenario["steps"].as_array().unwrap());
     let asks = steps.filter(|step| step["method"] == "POST" && step["path"] == CERTIFICATES);
     let mut bodies = asks.map(|step| serde_json::from_str::<Value>(step["body"].as_str().unwrap()).unwrap());

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::stage::{Stage, beside, stage};
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/kubernetes/imported");
+const FIXTURES: &str = "../../tests/fixtures/kubernetes/imported";
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 const APPS: &str = "/apis/apps/v1/namespaces/shop";
 
