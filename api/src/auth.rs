@@ -18,7 +18,7 @@ mod tokens;
 
 use std::sync::Arc;
 
-use http::{Extensions, HeaderMap, HeaderValue};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue};
 use keelson_edge::tls::PeerIdentity;
 use keelson_mvcc::auth::{Auth, Caller};
 
@@ -30,11 +30,11 @@ pub(crate) use password::Passwords;
 pub(crate) use tokens::{Tokens, new_prefix};
 
 /// Where the clients' libraries put the token.
-const TOKEN: &str = "token";
+const TOKEN: HeaderName = HeaderName::from_static("token");
 /// Where the JSON gateway puts it.
-const AUTHORIZATION: &str = "authorization";
+const AUTHORIZATION: HeaderName = HeaderName::from_static("authorization");
 /// Says that a request came through a JSON gateway, whose certificate is not the user's.
-const GATEWAY: &str = "grpcgateway-accept";
+const GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
 /// How logged-in users show who they are.
 #[derive(Clone, Debug, Default)]

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use http::{Extensions, HeaderMap};
+use http::{Extensions, HeaderMap, HeaderName};
 use tonic::{Request, Status};
 
 use crate::{
@@ -16,9 +16,9 @@ use crate::{
     state::AppState,
 };
 
-const CLIENT_API_VERSION: &str = "client-api-version";
-const HAS_LEADER: &str = "hasleader";
-const GRPC_TIMEOUT: &str = "grpc-timeout";
+pub(crate) const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// An admitted request.
 #[derive(Clone, Debug)]
@@ -107,7 +107,7 @@ fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn headers(name: &'static str, value: &[u8]) -> HeaderMap {
+    fn headers(name: HeaderName, value: &[u8]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         headers.insert(name, http::HeaderValue::from_bytes(value).unwrap());
         headers

@@ -67,7 +67,7 @@ impl AppState {
         if self.quota.has_room(self, cost) {
             return Ok(());
         }
-        self.raise_no_space(call.timeout).await;
+        Box::pin(self.raise_no_space(call.timeout)).await;
         Err(errors::NO_SPACE.into())
     }
 }

@@ -9,11 +9,11 @@
 //!
 //! Source: grpc-go `rpc_util.go` (size limit, encodings), `server.go` (unmarshalling, unknown services).
 
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, HeaderName, Request, Response};
 use tonic::{Code, Status, Streaming, codec::BufferSettings};
 use tonic_prost::ProstCodec;
 
-const GRPC_ENCODING: &str = "grpc-encoding";
+const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Refuses compressed requests: nothing here unpacks them.
 pub(crate) fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {

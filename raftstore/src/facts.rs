@@ -68,6 +68,12 @@ impl Facts {
         members(&self.membership())
     }
 
+    /// As [`Facts::members`] says, without copying them: every request asks.
+    pub(crate) fn is_learner(&self, member: MemberId) -> bool {
+        let row = self.membership.read();
+        row.stored.membership().get_node(&member).is_some_and(|node| !node.joining && !is_voter(&row, member))
+    }
+
     /// A leader's message was accepted.
     pub(crate) fn heard_from(&self, leader: MemberId, term: u64) {
         let at_ms = self.clock.now_ms();
@@ -123,11 +129,14 @@ impl MembershipRow {
 
 /// The membership as clients see it. A joint one shows its old voters: the change may yet be undone.
 pub(crate) fn members(row: &MembershipRow) -> Members {
-    let voters = row.stored.membership().get_joint_config().first();
     let members = row.stored.nodes().map(|(id, node)| {
-        let voter = voters.is_some_and(|voters| voters.contains(id));
+        let voter = is_voter(row, *id);
         let joining = node.joining && !voter;
         Member { id: *id, peer_urls: node.peer_urls.clone(), is_learner: !voter && !joining, joining }
     });
     Members { members: members.collect() }
+}
+
+fn is_voter(row: &MembershipRow, member: MemberId) -> bool {
+    row.stored.membership().get_joint_config().first().is_some_and(|voters| voters.contains(&member))
 }

@@ -316,14 +316,12 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
         let metrics = metrics.borrow_watched();
         let member = self.member();
         let leader = self.leader_of(&metrics);
-        let applied_row = self.facts.membership();
-        let is_learner = members(&applied_row).get(member).is_some_and(|member| member.is_learner);
         Status {
             member,
             term: metrics.current_term,
             leader,
             is_leader: leader == Some(member),
-            is_learner,
+            is_learner: self.facts.is_learner(member),
             removed: self.facts.removed.load(Ordering::Acquire),
             last_index: metrics.last_log_index.unwrap_or(0),
             committed_index: self.log.committed_next().saturating_sub(1),

@@ -139,6 +139,11 @@ impl AppState {
         if call.credentials.is_none() {
             return answer(self.propose_once(command, call).await?);
         }
+        // Boxed, so that a write without credentials has a small future.
+        Box::pin(self.propose_as_caller(command, call)).await
+    }
+
+    async fn propose_as_caller(&self, command: Command, call: &Call) -> Result<(Revision, Outcome), Status> {
         let deadline = self.clock.now() + call.timeout;
         let mut caller = self.visitor(call).await?.1;
         loop {

@@ -149,7 +149,7 @@ async fn check_size(state: &AppState, encoded_bytes: usize, call: &Call) -> Resu
     let length_bytes = prost::length_delimiter_len(encoded_bytes);
     if encoded_bytes + length_bytes + ENVELOPE_BYTES > state.options.request_bytes_max {
         // A wrong token is told first.
-        state.visitor(call).await?;
+        Box::pin(state.visitor(call)).await?;
         return Err(errors::REQUEST_TOO_LARGE.into());
     }
     Ok(())

@@ -28,6 +28,7 @@ use super::instruments::Histogram;
 use super::methods::{CANCELED, CODES, METHODS, Style, UNKNOWN, find, labels};
 use super::registry::{Family, Registry};
 use super::text::{FamilyWriter, Kind, to_f64};
+use crate::call::CLIENT_API_VERSION;
 use crate::edge::tracer::{CallSpan, CallTracer};
 
 /// Counts of one method on one runtime.
@@ -145,7 +146,7 @@ impl RuntimeCounts {
 
     /// Number of the version the client reports.
     fn version(&self, headers: &HeaderMap) -> usize {
-        let Some(reported) = headers.get("client-api-version") else { return 0 };
+        let Some(reported) = headers.get(CLIENT_API_VERSION) else { return 0 };
         let plausible = |v: &&str| {
             v.len() <= VERSION_BYTES_MAX
                 && v.bytes().all(|b| b.is_ascii_alphanumeric() || b".-+".contains(&b))
@@ -337,7 +338,7 @@ impl Call {
     }
 
     fn note_status(&mut self, headers: &HeaderMap) -> bool {
-        let Some(status) = headers.get("grpc-status") else { return false };
+        let Some(status) = headers.get(tonic::Status::GRPC_STATUS) else { return false };
         self.code = status
             .to_str()
             .ok()
