@@ -1,12 +1,13 @@
 //! A session on a socket.
 //!
 //! # Invariants
-//! - A turn reads and writes a bounded number of bytes; a connection with more to do goes on behind the thread's other tasks.
+//! - A turn reads and writes a bounded number of bytes; a connection with more to do goes on after the thread has looked
+//!   at its other sockets.
 //! - All connections of a thread read into one buffer; each keeps only the frame that has not arrived whole.
 
 use std::cell::Cell;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -80,8 +81,8 @@ where
         if is_sent && self.session.is_finished() {
             return Pin::new(&mut self.socket).poll_shutdown(context);
         }
-        if !is_reading && self.session.wants_input() {
-            context.waker().wake_by_ref();
+        if self.session.has_backlog() || (!is_reading && self.session.wants_input()) {
+            go_on_later(context);
         }
         self.session.sleep(context.waker());
         Poll::Pending
@@ -107,7 +108,7 @@ where
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
             self.partial = bytes[used..].to_vec();
         }
-        context.waker().wake_by_ref();
+        go_on_later(context);
         Poll::Pending
     }
 
@@ -125,4 +126,10 @@ where
         }
         Poll::Ready(Ok(()))
     }
+}
+
+/// Has the task woken after the runtime has polled its sockets, so that a small request does not wait for a large transfer.
+fn go_on_later(context: &mut Context<'_>) {
+    let poll = pin!(tokio::task::yield_now()).poll(context);
+    debug_assert!(poll.is_pending(), "the first poll only asks for the wake");
 }

@@ -169,14 +169,15 @@ where
         self.wakes.rise();
     }
 
-    /// Ends a turn; `task` is woken when [`Session::advance`] has work.
+    /// Ends a turn; `task` is woken when a stream is.
     pub(crate) fn sleep(&self, task: &Waker) {
+        self.wakes.sleep(task);
+    }
+
+    /// Whether a stream that has waited could send now.
+    pub(crate) fn has_backlog(&self) -> bool {
         let waits = !self.for_room.is_empty() || (!self.for_window.is_empty() && self.send_window_bytes > 0);
-        if waits && self.output.has_room() {
-            task.wake_by_ref();
-        } else {
-            self.wakes.sleep(task);
-        }
+        waits && self.output.has_room()
     }
 
     /// Whether the peer has read enough of its responses to be read from.
