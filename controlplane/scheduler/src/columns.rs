@@ -96,7 +96,7 @@ fn check(row: &mut Row, class: &Class, nodes: &Nodes, volumes: &Volumes, slot: S
         && (is_off(Plugin::NodePorts) || node_ports::fits(&class.requests.ports, &nodes.ports[slot]))
         && (is_off(Plugin::NodeVolumeLimits)
             || !node_volume_limits::applies(needs)
-            || node_volume_limits::fits(needs, volumes, node, nodes.pods(slot)))
+            || node_volume_limits::fits(needs, volumes, node, nodes.pods(slot), &nodes.mounted[slot]))
         && (is_off(Plugin::VolumeRestrictions)
             || needs.taken == 0
                 && (!volume_restrictions::has_disks(needs)

@@ -14,6 +14,7 @@ use crate::hash::HashMap;
 use crate::node_tree::NodeTree;
 use crate::plugins::image_locality::Images;
 use crate::plugins::node_ports::HostPort;
+use crate::plugins::node_volume_limits::Mounted;
 use crate::requests::{Resource, ResourceName, Usage};
 use crate::topology::{Domains, TermId};
 
@@ -147,6 +148,8 @@ pub(crate) struct Nodes {
     pub(crate) nominees: Vec<Vec<Resident>>,
     /// Host ports of pods.
     pub(crate) ports: Vec<Vec<HostPort>>,
+    /// Volumes of pods; forgotten with each change of [`Self::touched`].
+    pub(crate) mounted: Vec<Mounted>,
     /// Number of pods by priority.
     priorities: Vec<Vec<(i32, u32)>>,
     /// Images by name.
@@ -348,6 +351,7 @@ impl Nodes {
     fn touch(&mut self, slot: Slot) {
         self.version += 1;
         self.touched[slot] = self.version;
+        self.mounted[slot].take();
     }
 
     fn slot_or_new(&mut self, name: &Arc<str>) -> Slot {
@@ -364,6 +368,7 @@ impl Nodes {
             self.allocatable.push();
             self.requested.push();
             self.ports.push(Vec::new());
+            self.mounted.push(Mounted::new());
             self.priorities.push(Vec::new());
             for column in [&mut self.pods_max, &mut self.non_zero_cpu, &mut self.non_zero_memory] {
                 column.push(0);

@@ -27,7 +27,7 @@ use crate::plugins::volume_restrictions::{claims_used, is_exclusive, is_restrict
 use crate::plugins::{Plugin, volume_zone};
 use crate::profile::Profile;
 use attachable::Attachable;
-pub(crate) use attachable::Handle;
+pub(crate) use attachable::{Handle, VolumeId};
 
 /// The provisioner of classes whose volumes are made by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";

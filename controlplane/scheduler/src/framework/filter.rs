@@ -238,8 +238,16 @@ impl<'a> Filter<'a> {
             Plugin::NodeVolumeLimits if !node_volume_limits::applies(class.needs()) => None,
             Plugin::NodeVolumeLimits => {
                 let pods = trial.pods(nodes, slot);
-                let reason =
-                    node_volume_limits::rejection(class.needs(), self.volumes, self.node(slot), pods)?;
+                let imagined = node_volume_limits::Mounted::new();
+                let is_as_it_is = trial.removed.is_empty() && trial.added.is_empty();
+                let mounted = if is_as_it_is { &self.nodes.mounted[slot] } else { &imagined };
+                let reason = node_volume_limits::rejection(
+                    class.needs(),
+                    self.volumes,
+                    self.node(slot),
+                    pods,
+                    mounted,
+                )?;
                 Some(Rejection { plugin, reasons: smallvec![Reason::Text(reason)], is_resolvable: true })
             }
             Plugin::PodTopologySpread | Plugin::InterPodAffinity => {

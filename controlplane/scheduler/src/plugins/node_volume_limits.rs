@@ -7,13 +7,13 @@
 //! Source: k8s.io/kubernetes `pkg/scheduler/framework/plugins/nodevolumelimits`.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use keelson_client::views::{Node, Pod};
 
 use super::volume_binding::PodVolumes;
 use crate::hash::HashSet;
-use crate::volumes::{Handle, Volumes};
+use crate::volumes::{Handle, VolumeId, Volumes};
 
 /// Reason of a rejection for the number of volumes.
 pub(crate) const REASON: &str = "node(s) exceed max volume count";
@@ -30,6 +30,9 @@ pub(crate) struct DriverVolumes {
     pub(crate) is_migrated: bool,
 }
 
+/// The distinct volumes of a node's pods, once a node near its limit has needed them. All classes share them.
+pub(crate) type Mounted = OnceLock<Box<[VolumeId]>>;
+
 /// Whether a pod has volumes that count.
 pub(crate) fn applies(wanted: &PodVolumes) -> bool {
     !wanted.drivers.is_empty()
@@ -41,8 +44,9 @@ pub(crate) fn fits<'a>(
     volumes: &Volumes,
     node: &Node,
     pods: impl Iterator<Item = &'a Pod> + Clone,
+    mounted: &Mounted,
 ) -> bool {
-    missing_driver(wanted, volumes, node).is_none() && has_room(wanted, volumes, node, &pods)
+    missing_driver(wanted, volumes, node).is_none() && has_room(wanted, volumes, node, &pods, mounted)
 }
 
 /// The reason against a node with these pods; none if it fits.
@@ -51,10 +55,11 @@ pub(crate) fn rejection<'a>(
     volumes: &Volumes,
     node: &Node,
     pods: impl Iterator<Item = &'a Pod> + Clone,
+    mounted: &Mounted,
 ) -> Option<Cow<'static, str>> {
     match missing_driver(wanted, volumes, node) {
         Some(driver) => Some(format!("{driver} CSI driver is not installed on the node").into()),
-        None => (!has_room(wanted, volumes, node, &pods)).then_some(REASON.into()),
+        None => (!has_room(wanted, volumes, node, &pods, mounted)).then_some(REASON.into()),
     }
 }
 
@@ -75,6 +80,7 @@ fn has_room<'a>(
     volumes: &Volumes,
     node: &Node,
     pods: &(impl Iterator<Item = &'a Pod> + Clone),
+    mounted: &Mounted,
 ) -> bool {
     let name = &node.metadata.name;
     let Some(installed) = volumes.csi_node(name) else { return true };
@@ -92,12 +98,19 @@ fn has_room<'a>(
         if is_below(mounts) {
             return true;
         }
-        let mounted = pods.clone().flat_map(|pod| volumes.ids(pod)).filter(|id| id.driver == needed.driver);
-        let mut held = HashSet::<Handle>::default();
-        held.reserve(mounts);
-        held.extend(mounted.map(|id| id.handle));
-        let new = needed.own + needed.shared.iter().filter(|handle| !held.contains(handle)).count();
-        held.extend(volumes.attached(name, &needed.driver));
-        new == 0 || held.len() + new <= limit
+        let distinct = || {
+            let mut ids: Vec<VolumeId> = pods.clone().flat_map(|pod| volumes.ids(pod)).collect();
+            ids.sort_unstable();
+            ids.dedup();
+            ids.into_boxed_slice()
+        };
+        let all = mounted.get_or_init(distinct);
+        debug_assert_eq!(*all, distinct(), "the kept volumes of a node are current");
+        let from = &all[all.partition_point(|id| id.driver < needed.driver)..];
+        let held = &from[..from.partition_point(|id| id.driver == needed.driver)];
+        let is_new = |handle: &Handle| held.binary_search_by(|id| id.handle.cmp(handle)).is_err();
+        let new = needed.own + needed.shared.iter().filter(|handle| is_new(handle)).count();
+        let attached: HashSet<Handle> = volumes.attached(name, &needed.driver).filter(is_new).collect();
+        new == 0 || held.len() + attached.len() + new <= limit
     })
 }

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 
 use super::*;
-use crate::plugins::node_volume_limits::{self, REASON};
+use crate::plugins::node_volume_limits::{self, Mounted, REASON};
 use crate::plugins::volume_binding::PodVolumes;
 use crate::profile::Profile;
 
@@ -54,8 +54,12 @@ impl World {
     fn reason(&self, pod: &Pod) -> String {
         let node: Node = from_value(json!({ "metadata": { "name": "n" } })).unwrap();
         let (needs, pods) = (self.needs(pod), self.running.iter());
-        let reason = node_volume_limits::rejection(&needs, &self.volumes, &node, pods.clone());
-        assert_eq!(node_volume_limits::fits(&needs, &self.volumes, &node, pods), reason.is_none());
+        let reason =
+            node_volume_limits::rejection(&needs, &self.volumes, &node, pods.clone(), &Mounted::new());
+        assert_eq!(
+            node_volume_limits::fits(&needs, &self.volumes, &node, pods, &Mounted::new()),
+            reason.is_none()
+        );
         reason.unwrap_or_default().into_owned()
     }
 }
