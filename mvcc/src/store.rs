@@ -184,6 +184,7 @@ impl<E: KvEngine> Store<E> {
             self.view.common.flushed(flushed.mark);
             self.latch_on_error(|store| Ok(store.engine.drop_log()?))?;
             self.view.common.refresh_sizes();
+            self.renew_view();
         }
         Ok(flushed.applied)
     }
@@ -299,6 +300,20 @@ impl<E: KvEngine> Store<E> {
         self.view = Arc::new(ReadView { common, snapshot, counts, state, terms });
         self.reader.newest.store(self.view.clone());
         Ok(Applied { replies, events, leases, logins, view: self.view.clone() })
+    }
+
+    /// The same view on a new snapshot. The old one holds the rows that were buffered at its time, and an idle store
+    /// would keep it for ever.
+    fn renew_view(&mut self) {
+        let ReadView { common, counts, state, terms, snapshot: _ } = &*self.view;
+        self.view = Arc::new(ReadView {
+            common: common.clone(),
+            snapshot: self.engine.snapshot(),
+            counts: counts.clone(),
+            state: state.clone(),
+            terms: terms.clone(),
+        });
+        self.reader.newest.store(self.view.clone());
     }
 
     fn check_usable(&self) -> Result<(), StoreError> {

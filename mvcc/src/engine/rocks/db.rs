@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use bytes::Bytes;
 use rocksdb::{ColumnFamily, DB, FlushOptions};
 
 use super::failed;
@@ -43,11 +42,6 @@ impl Db {
 
     pub(crate) fn family(&self, family: Family) -> &ColumnFamily {
         self.raw().cf_handle(family.name()).expect("all families are created at open")
-    }
-
-    pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let found = self.raw().get_pinned_cf(self.family(family), key).map_err(failed("read a row"))?;
-        Ok(found.map(|bytes| Bytes::copy_from_slice(&bytes)))
     }
 
     /// Flushes all families at one point.

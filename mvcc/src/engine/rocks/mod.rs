@@ -4,10 +4,12 @@
 //!
 //! # Invariants
 //! - RocksDB's own WAL is off, so a crash goes back to the last atomic flush.
+//! - Rows reach the database through the write buffer only, and a flush drains it first.
 //! - The database named by `current` is complete and flushed when the name is written.
 //! - A database no longer named is removed with its last reader.
 //! - Hard errors of background threads surface at [`KvEngine::check_background`].
 
+mod buffer;
 mod db;
 mod dir;
 mod options;
@@ -20,17 +22,24 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch, WriteOptions};
 
+use self::buffer::{Buffer, LayeredCursor, LayeredSnapshot, Rows};
 use self::db::{BACKGROUND_ERRORS, Db};
-use super::{EngineBatch, EngineError, EngineSizes, Family, KvEngine};
+use self::snapshot::{DbCursor, DbSnapshot};
+use super::{EngineBatch, EngineError, EngineSizes, EngineSnapshot, Family, KvEngine};
 use crate::layout::log_key;
 
 pub use options::RocksOptions;
-pub use snapshot::{RocksCursor, RocksSnapshot};
+
+/// A state of [`RocksEngine`].
+pub type RocksSnapshot = LayeredSnapshot<DbSnapshot>;
+/// A position in a [`RocksSnapshot`].
+pub type RocksCursor<'a> = LayeredCursor<'a, DbCursor<'a>>;
 
 /// Clones share the database.
 #[derive(Clone)]
 pub struct RocksEngine {
     db: Arc<Db>,
+    buffer: Arc<Buffer>,
     root: PathBuf,
     shared: options::Shared,
 }
@@ -52,7 +61,13 @@ impl RocksEngine {
             dir::name_current(root, &current)?;
         }
         dir::remove_others(root, &current)?;
-        Ok(RocksEngine { db: Arc::new(db), root: root.to_owned(), shared })
+        Ok(RocksEngine::on(db, root, shared))
+    }
+
+    fn on(db: Db, root: &Path, shared: options::Shared) -> Self {
+        let db = Arc::new(db);
+        let buffer = Arc::new(Buffer::new(db.clone(), shared.buffer_bytes()));
+        RocksEngine { db, buffer, root: root.to_owned(), shared }
     }
 
     /// A figure RocksDB keeps, summed over the families; for metrics and tests.
@@ -63,21 +78,46 @@ impl RocksEngine {
 
 /// Changes gathered for [`RocksEngine`].
 pub struct RocksBatch {
-    batch: WriteBatch,
+    changes: Changes,
+    /// Size from which the batch goes past the buffer.
+    bytes_max: usize,
     db: Arc<Db>,
+}
+
+enum Changes {
+    Buffered(Rows),
+    /// In RocksDB's form from early on, so that a huge batch is not in memory in both.
+    Huge(WriteBatch),
+}
+
+impl RocksBatch {
+    fn push(&mut self, family: Family, key: &[u8], value: Option<&[u8]>) {
+        if let Changes::Buffered(rows) = &self.changes
+            && rows.memory_bytes() + key.len() + value.map_or(0, <[u8]>::len) > self.bytes_max
+        {
+            self.changes = Changes::Huge(buffer::encode(&self.db, rows));
+        }
+        match &mut self.changes {
+            Changes::Buffered(rows) => rows.push(family, key, value),
+            Changes::Huge(batch) => buffer::add(batch, self.db.family(family), (key, value)),
+        }
+    }
 }
 
 impl EngineBatch for RocksBatch {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        self.batch.put_cf(self.db.family(family), key, value);
+        self.push(family, key, Some(value));
     }
 
     fn delete(&mut self, family: Family, key: &[u8]) {
-        self.batch.delete_cf(self.db.family(family), key);
+        self.push(family, key, None);
     }
 
     fn len_bytes(&self) -> usize {
-        self.batch.size_in_bytes()
+        match &self.changes {
+            Changes::Buffered(rows) => rows.memory_bytes(),
+            Changes::Huge(batch) => batch.size_in_bytes(),
+        }
     }
 }
 
@@ -86,23 +126,28 @@ impl KvEngine for RocksEngine {
     type Snapshot = RocksSnapshot;
 
     fn batch(&self) -> RocksBatch {
-        RocksBatch { batch: WriteBatch::default(), db: self.db.clone() }
+        let changes = Changes::Buffered(self.buffer.rows());
+        RocksBatch { changes, bytes_max: self.shared.buffer_bytes(), db: self.db.clone() }
     }
 
     fn write(&self, batch: RocksBatch) -> Result<(), EngineError> {
         assert!(Arc::ptr_eq(&batch.db, &self.db), "a batch is written to the database it was made for");
-        self.db.raw().write_opt(batch.batch, &without_wal()).map_err(failed("write a batch"))
+        match batch.changes {
+            Changes::Buffered(rows) => self.buffer.write(rows),
+            Changes::Huge(batch) => self.buffer.write_through(batch),
+        }
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.db.get(family, key)
+        self.snapshot().get(family, key, Bytes::copy_from_slice)
     }
 
     fn snapshot(&self) -> RocksSnapshot {
-        RocksSnapshot::new(self.db.clone())
+        self.buffer.snapshot()
     }
 
     fn flush(&self) -> Result<(), EngineError> {
+        self.buffer.drain()?;
         self.db.flush()
     }
 
@@ -121,7 +166,10 @@ impl KvEngine for RocksEngine {
         self.db.raw().delete_file_in_range_cf(log, first, last).map_err(failed("drop log files"))?;
         let mut batch = WriteBatch::default();
         batch.delete_range_cf(log, first, end);
-        self.db.raw().write_opt(batch, &without_wal()).map_err(failed("drop log rows"))
+        // Past the buffer, which has no rows below a flushed mark.
+        self.db.raw().write_opt(batch, &without_wal()).map_err(failed("drop log rows"))?;
+        self.buffer.renew_base();
+        Ok(())
     }
 
     fn drop_hist_slice(&self, from: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, EngineError> {
@@ -139,7 +187,9 @@ impl KvEngine for RocksEngine {
     }
 
     fn sizes(&self) -> EngineSizes {
-        let memory = self.db.property("rocksdb.cur-size-all-mem-tables");
+        let (active, frozen) = self.buffer.bytes();
+        // Rows that are being drained are in both, and count once.
+        let memory = active + frozen.max(self.db.property("rocksdb.cur-size-all-mem-tables"));
         let total_bytes = memory + self.db.property("rocksdb.total-sst-files-size");
         let live = memory + self.db.property("rocksdb.estimate-live-data-size");
         EngineSizes { total_bytes, in_use_bytes: live.min(total_bytes) }
@@ -150,7 +200,7 @@ impl KvEngine for RocksEngine {
         let db = Db::open(self.root.join(name), &self.shared)?;
         // Until it replaces this one it is a leftover.
         db.obsolete.store(true, Ordering::SeqCst);
-        Ok(RocksEngine { db: Arc::new(db), root: self.root.clone(), shared: self.shared.clone() })
+        Ok(RocksEngine::on(db, &self.root, self.shared.clone()))
     }
 
     fn replace(&mut self, replacement: Self) -> Result<(), EngineError> {
@@ -160,11 +210,12 @@ impl KvEngine for RocksEngine {
         replacement.db.obsolete.store(false, Ordering::SeqCst);
         dir::name_current(&self.root, name)?;
         self.db.obsolete.store(true, Ordering::SeqCst);
-        self.db = replacement.db;
+        (self.db, self.buffer) = (replacement.db, replacement.buffer);
         Ok(())
     }
 
     fn check_background(&self) -> Result<(), EngineError> {
+        self.buffer.check()?;
         if self.db.property(BACKGROUND_ERRORS) == 0 {
             return Ok(());
         }

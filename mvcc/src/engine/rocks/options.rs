@@ -17,6 +17,9 @@ use crate::layout::hist_is_dead;
 pub struct RocksOptions {
     /// Cache of blocks, filters and indexes, shared by all families.
     pub block_cache_bytes: usize,
+    /// The write buffer in front of RocksDB is drained at this size, if no flush comes first; at most 1 GiB is used. It
+    /// can grow to twice that while the drain before it runs.
+    pub buffer_bytes: usize,
     /// What may wait in memory for a flush, over all families. The store flushes at a fraction of it, so RocksDB
     /// flushes by itself only if that comes late.
     pub memtable_bytes: usize,
@@ -26,7 +29,12 @@ pub struct RocksOptions {
 
 impl Default for RocksOptions {
     fn default() -> Self {
-        RocksOptions { block_cache_bytes: 64 << 20, memtable_bytes: 128 << 20, background_jobs: 2 }
+        RocksOptions {
+            block_cache_bytes: 64 << 20,
+            buffer_bytes: 16 << 20,
+            memtable_bytes: 128 << 20,
+            background_jobs: 2,
+        }
     }
 }
 
@@ -42,6 +50,10 @@ impl Shared {
         Shared { options, cache: Cache::new_lru_cache(options.block_cache_bytes) }
     }
 
+    pub(super) fn buffer_bytes(&self) -> usize {
+        self.options.buffer_bytes.min(1 << 30)
+    }
+
     pub(super) fn database(&self) -> Result<Options, EngineError> {
         // Reachable only as text. With the WAL off RocksDB would otherwise flush while closing, and a stop without a
         // flush of ours would take the flush's time anyway.
@@ -54,6 +66,8 @@ impl Shared {
         options.set_max_background_jobs(self.options.background_jobs);
         options.set_db_write_buffer_size(self.options.memtable_bytes);
         options.set_max_open_files(512);
+        // The default starts 15 threads for each family, whether it has files or not.
+        options.set_max_file_opening_threads(1);
         // One thread writes: the machinery for several only costs.
         options.set_allow_concurrent_memtable_write(false);
         options.set_enable_write_thread_adaptive_yield(false);

@@ -12,7 +12,7 @@ use crate::engine::{CursorOptions, EngineCursor, EngineError, EngineSnapshot, Fa
 const BULK_READAHEAD_BYTES: usize = 256 << 10;
 
 /// A state of the database, which stays open as long as this lives.
-pub struct RocksSnapshot {
+pub struct DbSnapshot {
     // Order matters: fields drop in the order of declaration, so the snapshot is released before the database may
     // close.
     /// For single reads, made once.
@@ -21,24 +21,24 @@ pub struct RocksSnapshot {
     db: Arc<Db>,
 }
 
-impl RocksSnapshot {
+impl DbSnapshot {
     pub(super) fn new(db: Arc<Db>) -> Self {
         let snapshot = db.raw().snapshot();
         // SAFETY: only the lifetime changes, from that of the borrow of `db.raw()` to 'static. The borrowed `DB`
         // must stay valid and in place until the snapshot is dropped. (1) It lives inside the `Db` behind the `Arc`
-        // stored beside the snapshot, on the heap, so moving `RocksSnapshot` does not move it. (2) `Db` never
+        // stored beside the snapshot, on the heap, so moving `DbSnapshot` does not move it. (2) `Db` never
         // replaces or takes the `DB` before its own drop, which needs the last `Arc` to go. (3) `snapshot` is
         // declared before `db`, so it is dropped while this `Arc` still holds the `Db`. (4) The field is private and
         // never handed out with its false lifetime: cursors borrow `self`.
         let snapshot = unsafe { std::mem::transmute::<Snapshot<'_>, Snapshot<'static>>(snapshot) };
         let mut get = ReadOptions::default();
         get.set_snapshot(&snapshot);
-        RocksSnapshot { get, snapshot, db }
+        DbSnapshot { get, snapshot, db }
     }
 }
 
-impl EngineSnapshot for RocksSnapshot {
-    type Cursor<'a> = RocksCursor<'a>;
+impl EngineSnapshot for DbSnapshot {
+    type Cursor<'a> = DbCursor<'a>;
 
     fn get<R>(
         &self,
@@ -50,7 +50,7 @@ impl EngineSnapshot for RocksSnapshot {
         Ok(found.map_err(failed("read a row"))?.map(|bytes| read(&bytes)))
     }
 
-    fn cursor(&self, family: Family, options: CursorOptions<'_>) -> RocksCursor<'_> {
+    fn cursor(&self, family: Family, options: CursorOptions<'_>) -> DbCursor<'_> {
         let mut read = ReadOptions::default();
         read.set_snapshot(&self.snapshot);
         if let Some(upper) = options.upper {
@@ -60,16 +60,16 @@ impl EngineSnapshot for RocksSnapshot {
             read.fill_cache(false);
             read.set_readahead_size(BULK_READAHEAD_BYTES);
         }
-        RocksCursor { iterator: self.db.raw().raw_iterator_cf_opt(self.db.family(family), read) }
+        DbCursor { iterator: self.db.raw().raw_iterator_cf_opt(self.db.family(family), read) }
     }
 }
 
-/// A position in a [`RocksSnapshot`].
-pub struct RocksCursor<'a> {
+/// A position in a [`DbSnapshot`].
+pub struct DbCursor<'a> {
     iterator: DBRawIterator<'a>,
 }
 
-impl EngineCursor for RocksCursor<'_> {
+impl EngineCursor for DbCursor<'_> {
     fn seek(&mut self, key: &[u8]) {
         self.iterator.seek(key);
     }
