@@ -67,7 +67,8 @@ pub(crate) fn is_valid(sector: &[u8], file_salt: u64, offset: u64) -> bool {
 }
 
 pub(crate) fn is_zero(sector: &[u8]) -> bool {
-    sector.iter().all(|byte| *byte == 0)
+    // Without an early exit the loop is vectorised; a start looks at every unused sector.
+    sector.iter().fold(0, |bits, byte| bits | byte) == 0
 }
 
 /// Tells what is in a sector where block `expected` is looked for.

@@ -29,6 +29,10 @@ struct State {
     stopped: bool,
     /// Something other than work wants the writer's attention.
     kicked: bool,
+    /// The writer's thread waits for `work`. A notification is a system call even if nobody does.
+    writer_waits: bool,
+    /// Threads that wait for `change`.
+    change_waiters: usize,
     failure: Option<WalError>,
     durable: Option<u64>,
     /// The lowest index kept by a truncation that is still queued.
@@ -87,6 +91,22 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn wait_change(&self, waits: impl FnMut(&mut State) -> bool) -> MutexGuard<'_, State> {
+        let mut state = self.state();
+        state.change_waiters += 1;
+        state = self.change.wait_while(state, waits).unwrap_or_else(PoisonError::into_inner);
+        state.change_waiters -= 1;
+        state
+    }
+
+    fn notify_change(&self, state: MutexGuard<'_, State>) {
+        let waited_for = state.change_waiters > 0;
+        drop(state);
+        if waited_for {
+            self.change.notify_all();
+        }
+    }
+
     /// Adds an operation; hands the completion back with the reason if that is not possible.
     pub(super) fn push(
         &self,
@@ -104,12 +124,12 @@ impl Queue {
         }
         state.bytes += bytes;
         state.submitted += 1;
-        let first = state.ops.is_empty();
+        let notify = std::mem::take(&mut state.writer_waits);
         state.ops.push(op);
         state.completions.push(completion);
         let waker = state.work_waker.take();
         drop(state);
-        if first {
+        if notify {
             self.work.notify_one();
         }
         if let Some(waker) = waker {
@@ -130,8 +150,7 @@ impl Queue {
         state.bytes = 0;
         state.truncate_queued = None;
         let wakers = std::mem::take(&mut state.room_wakers);
-        drop(state);
-        self.change.notify_all();
+        self.notify_change(state);
         wakers.into_iter().for_each(Waker::wake);
         true
     }
@@ -145,8 +164,7 @@ impl Queue {
             None => durable,
         };
         let wakers = std::mem::take(&mut state.durable_wakers);
-        drop(state);
-        self.change.notify_all();
+        self.notify_change(state);
         wakers.into_iter().for_each(Waker::wake);
     }
 
@@ -206,7 +224,9 @@ impl Queue {
     pub(super) fn wait(&self, timeout: Option<Duration>) -> Wait {
         let mut state = self.state();
         let idle = |state: &mut State| {
-            state.ops.is_empty() && !state.closed && !state.kicked && state.failure.is_none()
+            state.writer_waits =
+                state.ops.is_empty() && !state.closed && !state.kicked && state.failure.is_none();
+            state.writer_waits
         };
         let mut timed_out = false;
         match timeout {
@@ -218,7 +238,7 @@ impl Queue {
                 timed_out = result.timed_out();
             }
         }
-        state.kicked = false;
+        (state.kicked, state.writer_waits) = (false, false);
         if timed_out { Wait::TimedOut } else { Wait::Ready }
     }
 
@@ -246,7 +266,7 @@ impl Queue {
 
     pub(super) fn wait_room(&self) {
         let full = |state: &mut State| !state.has_room(self.bytes_max);
-        drop(self.change.wait_while(self.state(), full).unwrap_or_else(PoisonError::into_inner));
+        drop(self.wait_change(full));
     }
 
     pub(super) fn durable(&self) -> Option<u64> {
@@ -264,13 +284,13 @@ impl Queue {
 
     pub(super) fn wait_durable(&self, index: u64) -> Result<(), WalError> {
         let pending = |state: &mut State| state.durable_state(index).is_none();
-        let state = self.change.wait_while(self.state(), pending).unwrap_or_else(PoisonError::into_inner);
+        let state = self.wait_change(pending);
         state.durable_state(index).expect("waited for")
     }
 
     pub(super) fn wait_stopped(&self) {
         let running = |state: &mut State| !state.stopped;
-        drop(self.change.wait_while(self.state(), running).unwrap_or_else(PoisonError::into_inner));
+        drop(self.wait_change(running));
     }
 
     pub(super) fn poll_stopped(&self, context: &mut Context<'_>) -> Poll<()> {
