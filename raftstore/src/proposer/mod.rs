@@ -31,6 +31,9 @@ use crate::consensus::{Proposal, ProposeError, TimeoutCause};
 use crate::lane::{Delivery, Lane, ReplySender, hand_out};
 use crate::types::{Batch, MemberId};
 
+/// With each batch sent, a crowd that is gone is remembered as smaller by this part.
+const CROWD_DECAY: usize = 8;
+
 /// Bounds of the proposals of one member.
 #[derive(Clone, Debug)]
 pub struct ProposerOptions {
@@ -42,9 +45,12 @@ pub struct ProposerOptions {
     pub command_bytes_max: usize,
     /// With [`ProposerOptions::window_min`] batches under way, the next one waits for a completion or for this size.
     pub batch_bytes_target: usize,
-    /// Batches sent without waiting. Enough that an fsync in progress never keeps the next batch from being queued
-    /// behind it.
+    /// Batches sent without waiting for a completion. Enough that a long round trip never keeps the next batch from being
+    /// queued behind it.
     pub window_min: usize,
+    /// While another batch is under way, the next one waits at most so long after it for half of the commands that were
+    /// recently waiting at once. An entry costs as much as several puts, on every member. Up to three clients never wait.
+    pub gather_ms: u64,
     /// Batches under way at most.
     pub window_max: usize,
     /// Encoded bytes of all commands without a reply.
@@ -62,6 +68,7 @@ impl Default for ProposerOptions {
             command_bytes_max: 32 << 20,
             batch_bytes_target: 64 << 10,
             window_min: 16,
+            gather_ms: 5,
             window_max: 64,
             bytes_max: 64 << 20,
             commands_max: 100_000,
@@ -105,6 +112,12 @@ struct State {
     sequence: u64,
     bytes: usize,
     commands: usize,
+    /// The most commands that were recently waiting at once.
+    crowd: usize,
+    /// Until when the open batch may wait for company. While it is set the task has a timer for it.
+    gathering_until_ms: Option<u64>,
+    /// When deadlines were last looked at.
+    swept_ms: Option<u64>,
     /// Entries below this index came with a snapshot, without their replies.
     installed_next: u64,
     /// When this member last knew of no leader.
@@ -134,6 +147,9 @@ impl Proposals {
             sequence: 0,
             bytes: 0,
             commands: 0,
+            crowd: 0,
+            gathering_until_ms: None,
+            swept_ms: None,
             installed_next: 0,
             leaderless_at_ms: None,
             stopped: false,
@@ -178,8 +194,8 @@ impl Proposals {
             state.full.extend(state.open.take());
             wake = true;
         }
+        let company = state.company();
         let open = state.open.get_or_insert_with(|| {
-            wake = true;
             let builder = BatchBuilder::new(self.member, self.incarnation, bound);
             Filling { builder, waiters: Vec::new() }
         });
@@ -187,6 +203,7 @@ impl Proposals {
         open.builder.push(bound, |out| codec::encode(command, out));
         open.waiters.push(waiter);
         let after = open.builder.len_bytes();
+        wake |= open.waiters.len() == company;
         // Reaching the target opens the window for a batch that was waiting for company.
         let target = self.options.batch_bytes_target;
         wake |= before < target && after >= target;
@@ -232,6 +249,7 @@ impl Proposals {
         let now_ms = self.clock.now_ms();
         let mut guard = self.state.lock();
         let state = &mut *guard;
+        state.gathering_until_ms.take_if(|until| *until <= now_ms);
         if state.parked > 0 {
             let due = state
                 .flights
@@ -252,13 +270,15 @@ impl Proposals {
             Some(full) => full,
             None => {
                 let open = state.open.as_ref()?;
-                let alone = under_way < self.options.window_min;
-                if !alone && open.builder.len_bytes() < self.options.batch_bytes_target {
+                let due = under_way < self.options.window_min && open.waiters.len() >= state.company();
+                if !due && open.builder.len_bytes() < self.options.batch_bytes_target {
                     return None;
                 }
                 state.open.take()?
             }
         };
+        state.crowd = state.commands.max(state.crowd - state.crowd.div_ceil(CROWD_DECAY));
+        state.gathering_until_ms = (state.crowd / 2 > 1).then_some(now_ms + self.options.gather_ms);
         state.sequence += 1;
         let sequence = state.sequence;
         let batch = filling.builder.finish(sequence);
@@ -342,13 +362,16 @@ impl Proposals {
         self.state.lock().leaderless_at_ms = Some(self.clock.now_ms());
     }
 
-    /// Answers whoever's deadline has passed.
+    /// Answers whoever's deadline has passed. Walks over all waiters, so once a millisecond at most.
     pub(crate) fn expire(&self) {
         let now_ms = self.clock.now_ms();
         let mut expired = Vec::new();
         {
             let mut guard = self.state.lock();
             let state = &mut *guard;
+            if state.swept_ms.replace(now_ms) == Some(now_ms) {
+                return;
+            }
             let leaderless_at_ms = state.leaderless_at_ms;
             let mut sweep = |waiters: &mut Waiters, connection_lost: bool| {
                 for slot in waiters.iter_mut() {
@@ -401,7 +424,8 @@ impl Proposals {
             return None;
         }
         let now_ms = self.clock.now_ms();
-        let due = state.flights.values().filter_map(|flight| flight.parked_until_ms).min();
+        let parked = state.flights.values().filter_map(|flight| flight.parked_until_ms);
+        let due = parked.chain(state.gathering_until_ms).min();
         Some(due.map_or(sweep_ms, |due| due.saturating_sub(now_ms).clamp(1, sweep_ms)))
     }
 
@@ -462,6 +486,11 @@ impl Proposals {
 }
 
 impl State {
+    /// Commands that the open batch needs in order to be sent now.
+    fn company(&self) -> usize {
+        if self.gathering_until_ms.is_some() && !self.flights.is_empty() { self.crowd / 2 } else { 1 }
+    }
+
     fn remove(&mut self, sequence: u64) -> Option<Flight> {
         let flight = self.flights.remove(&sequence)?;
         if flight.parked_until_ms.is_some() {

@@ -31,6 +31,10 @@ impl Fixture {
         self.proposals.expire();
     }
 
+    fn is_woken(&self) -> bool {
+        self.proposals.woken().now_or_never().is_some()
+    }
+
     fn apply(&self, batch: &Batch, first_revision: i64) {
         let (id, commands) = batch::decode(&batch.0).expect("our own batch");
         let replies = (0..commands.len() as i64).map(|offset| reply(first_revision + offset)).collect();
@@ -65,6 +69,56 @@ fn beyond_the_window_a_batch_waits_for_company_or_a_completion() {
     fixture.apply(&first, 2);
     let (_, second) = fixture.proposals.take().expect("the window has room again");
     assert_eq!(batch::decode(&second.0).expect("decodes").1.len(), 2);
+}
+
+/// A fixture with a batch of ten under way, and the task's wake used up.
+fn crowded() -> (Fixture, Batch) {
+    let fixture = fixture(ProposerOptions::default());
+    (0..10).for_each(|_| drop(fixture.put("a")));
+    let (_, batch) = fixture.proposals.take().expect("nothing is under way");
+    assert!(fixture.is_woken());
+    (fixture, batch)
+}
+
+#[test]
+fn under_load_a_batch_waits_for_half_of_the_crowd_without_waking_the_task() {
+    let (fixture, _) = crowded();
+    for _ in 0..4 {
+        drop(fixture.put("b"));
+        assert!(!fixture.is_woken() && fixture.proposals.take().is_none());
+    }
+    drop(fixture.put("b"));
+    assert!(fixture.is_woken() && fixture.proposals.take().is_some());
+}
+
+#[test]
+fn a_batch_that_never_returns_delays_the_next_one_only_briefly() {
+    let (fixture, _) = crowded();
+    assert_eq!(fixture.proposals.pause_ms(50), Some(5), "the timer runs before anybody waits");
+    let _b = fixture.put("b");
+    fixture.advance(4);
+    assert!(fixture.proposals.take().is_none());
+    fixture.advance(1);
+    assert!(fixture.proposals.take().is_some());
+    fixture.advance(5);
+    assert!(fixture.proposals.take().is_none());
+    let _c = fixture.put("c");
+    assert!(fixture.is_woken() && fixture.proposals.take().is_some());
+}
+
+#[test]
+fn a_lone_client_never_waits_and_a_crowd_is_forgotten() {
+    let (fixture, mut batch) = crowded();
+    for _ in 0..8 {
+        fixture.apply(&batch, 2);
+        drop(fixture.put("b"));
+        assert!(fixture.is_woken());
+        batch = fixture.proposals.take().expect("nothing is under way").1;
+    }
+    for _ in 0..2 {
+        drop(fixture.put("c"));
+        assert!(fixture.is_woken() && fixture.proposals.take().is_some(), "nor do a second and a third");
+    }
 }
 
 #[test]
