@@ -22,8 +22,10 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    pub(super) fn new(revision: Revision) -> Self {
-        Pending { revision, changes: Vec::new() }
+    /// `changes` is an empty list whose memory is used again.
+    pub(super) fn new(revision: Revision, changes: Vec<Change>) -> Self {
+        debug_assert!(changes.is_empty());
+        Pending { revision, changes }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -16,11 +16,12 @@ use crate::types::{Event, EventKind, KeyValue, Revision, RevisionEvents};
 pub(super) struct Scratch {
     pub(super) key: Vec<u8>,
     pub(super) value: Vec<u8>,
+    pub(super) changes: Vec<Change>,
 }
 
 impl<E: KvEngine> Group<'_, E> {
     /// The command succeeded: its changes become the next revision. Without changes there is none.
-    pub(super) fn commit(&mut self, pending: Pending) {
+    pub(super) fn commit(&mut self, mut pending: Pending) {
         if pending.is_empty() {
             return;
         }
@@ -33,7 +34,7 @@ impl<E: KvEngine> Group<'_, E> {
         }
         let before = Before::of(&pending);
         let mut events = Vec::with_capacity(pending.changes.len());
-        for (sub, change) in pending.changes.into_iter().enumerate() {
+        for (sub, change) in pending.changes.drain(..).enumerate() {
             let sub = sub as u32;
             self.emit_rows(revision, sub, &change);
             self.emit_count(&change);
@@ -42,11 +43,12 @@ impl<E: KvEngine> Group<'_, E> {
             self.move_attachment(&change.key, lease(&change.old), lease(&change.new));
             events.push(event(revision, sub, change, &before));
         }
+        self.scratch.changes = pending.changes;
         self.events.push(Arc::new(RevisionEvents { revision, events }));
     }
 
     fn emit_rows(&mut self, revision: Revision, sub: u32, change: &Change) {
-        let Scratch { key, value } = &mut self.scratch;
+        let Scratch { key, value, .. } = &mut self.scratch;
         value.clear();
         match &change.new {
             Some(new) => {

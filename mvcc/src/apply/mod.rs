@@ -278,7 +278,7 @@ impl<'a, E: KvEngine> Group<'a, E> {
         &mut self,
         writes: impl FnOnce(&mut Self, &mut Pending) -> Result<T, Fail>,
     ) -> Result<T, Fail> {
-        let mut pending = Pending::new(self.state.revision + 1);
+        let mut pending = Pending::new(self.state.revision + 1, std::mem::take(&mut self.scratch.changes));
         match writes(self, &mut pending) {
             Ok(result) => {
                 self.commit(pending);
