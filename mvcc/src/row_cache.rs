@@ -67,6 +67,15 @@ impl RowCache {
 
     /// The key as stored, with its row, if that is cached and not newer than `revision`.
     pub(crate) fn get(&self, key: &[u8], revision: Revision) -> Option<(Bytes, Row)> {
+        self.read(key, revision, |entry| (entry.key.clone(), entry.row.clone()))
+    }
+
+    /// As [`RowCache::get`] without the key, whose count of references is one more cache miss.
+    pub(crate) fn row(&self, key: &[u8], revision: Revision) -> Option<Row> {
+        self.read(key, revision, |entry| entry.row.clone())
+    }
+
+    fn read<R>(&self, key: &[u8], revision: Revision, read: impl FnOnce(&Entry) -> R) -> Option<R> {
         if self.shard_bytes_max == 0 {
             return None;
         }
@@ -77,7 +86,7 @@ impl RowCache {
             return None;
         }
         entry.used = true;
-        Some((entry.key.clone(), entry.row.clone()))
+        Some(read(entry))
     }
 
     /// Apply only: `row` is now the newest version of `key`.

@@ -17,10 +17,10 @@ impl<E: KvEngine> Group<'_, E> {
         if let Some(entry) = self.overlay.get(key) {
             return Ok(entry.newest().cloned());
         }
-        if let Some((_, row)) = self.base.common.cache.get(key, self.base.state.revision) {
+        if let Some(row) = self.base.common.cache.row(key, self.base.state.revision) {
             return Ok(Some(row));
         }
-        // The engine itself rather than the snapshot: nothing is written between the two, and it is cheaper.
+        // The engine itself, which is at the same state as the snapshot: nothing is written between the two.
         let Some(bytes) = self.engine.get(Family::Latest, key)? else { return Ok(None) };
         let row = parse_latest(&bytes)?;
         let value_len = row.value.len();
