@@ -21,7 +21,8 @@ pub type SaltSource = Box<dyn FnMut() -> u64 + Send>;
 pub struct Options {
     /// Whose log it is.
     pub identity: Identity,
-    /// Size of a full-grown segment file. Only files of this size are recycled.
+    /// Size of a full-grown segment file. While all blocks are small, growth stops at 4 MiB. Only files of the size at which
+    /// it stops are recycled.
     pub segment_bytes: u64,
     /// Size of the very first segment: small, so that a fresh node starts in milliseconds. Each later segment
     /// is `GROWTH` times its predecessor until `segment_bytes` is reached, so that a small store stays small.
@@ -39,6 +40,12 @@ pub struct Options {
 /// Factor between one segment's size and the next, until the full size is reached: 1, 2, 4, 8, 16 MiB. Each is
 /// written with zeros once before its use, so a young log writes at most twice what it takes in.
 pub(crate) const GROWTH: u64 = 2;
+
+/// Size at which segments stop growing while all blocks are small. Opening reads the unused rest of the active segment and the
+/// whole next one.
+const SMALL_SEGMENT_BYTES: u64 = 4 << 20;
+/// A larger block would leave much of a small segment unused, or not fit into it.
+pub(crate) const SMALL_BLOCK_BYTES_MAX: u64 = SMALL_SEGMENT_BYTES / 8;
 
 impl Options {
     /// Production sizes.
@@ -88,8 +95,16 @@ impl Options {
         Ok(())
     }
 
+    /// Size at which segments stop growing.
+    pub(crate) fn grown_bytes(&self, large_blocks: bool) -> u64 {
+        if large_blocks {
+            return self.segment_bytes;
+        }
+        SMALL_SEGMENT_BYTES.clamp(self.first_segment_bytes, self.segment_bytes)
+    }
+
     /// Size of the segment that follows one of `bytes`.
-    pub(crate) fn bytes_after(&self, bytes: u64) -> u64 {
-        (bytes * GROWTH).clamp(self.first_segment_bytes, self.segment_bytes)
+    pub(crate) fn bytes_after(&self, bytes: u64, large_blocks: bool) -> u64 {
+        (bytes * GROWTH).clamp(self.first_segment_bytes, self.grown_bytes(large_blocks))
     }
 }

@@ -16,10 +16,6 @@ use crate::segment::{
     RESERVE, RESERVE_NEW, Segment, SegmentPlan, Spare, create_zeroed, segment_path, spare_path, sync_dir,
 };
 
-/// Purged files kept for reuse besides the prepared next segment. One is enough: while it waits, the next
-/// segment is ready as well, and more would only hold disk space.
-const SPARES_MAX: usize = 1;
-
 /// A unit of work that may run on any thread while the log goes on writing. At most one is out at a time.
 pub struct PrepareJob<D: Disk> {
     pub(crate) disk: D,
@@ -29,6 +25,9 @@ pub struct PrepareJob<D: Disk> {
     pub(crate) spares: Vec<Spare<D::File>>,
     /// Only files of this size are kept.
     pub(crate) spare_bytes: u64,
+    /// Purged files kept for reuse besides the prepared next segment: the bytes of one full-grown segment, about what a purge
+    /// gives free. More would only hold disk space.
+    pub(crate) spares_max: usize,
     pub(crate) next: Option<SegmentPlan>,
     /// Size of the reserve to create, if it is missing.
     pub(crate) reserve: Option<(u64, u64)>,
@@ -67,7 +66,7 @@ impl<D: Disk> PrepareJob<D> {
             };
             done.next = unless_full(made, &mut done.full)?;
         }
-        while done.spares.len() > SPARES_MAX {
+        while done.spares.len() > self.spares_max {
             let spare = done.spares.pop().expect("longer than the bound");
             self.remove(&spare.path)?;
         }

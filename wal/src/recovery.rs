@@ -360,7 +360,9 @@ fn adopt<D: Disk>(
                 let read =
                     file.read_at(&mut sector, 0).map_err(|error| WalError::io("read", &path, error))?;
                 match Header::decode(&sector[..read], &path) {
-                    Ok(header) if bytes == options.segment_bytes => {
+                    Ok(header)
+                        if bytes == options.grown_bytes(false) || bytes == options.grown_bytes(true) =>
+                    {
                         spares.push(Spare { path, file, file_salt: header.file_salt, bytes });
                     }
                     // Without its salt, what is in it could not be told from damage later.

@@ -16,7 +16,7 @@ use crate::error::{ReadError, WalError};
 use crate::header::BODY_OFFSET;
 use crate::index::{Edit, SharedIndex, lock};
 use crate::meta::Meta;
-use crate::options::Options;
+use crate::options::{Options, SMALL_BLOCK_BYTES_MAX};
 use crate::prepare::{PrepareDone, PrepareJob};
 use crate::reader::WalReader;
 use crate::record::{EntryRecord, Op};
@@ -92,6 +92,8 @@ pub(crate) struct Lanes {
     pub(crate) low: bool,
     /// The active segment is the reserve: appends are refused until there is another one.
     pub(crate) on_reserve: bool,
+    /// A large block was written since the log was opened.
+    pub(crate) large_blocks: bool,
 }
 
 /// The pieces recovery has found, in the order of `Wal`'s fields.
@@ -182,6 +184,7 @@ impl<D: Disk> Wal<D> {
         self.offset = staged.next_offset;
         self.link = staged.link;
         self.lanes.sealed = staged.seal;
+        self.lanes.large_blocks |= staged.bytes > SMALL_BLOCK_BYTES_MAX;
         self.lanes.pending = Pending::default();
         self.accepted = staged.meta;
         self.durable.clone_from(&self.accepted);
@@ -281,7 +284,8 @@ impl<D: Disk> Wal<D> {
             return None;
         }
         lanes.preparing = true;
-        let bytes = self.options.bytes_after(self.active.length());
+        let spare_bytes = self.options.grown_bytes(lanes.large_blocks);
+        let bytes = self.options.bytes_after(self.active.length(), lanes.large_blocks);
         let next = wants_next.then(|| self.plan(self.active.sequence + 1, bytes));
         let reserve = wants_reserve.then(|| (self.options.reserve_bytes, (self.options.salt)()));
         Some(PrepareJob {
@@ -289,7 +293,8 @@ impl<D: Disk> Wal<D> {
             dir: self.dir.clone(),
             released: std::mem::take(&mut self.released),
             spares: std::mem::take(&mut self.spares),
-            spare_bytes: self.options.segment_bytes,
+            spare_bytes,
+            spares_max: (self.options.segment_bytes / spare_bytes) as usize,
             next,
             reserve,
         })

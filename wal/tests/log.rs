@@ -298,6 +298,39 @@ fn a_group_of_several_megabytes_is_one_block() {
 }
 
 #[test]
+fn segments_stay_small_until_a_block_is_large() {
+    use keelson_wal::{Disk, DiskFile};
+    let disk = SimDisk::new(21);
+    let options = || Options { segment_bytes: 16 << 20, first_segment_bytes: 2 << 20, ..options(21) };
+    let mebibytes = |extension| -> Vec<u64> {
+        files_with(&disk, extension)
+            .iter()
+            .map(|path| disk.open(path).unwrap().len().unwrap() >> 20)
+            .collect()
+    };
+    let fill = |wal: &mut Wal<SimDisk>, indexes: std::ops::Range<u64>, bytes| {
+        for index in indexes {
+            append(wal, index, index + 1, bytes);
+            wal.prepare().unwrap();
+        }
+    };
+    let (mut wal, _) = Wal::open(disk.clone(), dir(), options()).unwrap();
+    fill(&mut wal, 1..31, 400 << 10);
+    assert_eq!(mebibytes("wal"), [2, 4, 4, 4, 4]);
+    wal.write(&[Op::Purge { through: 29, position: blob("p") }, Op::Vote(blob("v"))]).unwrap();
+    wal.prepare().unwrap();
+    drop(wal);
+    let (mut wal, _) = Wal::open(disk.clone(), dir(), options()).unwrap();
+    assert_eq!(
+        (mebibytes("wal"), mebibytes("spare")),
+        (vec![4, 4], vec![4, 4]),
+        "small ones are recycled too"
+    );
+    fill(&mut wal, 31..44, 1 << 20);
+    assert_eq!(mebibytes("wal")[..5], [4, 4, 4, 4, 8]);
+}
+
+#[test]
 fn only_the_tail_that_was_asked_for_is_handed_back() {
     let disk = SimDisk::new(12);
     let small = || Options { tail_bytes_max: 1000, ..options(12) };
