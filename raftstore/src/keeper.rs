@@ -35,6 +35,8 @@ struct Keeper {
     last_status: Option<(Option<MemberId>, bool, bool)>,
     /// Compaction mark for which a flush was asked.
     mark_flushed: i64,
+    /// The member was ready at the last look.
+    was_ready: bool,
 }
 
 /// Looks around again and again.
@@ -48,6 +50,7 @@ pub(crate) async fn run<RT: AsyncRuntime, E: KvEngine>(core: Arc<Core<RT, E>>) {
         finishing: Arc::default(),
         last_status: None,
         mark_flushed: i64::MIN,
+        was_ready: false,
     };
     // A walk that the last stop interrupted.
     drop(RT::spawn(compactor::run(core.clone())));
@@ -132,10 +135,16 @@ impl Keeper {
         // Somebody may be waiting for the space, or for the end of a physical compaction.
         let mark = core.flush.mark.load(Ordering::Acquire);
         let compacted = behind && mark > self.mark_flushed;
-        // Whoever starts again wants to answer first: a flush competes with the replay of the log for the processor.
-        let replaying = !core.facts.ready.load(Ordering::Relaxed);
-        let enough = if replaying { keeping.flush_bytes * REPLAY_FLUSH_FACTOR } else { keeping.flush_bytes };
-        if (unflushed >= enough || idle || compacted) && core.flush.may_begin() {
+        let commands = core.flush.unflushed_commands.load(Ordering::Relaxed);
+        // Whoever starts again wants to answer first: a flush competes for the processor with the replay of the log, and with
+        // the requests that have waited for it.
+        let starting = !std::mem::replace(&mut self.was_ready, core.facts.ready.load(Ordering::Relaxed));
+        let due = if starting {
+            unflushed >= keeping.flush_bytes * REPLAY_FLUSH_FACTOR
+        } else {
+            unflushed >= keeping.flush_bytes || commands >= keeping.flush_commands || compacted
+        };
+        if (due || idle) && core.flush.may_begin() {
             self.mark_flushed = mark;
             // openraft calls a flush "building a snapshot": it is what the log may be purged up to.
             let _ = core.raft.trigger().snapshot().await;

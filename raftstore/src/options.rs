@@ -109,6 +109,8 @@ impl Timing {
 pub struct Keeping {
     /// Flush after so many payload bytes applied: bounds what is replayed after a kill.
     pub flush_bytes: u64,
+    /// Flush after so many commands applied: the replay of small ones takes its time by their number.
+    pub flush_commands: u64,
     /// Flush after so long without anything applied.
     pub flush_idle_ms: u64,
     /// Log kept behind the flushed position and behind the slowest live follower.
@@ -123,6 +125,7 @@ impl Default for Keeping {
     fn default() -> Self {
         Keeping {
             flush_bytes: 8 << 20,
+            flush_commands: 12_000,
             flush_idle_ms: 5000,
             log_bytes_kept: 32 << 20,
             log_bytes_max: 512 << 20,

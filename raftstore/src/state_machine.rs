@@ -42,7 +42,7 @@ use crate::types::{LogId, MemberId, Payload, SnapshotMeta, StoredMembership, Typ
 /// Bounds of one group, that is, of one engine write.
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
-    /// Payload bytes. One write of this size delays a reader of the new view by a few milliseconds at most.
+    /// Payload bytes. The commands, overlay and rows of a group of this size stay in the processor's cache.
     pub bytes_max: usize,
     /// Entries.
     pub entries_max: usize,
@@ -50,7 +50,7 @@ pub struct GroupOptions {
 
 impl Default for GroupOptions {
     fn default() -> Self {
-        GroupOptions { bytes_max: 4 << 20, entries_max: 4096 }
+        GroupOptions { bytes_max: 128 << 10, entries_max: 4096 }
     }
 }
 
@@ -68,6 +68,8 @@ pub enum Blocking {
 pub(crate) struct FlushState {
     /// Payload bytes applied since the last flush began.
     pub(crate) unflushed_bytes: AtomicU64,
+    /// Commands applied since then.
+    pub(crate) unflushed_commands: AtomicU64,
     /// Index plus one up to which the engine is durable.
     pub(crate) flushed_next: AtomicU64,
     /// The compaction mark that was applied last; history below it may go once it is flushed.
@@ -221,6 +223,7 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
         self.check_log_is_durable();
         let meta = self.meta();
         self.around.flush.unflushed_bytes.store(0, Ordering::Release);
+        self.around.flush.unflushed_commands.store(0, Ordering::Release);
         // An error is met again by the ticket that is missing.
         let ticket = self.finish_flush().and_then(|()| self.store.begin_flush()).ok();
         self.flushing = Some(meta.clone());
@@ -241,6 +244,8 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
             .map_err(io::Error::other)?;
         let took = RT::Instant::now().saturating_duration_since(began);
         around.flush.unflushed_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        let commands: usize = applied.replies.iter().map(Vec::len).sum();
+        around.flush.unflushed_commands.fetch_add(commands as u64, Ordering::Relaxed);
         debug_span!("watch.publish", revision = applied.view.revision())
             .in_scope(|| around.hub.publish(&applied.events, applied.view.revision()));
         if let Some(observer) = &*around.apply_observer.read() {

@@ -316,6 +316,25 @@ fn a_stalled_disk_fails_health_and_hands_leadership_over() {
     });
 }
 
+#[test]
+fn many_small_commands_are_flushed_by_their_number() {
+    run(async || {
+        let mut cluster = Simulated::new();
+        cluster.tune =
+            |options| (options.keeping.flush_commands, options.keeping.flush_idle_ms) = (10, u64::MAX);
+        cluster.start(1, bootstrap(1..=1)).await.expect("starts");
+        SimRuntime::sleep(Duration::from_secs(1)).await;
+        let before = cluster.node(1).diagnostics().flushed_index;
+        for (commands, flushed) in [(9, 0), (1, 10), (9, 10)] {
+            for _ in 0..commands {
+                cluster.put(1, "k", "v").await.expect("applied");
+            }
+            SimRuntime::sleep(Duration::from_secs(1)).await;
+            assert_eq!(cluster.node(1).diagnostics().flushed_index, before + flushed);
+        }
+    });
+}
+
 fn short_log(options: &mut keelson_raftstore::NodeOptions) {
     options.keeping.flush_bytes = 64 << 10;
     options.keeping.log_bytes_kept = 0;

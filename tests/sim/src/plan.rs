@@ -110,6 +110,7 @@ impl Plan {
             engine_moods: [0, 0, 30][random.below(3) as usize],
             keeping: Keeping {
                 flush_bytes: 1 << (9 + random.below(5)),
+                flush_commands: u64::MAX,
                 flush_idle_ms: 60,
                 log_bytes_kept: [0, 0, 2 << 10][random.below(3) as usize],
                 log_bytes_max: 8 << 10,
