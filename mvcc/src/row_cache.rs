@@ -1,6 +1,6 @@
 //! Newest versions of recently written keys, bounded by bytes.
 //!
-//! Rows are copied, so that a cached row never keeps a request or log buffer alive. Only apply inserts: a reader on an old view
+//! Rows are copied, so that a cached row never keeps a request or log buffer alive. Only the store's owner inserts: a reader on an old view
 //! could put back what was just overwritten. A reader may use a cached row exactly if its revision is not newer than what the
 //! reader reads at; then nothing has replaced it since. Eviction is the clock algorithm per shard: a hit costs one store, never a
 //! move.
@@ -15,7 +15,7 @@ use std::hash::{BuildHasherDefault, DefaultHasher};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::layout::Row;
+use crate::layout::{Row, RowRef};
 use crate::types::Revision;
 
 /// Enough that readers on a few cores rarely meet in one shard.
@@ -89,15 +89,15 @@ impl RowCache {
         Some(read(entry))
     }
 
-    /// Apply only: `row` is now the newest version of `key`.
-    pub(crate) fn insert(&self, key: &[u8], row: &Row) {
+    /// Owner only: `row` is now the newest version of `key`.
+    pub(crate) fn insert(&self, key: &[u8], row: RowRef<'_>) {
         let bytes = cost(key.len(), row.value.len());
         // One row may take an eighth of its shard; a larger one would empty it for a single hit.
         if bytes > self.shard_bytes_max / 8 {
             return self.remove(key);
         }
         // Key and value in buffers of their own: an overwrite replaces the value and keeps the key.
-        let row = Row { value: Bytes::copy_from_slice(&row.value), ..row.clone() };
+        let row = row.to_row();
         let mut shard = self.shard(key).lock();
         let shard = &mut *shard;
         if let Some(&slot) = shard.slots.get(key) {
@@ -126,7 +126,7 @@ impl RowCache {
         }
     }
 
-    /// Apply only: `key` is deleted.
+    /// Owner only: `key` is deleted.
     pub(crate) fn remove(&self, key: &[u8]) {
         let mut shard = self.shard(key).lock();
         if let Some(slot) = shard.slots.remove(key) {
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_row_newer_than_the_reader_is_not_given() {
         let cache = RowCache::new(1 << 20);
-        cache.insert(b"a", &row(5, "new"));
+        cache.insert(b"a", row(5, "new").borrow());
         assert_eq!(cache.get(b"a", 4), None);
         assert_eq!(cache.get(b"a", 5).map(|(_, row)| row), Some(row(5, "new")));
         cache.remove(b"a");
@@ -199,9 +199,9 @@ mod tests {
     fn the_bound_holds_and_used_rows_outlive_unused_ones() {
         let bytes_max = 1 << 20;
         let cache = RowCache::new(bytes_max);
-        cache.insert(b"hot", &row(2, "x"));
+        cache.insert(b"hot", row(2, "x").borrow());
         for number in 0..20_000u32 {
-            cache.insert(&number.to_be_bytes(), &row(3, "some value of the usual kind"));
+            cache.insert(&number.to_be_bytes(), row(3, "some value of the usual kind").borrow());
             assert!(cache.get(b"hot", 3).is_some(), "evicted after {number}");
             if number % 1000 == 0 {
                 assert!(cache.bytes() <= bytes_max);
@@ -213,8 +213,8 @@ mod tests {
     #[test]
     fn a_huge_row_is_not_cached_and_drops_its_predecessor() {
         let cache = RowCache::new(1 << 20);
-        cache.insert(b"a", &row(2, "small"));
-        cache.insert(b"a", &row(3, &"x".repeat(100_000)));
+        cache.insert(b"a", row(2, "small").borrow());
+        cache.insert(b"a", row(3, &"x".repeat(100_000)).borrow());
         assert_eq!(cache.get(b"a", 9), None);
     }
 }

@@ -13,11 +13,13 @@ use crate::apply::{ApplyEntry, Group, GroupResult};
 use crate::auth::Login;
 use crate::compaction::CompactionJob;
 use crate::count_index::CountIndex;
-use crate::engine::{EngineBatch, EngineError, EngineSnapshot, Family, KvEngine};
+use crate::engine::{
+    CursorOptions, EngineBatch, EngineCursor, EngineError, EngineSnapshot, Family, KvEngine,
+};
 use crate::error::StoreError;
 use crate::export::{Export, Installer};
 use crate::history::log_rows_since;
-use crate::layout::{Fields, local_key, malformed, put_signed};
+use crate::layout::{Fields, local_key, malformed, parse_latest, put_signed};
 use crate::lessor::LeaseChange;
 use crate::state::State;
 use crate::types::{EventKind, LogPosition, Reply, Revision, RevisionEvents};
@@ -31,6 +33,8 @@ pub(crate) const PHYSICAL_NAME: &[u8] = b"physical";
 const SIZES_REFRESH_BYTES: u64 = 1 << 20;
 /// A stored index is brought up to date by reading the log, unless it is further behind than this.
 const COUNTS_REPLAY_MAX: Revision = 200_000;
+/// Rows and bytes that are worth preloading for each command and byte of a replay.
+const PRELOAD_FACTOR: u64 = 3;
 
 /// Sizes of things in memory.
 #[derive(Clone, Copy, Debug)]
@@ -106,6 +110,27 @@ impl<E: KvEngine> Store<E> {
         let view = Arc::new(open_view(engine.clone(), options)?);
         let reader = Reader { newest: Arc::new(ArcSwap::from(view.clone())) };
         Ok(Store { engine, options, reader, view, unsized_bytes: 0, incarnation: 0, latched: false })
+    }
+
+    /// Prepares for the replay of so many `commands`, of `bytes` in all. Each looks its key up, and a walk costs a fifth of a
+    /// lookup per row: if the store has few keys for that many commands, they are read into the row cache in one walk.
+    ///
+    /// # Errors
+    /// The engine, or damage.
+    pub fn preload(&mut self, commands: u64, bytes: u64) -> Result<(), StoreError> {
+        if self.view.key_count() > commands.saturating_mul(PRELOAD_FACTOR) {
+            return Ok(());
+        }
+        let mut budget = bytes.saturating_mul(PRELOAD_FACTOR).min(self.options.row_cache_bytes as u64);
+        let mut cursor = self.view.snapshot.cursor(Family::Latest, CursorOptions { upper: None, bulk: true });
+        cursor.seek(&[]);
+        while let Some((key, value)) = cursor.item() {
+            let Some(left) = budget.checked_sub((key.len() + value.len()) as u64) else { break };
+            budget = left;
+            self.view.common.cache.insert(key, parse_latest(value)?);
+            cursor.next();
+        }
+        Ok(cursor.check()?)
     }
 
     /// Position of the last applied entry.
@@ -280,7 +305,7 @@ impl<E: KvEngine> Store<E> {
                 (_, None) => {}
             }
             match row {
-                Some(row) => common.cache.insert(&key, &row),
+                Some(row) => common.cache.insert(&key, row.borrow()),
                 None => common.cache.remove(&key),
             }
         }
@@ -378,4 +403,31 @@ fn open_counts<S: EngineSnapshot>(snapshot: &S, revision: Revision) -> Result<Co
     }
     counts.split(oversize, snapshot)?;
     Ok(counts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::memory::MemoryEngine;
+    use crate::types::{Command, Put};
+
+    #[test]
+    fn rows_are_preloaded_as_far_as_a_replay_pays_for_them() {
+        let engine = MemoryEngine::default();
+        let open = || Store::open(engine.clone(), StoreOptions::default()).unwrap();
+        let put = |key: u8| {
+            Command::Put(Put { key: vec![key].into(), value: vec![key; 1000].into(), ..Put::default() })
+        };
+        let position = LogPosition { term: 1, leader: 1, index: 0 };
+        let mut writer = open();
+        writer.apply(&[ApplyEntry::Commands { position, commands: (0..30).map(put).collect() }]).unwrap();
+        let cached = |store: &Store<MemoryEngine>| -> Vec<_> {
+            (0..30).filter_map(|key| store.view.common.cache.get(&[key], Revision::MAX)).collect()
+        };
+        for (commands, bytes, rows) in [(9, 1 << 20, 0), (10, 1 << 20, 30), (10, 4100, 12)] {
+            let mut store = open();
+            store.preload(commands, bytes).unwrap();
+            assert_eq!(cached(&store), cached(&writer)[..rows]);
+        }
+    }
 }

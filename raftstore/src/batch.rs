@@ -88,6 +88,12 @@ impl BatchBuilder {
     }
 }
 
+/// How many commands a payload announces; none if it is no batch.
+pub(crate) fn count(payload: &[u8]) -> u32 {
+    let head = payload.get(..HEAD_BYTES).filter(|head| head[0] == FORMAT_BATCH);
+    head.and_then(<[u8]>::last_chunk).map_or(0, |count| u32::from_le_bytes(*count))
+}
+
 /// Takes a batch apart. The commands share memory with `payload`.
 ///
 /// # Errors
@@ -125,6 +131,7 @@ mod tests {
         let (id, commands) = decode(&batch.0).expect("decodes");
         assert_eq!(id, BatchId { proposer: 7, incarnation: 99, sequence: 5 });
         assert_eq!(commands, vec![Bytes::from_static(b"abc"), Bytes::new()]);
+        assert_eq!([count(&batch.0), count(&batch.0[..HEAD_BYTES - 1]), count(&[0xff; 40])], [2, 0, 0]);
     }
 
     proptest::proptest! {

@@ -19,6 +19,7 @@ use openraft::{ChangeMembers, Instant, Precondition, Raft, RaftMetrics, ServerSt
 use parking_lot::{Mutex, RwLock};
 use rand::Rng;
 
+use crate::batch;
 use crate::clock::Clock;
 use crate::connected::{self, Connections, Period};
 use crate::consensus::{CallHandler, MemberError, Members, Status, TimeoutCause, TransferError};
@@ -140,7 +141,8 @@ pub struct Core<RT: AsyncRuntime, E: KvEngine> {
 ///
 /// # Errors
 /// State that is not understood, or contradictory options.
-pub async fn start<RT: AsyncRuntime, E: KvEngine>(parts: NodeParts<E>) -> Result<Handle<E>, StartError> {
+pub async fn start<RT: AsyncRuntime, E: KvEngine>(mut parts: NodeParts<E>) -> Result<Handle<E>, StartError> {
+    preload(&mut parts.store, &parts.recovered)?;
     let options = parts.options;
     let member = options.member;
     let clock = Clock::start::<RT>();
@@ -221,6 +223,14 @@ pub async fn start<RT: AsyncRuntime, E: KvEngine>(parts: NodeParts<E>) -> Result
     drop(RT::spawn(keeper::watch_role(core.clone())));
     drop(RT::spawn(keeper::watch_readiness(core.clone())));
     Ok(Handle::new(core.clone(), Arc::new(PeerServer(core))))
+}
+
+/// Tells the store how much of the log it is about to apply.
+fn preload<E: KvEngine>(store: &mut Store<E>, recovered: &Recovered) -> io::Result<()> {
+    let next = store.applied().map_or(0, |applied| applied.index + 1);
+    let replayed = || recovered.tail.iter().filter(|entry| entry.index >= next).map(|entry| &entry.payload);
+    let commands = replayed().map(|payload| u64::from(batch::count(payload))).sum();
+    store.preload(commands, replayed().map(|payload| payload.len() as u64).sum()).map_err(io::Error::other)
 }
 
 impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
