@@ -266,6 +266,8 @@ impl Proposals {
         if under_way >= self.options.window_max {
             return None;
         }
+        // The rest of a burst that was cut at the size of a batch follows at once.
+        let is_cut = !state.full.is_empty();
         let filling = match state.full.pop_front() {
             Some(full) => full,
             None => {
@@ -278,7 +280,8 @@ impl Proposals {
             }
         };
         state.crowd = state.commands.max(state.crowd - state.crowd.div_ceil(CROWD_DECAY));
-        state.gathering_until_ms = (state.crowd / 2 > 1).then_some(now_ms + self.options.gather_ms);
+        state.gathering_until_ms =
+            (!is_cut && state.crowd / 2 > 1).then_some(now_ms + self.options.gather_ms);
         state.sequence += 1;
         let sequence = state.sequence;
         let batch = filling.builder.finish(sequence);

@@ -12,6 +12,8 @@ use crate::engine::{CursorOptions, EngineBatch, EngineCursor, EngineSnapshot, Kv
 const FAMILIES: [Family; 2] = [Family::Latest, Family::Hist];
 
 type Model = BTreeMap<(Family, Vec<u8>), Vec<u8>>;
+/// A key, an upper bound, and a bit for the direction of each step.
+type Probe = (Vec<u8>, Option<Vec<u8>>, u32);
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -48,7 +50,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// From each probe, walks in a pattern that turns often, and compares every row.
-fn check(snapshot: &RocksSnapshot, model: &Model, probes: &[(Vec<u8>, Option<Vec<u8>>, u32)]) {
+fn check(snapshot: &RocksSnapshot, model: &Model, probes: &[Probe]) {
     for family in FAMILIES {
         let all =
             model.iter().filter(|((of, _), _)| *of == family).map(|((_, key), value)| (&key[..], &value[..]));
