@@ -10,6 +10,7 @@
 mod link;
 mod paced;
 mod posts;
+pub(crate) mod seams;
 mod session;
 
 use std::error::Error;

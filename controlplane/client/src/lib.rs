@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //! - This crate knows no server.
-//! - All time and randomness comes from [`Clock`].
+//! - All time and randomness comes from [`Clock`], except the timers of the sockets of [`Https`], which no simulation has.
 //!
 //! Source: k8s.io/client-go.
 
@@ -24,6 +24,8 @@ mod interned;
 mod leaderelection;
 mod recorder;
 mod reflector;
+#[doc(hidden)]
+pub mod seams;
 mod store;
 mod upstream_component;
 pub mod views;

@@ -59,6 +59,8 @@ pub static TARGETS: &[Target] = &[
     targets::redaction::TARGET,
     targets::patterns::TARGET,
     targets::scheduler_configuration::TARGET,
+    targets::pod_events::TARGET,
+    targets::post_responses::TARGET,
     targets::schedules::TARGET,
     targets::resource_metrics::TARGET,
     targets::container_logs::TARGET,

@@ -15,6 +15,8 @@ pub mod log_commands;
 pub mod member_snapshot;
 pub mod patterns;
 pub mod peer_messages;
+pub mod pod_events;
+pub mod post_responses;
 pub mod proxy_settings;
 pub mod redaction;
 pub mod requests;

@@ -25,11 +25,23 @@ const GOAWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
 const HEAD_BYTES: usize = 9;
 
-/// An input is frames in short: type, flags, stream and length in a byte each, then the payload.
+/// A frame in short: type, flags, stream and length in a byte each, then the payload.
+pub(super) fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
+    [&[kind, flags, stream, payload.len() as u8], payload].concat()
+}
+
+/// Such frames as they are sent.
+pub(super) fn expand(mut rest: &[u8]) -> Vec<Vec<u8>> {
+    let mut frames = Vec::new();
+    while let [kind, flags, stream, length, behind @ ..] = rest {
+        let payload;
+        (payload, rest) = behind.split_at(behind.len().min(usize::from(*length)));
+        frames.push([&[0, 0, payload.len() as u8, *kind, *flags, 0, 0, 0, *stream], payload].concat());
+    }
+    frames
+}
+
 fn seeds() -> Vec<Vec<u8>> {
-    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
-        [&[kind, flags, stream, payload.len() as u8], payload].concat()
-    };
     let head = b"\x83\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff\x5c\x014";
     let call = [frame(1, 4, 1, head), frame(DATA, 1, 1, b"data")].concat();
     let again = [frame(1, 0, 3, b"\x83\x86"), frame(9, 4, 3, b"\x84\xbf"), frame(1, 5, 3, b"\x40\x01a\x01b")]
@@ -45,12 +57,7 @@ fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let piece_bytes = 1 + input.below(40);
     let mut frames = vec![[PREFACE, &[0, 0, 0, 4, 0, 0, 0, 0, 0]].concat()];
-    let mut rest = input.rest();
-    while let [kind, flags, stream, length, behind @ ..] = rest {
-        let payload;
-        (payload, rest) = behind.split_at(behind.len().min(usize::from(*length)));
-        frames.push([&[0, 0, payload.len() as u8, *kind, *flags, 0, 0, 0, *stream], payload].concat());
-    }
+    frames.extend(expand(input.rest()));
     let (output, is_broken) = answer(&frames, usize::MAX);
     assert_eq!(answer(&frames, piece_bytes), (output.clone(), is_broken), "in pieces of {piece_bytes}");
 
