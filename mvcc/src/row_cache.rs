@@ -11,6 +11,7 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -29,6 +30,8 @@ type Hasher = BuildHasherDefault<DefaultHasher>;
 pub(crate) struct RowCache {
     shards: Vec<Mutex<Shard>>,
     shard_bytes_max: usize,
+    /// Rows in all shards.
+    len: AtomicU64,
 }
 
 #[derive(Default)]
@@ -62,7 +65,13 @@ impl RowCache {
         RowCache {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             shard_bytes_max: bytes_max / SHARDS,
+            len: AtomicU64::new(0),
         }
+    }
+
+    /// Owner only: the number of rows. Where that is the number of keys, a key that is not cached does not exist.
+    pub(crate) fn len(&self) -> u64 {
+        self.len.load(Ordering::Relaxed)
     }
 
     /// The key as stored, with its row, if that is cached and not newer than `revision`.
@@ -120,9 +129,11 @@ impl RowCache {
             };
             shard.slots.insert(key, slot);
             shard.bytes += bytes;
+            self.len.fetch_add(1, Ordering::Relaxed);
         }
         while shard.bytes > self.shard_bytes_max {
             shard.evict_one();
+            self.len.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
@@ -131,6 +142,7 @@ impl RowCache {
         let mut shard = self.shard(key).lock();
         if let Some(slot) = shard.slots.remove(key) {
             shard.clear_slot(slot);
+            self.len.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
@@ -208,6 +220,19 @@ mod tests {
             }
         }
         assert!(cache.bytes() > bytes_max / 2, "the room is used");
+    }
+
+    #[test]
+    fn the_length_follows_overwrites_removals_and_evictions() {
+        let cache = RowCache::new(1 << 16);
+        for number in 0..3000u32 {
+            cache.insert(&(number % 1000).to_be_bytes(), row(3, "value").borrow());
+            cache.insert(&(number % 7).to_be_bytes(), row(3, "value").borrow());
+            cache.remove(&(number % 11).to_be_bytes());
+        }
+        let cached = (0..1000u32).filter(|number| cache.row(&number.to_be_bytes(), 3).is_some()).count();
+        assert!(cached > 100 && cached < 900);
+        assert_eq!(cache.len(), cached as u64);
     }
 
     #[test]

@@ -20,6 +20,13 @@ impl<E: KvEngine> Group<'_, E> {
         if let Some(row) = self.base.common.cache.row(key, self.base.state.revision) {
             return Ok(Some(row));
         }
+        if self.base.common.cache.len() == self.base.key_count() {
+            debug_assert!(
+                !matches!(self.engine.get(Family::Latest, key), Ok(Some(_))),
+                "every key is cached"
+            );
+            return Ok(None);
+        }
         // The engine itself, which is at the same state as the snapshot: nothing is written between the two.
         let Some(bytes) = self.engine.get(Family::Latest, key)? else { return Ok(None) };
         let row = parse_latest(&bytes)?;
