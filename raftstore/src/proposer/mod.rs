@@ -51,6 +51,12 @@ pub struct ProposerOptions {
     /// While another batch is under way, the next one waits at most so long after it for half of the commands that were
     /// recently waiting at once. An entry costs as much as several puts, on every member. Up to three clients never wait.
     pub gather_ms: u64,
+    /// With nothing under way, the next batch waits at most so long after the last for a whole crowd of
+    /// [`ProposerOptions::linger_crowd_min`] or more. A member that keeps up with many clients would otherwise spend a third of
+    /// its time on syncs of a few commands each.
+    pub linger_ms: u64,
+    /// Fewer clients are answered as soon as possible.
+    pub linger_crowd_min: usize,
     /// Batches under way at most.
     pub window_max: usize,
     /// Encoded bytes of all commands without a reply.
@@ -69,6 +75,8 @@ impl Default for ProposerOptions {
             batch_bytes_target: 64 << 10,
             window_min: 16,
             gather_ms: 5,
+            linger_ms: 2,
+            linger_crowd_min: 16,
             window_max: 64,
             bytes_max: 64 << 20,
             commands_max: 100_000,
@@ -116,6 +124,8 @@ struct State {
     crowd: usize,
     /// Until when the open batch may wait for company. While it is set the task has a timer for it.
     gathering_until_ms: Option<u64>,
+    /// The same with nothing under way.
+    lingering_until_ms: Option<u64>,
     /// When deadlines were last looked at.
     swept_ms: Option<u64>,
     /// Entries below this index came with a snapshot, without their replies.
@@ -149,6 +159,7 @@ impl Proposals {
             commands: 0,
             crowd: 0,
             gathering_until_ms: None,
+            lingering_until_ms: None,
             swept_ms: None,
             installed_next: 0,
             leaderless_at_ms: None,
@@ -250,6 +261,7 @@ impl Proposals {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.gathering_until_ms.take_if(|until| *until <= now_ms);
+        state.lingering_until_ms.take_if(|until| *until <= now_ms);
         if state.parked > 0 {
             let due = state
                 .flights
@@ -282,6 +294,8 @@ impl Proposals {
         state.crowd = state.commands.max(state.crowd - state.crowd.div_ceil(CROWD_DECAY));
         state.gathering_until_ms =
             (!is_cut && state.crowd / 2 > 1).then_some(now_ms + self.options.gather_ms);
+        state.lingering_until_ms = (!is_cut && state.crowd >= self.options.linger_crowd_min)
+            .then_some(now_ms + self.options.linger_ms);
         state.sequence += 1;
         let sequence = state.sequence;
         let batch = filling.builder.finish(sequence);
@@ -423,12 +437,13 @@ impl Proposals {
     /// Milliseconds until something is to be done even if nothing happens; `None` while nothing waits.
     pub(crate) fn pause_ms(&self, sweep_ms: u64) -> Option<u64> {
         let state = self.state.lock();
-        if state.open.is_none() && state.full.is_empty() && state.flights.is_empty() {
+        let is_idle = state.open.is_none() && state.full.is_empty() && state.flights.is_empty();
+        if is_idle && state.lingering_until_ms.is_none() {
             return None;
         }
         let now_ms = self.clock.now_ms();
         let parked = state.flights.values().filter_map(|flight| flight.parked_until_ms);
-        let due = parked.chain(state.gathering_until_ms).min();
+        let due = parked.chain(state.gathering_until_ms).chain(state.lingering_until_ms).min();
         Some(due.map_or(sweep_ms, |due| due.saturating_sub(now_ms).clamp(1, sweep_ms)))
     }
 
@@ -491,7 +506,11 @@ impl Proposals {
 impl State {
     /// Commands that the open batch needs in order to be sent now.
     fn company(&self) -> usize {
-        if self.gathering_until_ms.is_some() && !self.flights.is_empty() { self.crowd / 2 } else { 1 }
+        match self.flights.is_empty() {
+            true if self.lingering_until_ms.is_some() => self.crowd,
+            false if self.gathering_until_ms.is_some() => self.crowd / 2,
+            _ => 1,
+        }
     }
 
     fn remove(&mut self, sequence: u64) -> Option<Flight> {

@@ -107,6 +107,30 @@ fn a_batch_that_never_returns_delays_the_next_one_only_briefly() {
 }
 
 #[test]
+fn a_large_crowd_is_waited_for_briefly_when_nothing_is_under_way() {
+    let fixture = fixture(ProposerOptions::default());
+    let propose = |count| (0..count).for_each(|_| drop(fixture.put("a")));
+    let answer = || fixture.apply(&fixture.proposals.take().expect("a batch is due").1, 2);
+    propose(20);
+    answer();
+    assert!(fixture.is_woken());
+    assert_eq!(fixture.proposals.pause_ms(50), Some(2), "the timer runs before anybody waits");
+    propose(19);
+    assert!(!fixture.is_woken() && fixture.proposals.take().is_none());
+    propose(1);
+    assert!(fixture.is_woken(), "everybody is back");
+    answer();
+    propose(1);
+    fixture.advance(1);
+    assert!(fixture.proposals.take().is_none());
+    fixture.advance(1);
+    answer();
+    fixture.advance(2);
+    assert!(fixture.proposals.take().is_none());
+    assert_eq!(fixture.proposals.pause_ms(50), None);
+}
+
+#[test]
 fn a_lone_client_never_waits_and_a_crowd_is_forgotten() {
     let (fixture, mut batch) = crowded();
     for _ in 0..8 {
