@@ -24,6 +24,7 @@ pub(crate) mod peers;
 mod ports;
 mod profile_proto;
 mod profiles;
+mod time_slice;
 mod tls;
 mod traces;
 mod work;

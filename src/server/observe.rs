@@ -23,6 +23,7 @@ use keelson_mvcc::types::{AlarmKind, Command, KeyRange, Outcome, Reply};
 use keelson_raftstore::consensus::ApplyObserver;
 use keelson_wal::writer::{Observer, SyncSample};
 
+use super::time_slice;
 use super::work::{Work, pairs};
 
 /// A log sync that takes longer gets a line in the log; etcd's figure.
@@ -32,6 +33,10 @@ const SLOW_SYNC: Duration = Duration::from_secs(1);
 pub(super) struct LogObserver(pub(super) Arc<EtcdMetrics>);
 
 impl Observer for LogObserver {
+    fn started(&mut self) {
+        time_slice::shorten(time_slice::LOG);
+    }
+
     fn synced(&mut self, sample: &SyncSample) {
         self.0.disk.wal_fsync.observe_duration(sample.duration);
         self.0.disk.wal_write.observe_duration(sample.write_duration);

@@ -28,7 +28,7 @@ use keelson_raftstore::net::grpc::{Dial, GrpcTransport, PeerGrpc, PeerIo};
 use keelson_raftstore::net::{PeerService, Transport};
 
 use super::peer_traffic::{CountedPeers, CountedTransport, PeerTraffic};
-use super::{StartError, health, observe, peers, profiles, tls};
+use super::{StartError, health, observe, peers, profiles, time_slice, tls};
 use crate::config::EffectiveConfig;
 use crate::config::url::Url;
 use crate::quorum::Monitor;
@@ -150,6 +150,9 @@ impl Serving {
         // As in etcd: addresses for HTTP of its own take it away from the others.
         let with_http = config.listen.client_http_urls.is_empty();
         let clients = Server::start_lean(std::mem::take(&mut self.ports.clients), options, move |runtime| {
+            if runtimes > 0 {
+                time_slice::shorten(time_slice::CLIENTS);
+            }
             let (state, replies) = app.with_lane();
             tokio::spawn(replies.run());
             let grpc = keelson_api::services::routes(state).expect("the descriptors in this binary decode");

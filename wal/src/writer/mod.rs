@@ -49,6 +49,8 @@ pub struct SyncSample {
 
 /// Where the driver reports to. Called on the writer's thread: be quick.
 pub trait Observer: Send + 'static {
+    /// The writer's own thread has begun; not called with a driver of your own.
+    fn started(&mut self) {}
     /// A sync returned successfully.
     fn synced(&mut self, _sample: &SyncSample) {}
     /// The room left has changed from enough to low, or back.

@@ -57,6 +57,7 @@ struct Threads<D: Disk> {
 
 impl<D: Disk> Threads<D> {
     fn run(mut self, idle_seal: Duration) {
+        self.writer.observer.started();
         loop {
             if !self.exchange_jobs() {
                 break;
