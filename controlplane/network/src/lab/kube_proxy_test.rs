@@ -36,8 +36,8 @@ struct Side {
 
 #[test]
 fn every_feature_of_a_service_has_the_answers_of_kube_proxy() {
-    let path = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default())
-        .join("recorded/kube-proxy.jsonl");
+    let folder = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
+    let path = folder.join("recorded/kube-proxy.jsonl");
     if std::env::var_os("KEELSON_TEST_RECORD").is_some() {
         let Some(mut side) = Side::new(Switch::Off) else { return };
         let mut command = Command::new(folder.join("record/kube_proxy.py"));
