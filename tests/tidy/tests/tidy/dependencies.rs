@@ -85,7 +85,7 @@ fn the_edge_knows_neither_raft_nor_kubernetes() {
     found.retain(|name| ["keelson", "openraft", "rocksdb"].iter().any(|prefix| name.starts_with(prefix)));
     assert_eq!(
         found,
-        ["keelson-metrics", "keelson-x509"].into(),
+        ["keelson-http2", "keelson-metrics", "keelson-x509"].into(),
         "pass what the edge needs in through its options"
     );
 }
