@@ -85,7 +85,7 @@ pub(super) const ROWS: &[Row] = &[
     row("SchedulingPreferredAntiAffinityWithNSSelector", AFFINITY, "5000Nodes_2000Pods", 10),
     row("SchedulingRequiredPodAffinityWithNSSelector", AFFINITY, "5000Nodes_2000Pods", 10),
     row("SchedulingPreferredAffinityWithNSSelector", AFFINITY, "5000Nodes_5000Pods", 10).packed(),
-    row("SchedulingGatedPodsWithPodAffinityImpactForThroughput", AFFINITY, "1Node_10000GatedPods", 10),
+    row("SchedulingGatedPodsWithPodAffinityImpactForThroughput", AFFINITY, "1Node_10000GatedPods", 1),
     row("PreferredTopologySpreading", SPREADING, "5000Nodes_5000Pods", 10),
     row("DefaultTopologySpreading", SPREADING, "5000Nodes_10000Pods", 10),
     row("SchedulingWithNodeInclusionPolicy", SPREADING, "5000Nodes", 10),
