@@ -101,15 +101,13 @@ impl Created {
     }
 }
 
-/// Whether containerd itself has given up a run because of a kill: it kills a process whose start loses its caller, refuses a
-/// start that meets the task of such an earlier one, and forgets an exit if it is killed while no agent listens.
+/// Whether containerd itself has given up a run because of a kill: it kills a process whose start loses its caller, and forgets an
+/// exit if it is killed while no agent listens.
 fn is_interrupted(end: &Value) -> bool {
     let message = text(&end["message"]);
     let has_lost_its_caller =
         message.starts_with("failed to start containerd task") && message.contains("context canceled");
-    let has_met_a_task =
-        message.starts_with("failed to create containerd task") && message.ends_with("already exists");
-    end["reason"] == "StartError" && (has_lost_its_caller || has_met_a_task) || end["reason"] == "Unknown"
+    end["reason"] == "StartError" && has_lost_its_caller || end["reason"] == "Unknown"
 }
 
 #[test]
