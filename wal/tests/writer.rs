@@ -70,6 +70,21 @@ fn append(from: u64, to: u64) -> Op {
 }
 
 #[test]
+fn an_operation_submitted_with_the_next_wakes_nobody_and_shares_its_group() {
+    let (disk, mut writer, handle) = task_driven(1, &Journal::default());
+    let woken = Arc::new(Flag(AtomicU64::new(0)));
+    assert!(writer.poll_work(&mut Context::from_waker(&woken.clone().into())).is_pending());
+    handle.submit_with_next(Op::Committed("mark".into()));
+    assert_eq!(woken.0.load(Ordering::Relaxed), 0);
+    handle.submit(append(1, 2), None);
+    assert_eq!(woken.0.load(Ordering::Relaxed), 1);
+    assert_eq!(writer.begin(), Begin::Written);
+    assert!(writer.finish());
+    let (_, recovered) = open(&disk.crash(Crash::LoseAll)).unwrap();
+    assert_eq!(recovered.committed.as_deref(), Some(&b"mark"[..]));
+}
+
+#[test]
 fn everything_queued_is_one_group_and_completes_in_order() {
     let journal = Journal::default();
     let (disk, mut writer, handle) = task_driven(1, &journal);

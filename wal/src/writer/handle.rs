@@ -49,9 +49,16 @@ impl WriterHandle {
     ///
     /// After the end of the log the completion is called at once, on this thread, with the error.
     pub fn submit(&self, op: Op, completion: Option<Completion>) {
-        if let Err((error, Some(completion))) = self.queue.push(op, completion) {
+        if let Err((error, Some(completion))) = self.queue.push(op, completion, true) {
             completion(Err(error));
         }
+    }
+
+    /// Queues an operation without waking the writer, for a caller that is about to `submit` another. Woken for the first alone,
+    /// the writer would take the core, go back to sleep, and have to be woken again.
+    pub fn submit_with_next(&self, op: Op) {
+        // The next submission reports the end of the log.
+        let _ = self.queue.push(op, None, false);
     }
 
     /// Waits until the queue has room (or the log has ended, which `submit` then reports).

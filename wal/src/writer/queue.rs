@@ -107,11 +107,12 @@ impl Queue {
         }
     }
 
-    /// Adds an operation; hands the completion back with the reason if that is not possible.
+    /// Adds an operation, and wakes the writer if `is_due`; hands the completion back with the reason if that is not possible.
     pub(super) fn push(
         &self,
         op: Op,
         completion: Option<Completion>,
+        is_due: bool,
     ) -> Result<(), (WalError, Option<Completion>)> {
         let bytes = op.encoded_bytes();
         let mut state = self.state();
@@ -124,9 +125,12 @@ impl Queue {
         }
         state.bytes += bytes;
         state.submitted += 1;
-        let notify = std::mem::take(&mut state.writer_waits);
         state.ops.push(op);
         state.completions.push(completion);
+        if !is_due {
+            return Ok(());
+        }
+        let notify = std::mem::take(&mut state.writer_waits);
         let waker = state.work_waker.take();
         drop(state);
         if notify {
