@@ -46,7 +46,7 @@ pub use import::{Import, ImportedPut, ImportedRow, RowError};
 pub use kv_proto::{KeyValueRef, encode_key_value, key_value_len};
 pub use level::FormatLevel;
 pub use state::DIGEST_STRIDE;
-pub use store::{Applied, FlushTicket, Flushed, Store, StoreOptions};
+pub use store::{Applied, FlushTicket, Flushed, Prepared, Store, StoreOptions};
 pub use term_index::{Indexer, Term};
 pub use types::*;
 pub use view::{RangeStream, ReadView, Reader, Selected, Selection, Sought};

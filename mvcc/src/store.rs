@@ -2,6 +2,7 @@
 //!
 //! # Invariants
 //! - The engine write of a group comes first, then the row cache and the index of terms, then the view, then the replies.
+//! - A prepared group has changed nothing until it is committed.
 //! - After an error nothing more is done (latched).
 
 use std::sync::{Arc, OnceLock};
@@ -61,6 +62,20 @@ pub struct Applied<E: KvEngine> {
     pub logins: Vec<Login>,
     /// The view after the group, already published.
     pub view: Arc<ReadView<E>>,
+}
+
+/// A group whose commands are evaluated, and that nobody can see yet; see [`Store::prepare`].
+pub struct Prepared<E: KvEngine> {
+    /// The applied position that it was evaluated on.
+    base: Option<LogPosition>,
+    result: GroupResult<E>,
+}
+
+impl<E: KvEngine> Prepared<E> {
+    /// The size of its engine write.
+    pub fn len_bytes(&self) -> usize {
+        self.result.batch.len_bytes()
+    }
 }
 
 /// A flush that can run on another thread; see [`Store::begin_flush`].
@@ -166,14 +181,48 @@ impl<E: KvEngine> Store<E> {
             let (replies, events, leases) = (Vec::new(), Vec::new(), Vec::new());
             return Ok(Applied { replies, events, leases, logins: Vec::new(), view: self.view.clone() });
         }
+        let prepared = self.prepare(group)?;
+        self.commit(prepared)
+    }
+
+    /// The first half of [`Store::apply`], for a group that is not empty. It writes and publishes nothing, so it may run while the
+    /// entries are on their way to the disk.
+    ///
+    /// # Errors
+    /// Final.
+    ///
+    /// # Panics
+    /// As [`Store::apply`].
+    pub fn prepare(&mut self, group: &[ApplyEntry]) -> Result<Prepared<E>, StoreError> {
+        self.check_usable()?;
         let mut work = Group::new(&self.engine, &self.view);
-        // Latched until the group is through: an error, or a panic caught above, leaves no half applied store.
+        // Latched until the group is through: after an error, or a panic caught above, no other may take its place.
         self.latched = true;
         for entry in group {
             work.apply(entry)?;
         }
-        let result = work.finish();
-        let applied = self.publish(result)?;
+        let prepared = Prepared { base: self.view.applied(), result: work.finish() };
+        self.latched = false;
+        Ok(prepared)
+    }
+
+    /// The second half: the engine write, and the view after it.
+    ///
+    /// # Errors
+    /// Final.
+    ///
+    /// # Panics
+    /// If anything was applied or installed since the group was prepared.
+    pub fn commit(&mut self, prepared: Prepared<E>) -> Result<Applied<E>, StoreError> {
+        self.check_usable()?;
+        // An error, or a panic caught above, leaves no half applied store.
+        self.latched = true;
+        assert_eq!(
+            prepared.base,
+            self.applied(),
+            "a group is committed on the state that it was prepared on"
+        );
+        let applied = self.publish(prepared.result)?;
         self.latched = false;
         Ok(applied)
     }
@@ -410,6 +459,32 @@ mod tests {
     use super::*;
     use crate::engine::memory::MemoryEngine;
     use crate::types::{Command, Put};
+
+    fn put_at(index: u64) -> [ApplyEntry; 1] {
+        let commands = vec![Command::Put(Put { key: "k".into(), ..Put::default() })];
+        [ApplyEntry::Commands { position: LogPosition { term: 1, leader: 1, index }, commands }]
+    }
+
+    #[test]
+    fn a_prepared_group_reaches_neither_readers_nor_the_engine_before_its_commit() {
+        let engine = MemoryEngine::default();
+        let open = || Store::open(engine.clone(), StoreOptions::default()).unwrap();
+        let mut store = open();
+        let seen = |reader: Reader<MemoryEngine>| reader.view().get(b"k").unwrap().map(|kv| kv.mod_revision);
+        let prepared = store.prepare(&put_at(0)).unwrap();
+        assert_eq!((seen(store.reader()), seen(open().reader())), (None, None));
+        store.commit(prepared).unwrap();
+        assert_eq!((seen(store.reader()), seen(open().reader())), (Some(2), Some(2)));
+    }
+
+    #[test]
+    #[should_panic(expected = "the state that it was prepared on")]
+    fn a_group_that_another_has_overtaken_is_not_committed() {
+        let mut store = Store::open(MemoryEngine::default(), StoreOptions::default()).unwrap();
+        let prepared = store.prepare(&put_at(0)).unwrap();
+        store.apply(&put_at(0)).unwrap();
+        drop(store.commit(prepared));
+    }
 
     #[test]
     fn rows_are_preloaded_as_far_as_a_replay_pays_for_them() {
