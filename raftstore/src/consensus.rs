@@ -130,7 +130,7 @@ pub trait CallHandler: Send + Sync + 'static {
     fn call(&self, from: MemberId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 }
 
-/// Follows the set of leases, and who logs in.
+/// Follows the set of leases, and who logs in. A group may be reported on the WAL's thread, which has no runtime.
 pub trait ApplyObserver: Send + Sync + 'static {
     /// Leases were granted or revoked, by whoever: called in the order of the log, once the view shows it and before
     /// the proposer has its reply. Not called for what a snapshot of another member brings, which no leader receives.

@@ -257,7 +257,7 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
                 .for_each(|(id, node)| self.links.learn(*id, node));
             if effective.voter_ids().eq([self.member()]) {
                 if effective.nodes().count() == 1 {
-                    self.log.begin_as_sole_voter();
+                    self.log.begin_as_sole_voter(self.member());
                 }
                 // Nobody else could lead, so there is nothing to wait for.
                 self.raft
@@ -326,6 +326,7 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
         let metrics = metrics.borrow_watched();
         let member = self.member();
         let leader = self.leader_of(&metrics);
+        let applied_next = self.applied.next();
         Status {
             member,
             term: metrics.current_term,
@@ -334,8 +335,9 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
             is_learner: self.facts.is_learner(member),
             removed: self.facts.removed.load(Ordering::Acquire),
             last_index: metrics.last_log_index.unwrap_or(0),
-            committed_index: self.log.committed_next().saturating_sub(1),
-            applied_index: self.applied.next().saturating_sub(1),
+            // After a crash the log's commit mark can be older than what the engine has.
+            committed_index: self.log.safely_committed_next().max(applied_next).saturating_sub(1),
+            applied_index: applied_next.saturating_sub(1),
             ready: self.facts.ready.load(Ordering::Acquire),
             disk_stalled: self.facts.disk_stalled.load(Ordering::Acquire),
         }

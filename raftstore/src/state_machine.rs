@@ -1,7 +1,7 @@
 //! openraft's state machine on the store: applies groups, flushes, gives and takes snapshots.
 //!
 //! # Invariants
-//! - A group is applied only when this member's own WAL is durable through its last index (openraft applies what is
+//! - A group takes effect only when this member's own WAL is durable through its last index (openraft applies what is
 //!   committed, and that may be by others' disks alone). So whatever a flush makes durable, the log has: asserted at
 //!   each flush. Without it a crash could leave an engine ahead of its log.
 //! - Apply is a function of state and entry. A batch that does not decode stops the member: the others would either
@@ -9,18 +9,19 @@
 //! - Everything ready is applied in one engine write, bounded by [`GroupOptions`].
 //!
 //! ```text
-//! WAL durable | engine write + view | hub.publish | lease observer | applied index | replies of the whole group
+//! commands evaluated | WAL durable | engine write + view | hub.publish | lease observer | applied index | replies
 //! ```
 
 use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use keelson_mvcc::{
-    ApplyEntry, CompactionJob, FlushTicket, Flushed, Installer, KvEngine, Store, StoreError,
+    ApplyEntry, CompactionJob, FlushTicket, Flushed, Installer, KvEngine, Prepared, Store, StoreError,
     codec as commands,
 };
 use keelson_watch::Hub;
@@ -38,6 +39,9 @@ use crate::log_store::Log;
 use crate::proposer::Proposals;
 use crate::snapshot::SnapshotData;
 use crate::types::{LogId, MemberId, Payload, SnapshotMeta, StoredMembership, Types, log_id, position};
+
+/// An engine write up to this size takes less than a sync, so the WAL's thread can make it.
+const SHORT_WRITE_BYTES: usize = 16 << 10;
 
 /// Bounds of one group, that is, of one engine write.
 #[derive(Clone, Debug)]
@@ -116,7 +120,8 @@ pub(crate) struct Surroundings {
 }
 
 pub struct StateMachine<RT, E: KvEngine> {
-    store: Store<E>,
+    /// Shared only with the [`Publication`] that `apply` waits for.
+    store: Arc<Mutex<Store<E>>>,
     row: MembershipRow,
     around: Arc<Surroundings>,
     /// Position and membership as of the last completed flush.
@@ -149,6 +154,7 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
         let next = store.applied().map_or(0, |applied| applied.index + 1);
         around.flush.flushed_next.store(next, Ordering::Release);
         around.flush.mark.store(store.view().compacted(), Ordering::Release);
+        let store = Arc::new(Mutex::new(store));
         StateMachine { store, row, around, flushed, flushing: None, runtime: PhantomData }
     }
 
@@ -165,18 +171,18 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
 
     /// Begins to receive a snapshot beside the present data.
     pub(crate) fn begin_install(&self) -> Result<Installer<E>, StoreError> {
-        self.store.begin_install()
+        self.store.lock().begin_install()
     }
 
     /// What drops compacted history from the present data.
     pub(crate) fn compaction_job(&self) -> CompactionJob<E> {
-        self.store.compaction_job()
+        self.store.lock().compaction_job()
     }
 
     /// Takes note of a flush that has completed.
     pub(crate) fn finish_flush(&mut self) -> Result<(), StoreError> {
         let Some(flushed) = self.around.flush.done.lock().take() else { return Ok(()) };
-        let durable = self.store.finish_flush(flushed)?;
+        let durable = self.store.lock().finish_flush(flushed)?;
         if let Some(meta) = self.flushing.take() {
             debug_assert!(durable.is_none() || durable.map(|durable| log_id(&durable)) == meta.last_log_id);
             self.note_flushed(meta);
@@ -189,7 +195,7 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
         self.finish_flush()?;
         let meta = self.meta();
         self.check_log_is_durable();
-        self.store.flush()?;
+        self.store.lock().flush()?;
         self.note_flushed(meta);
         Ok(())
     }
@@ -204,14 +210,14 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
 
     fn meta(&self) -> SnapshotMeta {
         SnapshotMeta {
-            last_log_id: self.store.applied().as_ref().map(log_id),
+            last_log_id: self.store.lock().applied().as_ref().map(log_id),
             last_membership: self.row.stored.clone(),
         }
     }
 
     /// The first invariant, at the moment it matters.
     fn check_log_is_durable(&self) {
-        let applied_next = self.store.applied().map_or(0, |applied| applied.index + 1);
+        let applied_next = self.store.lock().applied().map_or(0, |applied| applied.index + 1);
         let durable_next = self.around.log.durable().next();
         assert!(
             applied_next <= durable_next,
@@ -225,24 +231,65 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
         self.around.flush.unflushed_bytes.store(0, Ordering::Release);
         self.around.flush.unflushed_commands.store(0, Ordering::Release);
         // An error is met again by the ticket that is missing.
-        let ticket = self.finish_flush().and_then(|()| self.store.begin_flush()).ok();
+        let ticket = self.finish_flush().and_then(|()| self.store.lock().begin_flush()).ok();
         self.flushing = Some(meta.clone());
         Flusher { ticket, meta, around: self.around.clone(), runtime: PhantomData }
     }
 
     async fn apply_group(&mut self, group: Group<RT>) -> io::Result<()> {
-        let Group { entries, batches, memberships, responders, bytes } = group;
+        let Group { entries, batches, membership, responders, bytes } = group;
         let last = entries.last().expect("a group holds entries").position();
-        let around = self.around.clone();
-        around.log.durable().wait(last.index + 1).await;
         self.finish_flush().map_err(io::Error::other)?;
-
-        let mark_before = self.store.view().compacted();
         let began = RT::Instant::now();
-        let applied = debug_span!("mvcc.apply", index = last.index, entries = entries.len())
-            .in_scope(|| self.store.apply(&entries))
+        let prepared = debug_span!("mvcc.prepare", index = last.index, entries = entries.len())
+            .in_scope(|| self.store.lock().prepare(&entries))
             .map_err(io::Error::other)?;
         let took = RT::Instant::now().saturating_duration_since(began);
+        let is_short = prepared.len_bytes() <= SHORT_WRITE_BYTES && membership.is_none();
+        let publication = Publication { prepared, entries, batches, membership, bytes, took };
+        let (store, around) = (self.store.clone(), self.around.clone());
+        let publish = move || publication.run::<RT>(&store, &around);
+        // Freed here, and not between the replies and the thread that sends them.
+        let _spent = self.around.log.once_durable(last.index + 1, is_short, publish).await??;
+        for responder in responders {
+            responder.send(());
+        }
+        Ok(())
+    }
+}
+
+/// What is left to do for a group when its entries are durable.
+struct Publication<E: KvEngine> {
+    prepared: Prepared<E>,
+    entries: Vec<ApplyEntry>,
+    batches: Vec<(usize, BatchId)>,
+    membership: Option<MembershipRow>,
+    bytes: usize,
+    /// The time of the preparation.
+    took: Duration,
+}
+
+impl<E: KvEngine> Publication<E> {
+    /// Writes, publishes and replies; gives back what only needs to be freed.
+    fn run<RT: AsyncRuntime>(
+        self,
+        store: &Mutex<Store<E>>,
+        around: &Surroundings,
+    ) -> io::Result<impl Send + use<E, RT>> {
+        let Publication { prepared, entries, batches, membership, bytes, took } = self;
+        let last = entries.last().expect("a group holds entries").position();
+        assert!(
+            last.index < around.log.durable().next(),
+            "entry {} is published before it is durable",
+            last.index
+        );
+        let mut store = store.lock();
+        let before = store.view().clone();
+        let began = RT::Instant::now();
+        let applied = debug_span!("mvcc.apply", index = last.index, entries = entries.len())
+            .in_scope(|| store.commit(prepared))
+            .map_err(io::Error::other)?;
+        let took = took + RT::Instant::now().saturating_duration_since(began);
         around.flush.unflushed_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let commands: usize = applied.replies.iter().map(Vec::len).sum();
         around.flush.unflushed_commands.fetch_add(commands as u64, Ordering::Relaxed);
@@ -258,16 +305,16 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
                 observer.logged_in(&applied.logins);
             }
         }
-        if applied.view.compacted() != mark_before {
+        if applied.view.compacted() != before.compacted() {
             around.flush.mark.store(applied.view.compacted(), Ordering::Release);
             around.hub.compacted(applied.view.compacted());
         }
-        if let Some(row) = memberships {
-            self.around.addresses(&row);
+        if let Some(row) = membership {
+            around.addresses(&row);
             if row.stored.nodes().map(|(id, _)| *id).eq([around.member])
                 && let Some(at) = row.stored.log_id()
             {
-                around.log.set_sole_voter(*at);
+                around.log.set_sole_voter(around.member, *at);
             }
             around.facts.set_membership(row, around.member);
         }
@@ -280,10 +327,7 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
             position = at + 1;
             (id, replies)
         }));
-        for responder in responders {
-            responder.send(());
-        }
-        Ok(())
+        Ok((before, entries, applied.events))
     }
 }
 
@@ -304,20 +348,14 @@ struct Group<RT: AsyncRuntime> {
     /// Which entries are batches: position in `entries`, identity.
     batches: Vec<(usize, BatchId)>,
     /// The membership after the group, if it changes.
-    memberships: Option<MembershipRow>,
+    membership: Option<MembershipRow>,
     responders: Vec<openraft::storage::ApplyResponder<Types<RT>>>,
     bytes: usize,
 }
 
 impl<RT: AsyncRuntime> Group<RT> {
     fn new() -> Self {
-        Group {
-            entries: Vec::new(),
-            batches: Vec::new(),
-            memberships: None,
-            responders: Vec::new(),
-            bytes: 0,
-        }
+        Group { entries: Vec::new(), batches: Vec::new(), membership: None, responders: Vec::new(), bytes: 0 }
     }
 
     fn push(&mut self, row: &mut MembershipRow, log_id: LogId, payload: Payload) -> io::Result<()> {
@@ -334,7 +372,7 @@ impl<RT: AsyncRuntime> Group<RT> {
             }
             Payload::Membership(membership) => {
                 *row = row.next(log_id, membership);
-                self.memberships = Some(row.clone());
+                self.membership = Some(row.clone());
                 ApplyEntry::Membership { position, bytes: row.encode() }
             }
         };
@@ -356,7 +394,7 @@ impl<RT: AsyncRuntime, E: KvEngine> RaftStateMachine<Types<RT>> for StateMachine
     type SnapshotBuilder = Flusher<RT, E>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.store.applied().as_ref().map(log_id), self.row.stored.clone()))
+        Ok((self.store.lock().applied().as_ref().map(log_id), self.row.stored.clone()))
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
@@ -402,8 +440,8 @@ impl<RT: AsyncRuntime, E: KvEngine> RaftStateMachine<Types<RT>> for StateMachine
         let SnapshotData::Received(installer) = snapshot else {
             return Err(io::Error::other("only a received snapshot can be installed"));
         };
-        let view = self.store.finish_install(*installer).map_err(io::Error::other)?;
-        self.row = Self::membership_row(&self.store)?;
+        let view = self.store.lock().finish_install(*installer).map_err(io::Error::other)?;
+        self.row = Self::membership_row(&self.store.lock())?;
         let last = meta.last_log_id.expect("a snapshot ends somewhere");
         assert_eq!(view.applied().as_ref().map(log_id), Some(last), "the data ends where its head said");
         self.flushing = None;
@@ -440,7 +478,7 @@ impl<RT: AsyncRuntime, E: KvEngine> RaftStateMachine<Types<RT>> for StateMachine
         if meta.last_log_id.is_none() {
             return Ok(None);
         }
-        let export = SnapshotData::Export(Box::new(self.store.snapshot()));
+        let export = SnapshotData::Export(Box::new(self.store.lock().snapshot()));
         Ok(Some(Snapshot { meta, snapshot: export }))
     }
 }

@@ -34,7 +34,7 @@ use crate::proposer::{Proposals, ProposerOptions};
 use crate::state_machine::{
     Blocking, FlushState, GroupOptions, SharedApplyObserver, StateMachine, Surroundings,
 };
-use crate::types::Types;
+use crate::types::{Types, Vote};
 
 type RT = TokioRuntime;
 type C = Types<RT>;
@@ -249,13 +249,44 @@ fn a_sole_voter_is_one_until_a_membership_is_appended() {
         let mut store = LogStore::<RT>::new(log.clone());
         store.append([membership(0)], IOFlushed::noop()).await.expect("appends");
         assert!(!log.is_sole_voter(), "not applied");
-        log.set_sole_voter(id(1, 0));
+        log.set_sole_voter(1, id(1, 0));
         assert!(log.is_sole_voter());
         store.append([membership(1)], IOFlushed::noop()).await.expect("appends");
         assert!(!log.is_sole_voter(), "before anybody can have received it");
-        log.set_sole_voter(id(1, 0));
+        log.set_sole_voter(1, id(1, 0));
         assert!(!log.is_sole_voter(), "an older one was applied late");
-        log.set_sole_voter(id(1, 1));
+        log.set_sole_voter(1, id(1, 1));
         assert!(log.is_sole_voter());
+    });
+}
+
+/// A leader that has removed itself may still send entries, and commits them on the sole voter's word.
+#[test]
+fn only_the_own_append_of_a_sole_leader_to_an_idle_wal_is_reported_ahead_of_its_sync() {
+    use futures::FutureExt;
+    use openraft::storage::{IOFlushed, RaftLogStorage};
+    use openraft::type_config::TypeConfigExt;
+
+    run(async {
+        let log = sim_log();
+        let mut store = LogStore::<RT>::new(log.clone());
+        // The WAL's task runs only while this one waits.
+        let is_ahead = async |store: &mut LogStore<RT>, term| {
+            let log_id = openraft::LogId::new_term_index(term, log.next());
+            let (sender, flushed) = C::oneshot();
+            let entry = crate::types::Entry { log_id, payload: crate::types::Payload::Blank };
+            store.append([entry], IOFlushed::signal(sender)).await.expect("appends");
+            flushed.now_or_never().is_some()
+        };
+        store.save_vote(&Vote::new_committed(1, 1)).await.expect("votes");
+        assert!(!is_ahead(&mut store, 1).await, "there may be other members");
+        log.begin_as_sole_voter(1);
+        store.save_vote(&Vote::new_committed(2, 7)).await.expect("votes");
+        assert!(!is_ahead(&mut store, 2).await, "another member leads");
+        store.save_vote(&Vote::new_committed(3, 1)).await.expect("votes");
+        assert!(is_ahead(&mut store, 3).await);
+        assert!(!is_ahead(&mut store, 3).await, "the WAL is busy");
+        log.durable().wait(log.next()).await;
+        assert!(is_ahead(&mut store, 3).await);
     });
 }

@@ -1,6 +1,7 @@
 //! The same members under openraft's deterministic runtime: one seed is one run. Runs of random faults are `tests/sim`.
 
 mod common;
+mod sole;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -12,7 +12,7 @@
 use std::io;
 use std::time::Duration;
 
-/// The log's writer only hands blocks to the disk. The kernel takes no shorter slice.
+/// The log's writer hands blocks to the disk, and publishes a lone write. The kernel takes no shorter slice.
 pub(super) const LOG: Duration = Duration::from_micros(100);
 /// A thread of the client port comes after it, and before Raft's bookkeeping and RocksDB.
 pub(super) const CLIENTS: Duration = Duration::from_micros(300);

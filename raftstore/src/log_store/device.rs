@@ -19,6 +19,11 @@ pub trait LogDevice: Send + Sync + 'static {
     /// Queues an operation and returns at once; after the end of the WAL the completion is called here, with the error.
     fn submit(&self, op: Op, done: Option<Completion>);
 
+    /// Queues an operation that may wait for the next [`LogDevice::submit`].
+    fn submit_with_next(&self, op: Op) {
+        self.submit(op, None);
+    }
+
     /// Waits until the queue has room.
     fn admitted(&self) -> BoxFuture<'_, ()>;
 
@@ -48,6 +53,10 @@ impl<D: Disk> WalDevice<D> {
 impl<D: Disk> LogDevice for WalDevice<D> {
     fn submit(&self, op: Op, done: Option<Completion>) {
         self.writer.submit(op, done);
+    }
+
+    fn submit_with_next(&self, op: Op) {
+        self.writer.submit_with_next(op);
     }
 
     fn admitted(&self) -> BoxFuture<'_, ()> {

@@ -40,6 +40,10 @@ impl InFlight {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
     pub(super) fn oldest_ms(&self) -> Option<u64> {
         self.writes.front().map(|write| write.submitted_ms)
     }

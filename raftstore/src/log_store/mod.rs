@@ -1,11 +1,13 @@
 //! openraft's log on the WAL: the newest entries in memory, everything on disk, nothing waited for but votes.
 //!
-//! Submodules: [`tail`] (entries in memory), [`in_flight`] (what is not durable yet), [`sizes`] (bytes of the log by index),
-//! [`device`] (the port to the WAL and its two drivers).
+//! Submodules: [`tail`] (entries in memory), [`in_flight`] (what is not durable yet), [`ahead`] (a sole leader's early report),
+//! [`sizes`] (bytes of the log by index), [`device`] (the port to the WAL and its two drivers).
 //!
 //! # Invariants
 //! - One queue for entries, votes, cuts and purges, in the order openraft gives them.
 //! - `append` returns when the entries can be read; its callback comes when they are durable, in order of submission.
+//! - The one exception is an append of a sole leader to an idle WAL, whose callback comes at once. Until it is durable, it is not
+//!   applied, not replicated and not shown as committed.
 //! - `save_vote` returns when the vote is durable, and only then does a reader see it.
 //! - `truncate_after`, `purge` and `save_committed` never wait.
 //! - purged <= durable <= last; an entry leaves memory only when it is durable.
@@ -13,6 +15,7 @@
 //! Cost of an append of N entries: N pointer copies, one queue operation, one lock. Source: openraft's contract in
 //! `storage/v2/raft_log_storage.rs`, and its `docs/protocol/io_ordering.md` for votes and entries in one order.
 
+mod ahead;
 pub mod device;
 mod in_flight;
 mod open;
@@ -27,7 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures::Stream;
-use keelson_wal::{EntryRecord, Op};
+use keelson_wal::{EntryRecord, Op, WalError};
 use openraft::async_runtime::AsyncRuntime;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -37,7 +40,8 @@ use tokio::sync::oneshot;
 use crate::clock::Clock;
 use crate::codec;
 use crate::progress::Progress;
-use crate::types::{Entry, LogId, Payload, Types, Vote};
+use crate::types::{Entry, LogId, MemberId, Payload, Types, Vote};
+use ahead::{Ahead, Synced};
 use device::LogDevice;
 use in_flight::InFlight;
 use sizes::Sizes;
@@ -70,6 +74,8 @@ pub struct Log {
     state: Mutex<State>,
     durable: Progress,
     committed_next: AtomicU64,
+    /// The end of the last append that went [`ahead`] of its sync, as an index plus one.
+    ahead_next: AtomicU64,
     /// See [`Log::is_sole_voter`].
     sole_voter: AtomicBool,
     /// First index that was not in the log when it was opened, lowered where the log is cut: see `ready`.
@@ -88,6 +94,9 @@ struct State {
     committed_at_open: Option<LogId>,
     committed_unnoted: Option<LogId>,
     in_flight: InFlight,
+    ahead: Ahead,
+    /// This member, once it has been the sole voter.
+    sole: Option<MemberId>,
     sizes: Sizes,
     /// Index of the newest entry that may be a membership, plus one: the last one when the log was opened, until another
     /// is appended.
@@ -153,17 +162,19 @@ impl Log {
         self.sole_voter.load(Ordering::Acquire)
     }
 
-    /// The membership at `at` is committed and names no other member.
-    pub fn set_sole_voter(&self, at: LogId) {
+    /// The membership at `at` is committed and names only this `member`.
+    pub fn set_sole_voter(&self, member: MemberId, at: LogId) {
         // Under the lock, so that it does not overtake a membership that is being appended.
-        let state = self.state.lock();
+        let mut state = self.state.lock();
         if state.membership_next <= at.index + 1 {
+            state.sole = Some(member);
             self.sole_voter.store(true, Ordering::Release);
         }
     }
 
-    /// The last membership of the log, at start, names no other member; so its log alone commits.
-    pub fn begin_as_sole_voter(&self) {
+    /// The last membership of the log, at start, names only this `member`; so its log alone commits.
+    pub fn begin_as_sole_voter(&self, member: MemberId) {
+        self.state.lock().sole = Some(member);
         self.sole_voter.store(true, Ordering::Release);
     }
 
@@ -220,7 +231,7 @@ impl Log {
     ) {
         let _appending = tracing::debug_span!("log.append").entered();
         let mut records = Vec::new();
-        {
+        let (is_ahead, committed) = {
             let mut state = self.state.lock();
             for entry in entries {
                 let log_id = entry.log_id;
@@ -249,33 +260,51 @@ impl Log {
                 });
             }
             let next = state.next();
+            let is_alone = self.is_sole_voter() && state.leads() && state.in_flight.is_empty();
             state.in_flight.append(next, self.clock.now_ms());
+            let is_ahead = is_alone && state.ahead.begin();
+            if is_ahead {
+                self.ahead_next.store(next, Ordering::Release);
+            }
+            (is_ahead, state.committed_unnoted.take())
+        };
+        if let Some(committed) = committed {
+            self.device.submit_with_next(Op::Committed(codec::encode_log_id(&committed)));
         }
-        self.note_committed();
+        let (now, later) =
+            if is_ahead { (callback, IOFlushed::noop()) } else { (IOFlushed::noop(), callback) };
         let log = self.clone();
         self.device.submit(
             Op::Append(records),
             Some(Box::new(move |result| {
-                log.completed(result.is_ok());
-                callback.io_completed(result.map_err(io::Error::other));
+                log.completed(&result);
+                later.io_completed(result.map_err(io::Error::other));
             })),
         );
+        now.io_completed(Ok(()));
     }
 
     /// One operation of `in_flight` is through; on an error nothing is durable and nothing more will be.
-    fn completed(&self, ok: bool) {
-        let _completing = tracing::debug_span!("log.durable").entered();
+    fn completed(&self, result: &Result<(), WalError>) {
+        let completing = tracing::debug_span!("log.durable").entered();
         let mut state = self.state.lock();
         let durable_next = state.in_flight.complete();
-        if !ok {
-            return;
+        let sequel = state.ahead.confirm(result);
+        let synced = match result {
+            Ok(()) => {
+                if let Some(next) = durable_next {
+                    // Under the lock: a cut that follows must find this in place.
+                    self.durable.advance(next);
+                }
+                state.tail.shrink(self.durable.next(), self.options.tail_bytes_max);
+                if state.in_flight.is_empty() { Synced::Idle } else { Synced::Busy }
+            }
+            Err(error) => Synced::Failed(io::Error::other(error.clone())),
+        };
+        drop((state, completing));
+        if let Some(sequel) = sequel {
+            sequel(synced);
         }
-        if let Some(next) = durable_next {
-            // Under the lock: a cut that follows must find this in place.
-            self.durable.advance(next);
-        }
-        let durable_next = self.durable.next();
-        state.tail.shrink(durable_next, self.options.tail_bytes_max);
     }
 
     fn truncate(&self, after: Option<LogId>) {
@@ -294,6 +323,7 @@ impl Log {
             self.durable.reset(next);
         }
         self.recovered_next.fetch_min(next, Ordering::AcqRel);
+        self.ahead_next.fetch_min(next, Ordering::AcqRel);
         drop(state);
         self.device.submit(Op::Truncate { after: after.map(|log_id| log_id.index) }, None);
     }
@@ -360,6 +390,14 @@ impl State {
     fn next(&self) -> u64 {
         self.last.map_or(0, |last| last.index + 1)
     }
+
+    /// Whether the sole voter has made the last entry itself. A leader that has removed itself may still send some, and counts
+    /// on the answer.
+    fn leads(&self) -> bool {
+        let (Some(vote), Some(last)) = (self.vote, self.last) else { return false };
+        let is_own = self.sole == Some(vote.leader_id.voted_for);
+        is_own && vote.committed && vote.leader_id.term == last.leader_id.term
+    }
 }
 
 fn bounds(range: impl RangeBounds<u64>) -> (u64, u64) {
@@ -393,7 +431,10 @@ impl<RT: AsyncRuntime> RaftLogReader<Types<RT>> for LogStore<RT> {
     }
 
     /// Never entries behind a hole: whoever asks from a purged index on would take them for the ones that follow it.
+    ///
+    /// Replication reads here. A learner that has just been added would apply an append that is ahead, so it waits for the sync.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.log.durable.wait(self.log.ahead_next.load(Ordering::Acquire)).await;
         let entries = self.log.read(start, end, self.log.options.read_bytes_max).await?;
         let follows = entries.first().is_none_or(|first| first.log_id.index == start);
         Ok(if follows { entries } else { Vec::new() })
@@ -446,7 +487,7 @@ impl<RT: AsyncRuntime> RaftLogStorage<Types<RT>> for LogStore<RT> {
         self.log.device.submit(
             Op::Vote(codec::encode_vote(vote)),
             Some(Box::new(move |result| {
-                log.completed(result.is_ok());
+                log.completed(&result);
                 let _ = sender.send(result);
             })),
         );

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use keelson_wal::Recovered;
 use parking_lot::Mutex;
 
+use super::ahead::Ahead;
 use super::device::LogDevice;
 use super::in_flight::InFlight;
 use super::sizes::Sizes;
@@ -71,6 +72,7 @@ impl Log {
             clock,
             durable: Progress::starting_at(next),
             committed_next: AtomicU64::new(committed.map_or(0, |committed| committed.index + 1)),
+            ahead_next: AtomicU64::new(0),
             sole_voter: AtomicBool::new(false),
             recovered_next: AtomicU64::new(next),
             state: Mutex::new(State {
@@ -83,6 +85,8 @@ impl Log {
                 committed_at_open: committed,
                 committed_unnoted: None,
                 in_flight: InFlight::default(),
+                ahead: Ahead::default(),
+                sole: None,
                 membership_next: next,
                 sizes,
             }),
