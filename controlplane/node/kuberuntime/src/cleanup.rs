@@ -125,19 +125,27 @@ impl Manager {
 
     /// Removes a container with its log, the link to it, and its termination log.
     pub(crate) async fn remove_container(&self, id: &str) -> Result<(), Status> {
-        // The files go first: without the container nothing would name them.
-        if let Ok(Some(status)) = self.container_status(id).await {
-            let link = files::log_link(&self.options.container_logs_dir, &status);
-            let node = &self.options.node;
-            let (root, logs) = (node.root_dir.clone(), node.pod_logs_dir.clone());
-            if let Err(error) =
-                blocking(move || files::remove_container_files(&status, &link, &root, &logs)).await
-            {
-                tracing::warn!(id, %error, "cannot remove the log of a container");
-            }
+        // The files go first: without the container nothing would name them. The log of an aborted start is that of the run
+        // that took its place.
+        if let Ok(Some(status)) = self.container_status(id).await
+            && !status::is_aborted(&status)
+        {
+            self.remove_files(status).await;
         }
         found(self.cri.remove_container(v1::RemoveContainerRequest { container_id: id.to_owned() }).await)
             .map(drop)
+    }
+
+    /// Removes a container's log, the link to it, and its termination log.
+    pub(crate) async fn remove_files(&self, status: v1::ContainerStatus) {
+        let (id, link) = (status.id.clone(), files::log_link(&self.options.container_logs_dir, &status));
+        let node = &self.options.node;
+        let (root, logs) = (node.root_dir.clone(), node.pod_logs_dir.clone());
+        if let Err(error) =
+            blocking(move || files::remove_container_files(&status, &link, &root, &logs)).await
+        {
+            tracing::warn!(id, %error, "cannot remove the log of a container");
+        }
     }
 
     async fn remove(&self, garbage: &Garbage) -> Result<(), Status> {

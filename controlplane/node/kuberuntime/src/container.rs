@@ -3,7 +3,7 @@
 //! # Invariants
 //! - A container is created only if the runtime has none for this run. After a lost answer the same container is started again,
 //!   which the runtime refuses if it is starting or has started; so no run happens twice.
-//! - A timeout or a reserved name does not raise the restart count.
+//! - A timeout, a reserved name or an aborted start does not raise the restart count.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/kuberuntime/kuberuntime_container.go` (`startContainer`).
 
@@ -40,6 +40,8 @@ enum Round {
     Started(Box<v1::ContainerStatus>),
     /// The next round looks again; the error is reported if the rounds run out.
     Again(StartError, Status),
+    /// The runtime keeps the container of an aborted start, as containerd does while it has a task. The next round passes it by.
+    Kept(String, Status),
 }
 
 impl Job<'_> {
@@ -69,11 +71,16 @@ impl Job<'_> {
 impl Start<'_> {
     async fn run(&self) -> Result<Box<v1::ContainerStatus>, Halt> {
         let mut prepared = None;
+        let mut kept = Vec::new();
         let mut rounds = 0;
         loop {
-            let (reason, error) = match self.round(&mut prepared).await? {
+            let (reason, error) = match self.round(&mut prepared, &kept).await? {
                 Round::Started(status) => return Ok(status),
                 Round::Again(reason, error) => (reason, error),
+                Round::Kept(id, error) => {
+                    kept.push(id);
+                    (StartError::RunContainerError, error)
+                }
             };
             tracing::debug!(pod = self.job.pod.full_name(), container = self.name, %error, "repeating a start");
             if !is_away(&error) {
@@ -88,13 +95,15 @@ impl Start<'_> {
     }
 
     /// Continues with the container that exists for this run, or creates one.
-    async fn round(&self, prepared: &mut Option<Prepared>) -> Result<Round, Halt> {
+    async fn round(&self, prepared: &mut Option<Prepared>, kept: &[String]) -> Result<Round, Halt> {
         let Job { manager, pod, .. } = self.job;
         let mut runs = match self.job.wait(manager.containers(Some(&pod.uid))).await? {
             Ok(containers) => containers,
             Err(error) => return Ok(Round::Again(StartError::CreateContainerError, error)),
         };
         runs.retain(|container| container_name(container) == self.name);
+        let free = runs.first().map_or(0, |newest| name_attempt(newest).saturating_add(1));
+        runs.retain(|container| !kept.contains(&container.id));
         if let Some(earlier) = self.earlier(&runs) {
             return self.start(&earlier.id, true).await;
         }
@@ -114,7 +123,6 @@ impl Start<'_> {
             }
         };
         let count = self.attempt.max(next);
-        let free = runs.first().map_or(0, |newest| name_attempt(newest).saturating_add(1));
         let attempt = count.max(free).max(pod.state.lock().attempts_min.get(&self.at).copied().unwrap_or(0));
 
         let mut config = self.config(prepared, count).await?;
@@ -192,8 +200,16 @@ impl Start<'_> {
                 Err(self.failed(StartError::RunContainerError, error.message()))
             };
         }
+        if status::is_aborted(&status) {
+            let cause = Status::unknown(&status.message);
+            manager.remove_files(status).await;
+            return match manager.remove_container(id).await {
+                Err(error) if !is_unanswered(&error) => Ok(Round::Kept(id.to_owned(), error)),
+                removed => again(removed.err().unwrap_or(cause)),
+            };
+        }
         // The remains of an interrupted start can make the next one fail. A lasting cause shows again in a new container.
-        if status::is_aborted(&status) || is_earlier && must_start && status::has_never_run(&status) {
+        if is_earlier && must_start && status::has_never_run(&status) {
             return again(
                 manager.remove_container(id).await.err().unwrap_or_else(|| Status::unknown(status.message)),
             );

@@ -142,10 +142,12 @@ pub(crate) fn has_never_run(status: &v1::ContainerStatus) -> bool {
     is_start_error(status) && !status.message.starts_with("failed to start containerd task")
 }
 
-/// Whether a start was broken off, by a timeout or the end of the agent, before the program could begin. That is no run.
+/// Whether a start was broken off before the program could begin, by a timeout or the end of the agent, or has met the task
+/// that the end of containerd left half made. That is no run.
 pub(crate) fn is_aborted(status: &v1::ContainerStatus) -> bool {
     let causes = ["context canceled", "context deadline exceeded", "signal: killed"];
-    has_never_run(status) && causes.iter().any(|cause| status.message.contains(cause))
+    let has_met_a_task = status.message.ends_with(&format!("task {}: already exists", status.id));
+    has_never_run(status) && (has_met_a_task || causes.iter().any(|cause| status.message.contains(cause)))
 }
 
 /// A time of the runtime, which is in nanoseconds and 0 for none.

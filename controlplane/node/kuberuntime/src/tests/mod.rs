@@ -378,6 +378,31 @@ async fn a_start_that_was_broken_off_before_the_program_began_is_no_run() {
 }
 
 #[tokio::test]
+async fn a_start_that_meets_a_half_made_task_is_no_run_even_if_its_container_stays() {
+    let node = Node::new().await;
+    let pod = TestPod::new("a");
+    let aborted = node.run(&pod).await.id.hex();
+    let node = node.restarted().await;
+    {
+        let mut machine = node.machine();
+        let status = machine.container(&aborted).unwrap();
+        status.set_state(ContainerState::ContainerExited);
+        (status.started_at, status.exit_code, status.reason) = (0, 128, "StartError".into());
+        status.message = format!("failed to create containerd task: task {aborted}: already exists");
+    }
+    assert_eq!(node.runtime.list().await.unwrap()[0].containers, []);
+    node.inject("RemoveContainer a", Fault::Fail(Status::failed_precondition("cannot delete running task")));
+    node.begin(&pod, Action::WatchPodSandbox);
+    let run = node.start(&pod, 0).await;
+    assert_eq!((run.attempt, node.machine().containers.len()), (0, 2));
+
+    let log = node.machine().container(&run.id.hex()).unwrap().log_path.clone();
+    assert_eq!(log, node.machine().container(&aborted).unwrap().log_path);
+    node.runtime.manager.remove_container(&aborted).await.unwrap();
+    assert!(std::path::Path::new(&log).exists(), "the log of the run went with the aborted container");
+}
+
+#[tokio::test]
 async fn an_exit_code_that_the_runtime_has_lost_is_the_recorded_one() {
     let node = Node::new().await;
     let run = node.run(&TestPod::new("a")).await;
