@@ -249,7 +249,9 @@ impl<RT: AsyncRuntime, E: KvEngine> Core<RT, E> {
                 .for_each(|(id, node)| self.links.learn(*id, node));
             self.raft.initialize(nodes).await.map_err(|error| StartError::Raft(error.to_string()))?;
         } else {
-            let effective = self.raft.metrics().borrow_watched().membership_config.clone();
+            // Not from the metrics, which are empty until openraft's task has run.
+            let effective = self.raft.with_raft_state(|state| state.membership_state.effective().clone());
+            let effective = effective.await.map_err(|error| StartError::Raft(error.to_string()))?;
             // From the log as well, not only from what is applied: the leader may be one we have to vote for.
             effective
                 .nodes()

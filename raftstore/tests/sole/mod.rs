@@ -56,6 +56,21 @@ fn an_append_ahead_of_its_sync_is_not_answered_read_or_shown_as_committed() {
 }
 
 #[test]
+fn a_restarted_sole_member_elects_itself_without_a_tick_and_knows_that_it_is_alone() {
+    for seed in 1..=8 {
+        SimRuntime::with_seed(seed).block_on(async {
+            let mut cluster = sole().await;
+            cluster.stop(1).await;
+            cluster.machines[&1].sync_us.store(0, Ordering::Relaxed);
+            let node = cluster.start(1, Begin::Join).await.expect("starts");
+            SimRuntime::sleep(Duration::from_micros(10)).await;
+            assert!(node.status().is_leader, "seed {seed}");
+            assert!(node.read_index(TIMEOUT).now_or_never().is_some(), "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn a_new_learner_gets_no_append_that_is_ahead_of_its_sync() {
     SimRuntime::with_seed(1).block_on(async {
         let mut cluster = sole().await;
