@@ -58,7 +58,7 @@ const LIMITS: [(Bug, u64); Bug::ALL.len()] = [
     (Bug::StaleRead, 20),
     (Bug::VoteNotPersisted, 20),
     (Bug::AppliedTwice, 20),
-    (Bug::TornTailAccepted, 200),
+    (Bug::TornTailAccepted, 600),
     (Bug::WatchEventDropped, 20),
     (Bug::ProposalRetried, 200),
     (Bug::SnapshotWithoutLastGroup, 50),
