@@ -258,7 +258,7 @@ impl<RT: AsyncRuntime, E: KvEngine> StateMachine<RT, E> {
     }
 }
 
-/// What is left to do for a group when its entries are durable.
+/// The engine write, events and replies of a prepared group, which follow the sync of its entries.
 struct Publication<E: KvEngine> {
     prepared: Prepared<E>,
     entries: Vec<ApplyEntry>,
