@@ -44,6 +44,9 @@ pub enum Kind {
 /// The first seed that may change the voters. The seeds below it are those that are known to find the planted bugs.
 const VOTERS_FROM_SEED: u64 = 1000;
 
+/// The seeds of every 2,000 that begin with one member, which commits ahead of its sync until another is added.
+const SOLE_SEEDS: std::ops::Range<u64> = 800..1000;
+
 impl Kind {
     /// Those that any seed may have.
     pub const ALL: [Kind; 11] = [
@@ -91,6 +94,7 @@ impl Plan {
     pub fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let members = [3, 3, 3, 4, 5][random.below(5) as usize];
+        let members = if SOLE_SEEDS.contains(&(seed % 2000)) { 1 } else { members };
         let mut kinds: Vec<_> = Kind::ALL.into_iter().filter(|_| random.below(2) == 0).collect();
         // Restarts are what most promises are about.
         kinds.push(Kind::Crash);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 #[test]
 fn seeds_keep_every_promise() {
-    let seeds = seeds(0..800);
+    let seeds = seeds(0..1000);
     let traced = std::env::var_os("KEELSON_SIM_TRACE").is_some();
     let (runs, acknowledged, snapshots, watched) =
         (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
