@@ -3,11 +3,12 @@
 //! # Invariants
 //! - A peer that sends nothing for the keepalive interval is pinged, and dropped if it stays silent for the timeout.
 //! - The acknowledgement of a PING waits for twice [`PING_HOLD`] at most.
-//! - Traffic sets no timer: one that ends looks at what has happened since.
+//! - Dense traffic sets hardly any timer: one that ends looks at what has happened since.
+//! - Sparse traffic is not woken for a PING that a response has acknowledged, since its state is cold by then.
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -24,8 +25,8 @@ use crate::clock;
 
 /// Longer than a write takes under load, and far below the keepalive timeouts of clients.
 const PING_HOLD: Duration = Duration::from_millis(100);
-
-type Timer = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// Held PINGs that follow each other within this time share a timer.
+const DENSE: Duration = Duration::from_millis(10);
 
 /// Serves a connection to its end.
 pub(super) fn serve<S, B>(established: Established<'_, S>) -> Serving<'_>
@@ -47,6 +48,7 @@ where
         connection: Connection::new(io.without_share(), Session::new(service, settings)),
         silence: Silence::new(options.keepalive),
         hold: None,
+        held_at: clock::now(),
     });
     // A turn is bounded by the connection itself; the runtime's budget would end it in the middle of the streams.
     let serving = drive(timed, phase, supervisor, |timed| timed.connection.session().shut_down());
@@ -61,8 +63,17 @@ fn date() -> HeaderValue {
 struct Timed<S: Service<Request<RequestBody>>, B> {
     connection: Connection<EdgeIo, Annotated<S>, B>,
     silence: Option<Silence>,
-    /// The PING that was held when the timer began.
-    hold: Option<(u64, Timer)>,
+    hold: Option<Hold>,
+    /// When the last hold began.
+    held_at: Instant,
+}
+
+/// The wait of a PING's acknowledgement.
+struct Hold {
+    ping: u64,
+    timer: Timer,
+    /// The timer runs on after the acknowledgement, for the PINGs that follow.
+    is_shared: bool,
 }
 
 impl<S: Service<Request<RequestBody>>, B> Unpin for Timed<S, B> {}
@@ -75,7 +86,7 @@ where
     type Output = io::Result<()>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Timed { connection, silence, hold } = self.get_mut();
+        let Timed { connection, silence, hold, held_at } = self.get_mut();
         if let Poll::Ready(end) = connection.poll(context) {
             return Poll::Ready(end);
         }
@@ -87,18 +98,51 @@ where
         }
         loop {
             let held = connection.session().held_ping();
-            let Some((ping, timer)) = hold else {
+            hold.take_if(|hold| !hold.is_shared && held != Some(hold.ping));
+            let Some(Hold { ping, timer, .. }) = hold else {
                 let Some(ping) = held else { return Poll::Pending };
-                *hold = Some((ping, Box::pin(clock::sleep(PING_HOLD))));
+                let now = clock::now();
+                let is_shared = now.duration_since(std::mem::replace(held_at, now)) < DENSE;
+                *hold = Some(Hold { ping, timer: Timer::new(PING_HOLD), is_shared });
                 continue;
             };
-            std::task::ready!(timer.as_mut().poll(context));
+            std::task::ready!(timer.poll(context));
             if held == Some(*ping) {
                 connection.session().acknowledge_ping();
                 context.waker().wake_by_ref();
             }
             *hold = None;
         }
+    }
+}
+
+/// A sleep whose memory is not touched before it is due: a connection polls its timers with each request and each response.
+/// Only for a task without the runtime's budget, where the first poll always registers the sleep.
+struct Timer {
+    /// No later than the end of the sleep.
+    due: Instant,
+    /// The task that the sleep wakes.
+    waker: Option<Waker>,
+    sleep: Pin<Box<dyn Future<Output = ()> + Send>>,
+}
+
+impl Timer {
+    fn new(duration: Duration) -> Self {
+        let now = clock::now();
+        Timer {
+            due: now.checked_add(duration).unwrap_or(now),
+            waker: None,
+            sleep: Box::pin(clock::sleep(duration)),
+        }
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
+            self.waker = Some(context.waker().clone());
+        } else if clock::now() < self.due {
+            return Poll::Pending;
+        }
+        self.sleep.as_mut().poll(context)
     }
 }
 
@@ -119,7 +163,7 @@ impl Silence {
             reads: 0,
             since: clock::now(),
             is_pinged: false,
-            timer: Box::pin(clock::sleep(keepalive.interval)),
+            timer: Timer::new(keepalive.interval),
         })
     }
 
@@ -128,17 +172,17 @@ impl Silence {
         if std::mem::replace(&mut self.reads, reads) != reads {
             self.since = clock::now();
             if std::mem::take(&mut self.is_pinged) {
-                self.timer = Box::pin(clock::sleep(self.keepalive.interval));
+                self.timer = Timer::new(self.keepalive.interval);
             }
         }
         loop {
-            std::task::ready!(self.timer.as_mut().poll(context));
+            std::task::ready!(self.timer.poll(context));
             if self.is_pinged {
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "keepalive ping timed out")));
             }
             let left = self.keepalive.interval.saturating_sub(clock::now().duration_since(self.since));
             self.is_pinged = left.is_zero();
-            self.timer = Box::pin(clock::sleep(if self.is_pinged { self.keepalive.timeout } else { left }));
+            self.timer = Timer::new(if self.is_pinged { self.keepalive.timeout } else { left });
             if self.is_pinged {
                 return Poll::Ready(Ok(()));
             }

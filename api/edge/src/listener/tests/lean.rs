@@ -40,6 +40,21 @@ async fn a_held_acknowledgement_leaves_without_a_response_to_go_with() {
 }
 
 #[tokio::test]
+async fn the_last_of_many_held_acknowledgements_leaves_too() {
+    let (_server, mut socket) = connect(Keepalive::OFF).await;
+    // One timer for all of them, and one for each.
+    for (stream, pause_ms) in (1..).step_by(8).zip([0, 20]) {
+        for number in 0..4 {
+            crate::clock::sleep(Duration::from_millis(pause_ms)).await;
+            socket.write_all(&request(stream + 2 * u32::from(number))).await.unwrap();
+            assert_eq!(next(&mut socket, DATA).await.unwrap().1, b"nobody");
+            socket.write_all(&frame(PING, 0, 0, &[number; 8])).await.unwrap();
+        }
+        while next(&mut socket, PING).await.unwrap() != (1, vec![3; 8]) {}
+    }
+}
+
+#[tokio::test]
 async fn a_silent_peer_is_pinged_and_dropped_only_if_it_does_not_answer() {
     let short = Duration::from_millis(20);
     let (_server, mut socket) =
