@@ -19,6 +19,7 @@ pub(crate) mod identity;
 mod no_sync;
 mod node;
 mod observe;
+mod open_files;
 mod peer_traffic;
 pub(crate) mod peers;
 mod ports;
@@ -31,6 +32,7 @@ mod work;
 
 pub(crate) use folder_lock::{is_folder_in_use, is_in_use, wait_for_folder};
 pub(crate) use node::make_private;
+pub(crate) use open_files::raise_open_files_limit;
 pub(crate) use ports::in_use;
 
 use std::error::Error;

@@ -104,6 +104,7 @@ fn start(resolved: Resolved, joining: Option<&Joining>, fault: Fault) -> Result<
     for remark in remarks {
         tracing::warn!("{remark}");
     }
+    server::raise_open_files_limit();
     if let Err(error) = lifecycle::install() {
         tracing::error!(%error, "cannot handle signals");
         return Ok(ExitCode::FAILURE);

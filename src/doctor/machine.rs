@@ -16,14 +16,15 @@ const FILES_MIN: u64 = 1_024;
 
 pub(super) fn limits() -> Vec<Finding> {
     let check = "open files";
-    let limit = getrlimit(Resource::Nofile);
-    let seen = match limit.current {
-        Some(files) => format!("at most {files} for a process started here"),
+    // A member raises its soft limit to the hard one.
+    let limit = getrlimit(Resource::Nofile).maximum;
+    let seen = match limit {
+        Some(files) => format!("at most {files} for a member started here"),
         None => "no limit".to_owned(),
     };
     let help =
-        "raise it: LimitNOFILE=1048576 in the unit (`keelson install service` has it), ulimit -n in a shell";
-    vec![match limit.current {
+        "raise it: LimitNOFILE=1048576 in the unit (`keelson install service` has it), ulimit -Hn in a shell";
+    vec![match limit {
         Some(files) if files < FILES_MIN => Finding::failure(check, seen, help),
         Some(files) if files < FILES_GOOD => Finding::warning(check, seen, help),
         _ => Finding::ok(check, seen),

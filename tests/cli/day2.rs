@@ -163,6 +163,20 @@ fn no_secret_is_in_a_bundle() {
 }
 
 #[test]
+fn a_member_raises_its_limit_of_open_files() {
+    let program = Program::new();
+    let flags = nobody(program.folder().to_str().unwrap());
+    let shell = ["-c", r#"ulimit -Sn 200 && exec "$@""#, "sh", env!("CARGO_BIN_EXE_keelson"), "store"];
+    let arguments: Vec<&str> = shell.into_iter().chain(flags.iter().map(String::as_str)).collect();
+    let mut running = Running::begin_as("sh".as_ref(), program.folder(), program.folder(), &arguments);
+    running.wait_for("ready to serve client requests");
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", running.id())).unwrap();
+    let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).unwrap();
+    let files: Vec<_> = files.split_whitespace().collect();
+    assert_eq!(files[0], files[1], "the soft limit is the hard one");
+}
+
+#[test]
 fn the_unit_is_shown_written_and_sound() {
     let program = Program::new();
     let root = program.folder().join("root");
