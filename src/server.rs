@@ -22,6 +22,7 @@ mod observe;
 mod open_files;
 mod peer_traffic;
 pub(crate) mod peers;
+mod polling;
 mod ports;
 mod profile_proto;
 mod profiles;

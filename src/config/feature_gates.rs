@@ -21,6 +21,8 @@ enum Stage {
 /// Name, stage, default, and the reason why it has no effect here, if it has none. Those that etcd leaves off by default
 /// and this store has on guard data or what users count on, and cost next to nothing here.
 const KNOWN: &[(&str, Stage, bool, Option<&str>)] = &[
+    // Not one of etcd's: it spends CPU time on the latency of a lone writer.
+    ("BusyPoll", Stage::Beta, true, None),
     ("CompactHashCheck", Stage::Alpha, true, None),
     ("FastLeaseKeepAlive", Stage::Beta, true, Some("keep-alive never waits for the applied index here")),
     ("InitialCorruptCheck", Stage::Alpha, true, None),

@@ -7,7 +7,7 @@
 use std::io;
 use std::path::Path;
 
-use keelson_wal::disk::RealFile;
+use keelson_wal::disk::{Polls, RealFile};
 use keelson_wal::{Disk, DiskFile, RealDisk};
 
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +75,10 @@ impl DiskFile for OptionalSyncFile {
 
     fn sync_data(&self) -> io::Result<()> {
         if self.sync { DiskFile::sync_data(&self.file) } else { Ok(()) }
+    }
+
+    fn write_synced_at(&self, bytes: &[u8], offset: u64, polls: Polls<'_>) -> io::Result<()> {
+        if self.sync { self.file.write_synced_at(bytes, offset, polls) } else { self.write_at(bytes, offset) }
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -150,8 +150,11 @@ async fn start_here(
         tracing::warn!(?cut, "cut a torn tail off the log: writes that were never acknowledged");
     }
     let reader = wal.reader();
-    let writer_options =
-        WriterOptions { observer: Box::new(LogObserver(metrics)), ..WriterOptions::default() };
+    let writer_options = WriterOptions {
+        observer: Box::new(LogObserver(metrics)),
+        busy_poll: config.feature_gates.is_enabled("BusyPoll"),
+        ..WriterOptions::default()
+    };
     let writer = spawn_writer(wal, writer_options).map_err(|error| {
         StartError::new("start the log's threads", "check the limit of processes").caused_by(error)
     })?;

@@ -149,12 +149,17 @@ impl Serving {
         let (profiled, status) = (profiles.clone(), self.monitor.client_routes());
         // As in etcd: addresses for HTTP of its own take it away from the others.
         let with_http = config.listen.client_http_urls.is_empty();
+        let busy_poll = config.feature_gates.is_enabled("BusyPoll");
         let clients = Server::start_lean(std::mem::take(&mut self.ports.clients), options, move |runtime| {
             if runtimes > 0 {
                 time_slice::shorten(time_slice::CLIENTS);
             }
             let (state, replies) = app.with_lane();
-            tokio::spawn(replies.run());
+            if busy_poll {
+                tokio::spawn(super::polling::hand_out_replies(replies));
+            } else {
+                tokio::spawn(replies.run());
+            }
             let grpc = keelson_api::services::routes(state).expect("the descriptors in this binary decode");
             let layer = grpc_metrics.layer(runtime).log_slower_than(slow).trace(tracer.clone());
             let grpc = tower::Layer::layer(&layer, grpc);

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::block::Within;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Polls};
 use crate::error::WalError;
 use crate::header::{BODY_OFFSET, Header};
 use crate::options::Identity;
@@ -106,6 +106,13 @@ impl<F: DiskFile> Segment<F> {
 
     pub(crate) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), WalError> {
         self.file.write_at(bytes, offset).map_err(|error| WalError::io("write", &self.path, error))?;
+        self.bytes.fetch_max(offset + bytes.len() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(crate) fn write_synced(&self, bytes: &[u8], offset: u64, polls: Polls<'_>) -> Result<(), WalError> {
+        let written = self.file.write_synced_at(bytes, offset, polls);
+        written.map_err(|error| WalError::io("write and sync", &self.path, error))?;
         self.bytes.fetch_max(offset + bytes.len() as u64, Ordering::Relaxed);
         Ok(())
     }

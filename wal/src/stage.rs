@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use crate::block::{BLOCK_HEAD, BODY_BYTES_MAX, FLAG_OPENS, FLAG_SEAL, Place, sectors};
-use crate::disk::Disk;
+use crate::disk::{Disk, Polls};
 use crate::error::WalError;
 use crate::header::BODY_OFFSET;
 use crate::index::{Edit, Location, lock};
@@ -38,6 +38,8 @@ pub(crate) struct Staged {
     pub(crate) link: u32,
     pub(crate) bytes: u64,
     pub(crate) seal: bool,
+    /// The write included the sync.
+    pub(crate) is_synced: bool,
 }
 
 impl<D: Disk> Wal<D> {
@@ -70,8 +72,13 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Builds and writes the block of a group.
-    pub(crate) fn stage_block(&mut self, ops: &[Op], flags: u32) -> Result<Stage, WalError> {
+    /// Builds and writes the block of a group; with `polls`, syncs it too.
+    pub(crate) fn stage_block(
+        &mut self,
+        ops: &[Op],
+        flags: u32,
+        polls: Option<Polls<'_>>,
+    ) -> Result<Stage, WalError> {
         let mut meta = self.accepted.clone();
         let mut body_bytes = self.pending_bytes();
         for op in ops {
@@ -109,7 +116,11 @@ impl<D: Disk> Wal<D> {
         let flags = if state.is_some() { flags | FLAG_OPENS } else { flags };
         self.fill_buffer(ops, state.as_deref(), body_bytes);
         let built = self.lanes.buffer.finish(place, body_bytes, flags, self.active.within());
-        self.active.write(built.bytes, place.offset)?;
+        let is_synced = polls.is_some();
+        match polls {
+            Some(polls) => self.active.write_synced(built.bytes, place.offset, polls)?,
+            None => self.active.write(built.bytes, place.offset)?,
+        }
         let block_end = place.offset + built.block_bytes;
         self.lanes.staged = Some(Staged {
             meta,
@@ -117,6 +128,7 @@ impl<D: Disk> Wal<D> {
             link: built.link,
             bytes: built.bytes.len() as u64,
             seal: flags & FLAG_SEAL != 0,
+            is_synced,
         });
         Ok(Stage::Written)
     }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::block::{BlockBuffer, FLAG_SEAL};
-use crate::disk::Disk;
+use crate::disk::{Disk, Polls};
 use crate::error::{ReadError, WalError};
 use crate::header::BODY_OFFSET;
 use crate::index::{Edit, SharedIndex, lock};
@@ -155,13 +155,18 @@ impl<D: Disk> Wal<D> {
     /// # Errors
     /// As `write`.
     pub fn stage(&mut self, ops: &[Op]) -> Result<Stage, WalError> {
+        self.stage_polled(ops, None)
+    }
+
+    /// With `polls`, the sync is part of this half, and `commit` only takes note of it.
+    pub(crate) fn stage_polled(&mut self, ops: &[Op], polls: Option<Polls<'_>>) -> Result<Stage, WalError> {
         self.check_latch()?;
         assert!(self.lanes.staged.is_none(), "the previous group was staged and not committed");
         if !ops.iter().any(Op::needs_sync) {
             let noted = self.note(ops);
             return self.latch(noted).map(|()| Stage::Noted);
         }
-        let staged = self.stage_block(ops, 0);
+        let staged = self.stage_block(ops, 0, polls);
         match staged {
             // Nothing was touched; votes may still go through.
             Err(error @ WalError::NoSpace { .. }) => Err(error),
@@ -179,7 +184,7 @@ impl<D: Disk> Wal<D> {
     pub fn commit(&mut self) -> Result<Synced, WalError> {
         self.check_latch()?;
         let staged = self.lanes.staged.take().expect("commit follows a stage that wrote");
-        let synced = self.active.sync();
+        let synced = if staged.is_synced { Ok(()) } else { self.active.sync() };
         self.latch(synced)?;
         self.offset = staged.next_offset;
         self.link = staged.link;
@@ -214,7 +219,7 @@ impl<D: Disk> Wal<D> {
         if self.is_sealed() {
             return Ok(None);
         }
-        let staged = match self.stage_block(&[], FLAG_SEAL) {
+        let staged = match self.stage_block(&[], FLAG_SEAL, None) {
             Err(error @ WalError::NoSpace { .. }) => Err(error),
             other => self.latch(other),
         };

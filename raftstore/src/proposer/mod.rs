@@ -187,7 +187,6 @@ impl Proposals {
         let started_ms = self.clock.now_ms();
         let deadline_ms = started_ms.saturating_add(ms(timeout));
         let (reply, proposal) = oneshot::channel();
-        let waiter = Some(Waiter { reply, lane: lane.cloned(), started_ms, deadline_ms });
         let mut guard = self.state.lock();
         let state = &mut *guard;
         if state.stopped {
@@ -212,7 +211,7 @@ impl Proposals {
         });
         let before = open.builder.len_bytes();
         open.builder.push(bound, |out| codec::encode(command, out));
-        open.waiters.push(waiter);
+        open.waiters.push(Some(Waiter { reply, lane: lane.map(Lane::enter), started_ms, deadline_ms }));
         let after = open.builder.len_bytes();
         wake |= open.waiters.len() == company;
         // Reaching the target opens the window for a batch that was waiting for company.
@@ -233,9 +232,9 @@ impl Proposals {
     pub fn applied(&self, groups: impl IntoIterator<Item = (BatchId, Vec<Reply>)>) {
         let mut direct = Delivery::new();
         let mut lanes: Vec<(Lane, Delivery)> = Vec::new();
-        let mut more = false;
-        {
+        let (more, is_alone) = {
             let mut state = self.state.lock();
+            let is_alone = state.commands == 1;
             for (id, replies) in groups {
                 if id.proposer != self.member || id.incarnation != self.incarnation {
                     continue;
@@ -247,9 +246,9 @@ impl Proposals {
                     push(&mut direct, &mut lanes, waiter, Ok(reply));
                 }
             }
-            more |= state.open.is_some() || !state.full.is_empty();
-        }
-        deliver(direct, lanes);
+            (state.open.is_some() || !state.full.is_empty(), is_alone)
+        };
+        deliver(direct, lanes, is_alone);
         if more {
             self.wake.notify_one();
         }
@@ -499,7 +498,7 @@ impl Proposals {
             self.failed.fetch_add(1, Ordering::Relaxed);
             push(&mut direct, &mut lanes, waiter, Err(error));
         }
-        deliver(direct, lanes);
+        deliver(direct, lanes, false);
     }
 }
 
@@ -549,9 +548,9 @@ fn push(
     }
 }
 
-fn deliver(direct: Delivery, lanes: Vec<(Lane, Delivery)>) {
+fn deliver(direct: Delivery, lanes: Vec<(Lane, Delivery)>, is_alone: bool) {
     for (lane, delivery) in lanes {
-        lane.deliver(delivery);
+        lane.deliver(delivery, is_alone);
     }
     hand_out(direct);
 }

@@ -267,6 +267,26 @@ fn a_lane_gets_the_replies_of_a_group_in_one_piece() {
     assert!(waiting.into_iter().all(|waiting| waiting.now_or_never().is_some()));
 }
 
+#[test]
+fn the_end_of_a_lane_knows_who_waits_and_whether_a_reply_was_alone() {
+    let fixture = fixture(ProposerOptions::default());
+    let (lane, mut end) = Lane::new();
+    let put = Command::Put(Put { key: Bytes::from_static(b"k"), ..Put::default() });
+    let propose = |lag| drop(fixture.proposals.propose(&put, Duration::from_secs(5), Some(&lane), lag));
+    let take = || fixture.proposals.take().expect("a batch is due").1;
+    propose(u64::MAX);
+    assert!(!end.is_awaited(), "a refusal does not go through the lane");
+    for is_alone in [true, false] {
+        propose(0);
+        let batch = take();
+        let _elsewhere = (!is_alone).then(|| fixture.put("b"));
+        fixture.apply(&batch, 2);
+        assert!(end.is_awaited());
+        assert_eq!(end.hand_out_next().now_or_never(), Some(Some(is_alone)));
+        assert!(!end.is_awaited());
+    }
+}
+
 /// Found by the simulation: a member that forwarded a put and then got a snapshot instead of the entry waited for its
 /// reply until the deadline.
 #[test]

@@ -115,7 +115,7 @@ pub(super) const GROUP: Group = Group {
             "feature-gates",
             Kind::Text,
             "",
-            "Comma separated Name=true|false pairs. Known: AllAlpha, AllBeta, CompactHashCheck, FastLeaseKeepAlive, \
+            "Comma separated Name=true|false pairs. Known: AllAlpha, AllBeta, BusyPoll, CompactHashCheck, FastLeaseKeepAlive, \
              InitialCorruptCheck, LeaseCheckpoint, LeaseCheckpointPersist, NoSpaceAutoDisarm, PriorityRequest, SetMemberLocalAddr, \
              StopGRPCServiceOnDefrag, TxnModeWriteWithSharedBuffer.",
         ),

@@ -17,11 +17,12 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use keelson_poll::aio;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::aligned::{ALIGN, Aligned};
-use super::{DiskFile, PAGE_BYTES};
+use super::{DiskFile, PAGE_BYTES, Polls};
 
 /// An open file of the real disk.
 #[derive(Debug)]
@@ -29,6 +30,8 @@ pub struct RealFile {
     cached: File,
     /// The same file, opened for access past the page cache.
     direct: Option<File>,
+    /// Once more, for writes that are durable when they end. A flag of the request would do, but some sandboxes ignore it.
+    synced: Option<File>,
     /// The file system took the flag but refuses the access.
     refused: AtomicBool,
 }
@@ -37,15 +40,15 @@ impl RealFile {
     /// Opens `path` with `options`, which say how the file comes into being.
     pub(super) fn open(path: &Path, options: &OpenOptions) -> io::Result<RealFile> {
         let cached = options.open(path)?;
-        let flags = OFlags::DIRECT.bits() as i32;
         // Whatever the reason, the file is open already: without direct access it is slower, not wrong.
-        let direct = OpenOptions::new().read(true).write(true).custom_flags(flags).open(path).ok();
-        Ok(RealFile { cached, direct, refused: AtomicBool::new(false) })
+        let again = |flags| OpenOptions::new().read(true).write(true).custom_flags(flags).open(path).ok();
+        let (direct, synced) = (again(OFlags::DIRECT.bits() as i32), again(aio::OPEN_FLAGS));
+        Ok(RealFile { cached, direct, synced, refused: AtomicBool::new(false) })
     }
 
     /// The same file, always through the page cache: faster where nothing waits for the disk.
     pub fn cached(mut self) -> RealFile {
-        self.direct = None;
+        (self.direct, self.synced) = (None, None);
         self
     }
 
@@ -107,6 +110,20 @@ impl DiskFile for RealFile {
         self.cached.sync_data()
     }
 
+    fn write_synced_at(&self, bytes: &[u8], offset: u64, polls: Polls<'_>) -> io::Result<()> {
+        let is_direct = self.direct(offset, bytes.len()).is_some() && bytes.as_ptr().align_offset(ALIGN) == 0;
+        if let Some(file) = self.synced.as_ref().filter(|_| is_direct)
+            && let Some(written) = aio::write_at(file, bytes, offset, polls)
+            && let Some(written) = self.accepted(written)
+            && written? == bytes.len()
+        {
+            return Ok(());
+        }
+        // The request was refused, or the write was short. Neither is an error, and all bytes are written again.
+        self.write_at(bytes, offset)?;
+        self.sync_data()
+    }
+
     fn len(&self) -> io::Result<u64> {
         Ok(self.cached.metadata()?.len())
     }
@@ -128,4 +145,29 @@ fn read_full(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         }
     }
     Ok(done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No test can cut the power of the real disk, so this one looks at what the kernel was asked for.
+    #[test]
+    fn a_polled_write_goes_through_a_descriptor_that_syncs() {
+        const O_DSYNC: u32 = 0o10000;
+        let named = tempfile::NamedTempFile::new().unwrap();
+        let mut file = RealFile::open(named.path(), OpenOptions::new().read(true).write(true)).unwrap();
+        // A file system without direct access is never polled.
+        let Some(synced) = &file.synced else { return };
+        assert_eq!(rustix::fs::fcntl_getfl(synced).unwrap().bits() & OFlags::SYNC.bits(), O_DSYNC);
+        // The other descriptors cannot write any more.
+        file.cached = File::open(named.path()).unwrap();
+        file.direct = File::open(named.path()).ok();
+        let mut is_polled = false;
+        let written = file.write_synced_at(&Aligned::zeroed(4096), 0, &mut || {
+            is_polled = true;
+            true
+        });
+        assert_eq!((written.is_ok(), file.len().unwrap() == 4096), (is_polled, is_polled));
+    }
 }

@@ -17,6 +17,9 @@ pub use sim::{Crash, Fault, OpInfo, OpKind, SimDisk, SimFile, SimLock};
 /// What the kernel caches and writes of a file at once.
 pub(crate) const PAGE_BYTES: u64 = 4096;
 
+/// Asked again and again during a wait: whether to look once more, rather than sleep until the end.
+pub type Polls<'a> = &'a mut dyn FnMut() -> bool;
+
 /// A file system as the log sees it. Cloning gives another handle to the same disk.
 ///
 /// # To ensure correctness
@@ -63,6 +66,12 @@ pub trait DiskFile: Send + Sync + 'static {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Makes the content durable.
     fn sync_data(&self) -> io::Result<()>;
+    /// `write_at` and `sync_data` in one, for a file whose earlier writes are all synced. It may keep the processor while
+    /// `polls` says so.
+    fn write_synced_at(&self, bytes: &[u8], offset: u64, _polls: Polls<'_>) -> io::Result<()> {
+        self.write_at(bytes, offset)?;
+        self.sync_data()
+    }
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// A write that ends at a multiple of this never makes the system read what follows it: a page where writes go
@@ -123,11 +132,22 @@ mod conformance {
         assert_eq!(whole[1024..1536], sectors[512..1024]);
         assert_eq!(file.len().unwrap(), 5632);
 
+        // Aligned or not, polled or slept for, within the file or past its end.
+        let mut aligned = aligned::Aligned::zeroed(1024);
+        for (fill, offset, count, polls) in [(3, 512, 1024, true), (4, 700, 5, true), (5, 5120, 1024, false)]
+        {
+            aligned.fill(fill);
+            file.sync_data().unwrap();
+            file.write_synced_at(&aligned[..count], offset, &mut || polls).unwrap();
+            assert_eq!(file.read_at(&mut whole[..count], offset).unwrap(), count);
+            assert_eq!(whole[..count], aligned[..count]);
+        }
+
         let two = dir.join("two");
         disk.rename(&one, &two).unwrap();
         disk.sync_dir(&dir).unwrap();
         assert_eq!(disk.list(&dir).unwrap(), ["two"]);
-        assert_eq!(disk.open(&two).unwrap().len().unwrap(), 5632);
+        assert_eq!(disk.open(&two).unwrap().len().unwrap(), 6144);
         disk.create(&one).unwrap();
         assert_eq!(disk.list(&dir).unwrap(), ["one", "two"]);
         disk.remove(&two).unwrap();

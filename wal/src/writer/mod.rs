@@ -9,6 +9,7 @@
 
 mod fatal;
 mod handle;
+mod polling;
 mod queue;
 mod thread;
 
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, Polls};
 use crate::error::WalError;
 use crate::prepare::{PrepareDone, PrepareJob};
 use crate::record::Op;
@@ -26,6 +27,7 @@ pub use fatal::abort_process;
 pub use handle::{Progress, WriterHandle};
 pub use thread::spawn_writer;
 
+use polling::Polling;
 use queue::{Queue, Wait};
 
 /// Told once when an operation has taken effect (appends and votes: is durable), or why it never will.
@@ -37,9 +39,9 @@ pub type OnFatal = Box<dyn FnOnce(&WalError) + Send>;
 /// One sync of the log, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncSample {
-    /// Duration of the sync alone.
+    /// Duration of the sync alone; of write and sync where they were one request.
     pub duration: Duration,
-    /// Duration of the write before it.
+    /// Duration of the write before it; zero where they were one request.
     pub write_duration: Duration,
     /// Bytes written for it.
     pub bytes: u64,
@@ -74,8 +76,10 @@ pub struct WriterOptions {
     pub on_fatal: OnFatal,
     /// Metrics.
     pub observer: Box<dyn Observer>,
-    /// Monotonic time since any fixed moment; measures syncs, decides nothing.
+    /// Monotonic time since any fixed moment; measures syncs and bounds polls.
     pub clock: Box<dyn Fn() -> Duration + Send>,
+    /// Whether the writer polls the disk for the writes of a lone client, which saves two wake-ups each.
+    pub busy_poll: bool,
 }
 
 impl Default for WriterOptions {
@@ -86,6 +90,7 @@ impl Default for WriterOptions {
             on_fatal: Box::new(abort_process),
             observer: Box::new(NoObserver),
             clock: thread::monotonic_clock(),
+            busy_poll: false,
         }
     }
 }
@@ -119,6 +124,9 @@ pub struct Writer<D: Disk> {
     low: bool,
     /// How long the write took whose sync is next.
     write_duration: Duration,
+    /// That write was polled, and included the sync.
+    is_polled: bool,
+    polling: Option<Polling>,
     /// Last, so that it is dropped after the log has given its directory free.
     _stopped: Stopped,
 }
@@ -145,6 +153,8 @@ pub fn writer<D: Disk>(wal: Wal<D>, options: WriterOptions) -> (Writer<D>, Write
         clock: options.clock,
         low: false,
         write_duration: Duration::ZERO,
+        is_polled: false,
+        polling: options.busy_poll.then(Polling::default),
         _stopped: Stopped(queue.clone()),
     };
     (writer, WriterHandle::new(queue))
@@ -170,7 +180,13 @@ impl<D: Disk> Writer<D> {
             return if self.queue.is_closed() { Begin::Closed } else { Begin::Idle };
         }
         let start = (self.clock)();
-        match self.wal.stage(&self.ops) {
+        self.is_polled = self.polling.as_mut().is_some_and(|polling| polling.is_due(&self.ops, start));
+        let mut polls = || {
+            // The thread that has submitted the group may have work to do on this core.
+            std::thread::yield_now();
+            (self.clock)().saturating_sub(start) < polling::LIMIT
+        };
+        match self.wal.stage_polled(&self.ops, self.is_polled.then_some(&mut polls as Polls<'_>)) {
             Ok(Stage::Written) => {
                 self.write_duration = (self.clock)().saturating_sub(start);
                 Begin::Written
@@ -189,9 +205,16 @@ impl<D: Disk> Writer<D> {
         let start = (self.clock)();
         match self.wal.commit() {
             Ok(synced) => {
-                let duration = (self.clock)().saturating_sub(start);
+                let end = (self.clock)();
+                let (write_duration, duration) = if self.is_polled {
+                    (Duration::ZERO, self.write_duration)
+                } else {
+                    (self.write_duration, end.saturating_sub(start))
+                };
+                if let Some(polling) = &mut self.polling {
+                    polling.synced(end, self.is_polled.then_some(duration), self.queue.is_empty());
+                }
                 let operations = self.ops.len();
-                let write_duration = self.write_duration;
                 let sample = SyncSample { duration, write_duration, bytes: synced.bytes, operations };
                 self.observer.synced(&sample);
                 self.complete();

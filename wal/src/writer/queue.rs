@@ -197,6 +197,10 @@ impl Queue {
         (std::mem::take(&mut state.ops), std::mem::take(&mut state.completions))
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.state().ops.is_empty()
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.state().closed
     }

@@ -144,9 +144,9 @@ impl Drop for AbortOnPanic {
     }
 }
 
-/// The real clock, for measuring syncs.
+/// The real clock, for measuring syncs and bounding polls.
 pub(super) fn monotonic_clock() -> Box<dyn Fn() -> Duration + Send> {
-    #[allow(clippy::disallowed_methods, reason = "the default of an injected port; it decides nothing")]
+    #[allow(clippy::disallowed_methods, reason = "the default of an injected port")]
     let start = std::time::Instant::now();
     Box::new(move || start.elapsed())
 }
