@@ -18,7 +18,7 @@ ensure_toolchain
 if [ -z "$KEELSON_BIN" ]; then ensure_built_rocksdb; else ensure_rocksdb; fi
 use_shared_target
 if [ -z "$KEELSON_BIN" ]; then
-  cargo build --release --bin keelson
+  KEELSON_GIT_SHA=$(git_commit) cargo build --release --bin keelson
   KEELSON_BIN=$(target_dir)/release/keelson
 fi
 KEELSON_GIT_SHA=$(git_commit)
