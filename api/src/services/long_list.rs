@@ -3,7 +3,7 @@
 //! The length of a gRPC message stands in front of it, so the answer to a Range is known to its last byte before the
 //! first one is sent. A list that fills more than one piece is therefore walked twice over the same view: once to
 //! measure it, once to encode it piece by piece as the connection takes it. Walking costs less than holding: a list of
-//! 375 MB used to need 739 MB, most of whose time went into fresh pages.
+//! 375 MB would need 739 MB, and most of its time for fresh pages.
 //!
 //! # Invariants
 //! - Both walks see the same rows, because a view is immutable at its own revision.
@@ -28,7 +28,7 @@ use crate::backend::View;
 use crate::errors;
 use crate::state::{AppState, Size};
 
-/// A piece ends with the row that reaches this size. Smaller ones cost a change of threads more often.
+/// The rows of a piece at most, unless it has only one. Smaller pieces cost a change of threads more often.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// A list, measured.
@@ -104,9 +104,9 @@ impl Walk {
         }
         self.rows += 1;
         let bytes = row.encoded_len();
-        self.bytes += 1 + encoded_len_varint(bytes as u64) + bytes;
+        self.bytes += field_bytes(bytes);
         if self.next.is_none() {
-            if self.piece.len() < PIECE_BYTES {
+            if fits(&self.piece, bytes) {
                 put_row(row, bytes, &mut self.piece);
             } else {
                 self.next = Some(row.key.to_vec());
@@ -114,6 +114,16 @@ impl Walk {
         }
         ControlFlow::Continue(())
     }
+}
+
+/// The size of a row with its tag and length.
+fn field_bytes(row_bytes: usize) -> usize {
+    1 + encoded_len_varint(row_bytes as u64) + row_bytes
+}
+
+/// Whether a row goes into `piece`. One beyond its size would have the whole piece copied into twice the memory.
+fn fits(piece: &[u8], row_bytes: usize) -> bool {
+    piece.is_empty() || piece.len() + field_bytes(row_bytes) <= PIECE_BYTES
 }
 
 /// The body of a long answer.
@@ -140,13 +150,13 @@ impl pieces::Rest for Rest {
             if left == 0 {
                 return ControlFlow::Break(());
             }
-            if piece.len() >= PIECE_BYTES {
+            let bytes = row.encoded_len();
+            if !fits(&piece, bytes) {
                 next = Some(row.key.to_vec());
                 return ControlFlow::Break(());
             }
-            let before = piece.len();
-            put_row(row, row.encoded_len(), &mut piece);
-            left -= piece.len() - before;
+            put_row(row, bytes, &mut piece);
+            left -= field_bytes(bytes);
             ControlFlow::Continue(())
         };
         self.view.visit(&self.range, self.keys_only, visit).map_err(errors::from_read)?;

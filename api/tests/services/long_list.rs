@@ -44,6 +44,21 @@ async fn a_long_list_is_the_sum_of_its_pages() {
 }
 
 #[tokio::test]
+async fn rows_larger_than_a_piece_arrive_wherever_they_stand() {
+    const LARGE: usize = 1_200_000;
+    let member = Member::alone().await;
+    let sizes = [LARGE, 1, LARGE, LARGE, 0, 600_000, 600_000, LARGE];
+    let values: Vec<_> = (0..).zip(sizes).map(|(number, bytes)| vec![number; bytes]).collect();
+    for (number, value) in values.iter().enumerate() {
+        let (key, value) = (format!("k{number}").into(), value.clone().into());
+        member.kv().put(pb::PutRequest { key, value, ..Default::default() }).await.unwrap();
+    }
+    let whole = list(&member, range("k", "l")).await;
+    assert_eq!(whole.kvs.iter().map(|kv| kv.value.len()).collect::<Vec<_>>(), sizes);
+    assert!(whole.kvs.iter().zip(&values).all(|(kv, value)| kv.value == *value));
+}
+
+#[tokio::test]
 async fn a_limit_ends_a_long_list_and_counts_all_of_it() {
     let member = Member::alone().await;
     fill(&member).await;
