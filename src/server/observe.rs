@@ -41,6 +41,7 @@ impl Observer for LogObserver {
         self.0.disk.wal_fsync.observe_duration(sample.duration);
         self.0.disk.wal_write.observe_duration(sample.write_duration);
         self.0.disk.wal_write_bytes.add(sample.bytes as f64);
+        self.0.disk.wal_polled_syncs.add(u64::from(sample.is_polled));
         if sample.duration > SLOW_SYNC {
             tracing::warn!(
                 took = ?sample.duration,
@@ -252,5 +253,23 @@ pub(super) async fn count_leader_changes(metrics: Arc<EtcdMetrics>, state: AppSt
             last = leader;
         }
         changed.await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keelson_api::edge::metrics::Registry;
+
+    use super::*;
+
+    #[test]
+    fn only_polled_syncs_count_as_polled() {
+        let registry = Registry::default();
+        let mut observer = LogObserver(EtcdMetrics::new(&registry));
+        for is_polled in [true, false, true] {
+            let (duration, write_duration) = (Duration::from_micros(200), Duration::ZERO);
+            observer.synced(&SyncSample { duration, write_duration, bytes: 512, operations: 1, is_polled });
+        }
+        assert!(registry.text().lines().any(|line| line == "keelson_wal_polled_syncs_total 2"));
     }
 }

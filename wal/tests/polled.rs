@@ -75,6 +75,7 @@ fn a_polled_group_is_one_write_and_one_sync_whose_time_counts_as_the_syncs() {
         (1..=2).for_each(|index| append(&mut log, index).unwrap());
         let last = samples.try_iter().last().unwrap();
         assert_eq!((last.write_duration.as_micros(), last.duration.as_micros()), (write_us, sync_us));
+        assert_eq!(last.is_polled, busy_poll);
     }
 }
 

@@ -47,6 +47,8 @@ pub struct SyncSample {
     pub bytes: u64,
     /// Operations it made durable.
     pub operations: usize,
+    /// The writer chose to poll the disk for it.
+    pub is_polled: bool,
 }
 
 /// Where the driver reports to. Called on the writer's thread: be quick.
@@ -214,8 +216,8 @@ impl<D: Disk> Writer<D> {
                 if let Some(polling) = &mut self.polling {
                     polling.synced(end, self.is_polled.then_some(duration), self.queue.is_empty());
                 }
-                let operations = self.ops.len();
-                let sample = SyncSample { duration, write_duration, bytes: synced.bytes, operations };
+                let (bytes, operations, is_polled) = (synced.bytes, self.ops.len(), self.is_polled);
+                let sample = SyncSample { duration, write_duration, bytes, operations, is_polled };
                 self.observer.synced(&sample);
                 self.complete();
                 true
@@ -234,8 +236,8 @@ impl<D: Disk> Writer<D> {
         match self.wal.seal() {
             Ok(Some(synced)) => {
                 let duration = (self.clock)().saturating_sub(start);
-                let write_duration = Duration::ZERO;
-                let sample = SyncSample { duration, write_duration, bytes: synced.bytes, operations: 0 };
+                let (write_duration, bytes) = (Duration::ZERO, synced.bytes);
+                let sample = SyncSample { duration, write_duration, bytes, operations: 0, is_polled: false };
                 self.observer.synced(&sample);
                 true
             }

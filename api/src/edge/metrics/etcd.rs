@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //! - Names, label names, types and buckets are etcd 3.7's (counters that etcd exposes as gauges stay gauges).
-//! - Help texts are our own.
+//! - Help texts are our own, and so are the families named `keelson_*`.
 //!
 //! Source: metrics.go files of etcd server/{etcdserver,storage,lease} and below.
 
@@ -82,6 +82,7 @@ catalogue! {
         wal_fsync: histogram(doubling(0.001, 14)) = "etcd_disk_wal_fsync_duration_seconds", "Time of a log sync.";
         wal_write: histogram(doubling(0.001, 14)) = "etcd_disk_wal_write_duration_seconds", "Time of a log write.";
         wal_write_bytes: gauge = "etcd_disk_wal_write_bytes_total", "Bytes written to the log.";
+        wal_polled_syncs: counter = "keelson_wal_polled_syncs_total", "Log syncs chosen for busy polling (feature gate BusyPoll).";
         backend_commit: histogram(doubling(0.001, 14)) = "etcd_disk_backend_commit_duration_seconds", "Time of a write of applied requests to the store.";
         backend_defrag: histogram(doubling(0.1, 13)) = "etcd_disk_backend_defrag_duration_seconds", "Time of a defragmentation.";
         backend_snapshot: histogram(doubling(0.01, 17)) = "etcd_disk_backend_snapshot_duration_seconds", "Time to send a snapshot to a client.";

@@ -102,7 +102,7 @@ async fn every_family_of_etcd_has_its_name_kind_labels_and_buckets() {
     assert!(missing.is_empty(), "{missing:#?}");
     let extra: Vec<&String> =
         found.keys().filter(|name| !ETCD.lines().any(|l| l.starts_with(&format!("{name} ")))).collect();
-    assert!(extra.is_empty(), "not in etcd: {extra:?}");
+    assert_eq!(extra, ["keelson_wal_polled_syncs_total"], "the families that etcd lacks");
     assert!(found.values().all(|family| !family.help.is_empty()));
 }
 
