@@ -9,11 +9,11 @@
 //! - A cached row *is* the newest version of its key as of the last applied group, and a key deleted by it is not cached: apply
 //!   updates the cache after the engine and before it publishes the view.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use hashbrown::HashTable;
 use parking_lot::Mutex;
 
 use crate::layout::{Row, RowRef};
@@ -25,7 +25,11 @@ const SHARDS: usize = 16;
 const ROW_OVERHEAD: usize = 240;
 
 /// Keys are hashed without a random seed, so that a run can be repeated; a collision costs time, never truth.
-type Hasher = BuildHasherDefault<DefaultHasher>;
+fn hash(key: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(key);
+    hasher.finish()
+}
 
 pub(crate) struct RowCache {
     shards: Vec<Mutex<Shard>>,
@@ -36,7 +40,8 @@ pub(crate) struct RowCache {
 
 #[derive(Default)]
 struct Shard {
-    slots: HashMap<Bytes, usize, Hasher>,
+    /// The hash of each key, so that growing reads no key, and its place in `entries`.
+    slots: HashTable<(u64, usize)>,
     entries: Vec<Option<Entry>>,
     free: Vec<usize>,
     hand: usize,
@@ -88,8 +93,9 @@ impl RowCache {
         if self.shard_bytes_max == 0 {
             return None;
         }
-        let mut shard = self.shard(key).lock();
-        let slot = *shard.slots.get(key)?;
+        let hash = hash(key);
+        let mut shard = self.shard(hash).lock();
+        let slot = shard.find(hash, key)?;
         let entry = shard.entries[slot].as_mut().expect("mapped slots are filled");
         if entry.row.modified > revision {
             return None;
@@ -107,16 +113,16 @@ impl RowCache {
         }
         // Key and value in buffers of their own: an overwrite replaces the value and keeps the key.
         let row = row.to_row();
-        let mut shard = self.shard(key).lock();
+        let hash = hash(key);
+        let mut shard = self.shard(hash).lock();
         let shard = &mut *shard;
-        if let Some(&slot) = shard.slots.get(key) {
+        if let Some(slot) = shard.find(hash, key) {
             let entry = shard.entries[slot].as_mut().expect("mapped slots are filled");
             shard.bytes = shard.bytes - entry.bytes() + bytes;
             entry.row = row;
             entry.used = true;
         } else {
-            let key = Bytes::copy_from_slice(key);
-            let entry = Some(Entry { key: key.clone(), row, used: false });
+            let entry = Some(Entry { key: Bytes::copy_from_slice(key), row, used: false });
             let slot = match shard.free.pop() {
                 Some(slot) => {
                     shard.entries[slot] = entry;
@@ -127,7 +133,7 @@ impl RowCache {
                     shard.entries.len() - 1
                 }
             };
-            shard.slots.insert(key, slot);
+            shard.slots.insert_unique(hash, (hash, slot), |(hash, _)| *hash);
             shard.bytes += bytes;
             self.len.fetch_add(1, Ordering::Relaxed);
         }
@@ -139,9 +145,10 @@ impl RowCache {
 
     /// Owner only: `key` is deleted.
     pub(crate) fn remove(&self, key: &[u8]) {
-        let mut shard = self.shard(key).lock();
-        if let Some(slot) = shard.slots.remove(key) {
-            shard.clear_slot(slot);
+        let hash = hash(key);
+        let mut shard = self.shard(hash).lock();
+        if let Some(slot) = shard.find(hash, key) {
+            shard.clear_slot(hash, slot);
             self.len.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -152,29 +159,34 @@ impl RowCache {
         self.shards.iter().map(|shard| shard.lock().bytes).sum()
     }
 
-    fn shard(&self, key: &[u8]) -> &Mutex<Shard> {
-        // Only balance depends on this one; the map's own hash is the one that must not be easy to collide.
-        &self.shards[crc32c::crc32c(key) as usize % SHARDS]
+    fn shard(&self, hash: u64) -> &Mutex<Shard> {
+        // The table uses the lowest and the highest bits.
+        &self.shards[(hash >> 32) as usize % SHARDS]
     }
 }
 
 impl Shard {
+    fn find(&self, hash: u64, key: &[u8]) -> Option<usize> {
+        let holds_key = |slot: usize| self.entries[slot].as_ref().is_some_and(|entry| entry.key == key);
+        self.slots.find(hash, |(found, slot)| *found == hash && holds_key(*slot)).map(|(_, slot)| *slot)
+    }
+
     fn evict_one(&mut self) {
         loop {
             self.hand = (self.hand + 1) % self.entries.len();
             match &mut self.entries[self.hand] {
                 Some(entry) if entry.used => entry.used = false,
                 Some(entry) => {
-                    let key = entry.key.clone();
-                    self.slots.remove(&key);
-                    return self.clear_slot(self.hand);
+                    let hash = hash(&entry.key);
+                    return self.clear_slot(hash, self.hand);
                 }
                 None => {}
             }
         }
     }
 
-    fn clear_slot(&mut self, slot: usize) {
+    fn clear_slot(&mut self, hash: u64, slot: usize) {
+        self.slots.find_entry(hash, |(_, found)| *found == slot).expect("filled slots are mapped").remove();
         let entry = self.entries[slot].take().expect("only filled slots are cleared");
         self.bytes -= entry.bytes();
         self.free.push(slot);
