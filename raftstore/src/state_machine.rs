@@ -113,7 +113,7 @@ pub(crate) struct Surroundings {
     pub(crate) flush: Arc<FlushState>,
     pub(crate) group: GroupOptions,
     pub(crate) blocking: Blocking,
-    /// Set once Raft runs: until then a snapshot is a position only.
+    /// Set once Raft runs: until then the log is being replayed, and a snapshot is a position only.
     pub(crate) running: AtomicBool,
     /// Advances when the state machine is gone: nothing touches the store after that.
     pub(crate) machine_gone: crate::progress::Progress,
@@ -293,8 +293,13 @@ impl<E: KvEngine> Publication<E> {
         around.flush.unflushed_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let commands: usize = applied.replies.iter().map(Vec::len).sum();
         around.flush.unflushed_commands.fetch_add(commands as u64, Ordering::Relaxed);
-        debug_span!("watch.publish", revision = applied.view.revision())
-            .in_scope(|| around.hub.publish(&applied.events, applied.view.revision()));
+        if around.running.load(Ordering::Acquire) {
+            debug_span!("watch.publish", revision = applied.view.revision())
+                .in_scope(|| around.hub.publish(&applied.events, applied.view.revision()));
+        } else {
+            // Nobody watches a replay, and fresh memory for its events would slow it. Watchers find them in the store.
+            around.hub.reset(applied.view.revision(), applied.view.compacted());
+        }
         if let Some(observer) = &*around.apply_observer.read() {
             observer.group_written(took, entries.len(), last.index);
             observer.group_applied(&entries, &applied.replies, took);
