@@ -24,6 +24,7 @@ use crate::net::PeerService;
 use crate::net::client::Asked;
 use crate::net::message::{MemberChange, Refusal};
 use crate::node::Core;
+use crate::proposer::Preview;
 use crate::types::MemberId;
 
 /// A running member. Cheap to clone; dropping it does not stop the member, see [`Consensus::shutdown`].
@@ -106,7 +107,9 @@ impl<RT: AsyncRuntime, E: KvEngine> Consensus for Member<RT, E> {
         if level > FormatLevel::FIRST && level > self.0.reader.view().level() {
             return Proposal::refused(ProposeError::FormatLevel);
         }
-        self.0.proposals.propose(command, timeout, lane, self.0.apply_lag())
+        let write_early: Preview<'_> = &|batch| self.0.log.write_early(batch);
+        let preview = self.0.log.is_sole_voter().then_some(write_early);
+        self.0.proposals.propose(command, timeout, lane, self.0.apply_lag(), preview)
     }
 
     fn read_index(&self, timeout: Duration) -> BoxFuture<'static, Result<(), ReadIndexError>> {

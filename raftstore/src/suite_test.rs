@@ -290,3 +290,33 @@ fn only_the_own_append_of_a_sole_leader_to_an_idle_wal_is_reported_ahead_of_its_
         assert!(is_ahead(&mut store, 3).await);
     });
 }
+
+#[test]
+fn the_entry_that_replaces_an_early_one_is_not_replicated_before_its_sync() {
+    use futures::FutureExt;
+    use openraft::RaftLogReader;
+    use openraft::storage::{IOFlushed, RaftLogStorage};
+
+    use crate::types::{Batch, Entry, Payload};
+
+    run(async {
+        let log = sim_log();
+        let mut store = LogStore::<RT>::new(log.clone());
+        let blank =
+            |index| Entry { log_id: openraft::LogId::new_term_index(1, index), payload: Payload::Blank };
+        log.begin_as_sole_voter(1);
+        store.save_vote(&Vote::new_committed(1, 1)).await.expect("votes");
+        store.append([blank(0)], IOFlushed::noop()).await.expect("appends");
+        log.durable().wait(1).await;
+
+        log.write_early(&Batch("early".into()));
+        tokio::task::yield_now().await;
+        assert_eq!((log.next(), log.durable().next()), (1, 1), "an early entry is not in the log");
+        // As the entry that adds a member does.
+        log.unset_sole_voter();
+        store.append([blank(1)], IOFlushed::noop()).await.expect("appends");
+        assert!(store.limited_get_log_entries(1, 2).now_or_never().is_none());
+        let replicated = store.limited_get_log_entries(1, 2).await.expect("reads");
+        assert!(matches!(replicated[..], [Entry { payload: Payload::Blank, .. }]));
+    });
+}

@@ -1,7 +1,7 @@
 //! openraft's log on the WAL: the newest entries in memory, everything on disk, nothing waited for but votes.
 //!
-//! Submodules: [`tail`] (entries in memory), [`in_flight`] (what is not durable yet), [`ahead`] (a sole leader's early report),
-//! [`sizes`] (bytes of the log by index), [`device`] (the port to the WAL and its two drivers).
+//! Submodules: [`tail`] (entries in memory), [`in_flight`] (what is not durable yet), [`ahead`] (a sole leader's report before the sync),
+//! [`early`] (its write before the append), [`sizes`] (bytes of the log by index), [`device`] (the port to the WAL and its two drivers).
 //!
 //! # Invariants
 //! - One queue for entries, votes, cuts and purges, in the order openraft gives them.
@@ -17,6 +17,7 @@
 
 mod ahead;
 pub mod device;
+mod early;
 mod in_flight;
 mod open;
 mod sizes;
@@ -43,6 +44,7 @@ use crate::progress::Progress;
 use crate::types::{Entry, LogId, MemberId, Payload, Types, Vote};
 use ahead::{Ahead, Synced};
 use device::LogDevice;
+use early::EarlyDevice;
 use in_flight::InFlight;
 use sizes::Sizes;
 use tail::Tail;
@@ -68,13 +70,13 @@ impl Default for LogOptions {
 
 /// What all handles of one log share.
 pub struct Log {
-    device: Arc<dyn LogDevice>,
+    device: EarlyDevice,
     options: LogOptions,
     clock: Clock,
     state: Mutex<State>,
     durable: Progress,
     committed_next: AtomicU64,
-    /// The end of the last append that went [`ahead`] of its sync, as an index plus one.
+    /// The end of the last append that went [`ahead`] of its sync or was written [`early`], as an index plus one.
     ahead_next: AtomicU64,
     /// See [`Log::is_sole_voter`].
     sole_voter: AtomicBool,
@@ -221,6 +223,11 @@ impl Log {
         self.device.admitted().await
     }
 
+    /// Whether this member leads nobody but itself, and has no write in flight.
+    fn is_alone(&self, state: &State) -> bool {
+        self.is_sole_voter() && state.leads() && state.in_flight.is_empty()
+    }
+
     // The operations are submitted outside of the lock: a WAL that has ended completes them at once, here. Their order
     // is still that of `in_flight`, because openraft's core alone writes, one operation at a time.
 
@@ -260,7 +267,7 @@ impl Log {
                 });
             }
             let next = state.next();
-            let is_alone = self.is_sole_voter() && state.leads() && state.in_flight.is_empty();
+            let is_alone = self.is_alone(&state);
             state.in_flight.append(next, self.clock.now_ms());
             let is_ahead = is_alone && state.ahead.begin();
             if is_ahead {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::ahead::Ahead;
 use super::device::LogDevice;
+use super::early::EarlyDevice;
 use super::in_flight::InFlight;
 use super::sizes::Sizes;
 use super::tail::Tail;
@@ -67,7 +68,7 @@ impl Log {
         // The mark is noted with later blocks, so it may name an entry that was cut with a torn tail.
         let committed = committed.filter(|committed| committed.index < next);
         Ok(Arc::new(Log {
-            device,
+            device: EarlyDevice::new(device),
             options,
             clock,
             durable: Progress::starting_at(next),

@@ -85,6 +85,9 @@ impl Default for ProposerOptions {
     }
 }
 
+/// A look at a lone writer's batch, on the proposing thread. The batch is not sent before it returns; it must not propose.
+pub type Preview<'a> = &'a dyn Fn(&Batch);
+
 struct Waiter {
     reply: ReplySender,
     lane: Option<Lane>,
@@ -100,11 +103,11 @@ struct Filling {
     waiters: Waiters,
 }
 
-/// A batch that was sent at least once.
+/// A batch that is closed, and sent unless it is parked.
 struct Flight {
     batch: Batch,
     waiters: Waiters,
-    /// Set while it is certain that the batch is in no log: when to send it again.
+    /// Set while it is certain that no leader has appended the batch: when to send it.
     parked_until_ms: Option<u64>,
     attempts: u32,
     connection_lost: bool,
@@ -176,6 +179,7 @@ impl Proposals {
         timeout: Duration,
         lane: Option<&Lane>,
         apply_lag: u64,
+        preview: Option<Preview<'_>>,
     ) -> Proposal {
         let bound = codec::encoded_len_bound(command);
         if bound > self.options.command_bytes_max {
@@ -219,6 +223,12 @@ impl Proposals {
         wake |= before < target && after >= target;
         state.bytes += after - before;
         state.commands += 1;
+        if let Some(preview) = preview
+            && let Some(lone) = state.open.take_if(|_| state.commands == 1 && state.crowd <= 1)
+        {
+            preview(&state.close(lone, Some(0)).1);
+            wake = true;
+        }
         drop(guard);
         if wake {
             self.wake.notify_one();
@@ -295,19 +305,7 @@ impl Proposals {
             (!is_cut && state.crowd / 2 > 1).then_some(now_ms + self.options.gather_ms);
         state.lingering_until_ms = (!is_cut && state.crowd >= self.options.linger_crowd_min)
             .then_some(now_ms + self.options.linger_ms);
-        state.sequence += 1;
-        let sequence = state.sequence;
-        let batch = filling.builder.finish(sequence);
-        let flight = Flight {
-            batch: batch.clone(),
-            waiters: filling.waiters,
-            parked_until_ms: None,
-            attempts: 1,
-            connection_lost: false,
-            applied_there: None,
-        };
-        state.flights.insert(sequence, flight);
-        Some((sequence, batch))
+        Some(state.close(filling, None))
     }
 
     /// The batch is certainly in no log: it is sent again after a pause, as long as somebody waits for it.
@@ -510,6 +508,23 @@ impl State {
             false if self.gathering_until_ms.is_some() => self.crowd / 2,
             _ => 1,
         }
+    }
+
+    /// Makes a flight of `filling`, which the caller sends unless it is parked.
+    fn close(&mut self, filling: Filling, parked_until_ms: Option<u64>) -> (u64, Batch) {
+        self.sequence += 1;
+        self.parked += usize::from(parked_until_ms.is_some());
+        let batch = filling.builder.finish(self.sequence);
+        let flight = Flight {
+            batch: batch.clone(),
+            waiters: filling.waiters,
+            parked_until_ms,
+            attempts: u32::from(parked_until_ms.is_none()),
+            connection_lost: false,
+            applied_there: None,
+        };
+        self.flights.insert(self.sequence, flight);
+        (self.sequence, batch)
     }
 
     fn remove(&mut self, sequence: u64) -> Option<Flight> {

@@ -23,7 +23,7 @@ fn fixture(options: ProposerOptions) -> Fixture {
 impl Fixture {
     fn put(&self, key: &'static str) -> Proposal {
         let put = Put { key: Bytes::from_static(key.as_bytes()), ..Put::default() };
-        self.proposals.propose(&Command::Put(put), Duration::from_secs(5), None, 0)
+        self.proposals.propose(&Command::Put(put), Duration::from_secs(5), None, 0, None)
     }
 
     fn advance(&self, by_ms: u64) {
@@ -215,10 +215,10 @@ fn too_much_waiting_is_refused_and_room_comes_back_with_replies() {
 fn lag_and_size_are_refused() {
     let fixture = fixture(ProposerOptions { command_bytes_max: 64, ..ProposerOptions::default() });
     let large = Command::Put(Put { value: Bytes::from(vec![0; 100]), ..Put::default() });
-    let refused = fixture.proposals.propose(&large, Duration::from_secs(1), None, 0).now_or_never();
+    let refused = fixture.proposals.propose(&large, Duration::from_secs(1), None, 0, None).now_or_never();
     assert_eq!(refused, Some(Err(ProposeError::TooLarge)));
     let small = Command::Compact { revision: 1 };
-    let refused = fixture.proposals.propose(&small, Duration::from_secs(1), None, 5001).now_or_never();
+    let refused = fixture.proposals.propose(&small, Duration::from_secs(1), None, 5001, None).now_or_never();
     assert_eq!(refused, Some(Err(ProposeError::Overloaded)));
 }
 
@@ -227,7 +227,7 @@ fn a_command_larger_than_a_batch_travels_alone() {
     let fixture = fixture(ProposerOptions::default());
     let large = Command::Put(Put { value: Bytes::from(vec![0; 1 << 20]), ..Put::default() });
     let _before = [fixture.put("a"), fixture.put("b")];
-    let _large = fixture.proposals.propose(&large, Duration::from_secs(5), None, 0);
+    let _large = fixture.proposals.propose(&large, Duration::from_secs(5), None, 0, None);
     let _after = [fixture.put("c"), fixture.put("d")];
     let commands: Vec<_> = std::iter::from_fn(|| fixture.proposals.take())
         .map(|(_, batch)| batch::decode(&batch.0).expect("decodes").1.len())
@@ -255,8 +255,9 @@ fn a_lane_gets_the_replies_of_a_group_in_one_piece() {
     let fixture = fixture(ProposerOptions::default());
     let (lane, mut end) = Lane::new();
     let put = Command::Put(Put { key: Bytes::from_static(b"k"), ..Put::default() });
-    let mut waiting: Vec<_> =
-        (0..3).map(|_| fixture.proposals.propose(&put, Duration::from_secs(5), Some(&lane), 0)).collect();
+    let mut waiting: Vec<_> = (0..3)
+        .map(|_| fixture.proposals.propose(&put, Duration::from_secs(5), Some(&lane), 0, None))
+        .collect();
     let (_, batch) = fixture.proposals.take().expect("one batch");
     fixture.apply(&batch, 2);
     assert!((&mut waiting[0]).now_or_never().is_none(), "the lane's end has not run yet");
@@ -272,7 +273,7 @@ fn the_end_of_a_lane_knows_who_waits_and_whether_a_reply_was_alone() {
     let fixture = fixture(ProposerOptions::default());
     let (lane, mut end) = Lane::new();
     let put = Command::Put(Put { key: Bytes::from_static(b"k"), ..Put::default() });
-    let propose = |lag| drop(fixture.proposals.propose(&put, Duration::from_secs(5), Some(&lane), lag));
+    let propose = |lag| drop(fixture.proposals.propose(&put, Duration::from_secs(5), Some(&lane), lag, None));
     let take = || fixture.proposals.take().expect("a batch is due").1;
     propose(u64::MAX);
     assert!(!end.is_awaited(), "a refusal does not go through the lane");
@@ -320,4 +321,29 @@ fn stopping_answers_everybody() {
     assert_eq!(a.now_or_never().expect("answered"), Err(ProposeError::Stopped));
     assert_eq!(b.now_or_never().expect("answered"), Err(ProposeError::Stopped));
     assert_eq!(fixture.put("c").now_or_never().expect("refused"), Err(ProposeError::Stopped));
+}
+
+#[test]
+fn only_a_lone_writers_batch_is_previewed_and_it_is_sent_once_and_first() {
+    let fixture = fixture(ProposerOptions::default());
+    let previewed = Mutex::new(Vec::new());
+    let preview: Preview<'_> = &|batch| previewed.lock().push(batch.0.clone());
+    let put = Command::Put(Put { key: Bytes::from_static(b"k"), ..Put::default() });
+    // The batches that so many writes at once become.
+    let round = |writers: usize| {
+        let propose = |_| fixture.proposals.propose(&put, Duration::from_secs(5), None, 0, Some(preview));
+        let waiting: Vec<_> = (0..writers).map(propose).collect();
+        assert!(fixture.is_woken());
+        let sent: Vec<_> = std::iter::from_fn(|| Some(fixture.proposals.take()?.1)).collect();
+        sent.iter().for_each(|batch| fixture.apply(batch, 2));
+        assert!(waiting.into_iter().all(|reply| matches!(reply.now_or_never(), Some(Ok(_)))));
+        sent.into_iter().map(|batch| batch.0).collect::<Vec<_>>()
+    };
+    let previews = || std::mem::take(&mut *previewed.lock());
+    assert_eq!(round(1), previews());
+    let sent = round(3);
+    assert_eq!((sent.len(), &previews()[..]), (2, &sent[..1]));
+    assert_eq!((round(3).len(), previews().len()), (1, 0), "known company shares a batch");
+    (0..2).for_each(|_| drop(round(1)));
+    assert_eq!(round(1), previews(), "the company is forgotten");
 }

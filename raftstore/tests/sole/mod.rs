@@ -152,3 +152,52 @@ fn what_a_sole_leader_has_answered_or_shown_survives_every_power_cut() {
         });
     }
 }
+
+/// A put at each step of a membership's way to the log, and a power cut before, between and after their syncs.
+#[test]
+fn an_early_write_that_races_a_membership_is_applied_once_at_most() {
+    let mut overtaken = 0;
+    for (steps, cut_us) in (0..12).flat_map(|steps| [500, 1500, 2500, 9000].map(|cut_us| (steps, cut_us))) {
+        SimRuntime::with_seed(steps).block_on(async {
+            let mut cluster = sole().await;
+            cluster.machines[&1].sync_us.store(1000, Ordering::Relaxed);
+            let leader = cluster.node(1).clone();
+            let mut added =
+                leader.add_member(NewMember { id: 2, peer_urls: urls(2), learner: true }, TIMEOUT);
+            for _ in 0..steps {
+                assert!((&mut added).now_or_never().is_none());
+                SimRuntime::spawn(async {}).await.expect("no panic");
+            }
+            assert!((&mut added).now_or_never().is_none());
+            let put = Command::Put(Put { key: "early".into(), ..Put::default() });
+            let proposal = leader.propose(&put, TIMEOUT, None);
+            SimRuntime::sleep(Duration::from_micros(cut_us)).await;
+            let is_answered = proposal.now_or_never().is_some_and(|reply| reply.is_ok());
+            assert!(is_answered || cut_us < 9000, "{steps} steps");
+            overtaken += usize::from(!is_answered && cut_us == 1500);
+            cluster.crash(1, Crash::LoseAll);
+
+            let node = cluster.start(1, Begin::Join).await.expect("starts");
+            node.ready().await.expect("ready");
+            let version = node.reader().view().get(b"early").expect("reads").map_or(0, |kv| kv.version);
+            assert!((i64::from(is_answered)..=1).contains(&version), "{steps} steps, {cut_us} us: {version}");
+        });
+    }
+    assert!(overtaken > 0, "no membership came first");
+}
+
+#[test]
+fn a_replay_moves_the_watch_hub_and_leaves_the_events_in_the_store() {
+    SimRuntime::with_seed(1).block_on(async {
+        let mut cluster = sole().await;
+        for _ in 0..20 {
+            cluster.put(1, "replayed", "v").await.expect("applied");
+        }
+        cluster.crash(1, Crash::LoseAll);
+        let node = cluster.start(1, Begin::Join).await.expect("starts");
+        // The last put has no commit mark behind it, so it waits for the election.
+        assert_eq!((node.hub().revision(), node.hub().stats().log_revisions), (21, 0));
+        node.ready().await.expect("ready");
+        assert_eq!((node.hub().revision(), node.hub().stats().log_revisions), (22, 1));
+    });
+}

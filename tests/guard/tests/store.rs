@@ -34,7 +34,7 @@ fn a_proposal_is_encoded_into_the_open_batch() {
     let mut waiting = Vec::with_capacity(2 * MANY as usize);
     // The slot for the reply, and a share of the batch's buffer as it grows.
     guard("propose", MANY, Bound { count: 1.1, bytes: 1050.0 }, |_| {
-        waiting.push(proposals.propose(&command, Duration::from_secs(60), None, 0));
+        waiting.push(proposals.propose(&command, Duration::from_secs(60), None, 0, None));
     });
 }
 
