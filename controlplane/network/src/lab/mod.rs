@@ -5,6 +5,7 @@
 //! - `ip` builds and lists what is not the product's work, so that a fault in our netlink code cannot hide itself.
 
 mod api;
+mod clock;
 mod kube_proxy_test;
 mod machine_test;
 mod network_test;

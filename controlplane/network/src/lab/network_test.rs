@@ -6,14 +6,14 @@ use std::sync::mpsc as queue;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::channel::mpsc;
-use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http::{Request, Response};
-use keelson_client::{Api, ApiError, Body, Client, Clock, Informers, Timestamp, User};
+use keelson_client::{Api, ApiError, Body, Client, Clock, Informers, User};
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+use super::clock::StoppedClock;
 use super::objects::{node, service, slice};
 use super::*;
 use crate::nftables::{Nftables, TableId};
@@ -56,28 +56,6 @@ impl Api for Server {
     }
 }
 
-/// The time of day stands still, so nothing can depend on it.
-struct StoppedClock;
-
-impl Clock for StoppedClock {
-    fn now(&self) -> Timestamp {
-        Timestamp::from_seconds(0)
-    }
-
-    fn uptime(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    #[allow(clippy::disallowed_methods, reason = "this is the port")]
-    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(async move { tokio::time::sleep(time).await })
-    }
-
-    fn random(&self, bytes: &mut [u8]) {
-        bytes.fill(0);
-    }
-}
-
 /// A running [`Network`], whose threads have the node's namespace from the test's.
 struct Agent {
     runtime: Runtime,
@@ -96,7 +74,8 @@ impl Agent {
         }
         let (reasons, recorded) = queue::channel();
         let server = Arc::new(Server { watches: Mutex::new(receivers), reasons });
-        let (client, clock) = (Client::new(server, User::new("test", []), "test"), Arc::new(StoppedClock));
+        let (client, clock) =
+            (Client::new(server, User::new("test", []), "test"), Arc::new(StoppedClock::default()));
         let informers = Informers::new(client.clone(), clock.clone());
         let network = Network::new(&client, &informers, clock, lab.options.clone());
         let runtime =
@@ -134,7 +113,7 @@ impl Agent {
     }
 
     fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        let pause = || self.runtime.block_on(StoppedClock.sleep(PATIENCE / 3000));
+        let pause = || self.runtime.block_on(StoppedClock::default().sleep(PATIENCE / 3000));
         assert!((0..3000).any(|_| holds() || (pause(), false).1), "{what}");
     }
 }

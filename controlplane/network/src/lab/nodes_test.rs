@@ -2,13 +2,14 @@
 
 use std::io::Read;
 
+use super::clock::StoppedClock;
 use super::objects::{service, slice};
 use super::site::{Machine, Place, Site, until};
 use super::*;
 use crate::netlink::route::Routing;
 use crate::nftables::Nftables;
 use crate::nodes::TUNNEL;
-use crate::teardown;
+use crate::{Cluster, teardown};
 
 const WEB: &str = "10.96.0.80:80";
 const HOST_ROUTES: &str = "network.keelson.dev/host-routes";
@@ -21,6 +22,7 @@ fn serve_web(site: &Site, endpoint: &str, spec: Value) {
     site.api.apply(endpoints);
 }
 
+#[track_caller]
 fn await_answer(client: &Namespace, address: &str, answer: &str) {
     until(&format!("{answer} from {address}"), || client.enter(|| ask(address, SILENCE)) == answer);
 }
@@ -182,6 +184,22 @@ fn network_trap_19_routes_follow_a_range_to_another_node_and_a_node_to_another_a
 }
 
 #[test]
+fn a_failed_sync_is_tried_again_without_a_notification() {
+    let Some(site) = Site::new() else { return };
+    let mut n0 = site.machine(0, Place::Near);
+    // A file in the place of a folder that the agent does not watch.
+    let obstacle = n0.lab.options.paths.cni_bin_dir.clone();
+    fs::write(&obstacle, "").unwrap();
+    let readiness = site.launch(&mut n0);
+    let names_it = |reason: &String| reason.contains(obstacle.to_str().unwrap());
+    until("the error", || readiness.borrow().as_ref().is_err_and(names_it));
+    fs::remove_file(&obstacle).unwrap();
+    until("the next sync", || readiness.borrow().is_ok());
+    let (client, _server) = (n0.pod("client"), n0.pod("server"));
+    assert_eq!(client.ask("10.244.0.2:8080"), "server 10.244.0.1");
+}
+
+#[test]
 fn a_restart_writes_nothing_and_teardown_leaves_nothing() {
     let Some(mut site) = Site::new() else { return };
     site.families = &Family::ALL;
@@ -310,8 +328,10 @@ fn network_trap_12_a_pod_waits_until_every_ready_node_has_taken_its_endpoint_out
         object["endpoints"][0]["targetRef"] = json!({ "kind": "Pod", "name": "old", "uid": "u1" });
         site.api.apply(object);
     };
-    let (runtime, cluster) = n0.agent();
-    let begin = |uid: &'static str| {
+    let (runtime, limited) = n0.agent();
+    let clock = Arc::new(StoppedClock { endless: Some(Duration::from_secs(2)) });
+    let unlimited = &Cluster { clock, ..limited.clone() };
+    let begin = |cluster: &Cluster, uid: &'static str| {
         let cluster = cluster.clone();
         runtime.spawn(async move { cluster.await_withdrawal("default", "old", uid).await })
     };
@@ -323,9 +343,9 @@ fn network_trap_12_a_pod_waits_until_every_ready_node_has_taken_its_endpoint_out
     set_endpoints(&["10.244.0.1"]);
     await_answer(&client, WEB, "old 10.244.1.1");
     await_answer(&n0.lab.node, WEB, "old 192.0.2.10");
-    assert!(outcome(begin("no endpoint")));
+    assert!(outcome(begin(unlimited, "no endpoint")));
 
-    let wait = begin("u1");
+    let wait = begin(unlimited, "u1");
     site::pause(SILENCE * 3);
     assert!(!wait.is_finished(), "before the endpoint has changed");
     site.api.hold_slices("n1", true);
@@ -338,10 +358,8 @@ fn network_trap_12_a_pod_waits_until_every_ready_node_has_taken_its_endpoint_out
     assert_eq!(client.answers(WEB), set(["new 10.244.1.1"]));
 
     n2.stop();
-    site.clock.is_late.send_replace(true);
-    assert!(!outcome(begin("u1")), "with a dead node that is still Ready");
-    site.clock.is_late.send_replace(false);
+    assert!(!outcome(begin(limited, "u1")), "with a dead node that is still Ready");
     site.api.update("nodes", "n2", |node| node["status"]["conditions"][0]["status"] = "Unknown".into());
-    until("the node's condition", || cluster.nodes.get("", "n2").is_some_and(|node| !node.is_ready()));
-    assert!(outcome(begin("u1")));
+    until("the node's condition", || limited.nodes.get("", "n2").is_some_and(|node| !node.is_ready()));
+    assert!(outcome(begin(unlimited, "u1")));
 }

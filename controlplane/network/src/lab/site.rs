@@ -3,12 +3,12 @@
 //! # Invariants
 //! - The router knows no pod range and every reverse path filter is strict, so a packet on a wrong path is lost.
 
-use futures::future::BoxFuture;
-use keelson_client::{Clock, Informers, Timestamp};
+use keelson_client::Informers;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use super::api::Server;
+use super::clock::StoppedClock;
 use super::*;
 use crate::{Cluster, Network};
 
@@ -26,7 +26,6 @@ pub(super) enum Place {
 pub(super) struct Site {
     pub(super) router: Namespace,
     pub(super) api: Arc<Server>,
-    pub(super) clock: Arc<TestClock>,
     /// The IP versions of new machines.
     pub(super) families: &'static [Family],
 }
@@ -37,35 +36,6 @@ pub(super) struct Machine {
     pub(super) lab: Lab,
 }
 
-/// Real pauses, except that those of 2 s, the limit of the wait for a withdrawal, end only when the test says so.
-#[derive(Default)]
-pub(super) struct TestClock {
-    pub(super) is_late: watch::Sender<bool>,
-}
-
-impl Clock for TestClock {
-    fn now(&self) -> Timestamp {
-        Timestamp::from_seconds(0)
-    }
-
-    fn uptime(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    #[allow(clippy::disallowed_methods, reason = "this is the port")]
-    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
-        let mut is_late = self.is_late.subscribe();
-        Box::pin(async move {
-            tokio::time::sleep(time).await;
-            drop(is_late.wait_for(|is_late| *is_late || time != Duration::from_secs(2)).await);
-        })
-    }
-
-    fn random(&self, bytes: &mut [u8]) {
-        bytes.fill(0);
-    }
-}
-
 /// Lets real time pass, for what the kernel does by its own clock.
 pub(super) fn pause(time: Duration) {
     let (_sender, never) = std::sync::mpsc::channel::<()>();
@@ -73,6 +43,7 @@ pub(super) fn pause(time: Duration) {
 }
 
 /// Waits for a state.
+#[track_caller]
 pub(super) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     assert!((0..1000).any(|_| holds() || (pause(PATIENCE / 500), false).1), "{what}");
 }
@@ -109,7 +80,7 @@ impl Site {
                 ));
             }
         });
-        Some(Site { router, api: Arc::default(), clock: Arc::default(), families: &[Family::V4] })
+        Some(Site { router, api: Arc::default(), families: &[Family::V4] })
     }
 
     /// A machine with a Node, named by its number, and no agent yet. Its link has the MTU 1400.
@@ -179,12 +150,8 @@ impl Site {
         machine.agent = None;
         let (client, options) =
             (self.api.client(&machine.lab.options.node_name), machine.lab.options.clone());
-        let network = Network::new(
-            &client,
-            &Informers::new(client.clone(), self.clock.clone()),
-            self.clock.clone(),
-            options,
-        );
+        let clock = Arc::new(StoppedClock::default());
+        let network = Network::new(&client, &Informers::new(client.clone(), clock.clone()), clock, options);
         // Its threads inherit the namespace.
         let runtime = machine.lab.node.enter(|| {
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
