@@ -156,8 +156,12 @@ macro_rules! suite {
     };
 }
 
+/// The limit of a test, for a wait on a sync that never comes. Far above its time on a busy machine.
+const DEADLINE: Duration = Duration::from_secs(300);
+
 fn run(test: impl Future<Output = ()>) {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime").block_on(test)
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");
+    runtime.block_on(async { tokio::time::timeout(DEADLINE, Box::pin(test)).await }).expect("the test ends");
 }
 
 #[test]
