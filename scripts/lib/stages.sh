@@ -115,7 +115,7 @@ stage_count() {
   sed -n "s/^test result: .* \([0-9]*\) $1; .*/\1/p" "$2" | awk '{ n += $1 } END { print n + 0 }'
 }
 
-# Why a stage failed: the end of its log, where cargo lists the failures.
+# Why a stage failed.
 stage_explain() {
   case $stage_code in
     124 | 137) say "$stage_name was ended after its limit of $stage_minutes minutes" ;;
@@ -123,8 +123,28 @@ stage_explain() {
   stage_show "$stage_log"
 }
 
-# stage_show LOG: its end, marked as a quotation: whoever reads the output of all looks for its own closing line.
+# stage_failures LOG: the name and the last 40 lines of each of the first five failed tests. cargo reports them after their own
+# test program, which may be far from the end of the log.
+stage_failures() {
+  awk '
+    function finish(  i) {
+      for (i = count > 40 ? count - 39 : 1; i <= count; i++) print lines[i]
+      count = inside = 0
+    }
+    /^---- .* stdout ----$/ { finish(); if (++tests > 5) exit; inside = 1; print; next }
+    /^failures:$/ { finish() }
+    inside && NF { lines[++count] = $0 }
+    END { finish() }
+  ' "$1"
+}
+
+# stage_show LOG: its failed tests and its end, marked as a quotation: whoever reads the output of all looks for its own closing line.
 stage_show() {
+  stage_report=$(stage_failures "$1")
+  if [ -n "$stage_report" ]; then
+    say "---- failed tests in $1"
+    printf '%s\n' "$stage_report" | sed 's/^/| /' >&2
+  fi
   say "---- end of $1"
   tail -n 60 "$1" | sed 's/^/| /' >&2
   say "----"
