@@ -215,6 +215,20 @@ fn old_databases_leave_no_files() {
     assert!(error.to_string().contains("db-2"), "{error}");
 }
 
+/// Writes two files that overlap, so that a compaction has to write a third. The result is a reader older than both: without one,
+/// RocksDB rewrites the bottommost file in the background.
+#[cfg(feature = "rocks")]
+fn write_overlapping_files<E: KvEngine>(engine: &E) -> E::Snapshot {
+    let reader = engine.snapshot();
+    for value in [b"1", b"2"] {
+        let mut batch = engine.batch();
+        batch.put(Family::Hist, b"k", value);
+        engine.write(batch).unwrap();
+        engine.flush().unwrap();
+    }
+    reader
+}
+
 /// The binding gives no result of a manual compaction, and RocksDB counts its failure in the default family only.
 #[cfg(feature = "rocks")]
 #[test]
@@ -222,13 +236,7 @@ fn a_failed_compaction_is_not_taken_for_done() {
     use keelson_mvcc::{RocksEngine, RocksOptions};
     let root = tempfile::tempdir().unwrap();
     let engine = RocksEngine::open(root.path(), RocksOptions::default()).unwrap();
-    // Two files that overlap, so that the compaction has to write a third.
-    for value in [b"1", b"2"] {
-        let mut batch = engine.batch();
-        batch.put(Family::Hist, b"k", value);
-        engine.write(batch).unwrap();
-        engine.flush().unwrap();
-    }
+    let _reader = write_overlapping_files(&engine);
     engine.check_background().unwrap();
     std::fs::rename(root.path().join("db-1"), root.path().join("moved")).unwrap();
     let error = engine.drop_hist_slice(b"", u64::MAX).expect_err("no file can be created");
@@ -271,13 +279,7 @@ fn a_slice_that_finds_no_room_is_tried_again() {
     use keelson_mvcc::{RocksEngine, RocksOptions};
     let Some(disk) = small_disk() else { return };
     let engine = RocksEngine::open(&disk.join("db"), RocksOptions::default()).unwrap();
-    // Two files that overlap, so that the compaction has to write a third.
-    for value in [b"1", b"2"] {
-        let mut batch = engine.batch();
-        batch.put(Family::Hist, b"k", value);
-        engine.write(batch).unwrap();
-        engine.flush().unwrap();
-    }
+    let _reader = write_overlapping_files(&engine);
     let tables = || {
         let files = std::fs::read_dir(disk.join("db/db-1")).unwrap();
         files.filter(|file| file.as_ref().unwrap().path().extension() == Some("sst".as_ref())).count()
