@@ -18,6 +18,7 @@ use crate::leader_loss;
 use crate::membership::{self, Plan};
 use crate::node::{Core, FatalCause};
 use crate::options::Keeping;
+use crate::stall::Stall;
 use crate::types::MemberId;
 
 /// How long between attempts to find out why no leader speaks to this member.
@@ -26,6 +27,8 @@ const LOST_ASK_MS: u64 = 2000;
 const REPLAY_FLUSH_FACTOR: u64 = 4;
 
 struct Keeper {
+    stall: Stall,
+    looked_at_ms: u64,
     applied_seen: u64,
     applied_at_ms: u64,
     transferred_at_ms: u64,
@@ -42,6 +45,8 @@ struct Keeper {
 /// Looks around again and again.
 pub(crate) async fn run<RT: AsyncRuntime, E: KvEngine>(core: Arc<Core<RT, E>>) {
     let mut keeper = Keeper {
+        stall: Stall::new(core.options.timing.keeper_ms),
+        looked_at_ms: core.clock.now_ms(),
         applied_seen: core.applied.next(),
         applied_at_ms: core.clock.now_ms(),
         transferred_at_ms: 0,
@@ -77,7 +82,9 @@ pub(crate) async fn run<RT: AsyncRuntime, E: KvEngine>(core: Arc<Core<RT, E>>) {
 impl Keeper {
     async fn disk<RT: AsyncRuntime, E: KvEngine>(&mut self, core: &Arc<Core<RT, E>>) {
         let timing = &core.options.timing;
-        let stalled_ms = core.log.stalled_ms();
+        let now_ms = core.clock.now_ms();
+        let passed_ms = now_ms.saturating_sub(std::mem::replace(&mut self.looked_at_ms, now_ms));
+        let stalled_ms = self.stall.look(core.log.stalled_ms(), passed_ms);
         if core.facts.set(&core.facts.disk_stalled, stalled_ms >= timing.stall_ms) {
             tracing::warn!(
                 member = core.member(),
@@ -88,7 +95,6 @@ impl Keeper {
         if stalled_ms >= timing.stall_fatal_ms {
             core.fatal(FatalCause::DiskStalled(stalled_ms));
         }
-        let now_ms = core.clock.now_ms();
         let again =
             self.transferred_at_ms == 0 || now_ms - self.transferred_at_ms >= timing.stall_transfer_ms;
         if stalled_ms < timing.stall_transfer_ms || !again {

@@ -53,6 +53,7 @@ mod leader_loss;
 mod membership;
 mod progress;
 mod read_index;
+mod stall;
 
 #[cfg(test)]
 mod suite_test;
