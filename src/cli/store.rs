@@ -6,6 +6,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use super::{environment, report};
+use crate::config::data_dir::FORCED;
 use crate::config::{self, ConfigError, EffectiveConfig, Flavor, Request, Resolved, data_dir, help};
 use crate::join::{self, Joining};
 use crate::offline::OfflineError;
@@ -136,9 +137,7 @@ fn start(resolved: Resolved, joining: Option<&Joining>, fault: Fault) -> Result<
         };
         config.check_bootstrap()?;
     }
-    if config.force_new_cluster
-        && let Err(error) = force_new_cluster(&config)
-    {
+    if let Err(error) = force_new_cluster(&config) {
         fault.tell(&error, error.remedy());
         return Ok(ExitCode::FAILURE);
     }
@@ -155,9 +154,25 @@ fn ended(outcome: Result<(), server::StartError>, fault: Fault) -> ExitCode {
     }
 }
 
-/// Makes this member the only one, as `keelson recover --yes` does.
+/// Makes this member the only one, as `keelson recover --yes` does, at the first of the starts in a row that have the flag. One that
+/// was left in a unit would otherwise split the cluster at each restart.
 fn force_new_cluster(config: &EffectiveConfig) -> Result<(), OfflineError> {
     let data = config.member.data_dir.clone();
+    let mark = data.join(FORCED);
+    let failed = |error: keelson_join::Error| OfflineError::new(error.to_string(), error.remedy());
+    match (config.force_new_cluster, mark.exists()) {
+        (true, false) => {}
+        (true, true) => {
+            let remedy =
+                format!("drop the flag; to force again, remove {} or run keelson recover", mark.display());
+            tracing::warn!(remedy, "--force-new-cluster is ignored: an earlier start has applied it");
+            return Ok(());
+        }
+        (false, true) if !server::is_in_use(config) => {
+            return keelson_join::files::remove(&mark).map_err(failed);
+        }
+        (false, _) => return Ok(()),
+    }
     let wal = config.member.wal_dir.clone().unwrap_or_else(|| data.join("wal"));
     match recover::force(&Folders { data, wal })? {
         None => tracing::info!("--force-new-cluster: this member is alone already, or new"),
@@ -166,5 +181,5 @@ fn force_new_cluster(config: &EffectiveConfig) -> Result<(), OfflineError> {
             "--force-new-cluster: this member is the only one of a new cluster; never start the others on their old folders"
         ),
     }
-    Ok(())
+    keelson_join::files::write(&mark, "").map_err(failed)
 }

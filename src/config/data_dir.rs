@@ -20,6 +20,9 @@ pub fn check_not_etcd(data_dir: &Path) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// The mark of a folder on which `--force-new-cluster` has had its effect.
+pub(crate) const FORCED: &str = "forced-new-cluster";
+
 /// What a start that failed can leave, and what every file system has: nobody's data.
 const HARMLESS: &[&str] = &[
     "certificates",
@@ -29,6 +32,7 @@ const HARMLESS: &[&str] = &[
     "identity.json.tmp",
     "cluster.json",
     "cluster.json.new",
+    FORCED,
     "lost+found",
 ];
 

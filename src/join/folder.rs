@@ -14,6 +14,7 @@ use keelson_join::{Error, Role, files};
 use keelson_kubeconfig::Connection;
 use serde::{Deserialize, Serialize};
 
+use crate::config::data_dir::FORCED;
 use crate::config::url::Url;
 
 /// The data folders that commands look for: the default of `--data-dir`, and that of the systemd unit.
@@ -118,7 +119,17 @@ impl Folder {
 
     /// Removes the files of a server that has left, and the folder if no other file is in it. The mark goes last.
     pub(crate) fn reset(&self) -> Result<(), Error> {
-        let own = ["identity.json", "wal", "db", "certificates", "store.sock", "peers.sock", LEAVING, RECORD];
+        let own = [
+            "identity.json",
+            "wal",
+            "db",
+            "certificates",
+            "store.sock",
+            "peers.sock",
+            FORCED,
+            LEAVING,
+            RECORD,
+        ];
         let tokens = Role::ALL.map(|role| self.token_file(role));
         own.iter().map(|name| self.0.join(name)).chain(tokens).try_for_each(|path| files::remove(&path))?;
         files::remove(&self.0.join(LEFT))?;

@@ -132,6 +132,22 @@ async fn one_member_comes_back_alone_with_all_it_had() {
         assert_eq!(get(&third, "zombie").await.unwrap(), "walks");
         cluster.member_mut(2).kill();
     }
+
+    // Left in the flags, it drops no later member, until its mark is removed.
+    let learner = pb::MemberAddRequest { peer_ur_ls: vec![cluster.member(1).peer_url()], is_learner: true };
+    for (start, members) in [2, 2, 1].into_iter().enumerate() {
+        if start == 2 {
+            std::fs::remove_file(cluster.member(2).data().join("forced-new-cluster")).unwrap();
+        }
+        cluster.member_mut(2).start().unwrap();
+        cluster.wait_member_ready(2, READY_WAIT).await.expect("it leads itself");
+        let third = Client::lazy(&cluster.member(2).client_url());
+        if start == 0 {
+            third.cluster().member_add(learner.clone()).await.unwrap();
+        }
+        assert_eq!(member_names(&third).await.len(), members, "start {start}");
+        cluster.member_mut(2).kill();
+    }
     let (code, text) = recover(&cluster.folder().join("nothing"), &[]);
     assert!(code == Some(1) && text.contains("no identity.json"), "{text}");
 }

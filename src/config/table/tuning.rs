@@ -80,7 +80,7 @@ pub(super) const UNSAFE: Group = Group {
             Kind::Switch,
             "false",
             "Start as the only member of a new cluster, with the data at hand. For the loss of a quorum; see also \
-             `keelson recover`, which shows first what there is.",
+             `keelson recover`, which shows first what there is. Of several starts in a row it affects the first.",
         ),
         Setting::new(
             "unsafe-no-fsync",
