@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -38,6 +39,8 @@ pub enum Posted {
     Done(Result<(), ApiError>),
     /// The server has not acted on the request, so it may be sent again.
     Unprocessed,
+    /// The same, after the pause that the server has asked for. The transport has waited for it.
+    Throttled(Duration),
 }
 
 /// A response body.

@@ -4,18 +4,21 @@
 //! - The server's certificate is checked.
 //! - The kubeconfig's certificate or token authenticates every request, whatever user the request names.
 //! - Dead connections are detected by pings and closed.
+//! - A request that is refused with `Retry-After` is sent again after that time, ten times at most.
 //!
 //! Source: client-go `rest`, `transport`.
 
 mod link;
 mod paced;
 mod posts;
+mod response_head;
 pub(crate) mod seams;
 mod session;
 
 use std::error::Error;
 use std::sync::Arc;
 use std::task::{Poll, ready};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -32,6 +35,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::sync::OnceCell;
+use tokio::time::{Instant, sleep_until};
 
 use crate::api::{Api, Body, Posted};
 use crate::error::ApiError;
@@ -40,6 +44,8 @@ use posts::Posts;
 
 /// Streams per connection. A server allows a hundred, and further requests would wait for a watch to end.
 const STREAMS_MAX: usize = 64;
+/// The repetitions of a throttled request; as client-go's.
+const RETRIES_MAX: usize = 10;
 
 /// A connection, or why it could not be opened. The requests that come while it is being opened share the outcome.
 type Link = OnceCell<Result<SendRequest<Bytes>, ApiError>>;
@@ -151,11 +157,8 @@ impl Https {
         value.set_sensitive(true);
         Ok(Some(value))
     }
-}
 
-#[async_trait]
-impl Api for Https {
-    async fn round_trip(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+    async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
         let (mut head, body) = request.into_parts();
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
         head.uri = Uri::try_from([&self.server, path].concat()).map_err(|error| self.error(&error))?;
@@ -176,11 +179,34 @@ impl Api for Https {
         let response = response.await.map_err(|error| self.error(&error))?;
         Ok(response.map(|body| pieces(body, link)))
     }
+}
+
+#[async_trait]
+impl Api for Https {
+    async fn round_trip(&self, mut request: Request<Bytes>) -> Result<Response<Body>, ApiError> {
+        // They mean nothing to a remote server, and need no copy.
+        *request.extensions_mut() = Default::default();
+        for _ in 0..RETRIES_MAX {
+            let response = self.send(request.clone()).await?;
+            let Some(pause) = retry_after(&response, request.method()) else { return Ok(response) };
+            drop(response);
+            tracing::debug!(path = request.uri().path(), ?pause, "the API server asks for a pause");
+            sleep_until(Instant::now() + pause).await;
+        }
+        self.send(request).await
+    }
 
     fn try_post(&self, path: &str, user_agent: &str, object: &[u8]) -> Option<BoxFuture<'static, Posted>> {
         let authorization = self.authorization().ok()?;
         self.posts.as_ref()?.post(path, user_agent, authorization.as_ref().map(HeaderValue::as_bytes), object)
     }
+}
+
+/// The pause that a response asks for. Only 429 says that a write has had no effect.
+fn retry_after(response: &Response<Body>, method: &Method) -> Option<Duration> {
+    let may_repeat = response.status() == 429 || response.status() == 503 && method == Method::GET;
+    let seconds = response.headers().get(header::RETRY_AFTER).filter(|_| may_repeat)?;
+    Some(Duration::from_secs(seconds.to_str().ok()?.parse::<u32>().ok()?.into()))
 }
 
 /// A response body, which holds its place on a connection. An error ends it.

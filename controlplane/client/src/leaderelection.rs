@@ -71,7 +71,7 @@ pub struct LeaderElector {
 struct ObservedLease {
     object: Value,
     version: u64,
-    /// When this version was first observed.
+    /// When this version was first observed; for a write of this process, when it was sent. Others may have seen it since then.
     since: Duration,
 }
 
@@ -171,11 +171,19 @@ impl LeaderElector {
         let LeaderElection { renew_deadline, retry_period, .. } = self.election;
         let mut pause = retry_period;
         loop {
-            self.clock.sleep(pause).await;
-            let left = (observed.since + renew_deadline).saturating_sub(self.clock.uptime());
+            let deadline = observed.since + renew_deadline;
+            let left = || deadline.saturating_sub(self.clock.uptime());
+            if left().is_zero() {
+                return;
+            }
+            self.clock.sleep(pause.min(left())).await;
             let renew = Box::pin(self.renew(observed.object.clone()));
-            match future::select(renew, self.clock.sleep(left)).await {
-                Either::Left((Ok(renewed), _)) => (observed, pause) = (renewed, retry_period),
+            match future::select(renew, self.clock.sleep(left())).await {
+                Either::Left((Ok(renewed), _)) => {
+                    // A slow response has used up the pause.
+                    pause = (renewed.since + retry_period).saturating_sub(self.clock.uptime());
+                    observed = renewed;
+                }
                 Either::Left((Err(error), _)) if error.is_conflict() || error.is_not_found() => return,
                 Either::Left((Err(error), _)) => {
                     tracing::warn!(%error, "cannot renew leader lease");
@@ -212,7 +220,7 @@ impl LeaderElector {
                 "metadata": { "name": self.lease(), "namespace": self.election.namespace },
                 "spec": self.spec(0, &self.clock.now().micro()),
             });
-            return Ok((self.record_acquired(self.client.create(&self.leases(), &new).await?), true));
+            return Ok((self.write(self.client.create(&self.leases(), &new)).await?, true));
         };
         let spec = &observed.object["spec"];
         let seconds = spec["leaseDurationSeconds"].as_u64().unwrap_or_default();
@@ -241,13 +249,18 @@ impl LeaderElector {
             Some(since) => self.spec(transitions, since),
             None => self.spec(transitions + 1, &self.clock.now().micro()),
         };
-        Ok(self.record_acquired(self.client.update(&self.path(), &object).await?))
+        self.write(self.client.update(&self.path(), &object)).await
     }
 
-    fn record_acquired(&self, object: Value) -> ObservedLease {
+    async fn write(
+        &self,
+        request: impl Future<Output = Result<Value, ApiError>>,
+    ) -> Result<ObservedLease, ApiError> {
+        let since = self.clock.uptime();
+        let object = request.await?;
         let version = version(&object);
         self.fence.set(Fence { version, ..self.fence.get() });
-        ObservedLease { object, version, since: self.clock.uptime() }
+        Ok(ObservedLease { object, version, since })
     }
 
     fn spec(&self, transitions: u64, since: &str) -> Value {
@@ -280,3 +293,7 @@ fn holder(lease: &Value) -> &str {
 fn version(lease: &Value) -> u64 {
     lease["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
+
+#[cfg(test)]
+#[path = "leaderelection_test.rs"]
+mod tests;

@@ -4,7 +4,7 @@
 //! - All existing objects are delivered, then every change.
 //! - A closed watch resumes at its last resource version.
 //! - If that has expired, everything is relisted, between [`Change::Restarted`] and [`Change::Synced`].
-//! - A server without `sendInitialEvents` gets a paginated list first.
+//! - A watch with `sendInitialEvents` that the server fails, in whatever way, is followed by a paginated list.
 //!
 //! Source: client-go `tools/cache/reflector.go`.
 
@@ -132,11 +132,9 @@ impl Reflector {
             Ok(body) => self.lines = Some(lines(body)),
             Err(error) => {
                 match (&self.cursor, error.code) {
-                    // The server does not support `sendInitialEvents`.
-                    (Cursor::Relist | Cursor::Initial, 400 | 422) => {
-                        self.cursor = Cursor::Listing(String::new())
-                    }
-                    (_, 410) => self.cursor = Cursor::Relist,
+                    // A list would fare no better.
+                    (_, 0 | 429) => {}
+                    (Cursor::Relist | Cursor::Initial, _) | (_, 410) => self.cursor.fail(),
                     _ => {}
                 }
                 return Err(error);
@@ -222,16 +220,21 @@ impl Reflector {
             }
             Err(error) => {
                 tracing::warn!(path = self.path, %error, "cannot decode a watch event; relisting");
-                self.cursor = Cursor::Relist;
+                self.cursor.fail();
             }
         }
-        if self.cursor == Cursor::Relist {
+        if matches!(self.cursor, Cursor::Relist | Cursor::Listing(_)) {
             self.lines = None;
         }
     }
 }
 
 impl Cursor {
+    /// Begins anew after an error: by a list if the initial events have not come to their end.
+    fn fail(&mut self) {
+        *self = if let Cursor::Watching(_) = self { Cursor::Relist } else { Cursor::Listing(String::new()) };
+    }
+
     /// Advances by a watch event; returns the change to deliver.
     fn step(&mut self, event: WatchEvent<Object>) -> Option<Change> {
         let change = match event {
@@ -248,7 +251,7 @@ impl Cursor {
             // Mostly 410: the resource version has expired.
             WatchEvent::Error(Status { message }) => {
                 tracing::debug!(message, "watch ended with an error; relisting");
-                *self = Cursor::Relist;
+                self.fail();
                 return None;
             }
         };

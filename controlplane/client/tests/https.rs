@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -15,18 +16,29 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use keelson_client::{Api, Client, Https, Posted, User};
 use keelson_kubeconfig::Connection;
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 
 type Answer = Either<Full<Bytes>, StreamBody<Pending<Result<Frame<Bytes>, Infallible>>>>;
+
+/// The times of the requests to `/busy`, of which every other one is refused.
+static ARRIVALS: Mutex<Vec<Instant>> = Mutex::new(Vec::new());
 
 /// Tells what it was asked, and by whom; a watch never ends.
 async fn echo(request: Request<Incoming>) -> Result<Response<Answer>, Infallible> {
     if request.uri().path().ends_with("/watch") {
         return Ok(Response::new(Either::Right(StreamBody::new(pending()))));
+    }
+    if request.uri().path().ends_with("/busy") {
+        let mut arrivals = ARRIVALS.lock();
+        arrivals.push(Instant::now());
+        let answer = Response::builder().status(if arrivals.len() % 2 == 1 { 429 } else { 200 });
+        return Ok(answer.header("retry-after", 2).body(Either::Left("{}".into())).expect("an answer"));
     }
     if request.uri().path().ends_with("/mirror") {
         let body = request.into_body().collect().await.expect("a body").to_bytes();
@@ -53,7 +65,7 @@ async fn echo(request: Request<Incoming>) -> Result<Response<Answer>, Infallible
 async fn serve() -> (u16, String) {
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = params.self_signed(&key).unwrap();
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let mut settings =
@@ -211,4 +223,32 @@ async fn the_connection_for_small_posts_is_replaced_when_the_server_ends_it() {
     let posts = (0..300).map(|_| client.post("/status/201", Bytes::from_static(b"1")));
     futures::future::try_join_all(posts).await.unwrap();
     assert_eq!(post_small(&api, "/status/201", b"1").await, Posted::Done(Ok(())));
+}
+
+#[tokio::test]
+async fn a_throttled_request_is_repeated_after_the_pause_that_the_server_asks_for() {
+    let (port, certificate) = serve().await;
+    let api = https(port, &certificate);
+    let client = Client::new(api.clone(), User::new("a", []), "test/v1");
+    client.get::<Value>("/busy").await.unwrap();
+    post_small(&api, "/status/201", b"1").await;
+    client.post("/busy", Bytes::from_static(b"1")).await.unwrap();
+    let pauses: Vec<Duration> = ARRIVALS.lock().chunks(2).map(|pair| pair[1] - pair[0]).collect();
+    assert!(pauses.len() == 2 && pauses.iter().all(|pause| pause.as_secs() >= 2), "{pauses:?}");
+}
+
+#[tokio::test]
+async fn a_connection_that_stays_silent_is_given_up_for_a_new_one() {
+    let (port, certificate) = serve().await;
+    let front = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = client(front.local_addr().unwrap().port(), &certificate);
+    tokio::spawn(async move {
+        let _silent = front.accept().await.unwrap();
+        let (mut second, _) = front.accept().await.unwrap();
+        let mut server = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+        drop(tokio::io::copy_bidirectional(&mut second, &mut server).await);
+    });
+    let first = timeout(Duration::from_secs(60), client.get::<Value>("/api")).await.expect("it gives up");
+    assert!(first.unwrap_err().message.ends_with("net/http: TLS handshake timeout"));
+    client.get::<Value>("/api").await.unwrap();
 }

@@ -214,6 +214,24 @@ fn falls_back_to_lists_without_send_initial_events() {
 }
 
 #[test]
+fn falls_back_to_a_list_after_any_error_of_a_streaming_list() {
+    let error =
+        json!({ "type": "ERROR", "object": { "code": 500, "message": "RequestWatchProgress is disabled" } });
+    for (status, body) in [(200, format!("{error}\n")), (200, "nonsense\n".to_owned()), (500, String::new())]
+    {
+        let script = Arc::new(Script::default());
+        let informers = informers(&script);
+        script.answer(status, body);
+        script.answer(200, json!({ "metadata": { "resourceVersion": "8" }, "items": [pod("a", 1)] }));
+        let _watch = script.watch();
+        let told = Told::default();
+        let _subscription = informers.cache::<Pod>().subscribe(note(&told));
+        settle(pin!(informers.run()));
+        assert_eq!(told.lock().join(""), "+a.", "{:?}", script.asked.lock());
+    }
+}
+
+#[test]
 fn an_object_that_fits_no_view_hides_no_others() {
     let strange = || {
         let mut pod = pod("strange", 2);

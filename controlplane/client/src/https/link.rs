@@ -30,6 +30,9 @@ use super::paced::{Pace, Paced};
 /// Idle time before an HTTP/2 ping, and the ping's timeout; as client-go's.
 pub(super) const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(15);
+/// The limits of client-go's transport.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The headers of a response, as in Go's client.
 const HEADER_BYTES_MAX: u32 = 10 << 20;
 /// Unread bytes of a response, and of all responses.
@@ -53,12 +56,20 @@ impl Connector {
     /// Opens a TLS connection to the host of a URL.
     pub(super) async fn open(&self, uri: &Uri) -> io::Result<Tls> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
+        let port = uri.port_u16().unwrap_or(443);
+        let late = |error: &str| {
+            let remedy = "check the server, and the firewalls and load balancers on the way";
+            tracing::warn!(host, port, error, remedy, "the API server does not answer");
+            io::Error::new(io::ErrorKind::TimedOut, error)
+        };
+        let stream = timeout(DIAL_TIMEOUT, TcpStream::connect((host, port))).await;
+        let stream = stream.map_err(|_| late("dial tcp: i/o timeout"))??;
         stream.set_nodelay(true)?;
         let name = ServerName::try_from(self.server_name.as_deref().unwrap_or(host).to_owned());
         let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let stream = BufReader::with_capacity(READ_BYTES, Paced::new(stream, Arc::clone(&self.pace)));
-        TlsConnector::from(Arc::clone(&self.settings)).connect(name, stream).await
+        let handshake = TlsConnector::from(Arc::clone(&self.settings)).connect(name, stream);
+        timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| late("net/http: TLS handshake timeout"))?
     }
 
     /// The same with HTTP/2. The connection ends with the last of its senders and streams.
@@ -78,7 +89,7 @@ impl Connector {
                 biased;
                 // The streams are told the error.
                 _ = connection => {}
-                () = until_dead(pings, &last_read) => tracing::debug!("closing a connection that answers no ping"),
+                () = until_dead(pings, &last_read) => tracing::warn!("closing a connection to the API server that answers no ping"),
             }
         });
         Ok(sender)

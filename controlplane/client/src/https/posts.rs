@@ -18,7 +18,7 @@ use http::Uri;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::link::{Connector, PING_TIMEOUT, READ_IDLE_TIMEOUT, Tls};
 use super::paced::Pace;
@@ -26,9 +26,8 @@ use super::session::{Malformed, PAYLOAD_BYTES_MAX, Post, Session};
 use crate::api::Posted;
 use crate::error::ApiError;
 
-/// The least time between two attempts to connect, and the longest that one takes.
+/// The least time between two attempts to connect.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Posts {
     connector: Connector,
@@ -72,7 +71,14 @@ impl Posts {
             let post = Post { authority, path: [base, path], user_agent, authorization, body };
             if let Some((id, outcome)) = shared.session.post(post, now) {
                 shared.wake();
-                return Some(Box::pin(Response { open: Some((id, Arc::clone(connection))), outcome }));
+                let response = Response { open: Some((id, Arc::clone(connection))), outcome };
+                return Some(Box::pin(async move {
+                    let posted = response.await;
+                    if let Posted::Throttled(pause) = posted {
+                        Box::pin(sleep_until(Instant::now() + pause)).await;
+                    }
+                    posted
+                }));
             }
             if !shared.session.is_draining || shared.is_malformed || now < shared.opened + RECONNECT_AFTER {
                 return None;
@@ -142,7 +148,7 @@ impl Drop for Task {
 impl Task {
     async fn run(self, connector: Connector, server: Uri) {
         let serve = async {
-            let mut stream = timeout(CONNECT_TIMEOUT, connector.open(&server)).await??;
+            let mut stream = connector.open(&server).await?;
             let (mut input, mut filled) = (vec![0; 2 * PAYLOAD_BYTES_MAX], 0);
             let exchange = poll_fn(|context| self.exchange(&mut stream, &mut input, &mut filled, context));
             tokio::select! {

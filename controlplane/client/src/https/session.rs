@@ -13,6 +13,7 @@ use hashbrown::HashMap;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::response_head::{NO_TABLE, retry_after, status};
 use crate::api::Posted;
 use crate::client::JSON;
 use crate::error::ApiError;
@@ -77,10 +78,6 @@ const AUTHORIZATION: u8 = 23;
 const CONTENT_LENGTH: u8 = 28;
 const CONTENT_TYPE: u8 = 31;
 const USER_AGENT: u8 = 58;
-/// The values of the entries 8 to 14, whose name is `:status`.
-const STATUSES: [u16; 7] = [200, 204, 206, 304, 400, 404, 500];
-/// The instruction that sets the size of the dynamic table to zero.
-const NO_TABLE: u8 = 0x20;
 
 /// A request with a body in JSON.
 #[derive(Clone, Copy)]
@@ -121,6 +118,8 @@ struct Stream {
     sent: Instant,
     /// The final status.
     status: Option<u16>,
+    /// The pause that a 429 asks for.
+    pause: Option<Duration>,
     /// The body, unless the status is a success.
     error: Vec<u8>,
 }
@@ -171,7 +170,7 @@ impl Session {
         self.next_id += 2;
         self.is_draining = self.next_id > ID_MAX;
         let (outcome, receiver) = oneshot::channel();
-        self.streams.insert(id, Stream { outcome, sent: now, status: None, error: Vec::new() });
+        self.streams.insert(id, Stream { outcome, sent: now, status: None, pause: None, error: Vec::new() });
         Some((id, receiver))
     }
 
@@ -275,12 +274,13 @@ impl Session {
     }
 
     fn finish(&mut self, id: u32, now: Instant) {
-        let Some(Stream { outcome, sent, status: Some(status), error }) = self.streams.remove(&id) else {
+        let Some(Stream { outcome, sent, status: Some(status), pause, error }) = self.streams.remove(&id)
+        else {
             return;
         };
         self.response_time = (self.response_time * 15 + now.saturating_duration_since(sent)) / 16;
         let result = if is_success(status) { Ok(()) } else { Err(ApiError::from_response(status, &error)) };
-        drop(outcome.send(Posted::Done(result)));
+        drop(outcome.send(pause.map_or(Posted::Done(result), Posted::Throttled)));
     }
 }
 
@@ -288,7 +288,10 @@ impl Stream {
     /// Takes a header block or a part of the body; none if it is out of place.
     fn on_content(&mut self, kind: u8, content: &[u8]) -> Option<()> {
         match (kind, self.status) {
-            (HEADERS, None) => self.status = Some(status(content)?).filter(|status| *status >= 200),
+            (HEADERS, None) => {
+                self.status = Some(status(content)?).filter(|status| *status >= 200);
+                self.pause = (self.status == Some(429)).then(|| retry_after(content)).flatten();
+            }
             (DATA, None) => return None,
             (DATA, Some(status)) if !is_success(status) && self.error.len() < ERROR_BYTES_MAX => {
                 self.error.extend_from_slice(content);
@@ -362,38 +365,6 @@ fn integer(out: &mut Vec<u8>, flags: u8, mask: u8, number: usize) {
         rest >>= 7;
     }
     out.push(rest as u8);
-}
-
-/// The status of a response, which is the first field of its block.
-fn status(mut block: &[u8]) -> Option<u16> {
-    while let [NO_TABLE, rest @ ..] = block {
-        block = rest;
-    }
-    let value = match block {
-        [entry @ 0x88..=0x8e, ..] => return Some(STATUSES[usize::from(entry - 0x88)]),
-        [0x08..=0x0e | 0x18..=0x1e | 0x48..=0x4e, value @ ..] => value,
-        [0x00 | 0x10 | 0x40, named @ ..] => {
-            // The name as it is, or in the Huffman code.
-            named.strip_prefix(b"\x07:status").or_else(|| named.strip_prefix(b"\x85\xb8\x84\x8d\x36\xa3"))?
-        }
-        _ => return None,
-    };
-    let mut bits = match *value {
-        [3, a, b, c, ..] => return str::from_utf8(&[a, b, c]).ok()?.parse().ok(),
-        [0x82, a, b, ..] => u32::from_be_bytes([a, b, 0xff, 0xff]),
-        [0x83, a, b, c, ..] => u32::from_be_bytes([a, b, c, 0xff]),
-        _ => return None,
-    };
-    // In the Huffman code the digits 0 to 2 are these numbers in five bits, and 3 to 9 are 25 to 31 in six.
-    (0..3).try_fold(0, |status, _| {
-        let (digit, length) = match (bits >> 27, bits >> 26) {
-            (digit @ 0..=2, _) => (digit, 5),
-            (_, code @ 25..=31) => (code - 22, 6),
-            _ => return None,
-        };
-        bits <<= length;
-        Some(status * 10 + digit as u16)
-    })
 }
 
 #[cfg(test)]

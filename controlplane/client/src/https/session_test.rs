@@ -116,6 +116,10 @@ fn statuses_and_numbers_are_coded_as_in_the_rfc() {
     assert_eq!(status(b"\x20\x48\x83\x64\x0e\xff"), Some(307));
     assert_eq!(status(b"\x00\x07:status\x03429"), Some(429));
     assert_eq!(status(b"\x10\x85\xb8\x84\x8d\x36\xa3\x82\x64\x02"), Some(302));
+    let seconds = |block: &[u8]| retry_after(block).map(|pause| pause.as_secs());
+    assert_eq!(seconds(b"\x20\x08\x03429\x00\x01a\x03\x75\x011\x90\x0f\x26\x018"), Some(8));
+    assert_eq!(seconds(b"\x08\x03429\x75\x82\x64\x02"), Some(302));
+    assert_eq!(seconds(b"\x08\x03429\x0f\x26\x04soon"), None);
     let mut out = Vec::new();
     [10, 31, 1337].into_iter().for_each(|number| integer(&mut out, 0, 0x1f, number));
     assert_eq!(out, [10, 31, 0, 31, 154, 10]);

@@ -31,7 +31,8 @@ fn seeds() -> Vec<Vec<u8>> {
     let created = [frame(1, 4, 1, b"\x08\x03201"), frame(0, 1, 1, b"{}")].concat();
     let conflict = [frame(1, 4, 3, b"\x48\x83\x68\x0f\xff"), frame(0, 9, 3, b"\x01{}\0")].concat();
     let refused = [frame(RST_STREAM, 0, 1, &[0, 0, 0, 7]), frame(GOAWAY, 0, 0, &[0, 0, 0, 3, 0, 0, 0, 0])];
-    [[created, conflict].concat(), refused.concat()]
+    let throttled = frame(1, 5, 1, b"\x08\x03429\x00\x01a\x01b\x75\x82\x64\x02");
+    [[created, conflict].concat(), refused.concat(), throttled]
         .map(|frames| [&[5], &settings[..], &frames].concat())
         .into()
 }
